@@ -36,8 +36,9 @@ use proto::time::Now;
 pub use self::output::{Copies, CopiesReport, ReplicaConfig, ReplicaOutput};
 pub use self::places::Places;
 use self::queue::{Claims, Queue};
-use self::reach::{RETRY, Reach};
-use self::share::{OwedAnswer, Role, Share, Slots};
+use self::reach::{HAND_OVER_PAUSE, RETRY, Reach};
+pub use self::share::Share;
+use self::share::{LOOK_PAUSE, OwedAnswer, Role, Slots};
 use self::talk::next_comparison;
 use super::mail::SharedView;
 use super::wal::names::Lsn;
@@ -248,12 +249,11 @@ impl Replica {
             self.reach.note_claim_answered(from, now.mono);
         }
         let share = self.slots.get_mut(slot);
-        let is_current = share.talks.get(from).is_some_and(|it| it.round == round);
-        let is_verdict = share.is_following(from) && round == share.round;
+        let is_current = share.is_awaited(from, round);
         let is_asked =
             |host: &NodeName| share.role == Role::Claiming && share.talks.contains_key(host);
         match reply {
-            reply if share.role == Role::Holder && is_verdict => {
+            reply if share.role == Role::Holder && is_current => {
                 self.take_verdict(slot, reply, now);
             }
             _ if share.role == Role::Holder => {}
@@ -354,7 +354,7 @@ impl Replica {
             let has_lost = lacks_records(share);
             let dropped = share.owed.partition_point(|owed| owed.lsn < from);
             for owed in share.owed.split_off(dropped) {
-                self.reply(owed.to, Reply::Failed);
+                self.reply(owed.to.0, Reply::Failed);
             }
             if has_lost {
                 // This host lacks the records of others again, so it has to ask for them again.
@@ -429,6 +429,12 @@ impl Replica {
         self.slots.is_served(slot)
     }
 
+    /// This host's part in a slot, unless the slot belongs to another core.
+    #[must_use]
+    pub fn share(&self, slot: Slot) -> Option<&Share> {
+        self.slots.get(slot)
+    }
+
     /// The place of this host in the ring.
     #[must_use]
     pub const fn places(&self) -> &Places {
@@ -465,7 +471,7 @@ impl Replica {
 
     fn ask(&mut self, to: &NodeName, slot: Slot, ask: Ask) {
         let share = self.slots.get_mut(slot);
-        let round = share.talks.get(to).map_or(share.round, |talk| talk.round);
+        let round = share.talks.get(to).map_or(share.round, |talk| talk.round).0;
         let to = to.clone();
         self.outputs.push_back(ReplicaOutput::Ask {
             to,
@@ -588,13 +594,6 @@ impl Replica {
 
 /// The number of a `Store` that makes copies equal and is not a client's write.
 pub(super) const PUSHED: u64 = 0;
-
-/// The time until a host reminds another one that has to serve now, and between two questions of a
-/// leaving host whether another one has its records.
-const HAND_OVER_PAUSE: Duration = Duration::from_millis(100);
-
-/// The least time between two looks at all slots for what is due.
-const LOOK_PAUSE: Duration = Duration::from_millis(20);
 
 #[cfg(test)]
 mod tests;

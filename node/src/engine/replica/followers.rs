@@ -15,7 +15,7 @@ use proto::time::Now;
 
 use super::message::record_of;
 use super::records;
-use super::share::{Followed, Owed, OwedAnswer, Role};
+use super::share::{Followed, Owed, OwedAnswer, Role, Unhashed};
 use super::talk::{Stage, Talk};
 use super::{Copies, HAND_OVER_PAUSE, LOOK_PAUSE, RETRY, Replica, ReplicaOutput};
 use crate::engine::wal::names::Lsn;
@@ -145,6 +145,10 @@ impl Replica {
         }
         self.left.remove(from);
         let share = self.slots.get_mut(slot);
+        if share.is_offered {
+            // The answer to the offer will be out of date.
+            share.offer_again(now.mono);
+        }
         let compare_at = match share.role {
             // If the claimant does not serve in the end, another host needs the records.
             Role::Serving => {
@@ -273,10 +277,8 @@ impl Replica {
     pub(super) fn stop(&mut self, slot: Slot) {
         self.set_role(slot, Role::Holder);
         let share = self.slots.get_mut(slot);
-        share.follows = None;
-        (share.is_doubted, share.is_offered) = (false, false);
+        share.unfollow();
         share.due = None;
-        share.compare_at = None;
         share.talks.clear();
         share.level.clear();
         share.outdone.clear();
@@ -474,7 +476,7 @@ impl Replica {
             share.compare_at = before.is_none().then_some(soon);
         }
         (share.is_doubted, share.is_offered) = (false, false);
-        share.round += 1;
+        share.round.0 += 1;
         true
     }
 
@@ -521,7 +523,7 @@ impl Replica {
             let refused: Vec<_> = owed
                 .iter()
                 .filter(|it| is_claim(it))
-                .map(|it| it.to)
+                .map(|it| it.to.0)
                 .collect();
             owed.retain(|it| !is_claim(it));
             for to in refused {
@@ -548,7 +550,7 @@ impl Replica {
         let owed = Owed {
             lsn: if is_early { Lsn(0) } else { copies.appended() },
             host: host.clone(),
-            to,
+            to: Unhashed(to),
             answer,
         };
         let all = &mut self.slots.get_mut(slot).owed;
@@ -580,7 +582,7 @@ impl Replica {
                 },
                 OwedAnswer::Stored { number } => Reply::Stored { number },
             };
-            self.reply(owed.to, reply);
+            self.reply(owed.to.0, reply);
         }
     }
 }

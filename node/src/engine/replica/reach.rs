@@ -5,8 +5,6 @@ use std::time::Duration;
 
 use proto::peer::NodeName;
 
-use super::HAND_OVER_PAUSE;
-
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Reach {
     /// Hosts that could not be reached. From time to time one slot tries again.
@@ -97,6 +95,10 @@ impl Reach {
         self.away.remove(host);
     }
 }
+
+/// The time until a host reminds another one that has to serve now, and between two questions of a
+/// leaving host whether another one has its records.
+pub(super) const HAND_OVER_PAUSE: Duration = Duration::from_millis(100);
 
 /// The time between attempts to reach a host, and between reminders.
 pub(super) const RETRY: Duration = Duration::from_secs(1);

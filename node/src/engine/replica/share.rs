@@ -1,6 +1,7 @@
 //! The state of one slot, and the table of all slots.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use proto::id::Id;
@@ -117,7 +118,7 @@ impl Slots {
 
 /// This host's part in one slot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Share {
+pub struct Share {
     /// Changed only by [`Slots::set_role`].
     pub(super) role: Role,
     /// Whether the ring names this host for the slot.
@@ -134,8 +135,9 @@ pub(super) struct Share {
     pub(super) is_owing: bool,
     /// Whether this host leaves, and some host that should have a copy may lack records.
     pub(super) is_needed: bool,
-    /// The number of exchanges so far. Answers to an earlier one are ignored.
-    pub(super) round: u32,
+    /// Grows with each exchange, when the followed host asks to store or compare records, and when
+    /// this host stops following. It tells late answers from awaited ones.
+    pub(super) round: Unhashed<u32>,
     /// Comparisons in a row that found a difference, or offers of this copy that may have done so,
     /// and when a serving host may begin another comparison.
     pub(super) unlike: u32,
@@ -185,7 +187,7 @@ pub(super) struct Followed {
 pub(super) struct Owed {
     pub(super) lsn: Lsn,
     pub(super) host: NodeName,
-    pub(super) to: ReplyTo,
+    pub(super) to: Unhashed<ReplyTo>,
     pub(super) answer: OwedAnswer,
 }
 
@@ -233,9 +235,28 @@ impl Share {
         followed.is_some_and(|followed| followed.host == *host)
     }
 
-    /// Follows no host any more. The next comparison comes earlier then.
+    /// The requests whose answers wait for this host's disk.
+    pub fn owed(&self) -> impl Iterator<Item = ReplyTo> {
+        self.owed.iter().map(|owed| owed.to.0)
+    }
+
+    /// Whether this host waits for an answer with this number.
+    #[must_use]
+    pub fn is_awaited(&self, from: &NodeName, round: u32) -> bool {
+        match self.role {
+            Role::Holder => self.is_following(from) && round == self.round.0,
+            Role::Claiming | Role::Serving => {
+                let talk = self.talks.get(from);
+                talk.is_some_and(|talk| talk.round.0 == round)
+            }
+        }
+    }
+
+    /// Follows no host any more, and ignores its answers to earlier offers. The next comparison
+    /// comes earlier then.
     pub(super) fn unfollow(&mut self) {
         self.follows = None;
+        self.round.0 += 1;
         (self.is_offered, self.unlike) = (false, 0);
         self.compare_at = None;
         if std::mem::take(&mut self.is_doubted) {
@@ -305,11 +326,23 @@ impl Share {
 
     /// Begins an exchange with a host, in place of an earlier one.
     pub(super) fn begin(&mut self, host: &NodeName, mut talk: Talk) {
-        self.round += 1;
+        self.round.0 += 1;
         talk.round = self.round;
         self.talks.insert(host.clone(), talk);
     }
 }
+
+/// The number of a request, or where its answer goes. Hashes leave it out, because it depends on
+/// all earlier requests. The explorer hashes whether the answer is awaited instead.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Unhashed<T>(pub(super) T);
+
+impl<T> Hash for Unhashed<T> {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+/// The least time between two looks at all slots for what is due.
+pub(super) const LOOK_PAUSE: Duration = Duration::from_millis(20);
 
 /// The pause before the next offer of a copy doubles up to this many times.
 const OFFER_DOUBLINGS: u32 = 7;

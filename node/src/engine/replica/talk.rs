@@ -6,14 +6,14 @@ use proto::key::Key;
 use proto::slot::Slot;
 use proto::time::Now;
 
-use super::share::Role;
+use super::share::{Role, Unhashed};
 use crate::engine::wal::names::Lsn;
 
 /// An exchange with another host about one slot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Talk {
     /// The number of the exchange, which all its requests and answers have.
-    pub(super) round: u32,
+    pub(super) round: Unhashed<u32>,
     pub(super) stage: Stage,
     /// The time of the last message.
     pub(super) since: Duration,
@@ -70,7 +70,7 @@ impl Talk {
     pub(super) const fn claim(is_repeated: bool, is_patient: bool, now: Now) -> Self {
         let at = now.mono;
         Self {
-            round: 0,
+            round: Unhashed(0),
             stage: Stage::Claimed { at, is_patient },
             since: now.mono,
             at_ms: now.wall_ms,
@@ -85,7 +85,7 @@ impl Talk {
 
     pub(super) const fn comparison(covers: Lsn, is_spare: bool) -> Self {
         Self {
-            round: 0,
+            round: Unhashed(0),
             stage: Stage::Syncing,
             since: Duration::ZERO,
             at_ms: 0,

@@ -392,3 +392,25 @@ fn a_host_that_was_reminded_reminds_others_later() {
     let reminded = reminded.map(|(to, _, _)| to);
     assert_eq!(reminded, holder.others.first());
 }
+
+/// An answer to an earlier offer may come after the link to the serving host was broken. The copy
+/// may have changed since then.
+#[test]
+fn a_late_answer_does_not_release_a_copy() {
+    let mut holder = Holder::new();
+    holder.store(0);
+    let (served, old) = holder.pass(Duration::from_millis(1_100)).remove(0);
+    let (records, now) = (&mut holder.records, holder.now);
+    holder.replica.handle_unreachable(&served, records, now);
+    let again = holder.pass(Duration::from_millis(1_100)).remove(0);
+    assert_eq!(again.0, served);
+    let mut is_released = |round| {
+        let (slot, records, now) = (holder.slot, &mut holder.records, holder.now);
+        let replica = &mut holder.replica;
+        replica.handle_reply(&served, slot, round, Reply::Release, records, now);
+        let mut outputs = std::iter::from_fn(|| replica.poll_output());
+        outputs.any(|output| matches!(output, ReplicaOutput::Drop { .. }))
+    };
+    assert!(!is_released(old));
+    assert!(is_released(again.1));
+}
