@@ -26,8 +26,9 @@ pub(super) struct Copies {
     /// order write, retry, crash, join, leave, cut.
     #[arg(long, default_value = "")]
     events: String,
-    /// The most timers that run out while the states of a triple are explored.
-    #[arg(long, default_value_t = 1)]
+    /// The most timers that run out while the states of a triple are explored. Later, while
+    /// everything is healed, there is no limit.
+    #[arg(long, default_value_t = 0)]
     ticks: u8,
     /// Let news of broken links and of hosts in the ring come late.
     #[arg(long)]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use node::engine::replica::message::record_of;
-use node::engine::replica::{Copies as _, Replica, ReplicaConfig, ReplicaOutput};
+use node::engine::replica::{Copies as _, Replica, ReplicaConfig, ReplicaOutput, Share};
 use node::engine::store::record::Record;
 use node::engine::wal::names::Lsn;
 use proto::chord::{OwnMember, RoutingView};
@@ -20,7 +20,7 @@ use proto::version::{VersionClock, WriteId};
 
 use super::log::Log;
 use super::plan::{Plan, Start, Step};
-use super::shared::Shared;
+use super::shared::{Shared, hash_of};
 use super::world::{Content, Host, Number, Packet, World, Written};
 
 /// The names of the hosts, and the slot. They never change.
@@ -81,6 +81,7 @@ impl Cast {
         let hosts = (0..plan.hosts).map(|number| Shared::new(self.host(number)));
         let mut world = World {
             hosts: hosts.collect(),
+            crashes: vec![0; plan.hosts],
             links: Shared::default(),
             cuts: Vec::new(),
             writes: Vec::new(),
@@ -113,6 +114,42 @@ impl Cast {
         }
     }
 
+    /// A hash that is equal for states with the same future. The hosts number their requests, and
+    /// these numbers depend on all that has happened before. It only matters whether a host has
+    /// crashed since the request, and whether it still waits for the answer.
+    pub(super) fn hash(&self, world: &World) -> u64 {
+        let is_awaited = |asker: Number, other: Number, request: RequestId| {
+            let share = world.hosts[asker].machine.share(self.slot);
+            let share = share.filter(|_| request.core() == world.crashes[asker]);
+            share.map(|it| it.is_awaited(self.peers[other].name(), request.sequence()))
+        };
+        let mut awaited = Vec::new();
+        for (&(from, to), packets) in world.links.iter() {
+            awaited.extend(packets.iter().map(|packet| match packet.content {
+                Content::Ask(_) => is_awaited(from, to, packet.request),
+                Content::Reply(_) => is_awaited(to, from, packet.request),
+                Content::Leaving => None,
+            }));
+        }
+        for (number, host) in world.hosts.iter().enumerate() {
+            let owed = host
+                .machine
+                .share(self.slot)
+                .into_iter()
+                .flat_map(Share::owed);
+            awaited.extend(owed.map(|to| is_awaited(host_of(to), number, to.request)));
+        }
+        let World {
+            hosts,
+            crashes: _,
+            links,
+            cuts,
+            writes,
+            left,
+        } = world;
+        hash_of(&(awaited, hosts, links, cuts, writes, left))
+    }
+
     /// The possible events that are neither faults, nor done by clients, nor timers that run out.
     #[must_use]
     pub fn healing(&self, world: &World) -> Vec<Step> {
@@ -137,6 +174,13 @@ impl Cast {
         let left = self.plan.left;
         let away = usize::from(left.crashes + left.sleeps);
         away < self.plan.write_quorum && left.wipes == 0 && left.cuts == 0
+    }
+
+    /// Whether one link may break, and no host can be away.
+    #[must_use]
+    pub fn has_one_cut(&self) -> bool {
+        let left = self.plan.left;
+        left.cuts == 1 && left.crashes + left.sleeps + left.leaves == 0
     }
 
     fn host(&self, number: Number) -> Host {
@@ -187,7 +231,7 @@ impl Cast {
         let left = &world.left;
         for (number, host) in world.hosts.iter().enumerate() {
             if !host.is_up {
-                if host.is_member || left.joins > 0 {
+                if host.is_member || left.joins > 0 && world.may_join(number) {
                     steps.push(Step::Start(number));
                 }
                 continue;
@@ -202,7 +246,8 @@ impl Cast {
             if host.log.is_busy() {
                 steps.push(Step::Sync(number));
             }
-            let may_tick = !self.is_calm() || world.is_at_rest(number);
+            let is_strict = self.is_calm() || self.has_one_cut();
+            let may_tick = !is_strict || world.is_at_rest(number);
             if left.ticks > 0 && may_tick && host.machine.poll_timeout().is_some() {
                 steps.push(Step::Tick(number));
             }
@@ -378,6 +423,7 @@ impl Cast {
             world.break_link(number, other);
         }
         world.hosts[number].is_up = false;
+        world.crashes[number] += 1;
         world.links.retain(|(_, to), _| *to != number);
         let (mut host, old) = (self.host(number), &mut *world.hosts[number]);
         old.log.crash();
@@ -449,20 +495,20 @@ impl Cast {
         };
         let (slot, name) = (self.slot, self.peers[from].name());
         let is_leaving = packet.content == Content::Leaving;
-        if let Content::Reply(_, Reply::Held { .. }) = packet.content {
+        if let Content::Reply(Reply::Held { .. }) = packet.content {
             world.hosts[to].partners[from] = !packet.is_late;
         }
         self.on(world, to, |machine, log, now| match packet.content {
-            Content::Ask(round, ask) => {
+            Content::Ask(ask) => {
                 let reply = ReplyTo {
                     core: 0,
                     link: from as u64,
-                    request: RequestId(round.into()),
+                    request: packet.request,
                 };
                 machine.handle_ask(name, reply, slot, ask, log, now);
             }
-            Content::Reply(round, reply) => {
-                machine.handle_reply(name, slot, round, reply, log, now);
+            Content::Reply(reply) => {
+                machine.handle_reply(name, slot, packet.request.sequence(), reply, log, now);
             }
             Content::Leaving => machine.handle_leaving(name, log, now),
         });
@@ -537,16 +583,18 @@ impl Cast {
         while let Some(output) = world.hosts[number].machine.poll_output() {
             match output {
                 ReplicaOutput::Ask { to, round, ask, .. } => {
-                    let to = self.number(&to);
-                    world.send(number, to, Content::Ask(round, ask));
+                    let request = RequestId::of(world.crashes[number], 0, 0, round);
+                    world.send(number, self.number(&to), request, Content::Ask(ask));
                 }
                 ReplicaOutput::Reply { to, reply } => {
-                    let round = to.request.sequence();
-                    let to = usize::try_from(to.link).expect("a link is a host here");
-                    world.send(number, to, Content::Reply(round, reply));
+                    let (asker, request) = (host_of(to), to.request);
+                    if request.core() == world.crashes[asker] {
+                        world.send(number, asker, request, Content::Reply(reply));
+                    }
                 }
                 ReplicaOutput::Leaving { to } => {
-                    world.send(number, self.number(&to), Content::Leaving);
+                    let to = self.number(&to);
+                    world.send(number, to, RequestId::default(), Content::Leaving);
                 }
                 ReplicaOutput::Stored { lsn, hosts } => self.answer(world, number, lsn, hosts),
                 ReplicaOutput::Drop { .. } => world.hosts[number].log.drop_all(),
@@ -554,6 +602,11 @@ impl Cast {
             }
         }
     }
+}
+
+/// The host that has sent a request.
+fn host_of(to: ReplyTo) -> Number {
+    usize::try_from(to.link).expect("a link is a host here")
 }
 
 /// The time between two comparisons of the same copies.

@@ -10,7 +10,6 @@ use super::cast::Cast;
 use super::judge;
 use super::plan::{Plan, Step};
 use super::search::Found;
-use super::shared::hash_of;
 use super::world::{Pools, World};
 
 /// The limits of an exploration.
@@ -40,9 +39,9 @@ pub fn all(plan: Plan, scope: Scope) -> Result<Explored, Found> {
     let cast = Cast::new(plan);
     let start = cast.start();
     let mut explorer = Explorer {
+        seen: Seen::from_iter([cast.hash(&start)]),
         cast,
         scope,
-        seen: Seen::from_iter([hash_of(&start)]),
         trail: Trail(vec![(0, 0)]),
         pools: Pools::default(),
         healed: 0,
@@ -95,7 +94,7 @@ impl Explorer {
                 let mut next = world.clone();
                 self.cast.apply(&mut next, step);
                 next.share(&mut self.pools);
-                if self.is_full() || !self.seen.insert(hash_of(&next)) {
+                if self.is_full() || !self.seen.insert(self.cast.hash(&next)) {
                     continue;
                 }
                 let place = self.trail.push(place, choice);

@@ -77,7 +77,8 @@ fn latest_ms(cast: &Cast, world: &World) -> u64 {
 /// Checks that a serving host has the newest answered write, if no more faults were possible than
 /// the promise allows. A write that fewer hosts than the quorum have was answered while others were
 /// away, and is as safe as these few. When the newest value has expired, no older answered one may
-/// be there again.
+/// be there again. If one link is cut, two hosts may serve, and only the nearest one has all
+/// writes.
 fn shows_newest(cast: &Cast, world: &World) -> Result<(), String> {
     let quorum = Some(cast.plan.write_quorum);
     let answered = world.writes.iter().filter(|write| write.hosts >= quorum);
@@ -98,12 +99,17 @@ fn shows_newest(cast: &Cast, world: &World) -> Result<(), String> {
         let host = &world.hosts[*number];
         host.machine.is_serving(cast.slot) && !host.is_asleep
     };
-    match (0..world.hosts.len()).filter(is_serving).find(is_stale) {
-        Some(number) if cast.is_calm() => Err(format!(
+    let mut hosts = world.hosts.iter();
+    let nearest = hosts.position(|host| host.is_up && host.is_member);
+    let is_judged =
+        |number: &Number| cast.is_calm() || cast.has_one_cut() && Some(*number) == nearest;
+    let serving = (0..world.hosts.len()).filter(is_serving);
+    match serving.filter(is_judged).find(is_stale) {
+        Some(number) => Err(format!(
             "{number} serves, and lacks the answered write {}",
             newest.version
         )),
-        _ => Ok(()),
+        None => Ok(()),
     }
 }
 

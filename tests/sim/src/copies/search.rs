@@ -81,7 +81,7 @@ fn judge(cast: &Cast, world: &World, steps: &[Step]) -> Result<(), Found> {
 
 /// Sizes and budgets for random walks. In the first six no more hosts are away at a time than the
 /// promise allows.
-const PLANS: [Plan; 19] = [
+const PLANS: [Plan; 20] = [
     plan(3, 2, &[0], [1, 0, 0, 0, 0]),
     plan(3, 2, &[3], [1, 0, 0, 0, 0]),
     plan(2, 2, &[0], [1, 0, 0, 0, 0]),
@@ -95,6 +95,7 @@ const PLANS: [Plan; 19] = [
     plan(2, 2, &[0], [2, 1, 1, 0, 2]),
     plan(2, 2, &[0], [0, 0, 2, 0, 0]),
     plan(3, 2, &[0], [1, 0, 0, 1, 1]),
+    plan(3, 2, &[0], [0, 0, 0, 0, 1]),
     plan(3, 2, &[3], [1, 0, 1, 0, 1]),
     SHORT_LIVED,
     SHORT_LIVED,

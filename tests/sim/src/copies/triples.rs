@@ -41,7 +41,7 @@ impl Triple {
         triples
     }
 
-    /// Three hosts, or four with those that join. The exploration begins with a ring at rest that
+    /// Three hosts, or four if three of them join. The exploration begins with a ring at rest that
     /// has stored a write. If there is something to send again, but no write, it begins with a
     /// further write on its way.
     #[must_use]
@@ -61,9 +61,10 @@ impl Triple {
             ..Budget::default()
         };
         Plan {
-            hosts: if left.joins > 0 { 4 } else { 3 },
+            hosts: usize::from(left.joins + 1).max(3),
             joiners: &JOINERS[..usize::from(left.joins)],
-            copies: 3,
+            // A host that joins takes the place of another one, which has to give up its copy.
+            copies: if left.joins > 0 { 2 } else { 3 },
             write_quorum: 2,
             lives_ms: [0; 3],
             start: if left.retries > 0 && left.writes == 0 {

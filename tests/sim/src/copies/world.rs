@@ -1,10 +1,12 @@
 //! A state of the ring: the hosts, the links between them, and the writes so far.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use node::engine::replica::Replica;
 use node::engine::wal::names::Lsn;
+use proto::message::RequestId;
 use proto::message::copies::{Ask, Reply};
 use proto::version::{Version, WriteId};
 
@@ -17,9 +19,11 @@ use super::shared::{Pool, Shared};
 pub type Number = usize;
 
 /// A state of the ring.
-#[derive(Clone, Hash, Debug)]
+#[derive(Clone, Debug)]
 pub struct World {
     pub hosts: Vec<Shared<Host>>,
+    /// How often each host has crashed. No answer reaches a host that has crashed since it asked.
+    pub(super) crashes: Vec<u8>,
     /// The messages on their way. A link without any is left out.
     pub(super) links: Shared<Links>,
     /// Pairs of hosts that cannot reach each other, the lower number first.
@@ -69,17 +73,26 @@ pub struct Written {
     pub lost: usize,
 }
 
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Packet {
     /// Whether the link has broken since it was sent.
     pub(super) is_late: bool,
+    /// The id of the request. Its `core` is the number of crashes of the asking host before it.
+    pub(super) request: RequestId,
     pub(super) content: Content,
+}
+
+/// The id of the request is left out: see [`super::cast::Cast::hash`].
+impl Hash for Packet {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.is_late, &self.content).hash(state);
+    }
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Content {
-    Ask(u32, Ask),
-    Reply(u32, Reply),
+    Ask(Ask),
+    Reply(Reply),
     Leaving,
 }
 
@@ -87,9 +100,15 @@ impl World {
     /// Whether two hosts run and no cut parts them.
     #[must_use]
     pub fn reaches(&self, one: Number, other: Number) -> bool {
-        let is_cut = self.cuts.contains(&(one.min(other), one.max(other)));
-        let runs = |number: Number| self.hosts[number].is_up && !self.hosts[number].is_asleep;
-        one != other && runs(one) && runs(other) && !is_cut
+        one != other && self.runs(one) && self.runs(other) && !self.is_cut(one, other)
+    }
+
+    fn runs(&self, number: Number) -> bool {
+        self.hosts[number].is_up && !self.hosts[number].is_asleep
+    }
+
+    fn is_cut(&self, one: Number, other: Number) -> bool {
+        self.cuts.contains(&(one.min(other), one.max(other)))
     }
 
     /// Whether no message from or to a host is on its way, no disk is busy and the host has noticed
@@ -114,6 +133,15 @@ impl World {
             Some(packet) => format!("{step:?}: {:?}", packet.content),
             None => format!("{step:?}"),
         }
+    }
+
+    /// Whether a host can reach a member of the ring, through which it joins.
+    pub(super) fn may_join(&self, number: Number) -> bool {
+        let may_help = |other: Number| {
+            let host = &self.hosts[other];
+            self.runs(other) && host.is_member && !host.is_leaving && !self.is_cut(number, other)
+        };
+        (0..self.hosts.len()).any(may_help)
     }
 
     /// A host learns of a successor from the list of its first successor, and of a predecessor from
@@ -143,14 +171,18 @@ impl World {
         self.hosts[other].is_leaving && packets.all(|packet| packet.content != Content::Leaving)
     }
 
-    pub(super) fn send(&mut self, from: Number, to: Number, content: Content) {
+    pub(super) fn send(&mut self, from: Number, to: Number, request: RequestId, content: Content) {
         if !self.reaches(from, to) {
             self.hosts[from].broken[to] = true;
             return;
         }
         let is_late = self.hosts[from].broken[to];
         if !is_late {
-            let packet = Packet { is_late, content };
+            let packet = Packet {
+                is_late,
+                request,
+                content,
+            };
             self.links.entry((from, to)).or_default().push_back(packet);
         }
     }
