@@ -1,15 +1,12 @@
 //! The I/O driver: io_uring where the kernel allows it, otherwise epoll, with the reason in one log
-//! line. The kernel refuses io_uring to a node that may lock no memory. To start such a node, the
-//! test needs root.
+//! line. The nodes here run under a seccomp filter that refuses io_uring, as that of Docker does.
 
-use std::path::Path;
-
-use harness::binaries;
 use harness::certs::Authority;
 use harness::deadline::secs;
 use harness::dht;
-use harness::process::Process;
 use harness::serve::{Plan, Serve};
+
+use crate::redis::has_module;
 
 #[test]
 fn a_node_that_is_refused_io_uring_says_why_and_serves_on_epoll() {
@@ -23,7 +20,7 @@ fn a_node_that_is_refused_io_uring_says_why_and_serves_on_epoll() {
         .find(|line| line.contains("epoll"))
         .expect("a line with the driver");
     assert!(
-        line.contains("io_uring") && line.contains("RLIMIT_MEMLOCK"),
+        line.contains("io_uring") && line.contains("seccomp"),
         "{line}"
     );
     node.client().write(&dht::key("over epoll"), b"served");
@@ -38,50 +35,36 @@ fn a_node_that_insists_on_io_uring_does_not_start_without() {
     assert_eq!(finished.code, Some(2), "{}", finished.stderr);
     let line = finished.stderr.lines().last().unwrap_or_default();
     assert!(
-        line.contains("io_driver") && line.contains("RLIMIT_MEMLOCK"),
+        line.contains("io_driver") && line.contains("seccomp"),
         "{line}"
     );
 }
 
-/// Starts a node under an account that may lock no memory; `None` where that is not possible.
+/// Starts a node that the kernel refuses io_uring; `None` where that is not possible.
 fn start_without_io_uring(driver: &str) -> Option<Serve> {
-    let tools = [Path::new("/usr/bin/setpriv"), Path::new("/usr/bin/prlimit")];
-    let missing = tools.iter().find(|tool| !tool.exists());
-    let why = match missing {
-        Some(tool) => Some(format!("{} is not there", tool.display())),
-        None if !rustix::process::geteuid().is_root() => Some("it needs root".to_owned()),
-        None => None,
-    };
-    if let Some(why) = why {
-        assert!(
-            std::env::var_os("CI").is_none(),
-            "CI has to run this test: {why}"
-        );
-        println!("skipped: {why}");
+    if !has_module("ctypes") {
         return None;
     }
     let mut plan = Plan::local("driver").set(&format!("io_driver = {driver}"));
-    // That account may not write to the work folder, so the log goes to standard error.
     plan.has_log_file = false;
     plan.write(&Authority::create("driver"));
-    let chordite = binaries::chordite().display().to_string();
-    let ini = plan.ini_path().display().to_string();
-    let nobody = [
-        "--reuid",
-        "65534",
-        "--regid",
-        "65534",
-        "--clear-groups",
-        "--",
-    ];
-    let limited = [
-        "/usr/bin/prlimit",
-        "--memlock=0:0",
-        &chordite,
-        "serve",
-        "-c",
-        &ini,
-    ];
-    let process = Process::start(tools[0], &[&nobody[..], &limited].concat());
-    Some(Serve { process, plan })
+    let args = ["-c", WITHOUT_IO_URING];
+    Some(plan.start_under("/usr/bin/python3".as_ref(), &args))
 }
+
+/// Becomes another program, to which a filter refuses the system call `io_uring_setup`.
+const WITHOUT_IO_URING: &str = r#"
+import ctypes, os, struct, sys
+LOAD, JUMP_IF_EQUAL, RETURN = 0x20, 0x15, 0x06
+REFUSE, ALLOW = 0x50001, 0x7FFF0000
+IO_URING_SETUP, NO_NEW_PRIVILEGES, SECCOMP, FILTER = 425, 38, 22, 2
+steps = [(LOAD, 0, 0, 0), (JUMP_IF_EQUAL, 0, 1, IO_URING_SETUP), (RETURN, 0, 0, REFUSE),
+         (RETURN, 0, 0, ALLOW)]
+class Program(ctypes.Structure):
+    _fields_ = [("length", ctypes.c_ushort), ("steps", ctypes.c_char_p)]
+program = Program(len(steps), b"".join(struct.pack("HBBI", *step) for step in steps))
+prctl = ctypes.CDLL(None).prctl
+assert prctl(NO_NEW_PRIVILEGES, 1, 0, 0, 0) == 0
+assert prctl(SECCOMP, FILTER, ctypes.byref(program)) == 0
+os.execv(sys.argv[1], sys.argv[1:])
+"#;
