@@ -20,20 +20,21 @@ use rustix::io::Errno;
 /// The file system takes no more writes, as after an internal error.
 #[test]
 fn a_file_system_that_turns_read_only_stops_the_writes() {
-    ext4_breaks(|disk, _| disk.fail(), |_| {});
+    ext4_breaks(&["StorageFailed"], |disk, _| disk.fail(), |_| {});
 }
 
 /// From one moment on every access to the disk fails, reads included.
 #[test]
 fn a_file_system_that_is_gone_stops_the_writes() {
-    ext4_breaks(|disk, _| disk.mounted().cut(), |_| {});
+    ext4_breaks(&["StorageFailed"], |disk, _| disk.mounted().cut(), |_| {});
 }
 
 /// The device below the file system has promised more space than it has, and loses the blocks that
-/// do not fit.
+/// do not fit. Some kernels first say that it is full.
 #[test]
 fn a_disk_that_has_promised_too_much_stops_the_writes() {
     ext4_breaks(
+        &["StorageFailed", "StorageFull"],
         |_, memory| drop(memory.ballast(1 << 20)),
         |memory| fs::remove_file(memory.path().join("ballast")).expect("it is there"),
     );
@@ -121,7 +122,7 @@ fn a_disk_that_keeps_silent_holds_up_nobody_who_reads() {
     }
 }
 
-fn ext4_breaks(spoil: impl Fn(&Disk, &Mount), mend: impl Fn(&Mount)) {
+fn ext4_breaks(refusals: &[&str], spoil: impl Fn(&Disk, &Mount), mend: impl Fn(&Mount)) {
     if mounts::is_skipped() {
         return;
     }
@@ -134,6 +135,7 @@ fn ext4_breaks(spoil: impl Fn(&Disk, &Mount), mend: impl Fn(&Mount)) {
         breaks(
             &data,
             &[driver, ALWAYS],
+            refusals,
             || spoil(&disk.borrow(), &memory),
             || {
                 disk.borrow_mut().unmount();
@@ -157,12 +159,20 @@ fn pass_through_breaks(fault: Fault, fsync: &str) {
             assert!(shown.hits() > 0, "the fault was met");
             shown.set(Fault::None);
         };
-        breaks(&data, &[driver, fsync], || shown.set(fault), mend);
+        let refusals = ["StorageFailed"];
+        breaks(
+            &data,
+            &[driver, fsync],
+            &refusals,
+            || shown.set(fault),
+            mend,
+        );
     }
 }
 
-/// Breaks the disk of a node under load, checks the node, and repairs the disk.
-fn breaks(data: &Path, settings: &[&str], spoil: impl Fn(), mend: impl Fn()) {
+/// Breaks the disk of a node under load, checks the node, and repairs the disk. The node may refuse
+/// writes only with `refusals`.
+fn breaks(data: &Path, settings: &[&str], refusals: &[&str], spoil: impl Fn(), mend: impl Fn()) {
     let mut node = Durable::create("broken", data, &[SETTINGS, settings].concat());
     node.start();
     let mut writers = [writer(1)];
@@ -185,7 +195,9 @@ fn breaks(data: &Path, settings: &[&str], spoil: impl Fn(), mend: impl Fn()) {
     node.wait_readyz(503, &["failed"], secs(10));
     assert_eq!(node.metric("chordite_wal_failed"), Some(1.0));
     let refused = &writers[0].tally.refused;
-    let told = refused.keys().all(|(kind, _)| kind == "StorageFailed");
+    let told = refused
+        .keys()
+        .all(|(kind, _)| refusals.contains(&kind.as_str()));
     assert!(told, "refused for other reasons: {refused:?}");
     writers[0].look(&mut node.client());
     writers[0].judge();
