@@ -122,12 +122,12 @@ fn the_programs_of_redis_work_with_a_cluster() {
         "-P",
         "16",
         "-t",
-        "set,get,incr",
+        "ping,set,get,incr,mset",
     ];
     if let Some(said) = program("redis-benchmark", &load) {
         let ended = said.stdout.matches("requests per second").count();
         assert!(
-            ended >= 3 && !said.stderr.contains("Error"),
+            ended >= 6 && !said.stderr.contains("Error"),
             "{}{}",
             said.stdout,
             said.stderr
