@@ -13,6 +13,7 @@ pub const ID_BITS: u32 = 256;
 
 /// A position on the circle: a big-endian unsigned integer modulo 2^256.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[repr(align(8))]
 pub struct Id([u8; 32]);
 
 impl Id {
@@ -27,6 +28,7 @@ impl Id {
 
     /// The id whose most significant 64 bits are `high` and whose other bits are zero. Tests and
     /// plots use it to choose ids by hand.
+    #[inline]
     #[must_use]
     pub fn from_high(high: u64) -> Self {
         let mut bytes = [0; 32];
@@ -180,9 +182,14 @@ impl IdArc {
     }
 
     /// Whether `id` lies in `(after, upto]`.
+    #[inline]
     #[must_use]
     pub fn contains(&self, id: &Id) -> bool {
-        *id == self.upto || self.is_full() || id.is_between(&self.after, &self.upto)
+        if self.after < self.upto {
+            self.after < *id && *id <= self.upto
+        } else {
+            self.after < *id || *id <= self.upto
+        }
     }
 
     /// Whether the arc is the whole circle.

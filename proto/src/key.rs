@@ -9,7 +9,11 @@ use crate::slot::Slot;
 pub const KEY_BYTES: usize = 32;
 
 /// A client's key: 32 opaque bytes, stored and compared whole.
+///
+/// Without its alignment, a key in an enum is copied in overlapping pieces, and the processor
+/// stalls when it reads the copy.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[repr(align(8))]
 pub struct Key([u8; KEY_BYTES]);
 
 impl Key {
@@ -47,8 +51,7 @@ impl Key {
         if self.0[0] == 0 && self.0 != [0; KEY_BYTES] {
             return None;
         }
-        let padding = self.0.iter().rev().take_while(|byte| **byte == 0).count();
-        self.0.get(..KEY_BYTES - padding)
+        Some(self.unpadded())
     }
 
     /// The 32 bytes.
@@ -65,14 +68,37 @@ impl Key {
         if first == 0 {
             return Slot::new(u16::from_be_bytes([high, low]));
         }
-        let padding = self.0.iter().rev().take_while(|byte| **byte == 0).count();
-        Slot::of_name(&self.0[..KEY_BYTES - padding])
+        if self.has_brace() {
+            Slot::of_name(self.unpadded())
+        } else {
+            Slot::of_bytes(self.unpadded())
+        }
     }
 
     /// The position on the ring: that of the slot.
     #[must_use]
     pub fn position(&self) -> Id {
         self.slot().position()
+    }
+
+    /// Whether a byte is `{`. It looks at eight bytes at a time.
+    fn has_brace(&self) -> bool {
+        const ONES: u64 = u64::from_le_bytes([1; 8]);
+        self.0.as_chunks().0.iter().any(|word| {
+            let differences = u64::from_le_bytes(*word) ^ u64::from_le_bytes([b'{'; 8]);
+            // Only a zero byte begins a borrow, which sets its highest bit.
+            differences.wrapping_sub(ONES) & !differences & (ONES << 7) != 0
+        })
+    }
+
+    /// The bytes before the NULs at the end.
+    fn unpadded(&self) -> &[u8] {
+        let (halves, _) = self.0.as_chunks();
+        let zero_bits = match u128::from_le_bytes(halves[1]) {
+            0 => u128::BITS + u128::from_le_bytes(halves[0]).leading_zeros(),
+            last => last.leading_zeros(),
+        };
+        &self.0[..KEY_BYTES - zero_bits as usize / 8]
     }
 }
 
@@ -127,6 +153,16 @@ mod tests {
         #[test]
         fn any_bytes_can_be_a_name(name in vec(prop_oneof![Just(0), any::<u8>()], 0..40)) {
             prop_assert_eq!(Key::from_name(&name).slot(), Slot::of_name(&name));
+        }
+    }
+
+    #[test]
+    fn a_key_of_any_length_has_its_name_and_the_slot_of_its_name() {
+        let longest = b"a\0\x01\x80efghijklmno\0\x01r{st}wxyz012345";
+        let names = (0..=KEY_BYTES).map(|length| &longest[..length]);
+        for name in names.filter(|name| name.last() != Some(&0)) {
+            assert_eq!(Key::from_name(name).name(), Some(name));
+            assert_eq!(Key::from_name(name).slot(), Slot::of_name(name));
         }
     }
 }

@@ -30,7 +30,12 @@ impl Slot {
     /// The slot of a name. Names with the same part between `{` and `}` share a slot.
     #[must_use]
     pub fn of_name(name: &[u8]) -> Self {
-        Self::new(CHECKSUM.checksum(hashed_part(name)))
+        Self::of_bytes(hashed_part(name))
+    }
+
+    /// The slot of a name without `{`, or of the part between `{` and `}`.
+    pub(crate) fn of_bytes(bytes: &[u8]) -> Self {
+        Self::new(CHECKSUM.checksum(bytes))
     }
 
     /// Its number.
@@ -40,6 +45,7 @@ impl Slot {
     }
 
     /// Its position on the ring. The slots divide the ring into equal parts.
+    #[inline]
     #[must_use]
     pub fn position(self) -> Id {
         Id::from_high(u64::from(self.0) << (u64::BITS - SLOT_BITS))
@@ -47,6 +53,7 @@ impl Slot {
 
     /// The core that holds the slot on a node with `cores` cores. Neighbouring slots are on
     /// different cores, so that the slots of a node are spread over all its cores.
+    #[inline]
     #[must_use]
     pub fn core(self, cores: u8) -> u8 {
         let core = self.0 % u16::from(cores.max(1));
@@ -71,7 +78,7 @@ fn hashed_part(name: &[u8]) -> &[u8] {
 
 const SLOT_BITS: u32 = 14;
 
-const CHECKSUM: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
+static CHECKSUM: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
 
 #[cfg(test)]
 mod tests {

@@ -34,6 +34,7 @@ pub struct OwnMember {
 
 impl OwnMember {
     /// The arc it owns; `None` while it does not serve or does not know its predecessor.
+    #[inline]
     #[must_use]
     pub fn arc(&self) -> Option<IdArc> {
         match &self.predecessor {
@@ -229,6 +230,7 @@ impl RoutingView {
     }
 
     /// The first serving member of this node at or after `target`.
+    #[inline]
     #[must_use]
     pub fn member_after(&self, target: &Id) -> Option<&OwnMember> {
         let split = self.own.partition_point(|own| own.me.id() < *target);
