@@ -227,11 +227,7 @@ impl Store {
     #[inline]
     pub fn warm(&self, probe: Probe) {
         if let Some(handle) = self.index.find(probe.hash, |_| true) {
-            let slot = self.slab.slot(Handle(handle));
-            prefetch(slot.key());
-            if let Some(byte) = slot.value_start() {
-                prefetch(byte);
-            }
+            self.slab.slot(Handle(handle)).prefetch();
         }
     }
 
@@ -243,6 +239,14 @@ impl Store {
         probes.for_each(|probe| self.warm(probe));
     }
 
+    /// Prefetches the record that a new record of this slot is linked with.
+    #[inline]
+    pub(crate) fn warm_slot(&self, slot: Slot) {
+        if let Some(first) = self.slots.first(usize::from(slot.number())) {
+            prefetch(self.slab.slot(first).slot_links_start());
+        }
+    }
+
     /// Hashes a key without prefetching anything.
     #[inline]
     pub(crate) fn probe(&self, key: &Key) -> Probe {
@@ -251,7 +255,7 @@ impl Store {
     }
 
     /// Like [`Store::get`], for a key that was hashed already.
-    #[inline]
+    #[inline(always)]
     #[must_use]
     pub fn get_prepared(&self, probe: Probe, key: &Key, wall_ms: u64) -> Option<RecordRef<'_>> {
         let handle = self.find(probe.hash, key)?;
@@ -266,14 +270,25 @@ impl Store {
 
     /// Stores `record`, a value or a tombstone, unless the key has the same version or a newer one.
     pub fn put(&mut self, record: &Record<'_>, now: Now) -> Result<PutOutcome, PutError> {
+        self.put_prepared(self.probe(&record.key), record, None, now)
+    }
+
+    /// Like [`Store::put`], for a key that was hashed already.
+    pub(crate) fn put_prepared(
+        &mut self,
+        probe: Probe,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        now: Now,
+    ) -> Result<PutOutcome, PutError> {
         if record.value.is_none() {
-            return Ok(self.bury(record, None, now));
+            return Ok(self.bury(record, slot, now));
         }
-        let place = self.place(self.probe(&record.key), &record.key);
+        let place = self.place(probe, &record.key);
         if self.has_newer(&place, record, now) {
             return Ok(PutOutcome::Stale);
         }
-        self.put_newest(place, record, None, now)
+        self.put_newest(place, record, slot, now)
     }
 
     /// Stores a value that is newer than the record at `place`.
@@ -381,6 +396,12 @@ impl Store {
             }
         });
         next.map(|next_hash| ScanCursor { next_hash })
+    }
+
+    /// Whether a slot has any value or tombstone.
+    #[must_use]
+    pub fn has_records(&self, slot: Slot) -> bool {
+        self.slots.first(usize::from(slot.number())).is_some()
     }
 
     /// Visits all records of a slot, including tombstones.

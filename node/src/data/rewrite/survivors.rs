@@ -46,7 +46,7 @@ impl Survivors {
         };
         let shard = shard_of(slot, self.stores.len());
         let store = &mut self.stores[shard];
-        restore(store, &mut self.stamp, entry, self.now).map_err(|error| error.to_string())
+        restore(store, &mut self.stamp, &[*entry], self.now).map_err(|error| error.to_string())
     }
 
     /// Notes a version stamp that was found in a log.

@@ -193,9 +193,9 @@ impl Shard {
         probes.iter().for_each(|probe| store.warm(*probe));
         log.compact(live_bytes, now, |record| {
             let probe = store.probe(&record.key);
-            let is_overtaken = in_flight.contains(probe.hash(), &record.key);
+            let is_overtaken = || in_flight.contains(probe.hash(), &record.key);
             let is_live = store.has_version(probe, &record.key, record.version)
-                && (!is_overtaken || planted::is(Bug::TombstoneOvertaken));
+                && (!is_overtaken() || planted::is(Bug::TombstoneOvertaken));
             let has_expired = record.value.is_some() && is_expired(record.expiry_ms, now.wall_ms);
             is_live.then(|| match has_expired {
                 // The store needs only the version, to hide older ones.
@@ -211,8 +211,8 @@ impl Shard {
             return;
         };
         let (store, stamp, memory_max) = (&mut self.store, &mut self.stamp, reading.memory_max);
-        reading.recovery.handle_disk(done, |entry| {
-            let put = restore(store, stamp, entry, now);
+        reading.recovery.handle_disk_grouped(done, |entries| {
+            let put = restore(store, stamp, entries, now);
             put.map_err(|error| show_full(&error, memory_max))
         });
         self.end_recovery(now);
@@ -242,22 +242,46 @@ impl Shard {
     }
 }
 
-/// Applies an entry of the log to a store. A value that has expired since it was written becomes a
-/// tombstone if it is still needed to hide older versions, and is left out otherwise.
+/// Applies entries of the log to a store. It prefetches for all of them first, so that their cache
+/// misses overlap.
 pub(crate) fn restore(
     store: &mut Store,
     stamp: &mut u64,
-    entry: &Entry<'_>,
+    entries: &[Entry<'_>],
     now: Now,
 ) -> Result<(), PutError> {
-    let mut record = match entry {
-        Entry::Record(record) => *record,
-        Entry::DroppedSlot(slot) => {
-            store.drop_slot(*slot);
-            return Ok(());
-        }
-        Entry::Commit(_) => return Ok(()),
+    let prepare = |entry: &Entry<'_>| {
+        let Entry::Record(record) = entry else {
+            return None;
+        };
+        let slot = record.key.slot();
+        store.warm_slot(slot);
+        Some((store.prepare(&record.key), slot))
     };
+    let places: Vec<_> = entries.iter().map(prepare).collect();
+    places
+        .iter()
+        .flatten()
+        .for_each(|(probe, _)| store.warm(*probe));
+    for (entry, place) in entries.iter().zip(places) {
+        if let (Entry::Record(record), Some(place)) = (entry, place) {
+            restore_record(store, stamp, *record, place, now)?;
+        } else if let Entry::DroppedSlot(slot) = entry {
+            store.drop_slot(*slot);
+        }
+    }
+    Ok(())
+}
+
+/// A value that has expired since it was written becomes a tombstone if it is still needed to hide
+/// older versions, and is left out otherwise.
+fn restore_record(
+    store: &mut Store,
+    stamp: &mut u64,
+    mut record: Record<'_>,
+    (probe, slot): (Probe, Slot),
+    now: Now,
+) -> Result<(), PutError> {
     *stamp = record.version.stamp.max(*stamp);
     if planted::is(Bug::TtlFromRestart) && record.expiry_ms != 0 {
         let age_ms = now.wall_ms.saturating_sub(record.version.wall_ms());
@@ -271,7 +295,9 @@ pub(crate) fn restore(
     if is_expired(record.expiry_ms, now.wall_ms) {
         record = Record::tombstone(record.key, record.version, record.end_ms);
     }
-    store.put(&record, now).map(|_| ())
+    store
+        .put_prepared(probe, &record, Some(slot), now)
+        .map(|_| ())
 }
 
 /// The reason why a record of the log does not fit into memory, for the operator.

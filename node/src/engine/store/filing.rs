@@ -6,7 +6,6 @@ use proto::slot::Slot;
 use proto::time::Now;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::prefetch::prefetch;
 use super::promise::Before;
 use super::record::{HEAD_BYTES, Record, SLOT_LINKS, WHEEL_LINKS, forgotten_at, is_forgotten};
 use super::slab::{Handle, Slab};
@@ -114,10 +113,10 @@ impl Store {
         mut attempt: impl FnMut(&mut Self, &Place) -> Result<T, PutError>,
     ) -> Result<T, PutError> {
         for _ in 0..ROOM_ATTEMPTS {
-            let outcome = attempt(self, &place);
-            let is_full = matches!(outcome, Err(PutError::Full { .. }));
-            if !is_full || !self.drop_tombstone() {
-                return outcome;
+            match attempt(self, &place) {
+                Ok(done) => return Ok(done),
+                Err(PutError::Full { .. }) if self.drop_tombstone() => {}
+                Err(error) => return Err(error),
             }
             let _ = (1..TOMBSTONES_PER_ATTEMPT).all(|_| self.drop_tombstone());
             // Other records may have moved.
@@ -140,9 +139,9 @@ impl Store {
     fn insert(&mut self, hash: u64, record: &Record<'_>, slot: Option<Slot>, now: Now) {
         let slot = slot.unwrap_or_else(|| record.key.slot());
         let list = usize::from(slot.number());
-        // The first record of the list gets a link to this one: fetch it meanwhile.
-        if let Some(first) = self.slots.first(list) {
-            prefetch(self.slab.slot(first).slot_links_start());
+        self.warm_slot(slot);
+        if let Some(handles) = self.index.to_move(hash) {
+            handles.for_each(|handle| self.slab.slot(Handle(handle)).prefetch_key());
         }
         let handle = self.slab.insert(record);
         let hash_of = hash_of(&self.slab, self.seed);

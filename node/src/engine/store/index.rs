@@ -107,6 +107,12 @@ impl Index {
         usize::from(segment.len) < SEGMENT_ENTRIES
     }
 
+    /// The handles whose keys are hashed again if `hash` is inserted now.
+    pub(crate) fn to_move(&self, hash: u64) -> Option<impl Iterator<Item = u32>> {
+        let segment = self.segment(hash);
+        (segment.len >= SPLIT_AT).then(|| segment.handles())
+    }
+
     /// Stores `handle` under `hash`. The caller has checked that there is room and that the handle
     /// is not stored yet.
     pub(crate) fn insert(&mut self, hash: u64, handle: u32, hash_of: impl Fn(u32) -> u64) {

@@ -5,6 +5,9 @@ use proto::key::{KEY_BYTES, Key};
 use proto::planted::{self, Bug};
 use proto::version::Version;
 
+use super::prefetch::prefetch;
+use super::size_class::LINE_BYTES;
+
 /// A value that was read, borrowed from the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RecordRef<'a> {
@@ -187,6 +190,7 @@ impl<'a> SlabSlot<'a> {
         self.word() & TOMBSTONE != 0
     }
 
+    #[inline]
     pub(crate) fn end_ms(&self) -> u64 {
         if self.word() & HAS_END == 0 {
             return self.expiry_ms();
@@ -226,10 +230,22 @@ impl<'a> SlabSlot<'a> {
         &self.head[SLOT_LINKS]
     }
 
-    /// The first byte of the value.
+    /// Prefetches the key, which may lie in two cache lines.
     #[inline]
-    pub(crate) fn value_start(&self) -> Option<&'a u8> {
-        self.rest.first()
+    pub(crate) fn prefetch_key(&self) {
+        let [first, .., last] = self.key();
+        prefetch(first);
+        prefetch(last);
+    }
+
+    /// Prefetches the head and the start of the value.
+    #[inline]
+    pub(crate) fn prefetch(&self) {
+        prefetch(&self.head[0]);
+        prefetch(&self.head[LINE_BYTES]);
+        if let Some(byte) = self.rest.get(2 * LINE_BYTES - HEAD_BYTES) {
+            prefetch(byte);
+        }
     }
 
     /// The value, unless it is deleted or has expired at `wall_ms`.
@@ -247,6 +263,7 @@ impl<'a> SlabSlot<'a> {
     }
 
     /// The whole record.
+    #[inline]
     pub(crate) fn record(&self) -> Record<'a> {
         Record {
             key: Key::from_bytes(*self.key()),

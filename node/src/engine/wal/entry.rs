@@ -102,7 +102,7 @@ impl<'a> Entry<'a> {
         Self::decode_checked(bytes, length_at(bytes)?)
     }
 
-    #[inline]
+    #[inline(always)]
     fn decode_checked(bytes: &'a [u8], length: usize) -> Option<Placed<'a>> {
         let padded = length.next_multiple_of(ALIGN_BYTES);
         // The padding of a valid entry is zero.
@@ -246,7 +246,7 @@ fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
         .map(|bytes| u64::from_le_bytes(*bytes))
 }
 
-#[inline]
+#[inline(always)]
 fn record_at(flags: u8, body: &[u8]) -> Option<Record<'_>> {
     let version = Version {
         stamp: u64_at(body, 0)?,

@@ -45,7 +45,7 @@ impl Segment {
             let bucket = &buckets[at];
             let mut hits = bucket.matches(tag);
             while hits != 0 {
-                let handle = bucket.handles[hits.trailing_zeros() as usize];
+                let handle = bucket.handles[first_of(hits)];
                 if is_it(handle) {
                     return Some(handle);
                 }
@@ -91,7 +91,7 @@ impl Segment {
             let bucket = &mut self.buckets[at];
             let vacant = bucket.matches(NO_TAG);
             if vacant != 0 {
-                let entry = vacant.trailing_zeros() as usize;
+                let entry = first_of(vacant);
                 bucket.head[entry] = tag_of(hash);
                 bucket.handles[entry] = handle;
                 self.len += 1;
@@ -132,7 +132,7 @@ impl Segment {
             let bucket = &self.buckets[at];
             let mut hits = bucket.matches(tag);
             while hits != 0 {
-                let entry = hits.trailing_zeros() as usize;
+                let entry = first_of(hits);
                 if bucket.handles[entry] == handle {
                     return Some((at, entry));
                 }
@@ -162,14 +162,17 @@ impl Bucket {
         handles: [0; ENTRIES],
     };
 
-    /// One bit for each entry with this tag.
+    /// A byte for each entry, in which one bit is set if the entry has this tag.
     #[inline]
-    fn matches(&self, tag: u8) -> u32 {
-        let mut bits = 0;
-        for (at, &own) in self.head.iter().enumerate() {
-            bits |= u32::from(own == tag) << at;
-        }
-        bits & ((1 << ENTRIES) - 1)
+    fn matches(&self, tag: u8) -> u128 {
+        const LOW_BITS: u64 = u64::from_le_bytes([0x7f; 8]);
+        let equal = |tags: [u8; 8]| {
+            let differences = u64::from_le_bytes(tags) ^ (u64::from(tag) * (u64::MAX / 0xff));
+            // The sum carries into the highest bit of each byte in which a lower bit differs.
+            u128::from(!(((differences & LOW_BITS) + LOW_BITS) | differences | LOW_BITS))
+        };
+        let (halves, _) = self.head.as_chunks();
+        (equal(halves[0]) | equal(halves[1]) << 64) & ((1 << (8 * ENTRIES)) - 1)
     }
 
     #[inline]
@@ -182,6 +185,12 @@ impl Bucket {
         let passed = if is_more { passed + 1 } else { passed - 1 };
         self.head[12..14].copy_from_slice(&passed.to_le_bytes());
     }
+}
+
+/// The first entry in a result of [`Bucket::matches`], which has a byte for each entry.
+#[inline]
+fn first_of(hits: u128) -> usize {
+    hits.trailing_zeros() as usize / 8
 }
 
 /// The home bucket of a hash, chosen by bits that the directory does not use.

@@ -49,12 +49,14 @@ struct Place<'a> {
     void_from: Option<u64>,
     /// First byte after the last valid record.
     valid_end: u64,
+    /// Entries that count and are not handed on yet.
+    group: Vec<Entry<'a>>,
 }
 
 /// Receives the entries that count, except commit records.
-pub(super) trait Sink: FnMut(&Entry<'_>) -> Result<(), String> {}
+pub(super) trait Sink: FnMut(&[Entry<'_>]) -> Result<(), String> {}
 
-impl<F: FnMut(&Entry<'_>) -> Result<(), String>> Sink for F {}
+impl<F: FnMut(&[Entry<'_>]) -> Result<(), String>> Sink for F {}
 
 impl Walk {
     pub(super) fn new(is_salvage: bool) -> Self {
@@ -169,31 +171,43 @@ impl Walk {
             counted: None,
             void_from: self.hole.as_ref().map(|_| BLOCK_BYTES as u64),
             valid_end: BLOCK_BYTES as u64,
+            group: Vec::new(),
         };
-        for piece in Reader::new(bytes, header.salt) {
+        let read = self.read_pieces(&mut place, header.salt, sink);
+        place.hand_on(sink).and(read)?;
+        self.leave(&place)
+    }
+
+    fn read_pieces(
+        &mut self,
+        place: &mut Place<'_>,
+        salt: u64,
+        sink: &mut impl Sink,
+    ) -> Result<(), RecoveryError> {
+        for piece in Reader::new(place.bytes, salt) {
             match piece {
                 Piece::Entry { offset, placed } => {
                     let is_next = place.void_from.is_none() && place.damage.is_none();
                     if is_next && Some(placed.lsn) == self.expected && placed.lsn < place.limit {
-                        self.count(&mut place, offset, &placed, sink)?;
-                    } else if !self.judge(&mut place, offset, &placed, sink)? {
+                        self.count(place, offset, &placed, sink)?;
+                    } else if !self.judge(place, offset, &placed, sink)? {
                         break;
                     }
                 }
                 Piece::Damage(damage) => place.damage = Some(damage),
-                Piece::End(end) => self.note_end(&place, end),
+                Piece::End(end) => self.note_end(place, end),
             }
         }
-        self.leave(&place)
+        Ok(())
     }
 
-    /// Hands on a record that counts.
+    /// Adds a record that counts to the group, and hands on a full group.
     #[inline]
-    fn count(
+    fn count<'a>(
         &mut self,
-        place: &mut Place<'_>,
+        place: &mut Place<'a>,
         offset: u64,
-        placed: &Placed<'_>,
+        placed: &Placed<'a>,
         sink: &mut impl Sink,
     ) -> Result<(), RecoveryError> {
         let end = offset.saturating_add(placed.bytes as u64);
@@ -210,7 +224,11 @@ impl Walk {
             return Ok(());
         }
         self.report.records += 1;
-        sink(&placed.entry).map_err(|reason| RecoveryError::Memory { reason })
+        place.group.push(placed.entry);
+        if place.group.len() == GROUP_ENTRIES {
+            place.hand_on(sink)?;
+        }
+        Ok(())
     }
 
     #[inline]
@@ -229,11 +247,11 @@ impl Walk {
     /// Handles a record that is not simply the next one. Returns whether the rest of the segment
     /// matters.
     #[cold]
-    fn judge(
+    fn judge<'a>(
         &mut self,
-        place: &mut Place<'_>,
+        place: &mut Place<'a>,
         offset: u64,
-        placed: &Placed<'_>,
+        placed: &Placed<'a>,
         sink: &mut impl Sink,
     ) -> Result<bool, RecoveryError> {
         let damage = place.damage.take();
@@ -497,6 +515,12 @@ impl Walk {
 }
 
 impl Place<'_> {
+    fn hand_on(&mut self, sink: &mut impl Sink) -> Result<(), RecoveryError> {
+        let taken = sink(&self.group);
+        self.group.clear();
+        taken.map_err(|reason| RecoveryError::Memory { reason })
+    }
+
     fn is_at_start(&self, damage: Damage) -> bool {
         self.counted.is_none() && damage.from == BLOCK_BYTES as u64
     }
@@ -523,6 +547,9 @@ const fn previous(lsn: Lsn) -> Lsn {
 fn not_as_written(name: FileName, from: u64, to: u64) -> String {
     format!("{name}: bytes {from} to {to} are damaged; no record is missing")
 }
+
+/// Entries that are handed on together.
+const GROUP_ENTRIES: usize = 32;
 
 /// Most warnings that are kept: a damaged disk could cause one for every record.
 const WARNINGS_MAX: usize = 100;
