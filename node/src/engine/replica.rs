@@ -549,7 +549,7 @@ impl Replica {
             let is_storing = !share.owed.is_empty();
             let at = if share.is_needed {
                 now.mono + HAND_OVER_PAUSE
-            } else if is_loose && (is_storing || records::has_records(slot, copies)) {
+            } else if is_loose && (is_storing || copies.has_records(slot)) {
                 // No host has asked for this copy, which may have what the others lack.
                 now.mono + RETRY
             } else {

@@ -316,6 +316,10 @@ impl Copies for Shard {
         self.store().walk(slot, 0, visit);
     }
 
+    fn has_records(&self, slot: Slot) -> bool {
+        self.store().has_records(slot)
+    }
+
     fn appended(&self) -> Lsn {
         self.appended()
     }

@@ -39,8 +39,7 @@ impl Replica {
             self.stop(slot);
             let share = self.slots.get_mut(slot);
             share.is_named = false;
-            share.is_needed =
-                copies.committed() < copies.appended() || records::has_records(slot, copies);
+            share.is_needed = copies.committed() < copies.appended() || copies.has_records(slot);
             share.is_owing = was_serving && share.is_needed;
             let asks_at = share.is_needed.then_some(now.mono + HAND_OVER_PAUSE);
             share.compare_at = asks_at;

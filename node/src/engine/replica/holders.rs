@@ -83,7 +83,7 @@ impl Replica {
                 report.lacking += u64::from(!are_level);
                 report.misplaced += u64::from(!share.is_named);
             } else if (share.follows.is_none() || share.is_offered) && !self.is_leaving {
-                report.loose += u64::from(super::records::has_records(slot, copies));
+                report.loose += u64::from(copies.has_records(slot));
             }
         }
         report
@@ -316,7 +316,7 @@ impl Replica {
         if is_over || self.is_leaving && copies.committed() < copies.appended() {
             return;
         }
-        if !super::records::has_records(slot, copies) {
+        if !copies.has_records(slot) {
             (share.is_owing, share.is_needed) = (false, false);
             return;
         }

@@ -77,6 +77,13 @@ pub trait Copies {
     /// Visits all records of a slot that the log has committed, in any order. Records that have
     /// ended may be among them.
     fn walk(&self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>));
+
+    /// Whether [`Copies::walk`] finds any record. One turn may ask this about all slots.
+    fn has_records(&self, slot: Slot) -> bool {
+        let mut has_any = false;
+        self.walk(slot, &mut |_| has_any = true);
+        has_any
+    }
     /// The lsn of the last record that was appended to the log.
     fn appended(&self) -> Lsn;
     /// The lsn of the last record that the log has committed.

@@ -22,13 +22,6 @@ fn walk(slot: Slot, at_ms: u64, copies: &impl Copies, mut visit: impl FnMut(&Rec
     });
 }
 
-/// Whether a slot has any records.
-pub(super) fn has_records(slot: Slot, copies: &impl Copies) -> bool {
-    let mut has_any = false;
-    copies.walk(slot, &mut |_| has_any = true);
-    has_any
-}
-
 /// A number that is equal for equal copies.
 pub(super) fn digest(slot: Slot, at_ms: u64, copies: &impl Copies) -> u64 {
     let mut sum = 0u64;
