@@ -167,6 +167,22 @@ pub fn parse(bytes: &[u8]) -> Parse<Request<'_>> {
     }
 }
 
+/// The key and the length of the request at the start of `bytes`, to prefetch its record. They are
+/// right only if [`parse`] accepts the request.
+#[inline]
+#[must_use]
+pub fn peek(bytes: &[u8]) -> Option<(Key, usize)> {
+    let (size, kind) = header(bytes).ok()??;
+    let head_bytes = if kind == DHT_PUT {
+        PUT_BYTES
+    } else {
+        KEYED_BYTES
+    };
+    let whole = bytes.get(..usize::from(size))?;
+    let key = whole.get(..head_bytes)?.last_chunk()?;
+    Some((Key::from_bytes(*key), whole.len()))
+}
+
 /// Reads a node's answer at the start of `bytes`.
 #[inline]
 #[must_use]

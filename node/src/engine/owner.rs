@@ -282,6 +282,7 @@ impl Owner {
     }
 
     /// Reads a key of this core.
+    #[inline]
     pub(super) fn read_here(&mut self, probe: Probe, key: &Key, now: Now) -> LocalRead<'_> {
         if self.shard.last_write(probe, key).is_some() || self.unconfirmed(key).is_some() {
             return LocalRead::Pending;
@@ -534,6 +535,7 @@ impl Owner {
         self.clock.next(now.wall_ms, write)
     }
 
+    #[inline]
     fn wait(&mut self, until: Until, terms: Terms, wanted: Wanted, held_bytes: usize) {
         // Expire slightly before the client's own deadline, so that it gets the reason and not a
         // bare timeout.
@@ -588,6 +590,7 @@ impl Owner {
         }
     }
 
+    #[inline]
     fn count_answer<V>(&mut self, terms: Terms, is_write: bool, answer: &Answer<V>, now: Now) {
         self.counters.failed_requests += u64::from(answer.is_failed());
         let latency = now.mono.saturating_sub(terms.since);

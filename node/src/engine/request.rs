@@ -88,12 +88,22 @@ impl Asker {
 impl Terms {
     /// The answer to send. If an earlier owner may have applied the write, a refusal becomes
     /// [`FailureCode::Unknown`], and the route of any other answer shows a timeout.
-    pub(super) fn settle<V>(&self, mut answer: Answer<V>) -> Answer<V> {
-        if let Some(route) = answer.route_mut().filter(|_| self.is_doubtful) {
+    #[inline]
+    pub(super) fn settle<V>(&self, answer: Answer<V>) -> Answer<V> {
+        if self.is_doubtful {
+            Self::doubt(answer)
+        } else {
+            answer
+        }
+    }
+
+    #[cold]
+    fn doubt<V>(mut answer: Answer<V>) -> Answer<V> {
+        if let Some(route) = answer.route_mut() {
             route.timeouts = route.timeouts.max(1);
         }
         let is_refusal = matches!(&answer, Answer::Failed(it) if it.code != FailureCode::Unknown);
-        if self.is_doubtful && is_refusal && !planted::is(Bug::TimeoutIsFailure) {
+        if is_refusal && !planted::is(Bug::TimeoutIsFailure) {
             return Answer::Failed(failure(FailureCode::Unknown));
         }
         answer

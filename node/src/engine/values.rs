@@ -45,6 +45,7 @@ impl Values {
     }
 
     /// The value at `span`, which was added to these values.
+    #[inline]
     #[must_use]
     pub fn get(&self, span: Span) -> &[u8] {
         &self.0[span.start..span.start + span.len]
@@ -63,6 +64,7 @@ impl Answers {
         }
     }
 
+    #[inline]
     pub(super) fn add(&mut self, ticket: Ticket, answer: Answer<&[u8]>) {
         let answer = answer.map(|value| self.values.add(value));
         self.items.push((ticket, answer));

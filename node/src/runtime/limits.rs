@@ -74,8 +74,9 @@ pub(crate) const BYTES_PER_WORK: usize = 512;
 pub(crate) const SLICES_PER_PASS: usize = 64;
 
 /// The same for clients that waited until fewer requests were in progress, and for those that
-/// waited for memory. They are served even if the turn is over.
-pub(crate) const ROOM_SLICES_PER_PASS: usize = 8;
+/// waited for memory. They are served even if the turn is over. Their writes form one batch of
+/// the log, so fewer of them would mean more and smaller writes to the disk.
+pub(crate) const ROOM_SLICES_PER_PASS: usize = 16;
 
 /// Steps of TLS handshakes before the event loop asks again. Each takes up to 0.2 ms.
 pub(crate) const HANDSHAKES_PER_PASS: usize = 2;

@@ -1,6 +1,6 @@
 //! Prefetches records into the CPU cache for the next requests of a connection.
 
-use proto::dht_api::{self, Parse, Request};
+use proto::dht_api::{self, Parse};
 use proto::key::Key;
 
 use crate::engine::core::Core;
@@ -12,59 +12,61 @@ use crate::runtime::limits::REQUESTS_ALLOWANCE;
 /// served: in a large store, a request costs mostly cache misses.
 #[derive(Default)]
 pub(crate) struct Ahead {
-    keys: [Option<(Key, Prepared)>; AHEAD_MAX],
-    count: usize,
+    requests: Vec<Seen>,
     next: usize,
+}
+
+/// A request that was looked at.
+pub(super) struct Seen {
+    pub(super) key: Key,
+    pub(super) prepared: Prepared,
+    /// The length of the request.
+    pub(super) bytes: usize,
 }
 
 impl Ahead {
     /// Prefetches for the next requests in `rest`, if the previous ones are served and `rest` is
-    /// long enough. `read` returns the key of the first request in the given bytes, and the length
-    /// of the request.
+    /// long enough. `read` gets the number of a request and the bytes that begin with it. It
+    /// returns the key and the length of the request.
+    #[inline]
     pub(crate) fn look(
         &mut self,
         core: &Core,
         mut rest: &[u8],
-        mut read: impl FnMut(&[u8]) -> Option<(Key, usize)>,
+        mut read: impl FnMut(usize, &[u8]) -> Option<(Key, usize)>,
     ) {
-        if self.next < self.count || rest.len() < AHEAD_BYTES_MIN {
+        if self.next < self.requests.len() || rest.len() < AHEAD_BYTES_MIN {
             return;
         }
-        (self.count, self.next) = (0, 0);
-        for next in &mut self.keys {
-            let Some((key, consumed)) = read(rest) else {
+        self.next = 0;
+        self.requests.clear();
+        self.requests.reserve(AHEAD_MAX);
+        for number in 0..AHEAD_MAX {
+            let Some((key, bytes)) = read(number, rest) else {
                 break;
             };
-            *next = Some((key, core.prepare(&key)));
-            rest = rest.get(consumed..).unwrap_or(&[]);
-            self.count += 1;
+            let prepared = core.prepare(&key);
+            self.requests.push(Seen {
+                key,
+                prepared,
+                bytes,
+            });
+            rest = rest.get(bytes..).unwrap_or(&[]);
         }
-        let keys = self.keys.iter().take(self.count);
-        keys.flatten().for_each(|(_, key)| core.warm(*key));
+        self.requests
+            .iter()
+            .for_each(|seen| core.warm(seen.prepared));
     }
 
-    /// The key of the current request, and where it is.
-    pub(crate) fn key(&self) -> Option<(Key, Prepared)> {
-        if self.next < self.count {
-            self.keys.get(self.next).copied().flatten()
-        } else {
-            None
-        }
+    /// The current request and its number, if it was looked at.
+    pub(super) fn current(&self) -> Option<(usize, &Seen)> {
+        self.requests.get(self.next).map(|seen| (self.next, seen))
     }
 
     /// Goes on to the next request.
     pub(crate) fn pass(&mut self) {
         self.next += 1;
     }
-}
-
-/// The key of the first message in `bytes`, and the length of the message.
-pub(super) fn first_key(bytes: &[u8]) -> Option<(Key, usize)> {
-    let Parse::Message { message, consumed } = dht_api::parse(bytes) else {
-        return None;
-    };
-    let (Request::Get { key } | Request::Put { key, .. }) = message;
-    Some((key, consumed))
 }
 
 /// The bytes of requests below which it does not pay to prefetch.

@@ -63,8 +63,7 @@ impl ApiConnections {
                 connection.queue.borrow_mut().end(number, encode);
             }
             Number::Write(number) => {
-                let is_stored = matches!(answer, Answer::Stored(_));
-                bump(&self.counts.failed_puts, u64::from(!is_stored));
+                self.counts.note_put(answer);
                 connection.queue.borrow_mut().end_write(number);
             }
             Number::Part(number) => {

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use monoio::time;
 use proto::key::Key;
+use proto::message::Answer;
+use proto::resp::Words;
 use proto::server_tls::ServerTls;
 use tokio::sync::oneshot;
 
@@ -16,6 +18,7 @@ use super::resp::Session;
 use super::resp::question::{Question, write_reply};
 use super::users::Users;
 use crate::config::Config;
+use crate::engine::request::AHEAD_MAX;
 use crate::runtime::cluster::Cluster;
 use crate::runtime::count::bump;
 use crate::runtime::deadlines::Watchdog;
@@ -37,6 +40,8 @@ pub(crate) struct ApiConnections {
     pub(super) questions: flume::Sender<Question>,
     /// The number of the next session.
     sessions: Cell<u64>,
+    /// The words of the next commands of the connection that is being served.
+    pub(super) words: RefCell<[Words; AHEAD_MAX]>,
     /// The users of the Redis protocol.
     users: RefCell<Users>,
     /// If it is set, these clients have to use TLS.
@@ -73,6 +78,16 @@ pub(crate) struct ApiCounts {
     pub(crate) displaced: Cell<u64>,
 }
 
+impl ApiCounts {
+    /// Counts a PUT of the DHT API if it has failed.
+    pub(super) fn note_put(&self, answer: &Answer<&[u8]>) {
+        bump(
+            &self.failed_puts,
+            u64::from(!matches!(answer, Answer::Stored(_))),
+        );
+    }
+}
+
 impl ApiConnections {
     pub(crate) fn new(
         shell: Rc<Shell>,
@@ -86,6 +101,7 @@ impl ApiConnections {
             lifetimes: Cell::new(Lifetimes::of(config)),
             cluster,
             questions,
+            words: RefCell::default(),
             sessions: Cell::default(),
             users: RefCell::new(Users::of(config)),
             tls: RefCell::new(tls),

@@ -9,10 +9,9 @@ use proto::key::Key;
 use proto::message;
 use proto::time::Now;
 
-use super::ahead::{Ahead, first_key};
+use super::ahead::Ahead;
 use super::connection::{ApiConnection, Served};
 use super::connections::ApiConnections;
-use super::lifetimes::Lifetimes;
 use super::ordered::{ApiQueue, Form, Number, load};
 use super::ticket::{ApiTicket, Front};
 use crate::engine::core::Core;
@@ -34,7 +33,6 @@ impl ApiConnection {
         let mut queue = self.queue.borrow_mut();
         let (mut gets, mut puts, mut hits, mut consumed) = (0, 0, 0, 0);
         let usual_bytes = connections.answer_bytes.get();
-        let lifetimes = connections.lifetimes.get();
         let unread = buffer.unread();
         let mut ahead = Ahead::default();
         let served = loop {
@@ -42,7 +40,7 @@ impl ApiConnection {
                 break Served::Paused;
             }
             let rest = unread.get(consumed..).unwrap_or(&[]);
-            ahead.look(core, rest, first_key);
+            ahead.look(core, rest, |_, bytes| dht_api::peek(bytes));
             let (request, length) = match dht_api::parse(rest) {
                 Parse::NeedMore => break Served::All,
                 Parse::Violation(reason) => {
@@ -69,7 +67,7 @@ impl ApiConnection {
                 }
                 Request::Put { value, .. } => {
                     *work += PUT_WORK + value.len() / BYTES_PER_WORK;
-                    let put = self.put(core, &mut queue, &request, (&mut room, lifetimes), now);
+                    let put = self.put(core, &mut queue, &request, (&mut room, connections), now);
                     put.map(|()| puts += 1)
                 }
             };
@@ -95,7 +93,7 @@ impl ApiConnection {
         core: &mut Core,
         queue: &mut ApiQueue,
         request: &Request<'_>,
-        (room, lifetimes): (&mut usize, Lifetimes),
+        (room, connections): (&mut usize, &ApiConnections),
         now: Now,
     ) -> Result<(), Served> {
         let Request::Put {
@@ -115,8 +113,12 @@ impl ApiConnection {
         }
         *room = room.checked_sub(load(value.len())).ok_or(Served::Full)?;
         let number = queue.next_write();
-        let request = message::Request::put(key, lifetimes.of_put(ttl_s), value);
-        let taker = core.handle_request(self.ticket(Number::Write(number)), request, now);
+        let ttl_s = connections.lifetimes.get().of_put(ttl_s);
+        let request = message::Request::put(key, ttl_s, value);
+        let ticket = self.ticket(Number::Write(number));
+        let taker = core.handle_or_answer(ticket, request, now, &mut |answer| {
+            connections.counts.note_put(answer);
+        });
         queue.start_write(number, key, value.len(), taker);
         Ok(())
     }
@@ -136,7 +138,8 @@ impl ApiConnection {
         if queue.must_read_wait(&key) {
             return Err(Served::Paused);
         }
-        let (_, prepared) = ahead.key().unwrap_or_else(|| (key, core.prepare(&key)));
+        let seen = ahead.current();
+        let prepared = seen.map_or_else(|| core.prepare(&key), |(_, seen)| seen.prepared);
         let slot = match core.read_local(prepared, &key, now) {
             LocalRead::Value(found) => {
                 let value = found.value;

@@ -274,7 +274,6 @@ impl ApiQueue {
 
     /// Adds a PUT with a value of `held_bytes`. `taker` has it.
     pub(crate) fn start_write(&mut self, number: u32, key: Key, held_bytes: usize, taker: Taker) {
-        self.write_bytes += held_bytes;
         let write = Write {
             number,
             key,
@@ -283,8 +282,10 @@ impl ApiQueue {
         };
         match taker {
             Taker::Shard | Taker::Core => self.shard_writes.push_back(write),
-            Taker::Elsewhere | Taker::Answered => self.writes.push(write),
+            Taker::Elsewhere => self.writes.push(write),
+            Taker::Answered => return,
         }
+        self.write_bytes += held_bytes;
     }
 
     /// Handles the end of a request. `encode` gets the key and the form, and writes the answer.
@@ -333,7 +334,10 @@ impl ApiQueue {
         let first = self.shard_writes.front().map_or(0, |write| write.number);
         let age = |number: u32| number.wrapping_sub(first);
         let writes = &mut self.shard_writes;
-        let index = writes.partition_point(|write| age(write.number) < age(number));
+        let index = match age(number) {
+            0 => 0,
+            wanted => writes.partition_point(|write| age(write.number) < wanted),
+        };
         let Some(write) = writes.get_mut(index).filter(|it| it.number == number) else {
             return false;
         };

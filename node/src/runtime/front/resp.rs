@@ -13,7 +13,6 @@ mod server;
 pub(crate) use server::REDIS_VERSION;
 
 use std::io::Write as _;
-use std::mem;
 use std::net::TcpStream;
 use std::rc::Rc;
 
@@ -36,13 +35,11 @@ use crate::engine::owner::{LocalRead, Prepared, whole_number};
 use crate::engine::request::{Taker, Ticket};
 use crate::runtime::cluster::Redirects;
 use crate::runtime::count::bump;
-use crate::runtime::limits::{BYTES_PER_WORK, REQUESTS_ALLOWANCE, SLICE_WORK};
+use crate::runtime::limits::{BYTES_PER_WORK, RECEIVE_BYTES_MIN, REQUESTS_ALLOWANCE, SLICE_WORK};
 use crate::runtime::receive_buffer::ReceiveBuffer;
 
 /// The state of a client's session.
 pub(crate) struct Session {
-    /// The words of the current command.
-    words: Words,
     /// The least length of the next command, of which only a part has arrived.
     next_bytes: usize,
     /// The number of the connection, the same for as long as it lives.
@@ -97,7 +94,6 @@ struct Turn<'a> {
 impl Session {
     pub(super) fn new(id: u64, users: &Users, is_local: bool, is_cluster: bool) -> Self {
         Self {
-            words: Words::default(),
             next_bytes: 0,
             id,
             name: Vec::new(),
@@ -152,6 +148,27 @@ fn first_key(bytes: &[u8], words: &mut Words) -> Option<(Key, usize)> {
     Some((Key::from_name(words.get(bytes, 1)), consumed))
 }
 
+/// Reads the command at the start of `bytes`, unless `ahead` has done that.
+#[inline]
+fn read_command<'a>(bytes: &[u8], ahead: &Ahead, words: &'a mut [Words]) -> (Parse, &'a Words) {
+    match ahead.current() {
+        Some((number, seen)) => (
+            Parse::Command {
+                consumed: seen.bytes,
+            },
+            &words[number],
+        ),
+        None => (resp::parse(bytes, &mut words[0]), &words[0]),
+    }
+}
+
+/// Frees the memory for the words of long commands, if `read` may have had any.
+fn free_words(words: &mut [Words], read: &[u8]) {
+    if read.len() > RECEIVE_BYTES_MIN {
+        words.iter_mut().for_each(|it| it.shrink_to(WORDS_KEPT));
+    }
+}
+
 /// Whether a client has sent more commands than it may always have in progress.
 pub(super) fn has_many(mut unread: &[u8]) -> bool {
     let mut words = Words::default();
@@ -201,7 +218,7 @@ impl ApiConnection {
     ) -> Served {
         let mut queue = self.queue.borrow_mut();
         let users = connections.users();
-        let mut words = mem::take(&mut session.words);
+        let mut words = connections.words.borrow_mut();
         session.next_bytes = 0;
         let unread = buffer.unread();
         let (mut consumed, mut commands) = (0, 0);
@@ -211,8 +228,9 @@ impl ApiConnection {
                 break Served::Paused;
             }
             let rest = unread.get(consumed..).unwrap_or(&[]);
-            ahead.look(core, rest, |bytes| first_key(bytes, &mut words));
-            let length = match resp::parse(rest, &mut words) {
+            ahead.look(core, rest, |at, bytes| first_key(bytes, &mut words[at]));
+            let (parse, words) = read_command(rest, &ahead, &mut *words);
+            let length = match parse {
                 Parse::NeedMore { bytes } => break session.await_bytes(bytes),
                 Parse::Violation(violation) => break tell(&mut queue, violation),
                 Parse::Command { consumed } => consumed,
@@ -230,8 +248,8 @@ impl ApiConnection {
                 queue: &mut queue,
                 session,
                 users: &users,
-                first_key: ahead.key(),
-                words: &words,
+                first_key: ahead.current().map(|(_, seen)| (seen.key, seen.prepared)),
+                words,
                 bytes: rest,
                 is_last: rest.len() == length,
                 now,
@@ -252,9 +270,8 @@ impl ApiConnection {
                 break Served::Finished;
             }
         };
+        free_words(&mut *words, unread);
         buffer.consume(consumed);
-        words.shrink_to(WORDS_KEPT);
-        session.words = words;
         self.note_load(&queue);
         bump(&connections.counts.commands, commands);
         served
@@ -297,8 +314,8 @@ impl<'a> Turn<'a> {
             }
             _ => {}
         }
-        let ends_transaction = matches!(command.name, "exec" | "discard" | "reset" | "quit");
-        if self.session.is_in_transaction && !ends_transaction {
+        let ends_transaction = || matches!(command.name, "exec" | "discard" | "reset" | "quit");
+        if self.session.is_in_transaction && !ends_transaction() {
             return server::no_transactions();
         }
         let is_read = command.access == Access::Role(Role::Read);
@@ -417,6 +434,7 @@ impl<'a> Turn<'a> {
     }
 
     /// Passes a request on a key to the core. Its answer is sent in this form.
+    #[inline]
     fn ask(&mut self, request: Request<&[u8]>, shape: Shape) -> Done {
         self.admit(&request)?;
         let reply = self.reply(shape);
@@ -432,6 +450,7 @@ impl<'a> Turn<'a> {
 
     /// Passes a write to the core. Its answer is often known at once, for example without a log and
     /// copies.
+    #[inline]
     fn write(&mut self, request: Request<&[u8]>, reply: Reply) {
         let ticket = self.ticket(Number::Asked(self.queue.next_asked()));
         let (queue, wall_ms) = (&mut *self.queue, self.now.wall_ms);
@@ -457,6 +476,7 @@ impl<'a> Turn<'a> {
     }
 
     /// Checks whether a request may start now.
+    #[inline]
     fn admit(&mut self, request: &Request<&[u8]>) -> Done {
         let bytes = request.value_bytes();
         check_length(bytes)?;
@@ -518,7 +538,7 @@ fn error(text: &str) -> Done {
     Err(Stop::Error(text.to_owned()))
 }
 
-/// Words for which a connection keeps memory.
+/// Words of a command for which memory is kept.
 const WORDS_KEPT: usize = 64;
 
 const NOT_WHOLE: &str = "ERR value is not an integer or out of range";
