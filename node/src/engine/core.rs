@@ -131,6 +131,7 @@ impl Core {
             operations_max: config.operations_max,
             bytes_max: config.operations_bytes_max,
             seed: seed.rotate_left(17) ^ u64::from(core),
+            hash_seed: config.shard.seed,
         };
         let owner = OwnerConfig {
             core,

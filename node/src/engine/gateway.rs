@@ -53,6 +53,8 @@ pub(super) struct GatewayConfig {
     pub(super) bytes_max: usize,
     /// The seed of the write ids.
     pub(super) seed: u64,
+    /// The secret seed of the hash table.
+    pub(super) hash_seed: u64,
 }
 
 /// The requests of one core to other nodes.
@@ -82,7 +84,7 @@ impl Gateway {
     pub(super) fn new(config: GatewayConfig, core: u8, tag: u8) -> Self {
         Self {
             operations: Operations::new(core, tag),
-            order: Order::default(),
+            order: Order::new(config.hash_seed),
             own_until: Duration::ZERO,
             outputs: VecDeque::new(),
             sweep: Sweep::default(),
@@ -407,6 +409,7 @@ impl Gateway {
 impl Gateway {
     /// Adds an operation, unless there are too many or their values take too much memory. Returns
     /// its number if it may begin now.
+    #[inline(always)]
     fn admit(&mut self, operation: Operation) -> Option<RequestId> {
         if !self.has_room(operation.held_bytes()) {
             self.counters.failed_requests += 1;
@@ -423,6 +426,7 @@ impl Gateway {
     }
 
     /// Removes an operation. The next requests of its client on the key may begin then.
+    #[inline(always)]
     fn remove(&mut self, number: RequestId) -> Option<Operation> {
         let operation = self.operations.remove(number)?;
         if let Some(line) = operation.line() {

@@ -310,7 +310,7 @@ fn core_plans(config: &Config) -> Result<Vec<CorePlan>, ServeError> {
     }
     let mut plans = Vec::new();
     for index in 0..config.shards {
-        let core = core_config(config, index, seed()?);
+        let core = core_config(config, index, seed()?, seed()?);
         let cpu = if is_pinned {
             cpus.get(usize::from(index)).copied()
         } else {
@@ -339,7 +339,8 @@ pub(super) fn renewal(config: &Config) -> CoreRenewal {
     }
 }
 
-fn core_config(config: &Config, core: u8, seed: u64) -> CoreConfig {
+/// Clients can learn about `seed` from the ids of their writes, so hash tables have their own.
+fn core_config(config: &Config, core: u8, seed: u64, hash_seed: u64) -> CoreConfig {
     let params = config.ring_params();
     let node = Peer::derive(&params, &config.advertise, 0).map_or(0, |peer| peer.id().high());
     CoreConfig {
@@ -360,7 +361,7 @@ fn core_config(config: &Config, core: u8, seed: u64) -> CoreConfig {
         shard: ShardConfig {
             memory_max: core_memory(config),
             tombstone_age_ms: u64::try_from(config.tombstone_age.as_millis()).unwrap_or(u64::MAX),
-            seed,
+            seed: hash_seed,
         },
         copies: ReplicaConfig {
             copies: usize::from(config.replication),

@@ -268,6 +268,7 @@ impl Operations {
 
     /// Adds an operation and returns its number. The caller makes sure that there are never more
     /// than [`OPERATIONS_MAX`].
+    #[inline(always)]
     pub(super) fn insert(&mut self, operation: Operation) -> RequestId {
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot {
@@ -315,6 +316,7 @@ impl Operations {
     }
 
     /// Removes the operation with this number.
+    #[inline(always)]
     pub(super) fn remove(&mut self, number: RequestId) -> Option<Operation> {
         let slot = self.slots.get_mut(slot_index(number))?;
         if slot.generation != number.sequence() {

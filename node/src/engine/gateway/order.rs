@@ -4,11 +4,12 @@
 //! repeated, and would be applied last. So the next one is only sent when the first one has ended.
 //! Reads need not wait for other reads.
 
-use std::collections::hash_map::Entry;
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
+use hashbrown::HashTable;
 use proto::key::Key;
 use proto::message::RequestId;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::engine::request::{Asker, Connection};
 
@@ -21,8 +22,10 @@ pub(super) fn line_of(asker: &Asker, key: &Key) -> Option<Line> {
 }
 
 /// The lines in which requests are in progress.
-#[derive(Default)]
-pub(super) struct Order(HashMap<Line, Requests>);
+pub(super) struct Order {
+    lines: HashTable<(Line, Requests)>,
+    seed: u64,
+}
 
 /// The requests of one line.
 #[derive(Default)]
@@ -47,9 +50,21 @@ impl Requests {
 }
 
 impl Order {
+    /// `seed` is secret, so that clients cannot choose keys whose hashes collide.
+    pub(super) const fn new(seed: u64) -> Self {
+        let lines = HashTable::new();
+        Self { lines, seed }
+    }
+
     /// Adds a request. Returns whether it may begin now.
     pub(super) fn join(&mut self, line: Line, number: RequestId, is_write: bool) -> bool {
-        let requests = self.0.entry(line).or_default();
+        let rehash = |(line, _): &(Line, _)| hash(line, self.seed);
+        let entry = self
+            .lines
+            .entry(hash(&line, self.seed), |it| it.0 == line, rehash);
+        let (_, requests) = entry
+            .or_insert_with(|| (line, Requests::default()))
+            .into_mut();
         let may_begin = requests.waiting.is_empty() && requests.begin(is_write);
         if !may_begin {
             requests.waiting.push_back((number, is_write));
@@ -59,7 +74,8 @@ impl Order {
 
     /// Whether a request of this line is in progress.
     pub(super) fn holds(&self, line: &Line) -> bool {
-        self.0.contains_key(line)
+        let found = self.lines.find(hash(line, self.seed), |it| it.0 == *line);
+        found.is_some()
     }
 
     /// Removes a request. Calls `begin` for each one that may begin now.
@@ -70,10 +86,11 @@ impl Order {
         is_write: bool,
         mut begin: impl FnMut(RequestId),
     ) {
-        let Entry::Occupied(mut entry) = self.0.entry(*line) else {
+        let hash = hash(line, self.seed);
+        let Ok(mut entry) = self.lines.find_entry(hash, |it| it.0 == *line) else {
             return;
         };
-        let requests = entry.get_mut();
+        let (_, requests) = entry.get_mut();
         let waiting = &mut requests.waiting;
         if let Some(at) = waiting.iter().position(|(it, _)| *it == number) {
             waiting.remove(at);
@@ -94,6 +111,10 @@ impl Order {
     }
 }
 
+fn hash((Connection(_, _, number), key): &Line, seed: u64) -> u64 {
+    xxh3_64_with_seed(key.as_bytes(), seed ^ number)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -109,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_write_waits_for_all_earlier_requests_and_a_read_for_writes() {
-        let mut order = Order::default();
+        let mut order = Order::new(1);
         let requests = [(1, false), (2, false), (3, true), (4, false), (5, false)];
         let begun =
             requests.map(|(number, is_write)| order.join(LINE, RequestId(number), is_write));
@@ -125,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_request_may_end_before_it_begins() {
-        let mut order = Order::default();
+        let mut order = Order::new(1);
         for number in 1..=3 {
             order.join(LINE, RequestId(number), number == 2);
         }

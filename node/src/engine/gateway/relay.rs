@@ -15,6 +15,7 @@ use crate::engine::request::{Asker, Terms};
 impl Gateway {
     /// A new operation. If another node relayed the request to this one, it is not relayed again,
     /// and it ends before the other node gives it up.
+    #[inline(always)]
     pub(super) fn operation(&self, asker: Asker, task: Task, position: Id, now: Now) -> Operation {
         let deadline = self.config.request_deadline;
         let (deadline, relay_at) = if asker.is_client() {
