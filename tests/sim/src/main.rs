@@ -3,6 +3,9 @@
 use clap::Parser;
 use sim::commands::Sim;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> anyhow::Result<()> {
     Sim::parse().run()
 }
