@@ -43,6 +43,11 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} refuses writes: its disk is full or has failed, see /readyz"
+      - alert: ChorditeTombstonesDropped
+        expr: increase(chordite_tombstones_dropped_total[15m]) > 0
+        labels: {severity: warn}
+        annotations:
+          summary: "{{ $labels.instance }} has no room for tombstones: deleted values may come back"
       - alert: ChorditeLogDamaged
         expr: chordite_wal_damaged > 0
         labels: {severity: warn}

@@ -87,6 +87,17 @@ pub enum ServeError {
         what: &'static str,
         error: io::Error,
     },
+    /// The disk failed while the node ran.
+    #[error(
+        "the log of shard {shard} failed: {reason}; this node has left the ring, so that other \
+         nodes serve its keys. Repair the disk and start it again"
+    )]
+    LogFailed {
+        /// The shard's number.
+        shard: usize,
+        /// The system's message, with the file.
+        reason: String,
+    },
     /// A worker thread ended by itself.
     #[error("a worker thread ended unexpectedly; this is a bug")]
     WorkerLost,
@@ -102,6 +113,7 @@ impl ServeError {
             Self::Reshard { error, .. } => error.exit(),
             Self::Log { error, .. } => recovery_exit(error),
             Self::LogFile { .. } | Self::Driver { .. } | Self::Memory { .. } => Exit::Usage,
+            Self::LogFailed { .. } => Exit::Storage,
             Self::Bind { .. } => Exit::Network,
             Self::System { .. } | Self::WorkerLost => Exit::Bug,
         }

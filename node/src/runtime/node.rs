@@ -45,6 +45,7 @@ mod reshard;
 mod ring_log;
 pub(crate) mod start;
 pub(crate) mod stop;
+mod store_watch;
 mod worker;
 
 pub(crate) struct Node {

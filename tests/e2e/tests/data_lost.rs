@@ -1,6 +1,6 @@
 //! The data folder, or a part of it, disappears under a running node. The node notices, refuses
 //! writes with the reason, and still answers reads. It acknowledges writes to a removed file for a
-//! moment at most.
+//! moment at most. If other nodes have copies, it leaves the ring.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use harness::deadline::secs;
 use harness::dht::{self, Client};
 use harness::durable::Durable;
+use harness::ring::Ring;
 use harness::workdir;
 use rustix::process::Signal;
 
@@ -48,6 +49,28 @@ fn a_segment_that_is_removed_ends_the_writes() {
     fs::remove_file(&segment).expect("the folder is writable");
     expect_refusal(&mut node, "was removed or replaced");
     node.serve().process.signal(Signal::TERM);
+}
+
+#[test]
+fn a_node_whose_log_has_failed_leaves_its_keys_to_the_others() {
+    let mut ring = Ring::start(3);
+    let keys: Vec<_> = (0..100).map(|at| dht::key(&at.to_string())).collect();
+    let victim = ring.owner(&ring.all(), &keys[0]);
+    let mut client = ring.client((victim + 1) % 3);
+    keys.iter().for_each(|key| client.write(key, b"old"));
+    fs::remove_dir_all(ring.nodes[victim].dir.join("data")).expect("it is there");
+    ring.wait_end(victim, secs(30));
+    assert!(
+        ring.log(victim)
+            .contains("the log failed: leaving the ring")
+    );
+    for key in &keys {
+        assert_eq!(client.read(key), Some(b"old".into()));
+        client.write(key, b"new");
+    }
+    ring.restart(victim);
+    ring.wait_ideal(&ring.all(), secs(30));
+    assert_eq!(ring.client(victim).read(&keys[0]), Some(b"new".into()));
 }
 
 /// A node that has written ten values, and its data folder.

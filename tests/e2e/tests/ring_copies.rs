@@ -9,6 +9,7 @@ use harness::http;
 use harness::native::{Native, Own};
 use harness::process::{Finished, Process};
 use harness::ring::Ring;
+use harness::serve::Serve;
 use harness::{binaries, dht};
 use proto::key::Key;
 use proto::message::copies::{Ask, Copied, Entry, Reply};
@@ -27,6 +28,23 @@ fn a_ring_that_is_ready_has_all_copies() {
         let reply = reply.expect("the node answers");
         assert_eq!(reply.status, 200, "{}", reply.body);
     }
+}
+
+#[test]
+fn a_node_warns_when_tombstones_have_no_room() {
+    let node = Serve::single("tombstones", &["shards = 1", "memory_max = 4MiB"]);
+    let client = redis::Client::open(format!("redis://{}/", node.plan.resp()));
+    let mut client = client
+        .and_then(|it| it.get_connection())
+        .expect("a connection");
+    for first in (0..20_000).step_by(1_000) {
+        let mut pipeline = redis::pipe();
+        for key in first..first + 1_000 {
+            pipeline.set(key, "value").del(key);
+        }
+        pipeline.exec(&mut client).expect("all answers");
+    }
+    node.wait_log(&["WARN", "tombstones had no room"]);
 }
 
 #[test]

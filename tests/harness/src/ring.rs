@@ -213,7 +213,8 @@ impl Ring {
         self.wait_end(index, secs(25));
     }
 
-    fn wait_end(&self, index: usize, limit: Duration) {
+    /// Waits until node `index` has ended.
+    pub fn wait_end(&self, index: usize, limit: Duration) {
         let pid = self.nodes[index].pid;
         deadline::until(&format!("the end of node {index}"), limit, || {
             (!process::runs(pid)).then_some(())

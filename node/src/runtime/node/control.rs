@@ -26,7 +26,7 @@ use crate::engine::replica::Copies as _;
 use crate::engine::replica::CopiesReport;
 use crate::engine::shard::{Phase, ShardCounters, ShardMemory};
 use crate::engine::store::ScanCursor;
-use crate::engine::wal::log::LogReport;
+use crate::engine::wal::log::{AppendError, LogReport};
 use crate::engine::wal::recovery::RecoveryReport;
 use crate::runtime::front::connections::ApiCounts;
 use crate::runtime::glob;
@@ -51,6 +51,8 @@ pub(crate) enum Call {
     Report(oneshot::Sender<CoreReport>),
     /// Give the core's part in the summary of the node.
     Summary(oneshot::Sender<Summary>),
+    /// Report the faults of the shard. This costs less than a whole report.
+    Health(oneshot::Sender<Health>),
     /// Apply new settings, and use new certificates for new links.
     Renew(Arc<Current>, oneshot::Sender<()>),
     /// Listen, and start or join the ring.
@@ -75,6 +77,33 @@ pub(crate) enum Call {
 
 /// The outcome of [`Call::Open`]. The error names the setting with the address that failed.
 pub(crate) type Opened = Result<(), (&'static str, io::Error)>;
+
+/// The faults of a shard.
+#[derive(Debug)]
+pub(crate) struct Health {
+    /// Why the log takes no writes until a restart.
+    pub(crate) log_failure: Option<String>,
+    /// Whether other hosts keep copies of its records.
+    pub(crate) has_copies: bool,
+    pub(crate) dropped_tombstones: u64,
+}
+
+impl Health {
+    fn of(core: &Core) -> Self {
+        let log_failure = match core.shard().phase() {
+            Phase::Open(LogReport {
+                refusal: Some(AppendError::Poisoned { reason }),
+                ..
+            }) => Some(reason),
+            _ => None,
+        };
+        Self {
+            log_failure,
+            has_copies: core.copies_config().copies > 1 && core.replica().places().has_others(),
+            dropped_tombstones: core.shard().memory().dropped_tombstones,
+        }
+    }
+}
 
 /// Some of the keys that a core serves.
 #[derive(Clone, Debug, Default)]
@@ -236,9 +265,8 @@ pub(crate) async fn serve(
             Call::Report(reply) => {
                 let _ = reply.send(CoreReport::of(connections));
             }
-            Call::Summary(reply) => {
-                let _ = reply.send(shell.look(Core::summary));
-            }
+            Call::Summary(reply) => drop(reply.send(shell.look(Core::summary))),
+            Call::Health(reply) => drop(reply.send(shell.look(Health::of))),
             Call::Renew(current, reply) => {
                 connections.renew(&current);
                 let _ = reply.send(());

@@ -26,6 +26,7 @@ use super::control::Call;
 use super::prepare;
 use super::reload::Reloader;
 use super::start::Startup;
+use super::store_watch;
 use super::{Node, Started};
 use crate::config::Config;
 use crate::engine::operators::AdminRequest;
@@ -68,7 +69,12 @@ where
         tokio::spawn(Arc::clone(&node.rate_limits).run_sweeps());
         tokio::spawn(reload_at_hangups(Arc::clone(&node), hangups));
         let lived = live(&node, &mut startup, &mut signals, &lost).await;
-        let end = *lived.as_ref().unwrap_or(&End::Stopped);
+        let end = match lived {
+            Ok(end) => end,
+            // The memory may have the last copy of some values.
+            Err(ServeError::LogFailed { .. }) => End::Retired,
+            Err(_) => End::Stopped,
+        };
         let lived = lived.map(|_| ());
         // Workers that still wait to start end when their channel closes.
         startup.go.clear();
@@ -105,7 +111,7 @@ enum End {
     Stopped,
     /// It was stopped together with the other nodes of its ring.
     StoppedWithAll,
-    /// An operator has retired it for good.
+    /// An operator has retired it, or its log has failed. All its values have to move.
     Retired,
 }
 
@@ -124,6 +130,7 @@ async fn live(
                 announce(node);
                 tokio::select! {
                     name = signals.next() => name,
+                    error = store_watch::run(node) => return Err(error),
                     () = node.retirement.begun.notified() => {
                         tracing::info!("an operator retires this node");
                         return Ok(End::Retired);

@@ -1,0 +1,40 @@
+//! Watches the shards of a running node for failed logs and for tombstones that had no room.
+
+use std::time::{Duration, Instant};
+
+use tokio::time::sleep;
+
+use super::Node;
+use super::control::Call;
+use crate::runtime::error::ServeError;
+
+/// Returns when a log has failed and other nodes have copies. The node has to leave the ring then:
+/// as long as it serves its keys, no client can write them. A node with the only copies stays,
+/// because it can still answer reads.
+pub(super) async fn run(node: &Node) -> ServeError {
+    let (mut told, mut tell_at) = (0, Instant::now());
+    loop {
+        sleep(LOOK_PAUSE).await;
+        let mut dropped = 0;
+        for shard in 0..node.cores.len() {
+            let Ok(health) = node.ask(shard, Call::Health).await else {
+                continue;
+            };
+            if let Some(reason) = health.log_failure.filter(|_| health.has_copies) {
+                tracing::error!(shard, "the log failed: leaving the ring");
+                return ServeError::LogFailed { shard, reason };
+            }
+            dropped += health.dropped_tombstones;
+        }
+        if dropped > told && Instant::now() >= tell_at {
+            tracing::warn!(
+                count = dropped - told,
+                "tombstones had no room, so deleted values may come back: raise memory_max"
+            );
+            (told, tell_at) = (dropped, Instant::now() + WARNING_PAUSE);
+        }
+    }
+}
+
+const LOOK_PAUSE: Duration = Duration::from_secs(2);
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
