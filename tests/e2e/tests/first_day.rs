@@ -198,7 +198,7 @@ fn a_client_that_watches_a_key_gets_each_new_value() {
     watcher
         .set_read_timeout(Some(secs(10)))
         .expect("a time limit");
-    let request = format!("GET /kv/fruit?watch=1 HTTP/1.1\r\nHost: {admin}\r\n\r\n");
+    let request = format!("GET /kv/fruit/watch HTTP/1.1\r\nHost: {admin}\r\n\r\n");
     watcher.write_all(request.as_bytes()).expect("it is sent");
     let mut lines = BufReader::new(watcher).lines();
     let mut wait_for = |text: &str| {

@@ -158,6 +158,19 @@ fn clients_have_the_rights_of_their_users() {
 
 /// Regression: a user who was removed went on to see each new value.
 #[test]
+fn a_name_may_end_with_watch() {
+    let node = Serve::single("http", &[]);
+    for name in ["watch", "wrist%2Fwatch"] {
+        let send =
+            |method, rest| http::send(node.plan.admin(), &format!("{method} /kv/{name}"), rest);
+        assert_eq!(send("PUT", "Content-Length: 4\r\n\r\ngold").status, 200);
+        assert_eq!(send("GET", "\r\n").body, "gold");
+    }
+    let refused = http::send(node.plan.admin(), "DELETE /kv/wrist/watch", "\r\n");
+    assert_eq!(refused.status, 400);
+}
+
+#[test]
 fn a_client_that_watches_a_key_has_to_ask_again_when_users_change() {
     let hash = |password: &str| Id::digest(&[password.as_bytes()]).to_string();
     let port = ports::reserve(1);

@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use axum::body::{Body, HttpBody as _, to_bytes};
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::extract::{self, Path, Query, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use axum::middleware::map_request;
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::{MethodRouter, get};
+use axum::routing::{self, MethodRouter};
 use http_body_util::LengthLimitError;
 use proto::key::Key;
 use proto::limits::VALUE_BYTES_MAX;
@@ -27,7 +28,19 @@ use crate::utc;
 
 /// The methods of `/kv/{key}`. HEAD is answered like GET, without the value.
 pub(super) fn methods() -> MethodRouter<Arc<Node>> {
-    get(read).put(write).post(create).delete(delete)
+    let writes = routing::put(write).post(create).delete(delete);
+    writes.route_layer(map_request(refuse_watch)).get(read)
+}
+
+/// Refuses a write to a path from which the client could not read the value.
+async fn refuse_watch(request: extract::Request) -> Result<extract::Request, Refusal> {
+    let name = request.uri().path().strip_prefix("/kv/");
+    if name.is_some_and(|name| name.ends_with(WATCH)) {
+        return Err(bad(
+            "/kv/KEY/watch takes only GET: if /watch is part of the name, write %2Fwatch",
+        ));
+    }
+    Ok(request)
 }
 
 #[derive(Deserialize)]
@@ -37,17 +50,25 @@ struct KeyQuery {
     watch: Option<String>,
 }
 
+/// The end of a path that asks for each new value.
+const WATCH: &str = "/watch";
+
 type KeyQueryResult = Result<Query<KeyQuery>, QueryRejection>;
 
 async fn read(
     State(node): State<Arc<Node>>,
     Path(text): Path<String>,
+    uri: Uri,
     query: KeyQueryResult,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
     let Query(query) = query.map_err(bad_query)?;
-    let key = key_of(&text, &query)?;
-    if is_on(query.watch.as_deref()) {
+    // A slash that the client has sent as %2F belongs to the name.
+    let watched = text
+        .strip_suffix(WATCH)
+        .filter(|_| uri.path().ends_with(WATCH));
+    let key = key_of(watched.unwrap_or(&text), &query)?;
+    if watched.is_some() || is_on(query.watch.as_deref()) {
         return watch::follow(node, key, &headers);
     }
     match ask(&node, Request::get(key)).await? {

@@ -1,4 +1,4 @@
-//! `/kv/KEY?watch=1`: tells a client each new value of a key as a server-sent event. The node asks
+//! `/kv/KEY/watch`: tells a client each new value of a key as a server-sent event. The node asks
 //! the owner once a second, so a value that is replaced sooner is left out.
 
 use std::convert::Infallible;
