@@ -305,6 +305,7 @@ impl<D: Dialect> Wire<D> {
         let mut pending = Pending::new(due.request, due.intended_ns, due.measured);
         if due.request.kind == Kind::Get {
             pending.stored_before = lane.data.must_exist(due.request.key);
+            pending.last_write = lane.data.last_write(due.request.key);
         }
         if due.request.kind == Kind::Put {
             lane.data.begin_write(due.request.key);

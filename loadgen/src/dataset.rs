@@ -119,11 +119,23 @@ impl Dataset {
         last.is_mixed &= last.under_way > 0;
     }
 
-    /// Whether key `index` must have the value of another write than `found`.
-    pub(crate) fn is_outdated(&self, index: u64, found: u64) -> bool {
+    /// The write whose value key `index` must have now; 0 if that is not known.
+    pub(crate) fn last_write(&self, index: u64) -> u64 {
         let last = self.last.get(index as usize);
         let last = last.map(|it| it.lock().unwrap_or_else(PoisonError::into_inner));
-        last.is_some_and(|last| last.sequence != 0 && found != 0 && last.sequence != found)
+        last.filter(|last| last.under_way == 0)
+            .map_or(0, |last| last.sequence)
+    }
+
+    /// Whether key `index` must have the value of another write than `found`.
+    pub(crate) fn is_outdated(&self, index: u64, found: u64) -> bool {
+        self.has_missed(index, self.last_write(index), found)
+    }
+
+    /// Whether a read has missed the write `last`, which was the last one when the read began. If
+    /// another write has begun since then, the read is not judged.
+    pub(crate) fn has_missed(&self, index: u64, last: u64, found: u64) -> bool {
+        last != 0 && found != 0 && found != last && self.last_write(index) == last
     }
 }
 
@@ -162,5 +174,10 @@ mod tests {
         assert!(!data.is_outdated(0, 4), "two writes at once have no order");
         write(6, true);
         assert!(data.is_outdated(0, 5));
+        data.begin_write(0);
+        assert!(!data.has_missed(0, 6, 7), "a read may see a new write");
+        data.end_write(0, 7, true);
+        assert!(!data.has_missed(0, 6, 6) && !data.has_missed(0, 6, 7));
+        assert!(data.has_missed(0, 7, 6));
     }
 }

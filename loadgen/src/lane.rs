@@ -141,8 +141,11 @@ impl<D: Dialect> Lane<D> {
                 let named = key.is_none_or(|key| key == self.data.key(request.key));
                 let verified = self.data.verify(request.key, value);
                 self.count_value(pending, named && verified.is_ok());
+                let seen = verified.unwrap_or(0);
                 if request.kind == Kind::Put {
-                    self.count_confirmed(pending, verified.unwrap_or(0));
+                    self.count_confirmed(pending, seen);
+                } else if self.data.has_missed(request.key, pending.last_write, seen) {
+                    self.recorder.borrow_mut().counts().old += 1;
                 }
                 self.finish(pending, now_ns, route);
                 self.write_after(pending, now_ns);

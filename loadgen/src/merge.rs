@@ -222,6 +222,7 @@ fn add_counts(sum: &mut IntervalStats, second: &IntervalStats) {
     sum.misdirected += second.misdirected;
     sum.unanswered_lookups += second.unanswered_lookups;
     sum.lost += second.lost;
+    sum.old += second.old;
     sum.wrong += second.wrong;
 }
 

@@ -229,6 +229,7 @@ impl Counts {
         self.wrong += other.wrong;
         self.absent += other.absent;
         self.lost += other.lost;
+        self.old += other.old;
         self.unsent += other.unsent;
         self.late += other.late;
         self.reconnects += other.reconnects;

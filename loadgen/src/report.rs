@@ -153,6 +153,9 @@ pub struct Counts {
     pub absent: u64,
     /// Those of `absent` whose key had a confirmed write and does not expire.
     pub lost: u64,
+    /// With churn: reads of a value that a confirmed write had replaced.
+    #[serde(default)]
+    pub old: u64,
     /// Requests that were due but never sent.
     pub unsent: u64,
     /// Answers that arrived after their deadline. Their requests count as timeouts.
@@ -265,6 +268,9 @@ pub struct IntervalStats {
     /// Reads of a key without a value, although a write of it was confirmed.
     #[serde(default)]
     pub lost: u64,
+    /// With churn: reads of a value that a confirmed write had replaced.
+    #[serde(default)]
+    pub old: u64,
     /// Values read that were never written to their key.
     #[serde(default)]
     pub wrong: u64,

@@ -228,6 +228,9 @@ impl Page {
             counts.late,
             counts.unsent,
         );
+        if counts.old > 0 {
+            line!(self, "{} reads found an old value", counts.old);
+        }
         if counts.superseded > 0 {
             line!(
                 self,

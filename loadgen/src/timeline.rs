@@ -130,6 +130,7 @@ fn figures(interval: &Interval, latency: &Histogram<u64>) -> IntervalStats {
         misdirected: interval.counts.misdirected,
         unanswered_lookups: interval.counts.unanswered_lookups,
         lost: interval.counts.lost,
+        old: interval.counts.old,
         wrong: interval.counts.wrong,
         ..IntervalStats::default()
     }

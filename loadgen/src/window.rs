@@ -19,6 +19,8 @@ pub(crate) struct Pending {
     pub(crate) measured: bool,
     /// Whether a write of the key was confirmed before, so that "absent" means lost.
     pub(crate) stored_before: bool,
+    /// With churn: the write that a read has to find, or 0.
+    pub(crate) last_write: u64,
     /// Whether the request gets its own answer. Otherwise the next answer completes it too.
     pub(crate) answered: bool,
     state: State,
@@ -39,6 +41,7 @@ impl Pending {
             sent_ns: u64::MAX,
             measured,
             stored_before: false,
+            last_write: 0,
             answered: true,
             state: State::Waiting,
         }

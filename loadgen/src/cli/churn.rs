@@ -58,6 +58,10 @@ struct NodeArgs {
     /// Mean time for which a node stays
     #[arg(long, value_parser = duration, default_value = "60s", value_name = "TIME")]
     session: Duration,
+    /// Time after which half of the nodes have ended, in place of --session
+    #[arg(long, value_parser = duration, value_name = "TIME")]
+    #[arg(conflicts_with_all = ["session", "script"])]
+    half_life: Option<Duration>,
     /// Shape of the Weibull distribution of these times; 1 is exponential
     #[arg(long, default_value_t = 1.0)]
     shape: f64,
@@ -78,6 +82,13 @@ pub(crate) enum Nodes {
     Fleet(SocketAddr),
     /// Those of a ring on other hosts.
     Elsewhere(Commands),
+}
+
+/// The mean of a Weibull distribution with this median.
+fn mean_session(median: Duration, shape: f64) -> Duration {
+    let scale = median.as_secs_f64() / std::f64::consts::LN_2.powf(1.0 / shape);
+    let mean = scale * libm::tgamma(1.0 + 1.0 / shape);
+    Duration::from_secs_f64(mean.min(f64::from(u32::MAX)))
 }
 
 impl ChurnArgs {
@@ -109,8 +120,12 @@ impl ChurnArgs {
         if !(0.1..=10.0).contains(&shape) {
             return Err(format!("--shape {shape} is not between 0.1 and 10").into());
         }
+        let half_life = self.nodes.half_life;
+        let session = half_life.map_or(session, |median| mean_session(median, shape));
         if session.is_zero() {
-            return Err(SetupError("--session must be above zero".to_owned()));
+            return Err(SetupError(
+                "--session and --half-life must be above zero".to_owned(),
+            ));
         }
         Ok(Course::Habits(Habits {
             session,
@@ -189,5 +204,11 @@ mod tests {
             assert!(error.contains(why), "{arguments}: {error}");
         }
         assert!(parse("--dev 3 --shape 0").unwrap().course().is_err());
+    }
+
+    #[test]
+    fn the_half_life_is_the_median_of_the_sessions() {
+        let mean = |shape| mean_session(Duration::from_secs(100), shape).as_secs();
+        assert_eq!([0.5, 1.0, 2.0].map(mean), [416, 144, 106]);
     }
 }

@@ -86,6 +86,7 @@ fn faults(summary: &Summary) -> Option<Plot> {
         count("lookups that named a wrong owner", |it| it.misdirected),
         count("lookups without an answer", |it| it.unanswered_lookups),
         count("values lost", |it| it.lost),
+        count("old values", |it| it.old),
         count("wrong values", |it| it.wrong),
     ];
     let plot = counts("faults", "Dead nodes, wrong owners and missing values");
