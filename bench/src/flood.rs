@@ -36,6 +36,8 @@ pub enum Kind {
     Strangers,
     /// DHT API: 8,000 connections that request large values and never read an answer
     NeverRead,
+    /// Redis port: 600 connections with 1,024 GETs in flight on each
+    Commands,
     /// Redis port: one connection that reads and writes ten values of 1 MiB a second each
     LongValues,
 }
@@ -64,6 +66,7 @@ impl Kind {
             Self::Pipelines => "pipelines",
             Self::Strangers => "strangers",
             Self::NeverRead => "never-read",
+            Self::Commands => "commands",
             Self::LongValues => "long-values",
         }
     }
@@ -73,7 +76,7 @@ impl Kind {
         match self {
             Self::Requests | Self::Pipelines | Self::NeverRead => Port::Api,
             Self::Lookups | Self::Hellos | Self::Strangers => Port::P2p,
-            Self::LongValues => Port::Resp,
+            Self::Commands | Self::LongValues => Port::Resp,
             Self::Idle => Port::All,
         }
     }
@@ -81,7 +84,7 @@ impl Kind {
     /// The default number of connections.
     const fn connections(self) -> u32 {
         match self {
-            Self::Requests => 600,
+            Self::Requests | Self::Commands => 600,
             Self::Idle => 1_200,
             Self::Lookups => 100,
             // Each connection is opened ten times a second.
@@ -127,7 +130,7 @@ impl Flood {
     pub fn carry_out(&self, ready: impl FnOnce()) -> Result<Outcome> {
         raise_descriptor_limit().context("cannot raise the limit of descriptors")?;
         match self.kind {
-            Kind::Requests => {
+            Kind::Requests | Kind::Commands => {
                 self.write_values(REQUESTS_KEYS, SMALL_BYTES)?;
                 ready();
                 return self.generate(&self.requests()?);
@@ -151,11 +154,23 @@ impl Flood {
         self.connections.unwrap_or(self.kind.connections())
     }
 
+    /// The protocol in which the flood reads and writes values.
+    const fn language(&self) -> Language {
+        match self.kind.port() {
+            Port::Resp => Language::Resp,
+            Port::Api | Port::P2p | Port::All => Language::Dht,
+        }
+    }
+
     fn requests(&self) -> Result<Run> {
         Ok(Run {
             connections: self.count(),
-            depth: 256,
-            ..self.run(Language::Dht, REQUESTS_KEYS)
+            depth: if self.kind == Kind::Commands {
+                1024
+            } else {
+                256
+            },
+            ..self.run(self.language(), REQUESTS_KEYS)
         })
     }
 
@@ -186,7 +201,7 @@ impl Flood {
             connections: 8,
             preload: true,
             length: Duration::from_millis(1),
-            ..self.run(Language::Dht, keys)
+            ..self.run(self.language(), keys)
         };
         self.generate(&run)
             .context("cannot write the values that the flood requests")

@@ -26,9 +26,12 @@ pub(super) fn keep(flood: &Flood, connections: u32, ready: impl FnOnce()) -> Res
     let words = match flood.kind {
         Kind::Hellos => client_hello::record()?,
         Kind::Pipelines | Kind::NeverRead => requests(),
-        Kind::Idle | Kind::Strangers | Kind::Requests | Kind::Lookups | Kind::LongValues => {
-            Vec::new()
-        }
+        Kind::Idle
+        | Kind::Strangers
+        | Kind::Requests
+        | Kind::Lookups
+        | Kind::Commands
+        | Kind::LongValues => Vec::new(),
     };
     let client = Rc::new(Client {
         kind: flood.kind,
@@ -123,7 +126,12 @@ impl Client {
                 self.ask(&mut writer).await;
                 true
             }
-            Kind::Idle | Kind::Strangers | Kind::Requests | Kind::Lookups | Kind::LongValues => {
+            Kind::Idle
+            | Kind::Strangers
+            | Kind::Requests
+            | Kind::Lookups
+            | Kind::Commands
+            | Kind::LongValues => {
                 self.read(&mut reader).await;
                 true
             }

@@ -28,6 +28,31 @@ fn many_requests_under_way_make_no_value_absent() {
 }
 
 #[test]
+fn pipelines_of_redis_clients_hold_up_no_other_one() {
+    let rig = Rig::of_three();
+    let target = rig.gateway().resp.to_string();
+    let mut flood = rig.flood("commands", &target, &[]);
+    judge_in_time(&mut flood, &["--target", &target, "--protocol", "resp"]);
+    stop(flood);
+    rig.judge_peak();
+    rig.judge_rest();
+}
+
+#[test]
+fn ten_thousand_connections_keep_no_http_client_out() {
+    let rig = Rig::of_three();
+    let admin = rig.gateway().admin;
+    let flood = rig.flood("idle", &admin.to_string(), &["--connections", "10000"]);
+    deadline::until("a new client is served", secs(15), || {
+        let reply = http::get(admin, "/kv/fruit", secs(5)).ok()?;
+        (reply.status == 404).then_some(())
+    });
+    stop(flood);
+    rig.judge_peak();
+    rig.judge_rest();
+}
+
+#[test]
 fn idle_connections_take_no_descriptor_from_the_log() {
     let Some(rig) = Rig::with_descriptors("1024") else {
         return;
