@@ -173,7 +173,13 @@ impl Cast {
     pub fn is_calm(&self) -> bool {
         let left = self.plan.left;
         let away = usize::from(left.crashes + left.sleeps);
-        away < self.plan.write_quorum && left.wipes == 0 && left.cuts == 0
+        // A new host cannot ask for the records if all others have left or are down.
+        let members = self.plan.hosts - self.plan.joiners.len();
+        let is_deserted = left.joins > 0
+            && away > 0
+            && away + usize::from(left.leaves) >= members
+            && left.leaves > 0;
+        !is_deserted && away < self.plan.write_quorum && left.wipes == 0 && left.cuts == 0
     }
 
     /// Whether one link may break, and no host can be away.
