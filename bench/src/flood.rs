@@ -140,6 +140,7 @@ impl Flood {
                 return self.generate(&self.lookups()?);
             }
             Kind::LongValues => {
+                self.write_values(LONG_KEYS, LONG_BYTES)?;
                 ready();
                 return self.generate(&self.long_values());
             }
@@ -180,7 +181,6 @@ impl Flood {
             value_bytes: LONG_BYTES,
             puts: 0.5,
             rate: Some(20.0),
-            preload: true,
             ..self.run(Language::Resp, LONG_KEYS)
         }
     }
