@@ -48,9 +48,9 @@ papers *options:
 churn *options:
     cargo run --release -p chordite-sim --bin sim -- churn {{options}}
 
-# kill -9 under load, restart, read everything back
-torture rounds="1000":
-    CHORDITE_ROUNDS={{rounds}} cargo test --release -p chordite-e2e -- --nocapture kill_rounds ring_kills
+# kill -9 under load, restart, read everything back; cut networks for 30 s (needs root)
+torture rounds="2500":
+    CHORDITE_ROUNDS={{rounds}} cargo test --release -p chordite-e2e -- --nocapture kill_rounds ring_kills ring_partition
 
 # The same with a power cut of a loop-mounted disk (needs root)
 power-cut rounds="1000":

@@ -1,6 +1,6 @@
 //! One core of a node. It passes each input to the state machine that it concerns (ring, router,
 //! gateway, owner or operators), and passes the outputs of these machines to each other and to the
-//! outbox. It decides nothing itself.
+//! outbox. It only chooses the way of a request, by the answers of these machines.
 //!
 //! Drain rule: after any call that takes `&mut self`, call [`Core::poll_output`] until it returns
 //! `None`, then [`Core::poll_timeout`], and call [`Core::handle_timeout`] when that moment comes.
