@@ -262,8 +262,9 @@ impl Rig {
 
     /// Checks how much the gateway has grown during the flood.
     fn judge_peak(&self) {
-        let grown = usage::peak_bytes(self.gateway().pid).expect("it lives")
-            - self.before[self.gateway].resident_bytes;
+        let peak = usage::peak_bytes(self.gateway().pid).expect("it lives");
+        // The kernel updates the peak lazily, so it may be below an earlier resident size.
+        let grown = peak.saturating_sub(self.before[self.gateway].resident_bytes);
         assert!(grown < PEAK_BYTES_MAX, "the gateway grew by {grown} bytes");
     }
 

@@ -32,7 +32,7 @@ fn a_ring_that_is_ready_has_all_copies() {
 
 #[test]
 fn a_node_warns_when_tombstones_have_no_room() {
-    let node = Serve::single("tombstones", &["shards = 1", "memory_max = 4MiB"]);
+    let node = Serve::single("tombstones", &["memory_max = 4MiB"]);
     let client = redis::Client::open(format!("redis://{}/", node.plan.resp()));
     let mut client = client
         .and_then(|it| it.get_connection())
