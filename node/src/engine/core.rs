@@ -561,10 +561,8 @@ impl Core {
         if is_late || !self.owner.can_change(&request, self.now) {
             return self.put_off(terms, request);
         }
-        match (
-            self.owner.handle_request(terms, &request, self.now),
-            on_answer,
-        ) {
+        let answer = self.owner.handle_request(terms, &request, self.now);
+        match (answer, on_answer) {
             (Some(answer), Some(on_answer)) => {
                 on_answer(&answer);
                 return Taker::Answered;
