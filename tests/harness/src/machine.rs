@@ -65,7 +65,9 @@ impl Revision {
         };
         Self {
             commit: git(&["rev-parse", "HEAD"]).unwrap_or_else(unknown),
-            modified: git(&["status", "--porcelain"]).is_some_and(|changes| !changes.is_empty()),
+            // A stored result does not change what the next run measures.
+            modified: git(&["status", "--porcelain", "--", ".", ":!results"])
+                .is_some_and(|changes| !changes.is_empty()),
         }
     }
 
