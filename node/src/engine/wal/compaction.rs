@@ -363,36 +363,23 @@ impl Window {
             if self.is_over {
                 return Next::End;
             }
-            let rest = self.buffer.as_bytes().get(self.next..self.batch_end);
-            match rest.map_or(Rest::Nothing, Rest::of) {
-                Rest::Record if !self.is_padding() => break,
-                Rest::Damage if !self.is_padding() => {
-                    return Next::Damage(self.base + self.next as u64);
-                }
-                Rest::Nothing | Rest::Record | Rest::Damage => {
-                    if let Some(next) = self.enter_batch() {
-                        return next;
-                    }
-                }
+            let damage = Next::Damage(self.base + self.next as u64);
+            if Entry::decode(self.rest(), self.segment.salt).is_some() {
+                return Entry::decode_trusted(self.rest()).map_or(damage, Next::Record);
             }
-        }
-        let rest = self.buffer.as_bytes().get(self.next..self.batch_end);
-        match Entry::decode(rest.unwrap_or(&[]), self.segment.salt) {
-            Some(placed) => Next::Record(placed),
-            None => Next::Damage(self.base + self.next as u64),
+            if !is_padding(self.rest()) {
+                return damage;
+            }
+            if let Some(next) = self.enter_batch() {
+                return next;
+            }
         }
     }
 
-    /// Whether the rest of the batch is padding, even if it is not zero: after a power cut a
-    /// recycled segment may hold old bytes there. If the rest was a damaged record instead, the lsn
-    /// of the next batch reveals it, and after the last batch the last lsn of the segment.
-    fn is_padding(&self) -> bool {
-        let rest = self
-            .buffer
-            .as_bytes()
-            .get(self.next..self.batch_end)
-            .unwrap_or(&[]);
-        rest.len() < BLOCK_BYTES && Entry::decode(rest, self.segment.salt).is_none()
+    /// The current batch from its next record on.
+    fn rest(&self) -> &[u8] {
+        let rest = self.buffer.as_bytes().get(self.next..self.batch_end);
+        rest.unwrap_or(&[])
     }
 
     /// Moves past the current record.
@@ -442,24 +429,12 @@ impl Window {
     }
 }
 
-/// The rest of a batch after its current record.
-enum Rest {
-    Record,
-    Nothing,
-    Damage,
-}
-
-impl Rest {
-    /// The length field of a record is never zero, and only zeros follow the last record.
-    fn of(rest: &[u8]) -> Self {
-        if rest.get(8..12).is_some_and(|length| length != [0; 4]) {
-            Self::Record
-        } else if rest.iter().all(|byte| *byte == 0) {
-            Self::Nothing
-        } else {
-            Self::Damage
-        }
-    }
+/// Whether the rest of a batch, which does not begin with a valid record, is padding. Less than a
+/// block need not be zero: after a power cut a recycled segment may hold old bytes there. If the
+/// rest was a damaged record instead, the lsn of the next batch reveals it, and after the last
+/// batch the last lsn of the segment.
+fn is_padding(rest: &[u8]) -> bool {
+    rest.len() < BLOCK_BYTES || rest.iter().all(|byte| *byte == 0)
 }
 
 const _: () = assert!(BUDGET_MAX as usize > ENTRY_BYTES_MAX + 2 * BLOCK_BYTES);
