@@ -502,6 +502,7 @@ impl Owner {
         show(found)
     }
 
+    #[inline(always)]
     fn write(
         &mut self,
         record: &Record<'_>,

@@ -24,7 +24,7 @@ use proto::time::Now;
 
 use self::commands::{Access, Command};
 use self::reply::{Reply, Shape};
-use super::ahead::Ahead;
+use super::ahead::{Ahead, Seen};
 use super::connection::{ApiConnection, Protocol, Served};
 use super::connections::ApiConnections;
 use super::ordered::{ApiQueue, Form, Number, load};
@@ -79,7 +79,7 @@ struct Turn<'a> {
     session: &'a mut Session,
     users: &'a Users,
     /// The second word as a key, and where that key is, if that is known already.
-    first_key: Option<(Key, Prepared)>,
+    first_key: Option<&'a Seen>,
     /// The words of the command, and the bytes that they lie in.
     words: &'a Words,
     bytes: &'a [u8],
@@ -248,7 +248,7 @@ impl ApiConnection {
                 queue: &mut queue,
                 session,
                 users: &users,
-                first_key: ahead.current().map(|(_, seen)| (seen.key, seen.prepared)),
+                first_key: ahead.current().map(|(_, seen)| seen),
                 words,
                 bytes: rest,
                 is_last: rest.len() == length,
@@ -358,22 +358,18 @@ impl<'a> Turn<'a> {
 
     fn key(&self, index: usize) -> Key {
         match self.first_key {
-            Some((key, _)) if index == 1 => key,
+            Some(seen) if index == 1 => seen.key,
             _ => Key::from_name(self.word(index)),
         }
     }
 
     /// A word as a key, and where that key is.
-    fn prepare(&mut self, index: usize) -> (Key, Prepared) {
+    fn prepare(&self, index: usize) -> (Key, Prepared) {
         if let Some(first) = self.first_key.filter(|_| index == 1) {
-            return first;
+            return (first.key, first.prepared);
         }
         let key = self.key(index);
-        let prepared = (key, self.core.prepare(&key));
-        if index == 1 {
-            self.first_key = Some(prepared);
-        }
-        prepared
+        (key, self.core.prepare(&key))
     }
 
     /// A word that is a whole number.
@@ -434,7 +430,7 @@ impl<'a> Turn<'a> {
     }
 
     /// Passes a request on a key to the core. Its answer is sent in this form.
-    #[inline]
+    #[inline(always)]
     fn ask(&mut self, request: Request<&[u8]>, shape: Shape) -> Done {
         self.admit(&request)?;
         let reply = self.reply(shape);
@@ -476,7 +472,7 @@ impl<'a> Turn<'a> {
     }
 
     /// Checks whether a request may start now.
-    #[inline]
+    #[inline(always)]
     fn admit(&mut self, request: &Request<&[u8]>) -> Done {
         let bytes = request.value_bytes();
         check_length(bytes)?;
