@@ -548,7 +548,8 @@ impl Core {
             let is_new = terms.since == self.now.mono;
             match (terms.asker, &request.action) {
                 (Asker::Front { ticket, .. }, Action::Get) if is_new => {
-                    self.outbox.mail_read(core, ticket, request.key);
+                    self.outbox
+                        .mail_read(core, ticket, request.key, request.slot());
                 }
                 _ => self.outbox.mail_request(core, terms, request),
             }

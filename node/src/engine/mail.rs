@@ -8,6 +8,7 @@ use proto::frame::Header;
 use proto::key::Key;
 use proto::message::{Answer, ReplyTo, Request, Role};
 use proto::peer::NodeName;
+use proto::slot::Slot;
 
 use super::request::{Asker, Terms, Ticket};
 use super::values::{Answers, Span, Usual, Values};
@@ -23,7 +24,7 @@ pub struct Parcel {
     pub values: Values,
     /// GETs of the sending core's own servers, which come after the mail. They need less room here
     /// than as a [`Mail::Request`]: with many cores, most GETs travel this way.
-    pub reads: Vec<(Ticket, Key)>,
+    pub reads: Vec<(Ticket, Key, Slot)>,
     /// Answers to requests of the receiving core's own servers.
     pub answers: Answers,
 }

@@ -8,6 +8,7 @@ use proto::frame::RELAYED;
 use proto::key::Key;
 use proto::message::{Answer, Message, ReplyTo, Request, RequestId};
 use proto::peer::NodeName;
+use proto::slot::Slot;
 
 use super::mail::{Mail, Parcel};
 use super::output::Output;
@@ -128,8 +129,8 @@ impl Outbox {
     }
 
     /// Sends a GET of one of this core's own servers to the core that has its key.
-    pub(super) fn mail_read(&mut self, to: u8, ticket: Ticket, key: Key) {
-        self.parcel(to).reads.push((ticket, key));
+    pub(super) fn mail_read(&mut self, to: u8, ticket: Ticket, key: Key, slot: Slot) {
+        self.parcel(to).reads.push((ticket, key, slot));
     }
 
     /// Adds an output and returns its index.

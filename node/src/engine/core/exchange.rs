@@ -9,6 +9,7 @@ use proto::frame::Frame;
 use proto::key::Key;
 use proto::message::copies::Reply;
 use proto::message::{Answer, FailureCode, LookupMode, Message, ReplyTo, Request, RequestId, Role};
+use proto::slot::Slot;
 use proto::time::Now;
 
 use super::{Core, TAG_COPIES};
@@ -41,18 +42,20 @@ impl Core {
 
     /// Answers GETs of the servers of core `from`. The records are prefetched together, so that
     /// their cache misses overlap.
-    fn take_reads(&mut self, from: u8, reads: &[(Ticket, Key)]) {
+    fn take_reads(&mut self, from: u8, reads: &[(Ticket, Key, Slot)]) {
         let mut probes = [None; AHEAD_MAX];
-        for (probe, (_, key)) in probes.iter_mut().zip(reads) {
+        for (probe, (_, key, _)) in probes.iter_mut().zip(reads) {
             *probe = Some(self.shard().prepare(key));
         }
         let found = probes.iter().flatten();
         found.for_each(|probe| self.shard().warm(*probe));
         let answers = &mut self.outbox.parcel(from).answers;
         let mut waiting = Vec::new();
-        for (probe, (ticket, key)) in probes.into_iter().flatten().zip(reads) {
-            let may_wait = self.gateway.may_own(self.now);
-            if may_wait || !self.owner.is_serving(&mut Request::<()>::get(*key)) {
+        let may_wait = self.gateway.may_own(self.now);
+        for (probe, (ticket, key, slot)) in probes.into_iter().flatten().zip(reads) {
+            let mut request = Request::<()>::get(*key);
+            request.slot = Some(*slot);
+            if may_wait || !self.owner.is_serving(&mut request) {
                 waiting.push((*ticket, *key));
                 continue;
             }
@@ -127,7 +130,7 @@ impl Core {
             | Mail::View(_)
             | Mail::Close { .. } => true,
         });
-        for (ticket, _) in reads.drain(..) {
+        for (ticket, ..) in reads.drain(..) {
             let answer = Answer::Failed(failure(FailureCode::Overloaded));
             self.pass_answer(self.front(ticket), answer);
         }
