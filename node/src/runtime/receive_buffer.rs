@@ -75,16 +75,16 @@ impl ReceiveBuffer {
         self.resize();
         let bytes = std::mem::take(&mut self.bytes);
         let filled = bytes.bytes_init();
-        bytes.slice_mut(filled..)
+        // The kernel copies a whole receive before this core can do anything else.
+        let end = bytes.capacity().min(filled + RECEIVE_BYTES_MAX);
+        bytes.slice_mut(filled..end)
     }
 
     /// Takes the buffer back, with the bytes that were received.
     pub(crate) fn put_back(&mut self, lent: SliceMut<Vec<u8>>) {
-        let start = lent.begin();
         self.bytes = lent.into_inner();
-        let received = self.bytes.len().saturating_sub(start);
         self.was_filled = self.bytes.len() == self.bytes.capacity();
-        let is_small = received * 4 <= self.bytes.capacity();
+        let is_small = self.bytes.len() * 4 <= self.bytes.capacity();
         self.small_receives = if is_small { self.small_receives + 1 } else { 0 };
     }
 
@@ -156,5 +156,15 @@ mod tests {
             buffer.consume(1);
         }
         assert_eq!(buffer.bytes.capacity(), RECEIVE_BYTES_MIN);
+    }
+
+    #[test]
+    fn a_long_message_is_received_in_parts() {
+        let mut buffer = ReceiveBuffer::default();
+        let message = vec![7; proto::resp::COMMAND_BYTES_MAX];
+        while buffer.unread().len() < message.len() {
+            let rest = &message[buffer.unread().len()..];
+            assert!(receive(&mut buffer, rest) <= RECEIVE_BYTES_MAX);
+        }
     }
 }
