@@ -40,7 +40,8 @@ impl Turns<'_> {
             .arg(running.flood_targets(kind, load.through)?.join(","))
             .args(["--seconds", &length.as_secs_f64().to_string()])
             .arg("--identity")
-            .arg(ring.identity());
+            .arg(ring.identity())
+            .on_core(self.scenario.generator_core);
         if let Some(connections) = load.flood_connections {
             flood = flood.args(["--connections", &connections.to_string()]);
         }
