@@ -296,9 +296,9 @@ struct CorePlan {
 fn core_plans(config: &Config) -> Result<Vec<CorePlan>, ServeError> {
     let cpus = core_affinity::get_core_ids().unwrap_or_default();
     let shards = usize::from(config.shards);
-    // Pin the threads only if the node uses every CPU. Otherwise the threads of several nodes on
-    // one host would all be pinned to the same first CPUs.
-    let is_pinned = shards == cpus.len();
+    // Pin only threads that poll: a pinned thread waits whenever another one has its CPU. The node
+    // also has to use every CPU, or several nodes on one host would all take the same first CPUs.
+    let is_pinned = config.busy_poll_us > 0 && shards == cpus.len();
     let mut busy_poll = Duration::from_micros(u64::from(config.busy_poll_us));
     if !busy_poll.is_zero() && shards > cpus.len() {
         let (cpus, shards) = (cpus.len(), shards);
