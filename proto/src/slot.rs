@@ -34,6 +34,7 @@ impl Slot {
     }
 
     /// The slot of a name without `{`, or of the part between `{` and `}`.
+    #[inline]
     pub(crate) fn of_bytes(bytes: &[u8]) -> Self {
         Self::new(CHECKSUM.checksum(bytes))
     }
@@ -56,7 +57,13 @@ impl Slot {
     #[inline]
     #[must_use]
     pub fn core(self, cores: u8) -> u8 {
-        let core = self.0 % u16::from(cores.max(1));
+        let cores = u16::from(cores.max(1));
+        // A division is slow, and most nodes do not need it.
+        let core = if cores.is_power_of_two() {
+            self.0 & (cores - 1)
+        } else {
+            self.0 % cores
+        };
         u8::try_from(core).unwrap_or(0)
     }
 }

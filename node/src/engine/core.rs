@@ -16,7 +16,7 @@ use proto::chord::{ChordConfig, Ring, Router, RouterConfig};
 use proto::copy_rules::Zone;
 use proto::id::Id;
 use proto::key::Key;
-use proto::message::{Action, Answer, FailureCode, LookupMode, Request, RequestIds};
+use proto::message::{Answer, LookupMode, Request, RequestIds};
 use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -31,7 +31,7 @@ use super::outbox::Outbox;
 use super::output::Output;
 use super::owner::{LocalRead, Owner, OwnerConfig, Prepared, Serving};
 use super::replica::{CopiesReport, Replica, ReplicaConfig};
-use super::request::{Asker, OnAnswer, Taker, Terms, Ticket, failure};
+use super::request::{Asker, OnAnswer, Taker, Terms, Ticket};
 use super::shard::{Shard, ShardConfig};
 use super::wal::disk::DiskDone;
 use super::wal::recovery::FoundFile;
@@ -220,6 +220,7 @@ impl Core {
 
     /// Handles a client's request to one of this core's own servers (DHT API or admin), which gets
     /// an answer in `Output::Answers`. Returns the part of the system that has the request now.
+    #[inline(always)]
     pub fn handle_request(&mut self, ticket: Ticket, request: Request<&[u8]>, now: Now) -> Taker {
         self.now = now;
         self.take_request(self.front(ticket), request, None)
@@ -488,6 +489,7 @@ impl Core {
     }
 
     /// Serves a client's request, or one that another node relays.
+    #[inline(always)]
     fn take_request(
         &mut self,
         asker: Asker,
@@ -528,6 +530,7 @@ impl Core {
 
     /// Serves a request on a key of this node, here or on the key's core. If the answer is known at
     /// once, `on_answer` gets it.
+    #[inline(always)]
     fn serve(
         &mut self,
         terms: Terms,
@@ -536,25 +539,18 @@ impl Core {
     ) -> Taker {
         let core = self.owner.core_of(&mut request);
         if core != self.config.core {
-            if self.handed_over.1 >= self.config.operations_max {
-                let answer = terms.settle(Answer::Failed(failure(FailureCode::Overloaded)));
-                self.outbox.answer(terms.asker, answer);
-                return Taker::Elsewhere;
-            }
-            self.counters.mailbox_hops += 1;
-            self.handed_over.0 += usize::from(terms.asker.is_client());
-            self.handed_over.1 += 1;
-            // A read that has waited already keeps its deadline, so its terms travel with it.
-            let is_new = terms.since == self.now.mono;
-            match (terms.asker, &request.action) {
-                (Asker::Front { ticket, .. }, Action::Get) if is_new => {
-                    self.outbox
-                        .mail_read(core, ticket, request.key, request.slot());
-                }
-                _ => self.outbox.mail_request(core, terms, request),
-            }
-            return Taker::Core;
+            return self.hand_over(core, terms, request);
         }
+        self.serve_here(terms, request, on_answer)
+    }
+
+    /// Serves a request on a key of this core.
+    fn serve_here(
+        &mut self,
+        terms: Terms,
+        mut request: Request<&[u8]>,
+        on_answer: Option<OnAnswer<'_>>,
+    ) -> Taker {
         if !self.owner.is_serving(&mut request) {
             return self.turn_away(terms, request);
         }

@@ -107,6 +107,7 @@ impl Gateway {
     }
 
     /// Checks a request, and gives a new write its id. The error says why it is refused.
+    #[inline(always)]
     pub(super) fn accept(
         &mut self,
         asker: Asker,

@@ -31,7 +31,7 @@ pub struct Parcel {
 
 impl Parcel {
     pub(super) fn with_room(from: u8, usual: Usual<5>) -> Self {
-        let [mail, bytes, reads, answers, answer_bytes] = usual.0;
+        let [mail, bytes, reads, answers, answer_bytes] = usual.room();
         Self {
             from,
             mail: Vec::with_capacity(mail),

@@ -129,6 +129,7 @@ impl Outbox {
     }
 
     /// Sends a GET of one of this core's own servers to the core that has its key.
+    #[inline]
     pub(super) fn mail_read(&mut self, to: u8, ticket: Ticket, key: Key, slot: Slot) {
         self.parcel(to).reads.push((ticket, key, slot));
     }
@@ -192,17 +193,21 @@ impl Outbox {
     }
 
     /// The mail of this turn for another core.
+    #[inline]
     pub(super) fn parcel(&mut self, to: u8) -> &mut Parcel {
-        let index = self.mails[usize::from(to)].unwrap_or_else(|| {
-            let parcel = Parcel::with_room(self.core, self.usual_mail);
-            let index = self.push(Output::Mail { to, parcel });
-            self.mails[usize::from(to)] = Some(index);
-            index
-        });
+        let index = self.mails[usize::from(to)].unwrap_or_else(|| self.begin_parcel(to));
         match &mut self.queue[index - self.popped] {
             Output::Mail { parcel, .. } => parcel,
             other => unreachable!("an output with mail was expected, not {other:?}"),
         }
+    }
+
+    #[cold]
+    fn begin_parcel(&mut self, to: u8) -> usize {
+        let parcel = Parcel::with_room(self.core, self.usual_mail);
+        let index = self.push(Output::Mail { to, parcel });
+        self.mails[usize::from(to)] = Some(index);
+        index
     }
 
     fn answers(&mut self) -> &mut Answers {

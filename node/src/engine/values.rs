@@ -58,13 +58,14 @@ impl Values {
 
 impl Answers {
     pub(super) fn with_room(usual: Usual<2>) -> Self {
+        let [items, bytes] = usual.room();
         Self {
-            items: Vec::with_capacity(usual.0[0]),
-            values: Values::with_capacity(usual.0[1]),
+            items: Vec::with_capacity(items),
+            values: Values::with_capacity(bytes),
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn add(&mut self, ticket: Ticket, answer: Answer<&[u8]>) {
         let answer = answer.map(|value| self.values.add(value));
         self.items.push((ticket, answer));
@@ -83,10 +84,19 @@ impl Answers {
 }
 
 impl<const N: usize> Usual<N> {
+    /// The room for new lists. It has few different sizes, so that the allocator reuses memory that
+    /// is still in the cache.
+    pub(super) fn room(self) -> [usize; N] {
+        self.0.map(|length| match length {
+            0 => 0,
+            _ => length.next_power_of_two(),
+        })
+    }
+
     /// Learns the lengths of other lists. The greatest of the last few counts.
     pub(super) fn learn(&mut self, lengths: [usize; N]) {
         for (usual, length) in self.0.iter_mut().zip(lengths) {
-            *usual = length.max(*usual - *usual / 4);
+            *usual = length.max(*usual - usual.div_ceil(4));
         }
     }
 }

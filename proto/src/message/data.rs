@@ -225,6 +225,7 @@ impl<V> Answer<V> {
     }
 
     /// The same answer with its value in another form.
+    #[inline(always)]
     pub fn map<W>(self, form: impl FnOnce(V) -> W) -> Answer<W> {
         match self {
             Self::Stored(stored) => Answer::Stored(stored),

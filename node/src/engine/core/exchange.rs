@@ -8,7 +8,9 @@ use proto::codec::{self, kind};
 use proto::frame::Frame;
 use proto::key::Key;
 use proto::message::copies::Reply;
-use proto::message::{Answer, FailureCode, LookupMode, Message, ReplyTo, Request, RequestId, Role};
+use proto::message::{
+    Action, Answer, FailureCode, LookupMode, Message, ReplyTo, Request, RequestId, Role,
+};
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -38,6 +40,34 @@ impl Core {
             self.handed_over.1 -= ended;
             self.outbox.push(Output::Answers(parcel.answers));
         }
+    }
+
+    /// Sends a request to the core that has its key.
+    #[inline(always)]
+    pub(super) fn hand_over(
+        &mut self,
+        core: u8,
+        terms: Terms,
+        mut request: Request<&[u8]>,
+    ) -> Taker {
+        if self.handed_over.1 >= self.config.operations_max {
+            let answer = terms.settle(Answer::Failed(failure(FailureCode::Overloaded)));
+            self.outbox.answer(terms.asker, answer);
+            return Taker::Elsewhere;
+        }
+        self.counters.mailbox_hops += 1;
+        self.handed_over.0 += usize::from(terms.asker.is_client());
+        self.handed_over.1 += 1;
+        // A read that has waited already keeps its deadline, so its terms travel with it.
+        let is_new = terms.since == self.now.mono;
+        match (terms.asker, &request.action) {
+            (Asker::Front { ticket, .. }, Action::Get) if is_new => {
+                self.outbox
+                    .mail_read(core, ticket, request.key, request.slot());
+            }
+            _ => self.outbox.mail_request(core, terms, request),
+        }
+        Taker::Core
     }
 
     /// Answers GETs of the servers of core `from`. The records are prefetched together, so that

@@ -82,7 +82,7 @@ impl ApiConnections {
 
     /// Lets a connection go on after some of its requests were answered.
     pub(super) fn go_on(&self, connection: &ApiConnection) {
-        if connection.queue.borrow().has_output() {
+        if connection.queue.borrow().may_send() {
             connection.writer.notify();
         }
         connection.account();

@@ -238,7 +238,7 @@ impl ApiConnection {
             shell.settle_decided();
         };
         self.is_paused.set(served == Served::Paused);
-        if self.queue.borrow().has_output() {
+        if self.queue.borrow().may_send() {
             self.writer.notify();
         }
         self.set_received(buffer.capacity());

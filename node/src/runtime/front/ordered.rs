@@ -175,6 +175,12 @@ impl ApiQueue {
         }
         let start = self.held.len();
         encode(&mut self.held);
+        let last = self.asked.back_mut().and_then(|last| last.answer.as_mut());
+        if let Some(place) = last.filter(|place| place.end == start) {
+            // Both answers leave together.
+            place.end = self.held.len();
+            return;
+        }
         self.asked.push_back(Asked {
             key: NO_KEY,
             form: Form::Dht,
@@ -315,8 +321,12 @@ impl ApiQueue {
         self.values_waiting -= usize::from(asked.form.has_value());
         self.write_bytes -= asked.held_bytes as usize;
         self.near -= usize::from(std::mem::take(&mut asked.is_near));
-        asked.answer = Some(if is_first { 0..0 } else { start..out.len() });
-        self.release();
+        if is_first {
+            self.pop_asked();
+            self.release();
+        } else {
+            asked.answer = Some(start..out.len());
+        }
     }
 
     pub(crate) fn end_write(&mut self, number: u32) {
@@ -381,12 +391,17 @@ impl ApiQueue {
         !self.output.is_empty()
     }
 
+    /// Whether the writer may take these answers now: see [`ApiQueue::hand`].
+    pub(crate) fn may_send(&self) -> bool {
+        self.has_output() && self.near == 0
+    }
+
     /// Gives the collected answers to the writer in exchange for an emptied buffer.
     pub(crate) fn take_output(&mut self, emptied: &mut Vec<u8>) -> Next {
         if self.is_broken {
             return Next::End;
         }
-        if !self.output.is_empty() && self.near == 0 {
+        if self.may_send() {
             std::mem::swap(&mut self.output, emptied);
             return Next::Write;
         }
@@ -408,8 +423,7 @@ impl ApiQueue {
             if !self.is_broken {
                 self.output.extend_from_slice(&self.held[place.clone()]);
             }
-            self.asked.pop_front();
-            self.first_asked = self.first_asked.wrapping_add(1);
+            self.pop_asked();
         }
         if self.released_bytes == self.held.len() {
             self.held.clear();
@@ -418,6 +432,11 @@ impl ApiQueue {
         } else if self.released_bytes > OUTPUT_BYTES_KEPT.max(self.held.len() / 2) {
             self.compact();
         }
+    }
+
+    fn pop_asked(&mut self) {
+        self.asked.pop_front();
+        self.first_asked = self.first_asked.wrapping_add(1);
     }
 
     /// Removes the answers that have left from `held`.
