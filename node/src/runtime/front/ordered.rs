@@ -30,6 +30,8 @@ pub(crate) struct ApiQueue {
     asked: VecDeque<Asked>,
     /// The number of the first request in `asked`.
     first_asked: u32,
+    /// The sum of [`Asked::appended`].
+    appended: usize,
     waiting: usize,
     /// Reads among those that wait.
     reads_waiting: usize,
@@ -96,6 +98,8 @@ struct Asked {
     is_near: bool,
     /// The place of the answer in [`ApiQueue::held`]; `None` while the request is in progress.
     answer: Option<Range<usize>>,
+    /// The number of later answers that are a part of `answer` as well.
+    appended: u32,
 }
 
 struct Write {
@@ -109,7 +113,7 @@ impl ApiQueue {
     /// Whether the node should stop reading requests of this connection for now.
     pub(crate) fn is_full(&self) -> bool {
         let under_way = self.asked.len() + self.writes.len() + self.shard_writes.len();
-        let under_way = under_way + self.groups.parts_waiting();
+        let under_way = under_way + self.appended + self.groups.parts_waiting();
         under_way >= API_IN_FLIGHT_MAX
             || self.output.len() >= API_OUTPUT_BYTES_PAUSE
             || self.bytes_under_way() >= API_IN_FLIGHT_BYTES_MAX
@@ -175,10 +179,13 @@ impl ApiQueue {
         }
         let start = self.held.len();
         encode(&mut self.held);
-        let last = self.asked.back_mut().and_then(|last| last.answer.as_mut());
-        if let Some(place) = last.filter(|place| place.end == start) {
-            // Both answers leave together.
+        if let Some(last) = self.asked.back_mut()
+            && let Some(place) = last.answer.as_mut().filter(|place| place.end == start)
+        {
+            // Extend the previous answer, so that both leave in one copy.
             place.end = self.held.len();
+            last.appended += 1;
+            self.appended += 1;
             return;
         }
         self.asked.push_back(Asked {
@@ -188,6 +195,7 @@ impl ApiQueue {
             held_bytes: 0,
             is_near: false,
             answer: Some(start..self.held.len()),
+            appended: 0,
         });
     }
 
@@ -214,6 +222,7 @@ impl ApiQueue {
             held_bytes: u32::try_from(held_bytes).unwrap_or(u32::MAX),
             is_near: false,
             answer: None,
+            appended: 0,
         });
         number
     }
@@ -391,7 +400,7 @@ impl ApiQueue {
         !self.output.is_empty()
     }
 
-    /// Whether the writer may take these answers now: see [`ApiQueue::hand`].
+    /// Whether there is output, and no other core is about to add to it.
     pub(crate) fn may_send(&self) -> bool {
         self.has_output() && self.near == 0
     }
@@ -435,7 +444,7 @@ impl ApiQueue {
     }
 
     fn pop_asked(&mut self) {
-        self.asked.pop_front();
+        self.appended -= self.asked.pop_front().map_or(0, |it| it.appended as usize);
         self.first_asked = self.first_asked.wrapping_add(1);
     }
 
