@@ -84,7 +84,7 @@ pub(crate) struct Health {
     /// Why the log takes no writes until a restart.
     pub(crate) log_failure: Option<String>,
     /// Whether other hosts keep copies of its records.
-    pub(crate) has_copies: bool,
+    pub(crate) is_replicated: bool,
     pub(crate) dropped_tombstones: u64,
 }
 
@@ -99,7 +99,7 @@ impl Health {
         };
         Self {
             log_failure,
-            has_copies: core.copies_config().copies > 1 && core.replica().places().has_others(),
+            is_replicated: core.copies_config().copies > 1 && core.replica().places().has_others(),
             dropped_tombstones: core.shard().memory().dropped_tombstones,
         }
     }

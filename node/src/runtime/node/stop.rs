@@ -231,6 +231,7 @@ async fn hand_over(node: &Node, is_for_good: bool) {
                 tracing::info!("other nodes have all values of this one");
                 node.retirement.done.notify_waiters();
             }
+            () = warn_while_waiting() => {}
             () = node.retirement.cut_short.notified() => {
                 tracing::warn!("stopped before all values were moved: keep the data folder");
             }
@@ -245,6 +246,17 @@ async fn hand_over(node: &Node, is_for_good: bool) {
         .is_err()
     {
         tracing::warn!("some requests of other nodes were not answered in time");
+    }
+}
+
+/// Tells the operator why a node that has left the ring still runs. Never returns.
+async fn warn_while_waiting() {
+    loop {
+        sleep(HAND_OVER_DEADLINE).await;
+        tracing::warn!(
+            "other nodes do not have all values of this one yet: check that they run and accept \
+             writes, or stop this node with SIGTERM and keep its data folder"
+        );
     }
 }
 

@@ -8,9 +8,9 @@ use super::Node;
 use super::control::Call;
 use crate::runtime::error::ServeError;
 
-/// Returns when a log has failed and other nodes have copies. The node has to leave the ring then:
-/// as long as it serves its keys, no client can write them. A node with the only copies stays,
-/// because it can still answer reads.
+/// Returns when a log has failed in a ring that keeps copies. The node has to leave the ring then:
+/// as long as it serves its keys, no client can write them. A node that is alone, or whose ring
+/// keeps no copies, stays and answers reads.
 pub(super) async fn run(node: &Node) -> ServeError {
     let (mut told, mut tell_at) = (0, Instant::now());
     loop {
@@ -20,7 +20,7 @@ pub(super) async fn run(node: &Node) -> ServeError {
             let Ok(health) = node.ask(shard, Call::Health).await else {
                 continue;
             };
-            if let Some(reason) = health.log_failure.filter(|_| health.has_copies) {
+            if let Some(reason) = health.log_failure.filter(|_| health.is_replicated) {
                 tracing::error!(shard, "the log failed: leaving the ring");
                 return ServeError::LogFailed { shard, reason };
             }
