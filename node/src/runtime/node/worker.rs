@@ -43,7 +43,7 @@ pub(crate) struct Worker {
     pub(crate) core: CoreConfig,
     /// The I/O driver that the probe found.
     pub(crate) choice: DriverChoice,
-    /// The CPU to pin the thread to.
+    /// The CPU to pin the thread to if it polls, which needs io_uring.
     pub(crate) cpu: Option<CoreId>,
     /// How long the event loop polls before it sleeps.
     pub(crate) busy_poll: Duration,
@@ -91,7 +91,7 @@ impl Worker {
         started: &flume::Sender<Result<DriverChoice, DriverError>>,
         go: &flume::Receiver<Go>,
     ) {
-        if let Some(cpu) = self.cpu {
+        if let Some(cpu) = self.cpu.filter(|_| self.choice.driver.is_uring()) {
             let (core, is_pinned) = (self.core.core, core_affinity::set_for_current(cpu));
             if !is_pinned {
                 tracing::warn!(core, cpu = cpu.id, "cannot pin the worker to its CPU");
