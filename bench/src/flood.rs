@@ -142,7 +142,7 @@ impl Flood {
             Kind::LongValues => {
                 self.write_values(LONG_KEYS, LONG_BYTES)?;
                 // This client needs as much processor time for a long value as the node. The
-                // measured delay has to be that of the node, so the client runs last.
+                // lowest priority keeps it from delaying the measuring client on the same CPU.
                 rustix::process::nice(19).context("cannot lower the priority")?;
                 ready();
                 return self.generate(&self.long_values());

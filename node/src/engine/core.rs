@@ -539,7 +539,7 @@ impl Core {
     ) -> Taker {
         let core = self.owner.core_of(&mut request);
         if core != self.config.core {
-            return self.hand_over(core, terms, request);
+            return self.mail_to_core(core, terms, request);
         }
         self.serve_here(terms, request, on_answer)
     }

@@ -44,7 +44,7 @@ impl Core {
 
     /// Sends a request to the core that has its key.
     #[inline(always)]
-    pub(super) fn hand_over(
+    pub(super) fn mail_to_core(
         &mut self,
         core: u8,
         terms: Terms,

@@ -365,6 +365,7 @@ impl Window {
             }
             let damage = Next::Damage(self.base + self.next as u64);
             if Entry::decode(self.rest(), self.segment.salt).is_some() {
+                // The borrow checker forbids returning the first result. This skips the checksum.
                 return Entry::decode_trusted(self.rest()).map_or(damage, Next::Record);
             }
             if !is_padding(self.rest()) {

@@ -162,7 +162,7 @@ fn read_command<'a>(bytes: &[u8], ahead: &Ahead, words: &'a mut [Words]) -> (Par
     }
 }
 
-/// Frees the memory for the words of long commands, if `read` may have had any.
+/// Shrinks the lists of words if `read` is large enough to have held a long command.
 fn free_words(words: &mut [Words], read: &[u8]) {
     if read.len() > RECEIVE_BYTES_MIN {
         words.iter_mut().for_each(|it| it.shrink_to(WORDS_KEPT));

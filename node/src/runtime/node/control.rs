@@ -83,7 +83,7 @@ pub(crate) type Opened = Result<(), (&'static str, io::Error)>;
 pub(crate) struct Health {
     /// Why the log takes no writes until a restart.
     pub(crate) log_failure: Option<String>,
-    /// Whether other hosts keep copies of its records.
+    /// Whether the ring keeps copies and has other hosts.
     pub(crate) is_replicated: bool,
     pub(crate) dropped_tombstones: u64,
 }
