@@ -177,7 +177,8 @@ impl Turns<'_> {
             // Every turn needs a new seed. With the same one, keys would get the same write numbers
             // again, and an outdated value from an earlier turn would go unnoticed.
             seed: given.turn,
-            data_seed: 1,
+            // Each length has its own keys, so that one load does not replace the values of another.
+            data_seed: load.value_bytes.into(),
             value_bytes: load.value_bytes,
             puts: load.puts,
             confirm: load.confirm,

@@ -249,6 +249,15 @@ fn bench_carries_out_a_scenario_and_keeps_its_result() {
     );
 }
 
+/// All loads once had the same keys, and GETs found the values that were written last.
+#[test]
+fn bench_keeps_values_of_different_lengths_apart() {
+    let out = workdir::create("sizes").display().to_string();
+    let args = ["run", "sizes", "--rounds=1", "--seconds=0.2", "--out", &out];
+    let finished = Process::finish(&binaries::bench(), &args, secs(180));
+    assert_eq!(finished.code, Some(0), "{}", finished.stderr);
+}
+
 /// Runs the load generator with an output folder of its own.
 fn run(args: &[&str]) -> (Finished, std::path::PathBuf) {
     let out = workdir::create("load");
