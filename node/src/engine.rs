@@ -25,3 +25,4 @@ mod sweep;
 mod testnet;
 pub mod values;
 pub mod wal;
+mod way;

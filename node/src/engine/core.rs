@@ -1,6 +1,6 @@
 //! One core of a node. It passes each input to the state machine that it concerns (ring, router,
 //! gateway, owner or operators), and passes the outputs of these machines to each other and to the
-//! outbox. It only chooses the way of a request, by the answers of these machines.
+//! outbox. `way` decides which of them gets a request.
 //!
 //! Drain rule: after any call that takes `&mut self`, call [`Core::poll_output`] until it returns
 //! `None`, then [`Core::poll_timeout`], and call [`Core::handle_timeout`] when that moment comes.
@@ -29,13 +29,14 @@ use super::mail::SharedView;
 use super::operators::{AdminRequest, Operators};
 use super::outbox::Outbox;
 use super::output::Output;
-use super::owner::{LocalRead, Owner, OwnerConfig, Prepared, Serving};
+use super::owner::{LocalRead, Owner, OwnerConfig, Prepared};
 use super::replica::{CopiesReport, Replica, ReplicaConfig};
 use super::request::{Asker, OnAnswer, Taker, Terms, Ticket};
 use super::shard::{Shard, ShardConfig};
 use super::wal::disk::DiskDone;
 use super::wal::recovery::FoundFile;
 use super::wal::settings::LogConfig;
+use super::way;
 
 /// The settings of a core.
 #[derive(Clone, Debug)]
@@ -500,19 +501,9 @@ impl Core {
             self.outbox.answer(asker, Answer::Failed(failed));
             return Taker::Elsewhere;
         }
-        let goes_to_shard = match self.owner.serving(&mut request) {
-            Serving::Here => true,
-            // The core that has the slot may still have earlier requests of this client, although
-            // the ring names another node by now.
-            Serving::Elsewhere => {
-                asker.is_client()
-                    && self.handed_over.1 > 0
-                    && self.gateway.may_own(self.now)
-                    && self.owner.core_of(&mut request) != self.config.core
-            }
-            Serving::NotYet => false,
-        };
-        if goes_to_shard && !self.gateway.must_wait(&asker, &request.key, self.now) {
+        let machines = (&self.gateway, &self.owner);
+        let mail = (self.config.core, self.handed_over.1 > 0);
+        if way::goes_to_shard(machines, mail, asker, &mut request, self.now) {
             return self.serve(self.terms(asker), request, on_answer);
         }
         let (router, now) = (&mut self.router, self.now);
@@ -551,12 +542,8 @@ impl Core {
         mut request: Request<&[u8]>,
         on_answer: Option<OnAnswer<'_>>,
     ) -> Taker {
-        if !self.owner.is_serving(&mut request) {
-            return self.turn_away(terms, request);
-        }
-        let is_late = !terms.asker.is_client() && self.is_late(&request);
-        if is_late || !self.owner.can_change(&request, self.now) {
-            return self.put_off(terms, request);
+        if let Some(detour) = way::detour(&mut self.owner, terms.asker, &mut request, self.now) {
+            return self.take_detour(detour, terms, request);
         }
         let answer = self.owner.handle_request(terms, &request, self.now);
         match (answer, on_answer) {

@@ -23,6 +23,7 @@ use crate::engine::owner::{LocalRead, show};
 use crate::engine::replica::ReplicaOutput;
 use crate::engine::request::{AHEAD_MAX, Asker, Taker, Terms, Ticket, failure};
 use crate::engine::values::Values;
+use crate::engine::way::{self, Detour};
 
 impl Core {
     /// Handles the mail of another core's turn.
@@ -51,9 +52,7 @@ impl Core {
         mut request: Request<&[u8]>,
     ) -> Taker {
         if self.handed_over.1 >= self.config.operations_max {
-            let answer = terms.settle(Answer::Failed(failure(FailureCode::Overloaded)));
-            self.outbox.answer(terms.asker, answer);
-            return Taker::Elsewhere;
+            return self.take_detour(Detour::Refuse(FailureCode::Overloaded), terms, request);
         }
         self.counters.mailbox_hops += 1;
         self.handed_over.0 += usize::from(terms.asker.is_client());
@@ -193,36 +192,31 @@ impl Core {
         }
     }
 
-    /// Another host still serves the slot of this request, or serves it by now. Passes the request
-    /// on to a host that still serves it. Otherwise another node's gateway tries again by itself,
-    /// and a request of this node's clients is tried again here.
-    pub(super) fn turn_away(&mut self, terms: Terms, mut request: Request<&[u8]>) -> Taker {
-        let former_host = self.owner.former_host(request.slot());
-        if former_host.is_some() || terms.asker.is_client() {
-            self.tell_later(terms.asker, &request);
-            let (router, now) = (&mut self.router, self.now);
-            self.gateway
-                .take_back(terms, request, former_host, router, now);
-        } else {
-            let answer = terms.settle(Answer::Failed(failure(FailureCode::NotMember)));
-            self.outbox.answer(terms.asker, answer);
-        }
-        Taker::Elsewhere
+    /// Passes on a request that this core does not serve now.
+    fn turn_away(&mut self, terms: Terms, mut request: Request<&[u8]>) {
+        let detour = way::unserved(&self.owner, terms.asker, &mut request);
+        self.take_detour(detour, terms, request);
     }
 
-    /// Whether the gateway of another node has given up this write by now. It may have repeated it.
-    pub(super) fn is_late(&self, request: &Request<&[u8]>) -> bool {
-        let id = request.write_id();
-        id.and_then(|id| id.left_ms(self.now.wall_ms)) == Some(0)
-    }
-
-    /// A request has to be tried again a little later. Another node's gateway does that by itself.
-    pub(super) fn put_off(&mut self, terms: Terms, request: Request<&[u8]>) -> Taker {
-        if terms.asker.is_client() {
-            return self.turn_away(terms, request);
+    /// Gives a request back to the gateway, or refuses it.
+    #[cold]
+    pub(super) fn take_detour(
+        &mut self,
+        detour: Detour,
+        terms: Terms,
+        request: Request<&[u8]>,
+    ) -> Taker {
+        match detour {
+            Detour::Retry(host) => {
+                self.tell_later(terms.asker, &request);
+                let (router, now) = (&mut self.router, self.now);
+                self.gateway.take_back(terms, request, host, router, now);
+            }
+            Detour::Refuse(code) => {
+                let answer = terms.settle(Answer::Failed(failure(code)));
+                self.outbox.answer(terms.asker, answer);
+            }
         }
-        let answer = terms.settle(Answer::Failed(failure(FailureCode::Overloaded)));
-        self.outbox.answer(terms.asker, answer);
         Taker::Elsewhere
     }
 
@@ -378,11 +372,7 @@ impl Core {
                 }
                 GatewayOutput::Serve(number) => {
                     let can_serve = |request: &mut Request<Vec<u8>>| {
-                        let (owner, now) = (&mut self.owner, self.now);
-                        if owner.can_serve(request) && owner.can_change(&request.borrowed(), now) {
-                            return Ok(());
-                        }
-                        Err(owner.former_host(request.slot()))
+                        way::check_hand_over(&mut self.owner, request, self.now)
                     };
                     let router = &mut self.router;
                     let taken = self.gateway.hand_over(number, can_serve, router, self.now);

@@ -14,9 +14,9 @@ use thiserror::Error;
 
 use super::{Core, TAG_COPIES, TAG_CRAWL, TAG_OPERATION, TAG_RING, TAG_ROUTER};
 use crate::engine::mail::Mail;
-use crate::engine::owner::Serving;
-use crate::engine::request::{AHEAD_MAX, Asker, failure};
+use crate::engine::request::{AHEAD_MAX, Asker};
 use crate::engine::shard::Phase;
+use crate::engine::way;
 
 /// A message that its sender may not send (the peer's fault).
 #[derive(Debug, Error)]
@@ -192,7 +192,7 @@ impl Core {
             Message::Request(request) if role == Role::Client => {
                 self.take_request(Asker::Client(reply), request, None);
             }
-            Message::Request(request) if self.is_late(&request) => self.refuse_late(reply),
+            Message::Request(request) if way::is_late(&request, now) => self.refuse_late(reply),
             // The asking node cannot reach the owner.
             Message::Request(request) if is_relayed => {
                 self.take_request(Asker::Gateway(reply), request, None);
@@ -290,23 +290,12 @@ impl Core {
         self.outbox.reply(reply, &Message::Late { at_ms });
     }
 
-    /// Handles a request of another node's gateway. This node serves it only if it owns the key, or
-    /// if the owner passes it on because it has not taken over the key yet.
+    /// Handles a request of another node's gateway.
     fn take_owned(&mut self, reply: ReplyTo, from: &NodeName, mut request: Request<&[u8]>) {
         self.counters.owner_requests += 1;
-        let asker = Asker::Gateway(reply);
-        match self.owner.serving(&mut request) {
-            Serving::NotYet => {
-                let failed = failure(FailureCode::NotMember);
-                self.outbox.answer(asker, Answer::Failed(failed));
-            }
-            Serving::Elsewhere if !self.owner.is_heir(from, request.slot()) => {
-                self.outbox.reply(reply, &Message::NotOwner);
-            }
-            Serving::Here | Serving::Elsewhere => {
-                let terms = self.terms(asker);
-                self.serve(terms, request, None);
-            }
+        if let Some(refusal) = way::refusal(&self.owner, from, &mut request) {
+            return self.outbox.reply(reply, &refusal);
         }
+        self.serve(self.terms(Asker::Gateway(reply)), request, None);
     }
 }

@@ -1,0 +1,105 @@
+//! Decides which way a request takes through a node: straight to a shard, through the gateway, or
+//! back to its sender. The rules depend on both the gateway and the owner. The core carries out the
+//! result.
+
+use proto::message::{Answer, FailureCode, Message, Request};
+use proto::peer::NodeName;
+use proto::time::Now;
+
+use super::gateway::Gateway;
+use super::owner::{Owner, Serving};
+use super::request::{Asker, failure};
+
+/// The way of a request that the core with its slot cannot serve now.
+pub(super) enum Detour {
+    /// The gateway of this core tries again. It first asks this host, if there is one.
+    Retry(Option<NodeName>),
+    /// The request is refused. The gateway of the other node tries again by itself.
+    Refuse(FailureCode),
+}
+
+/// Whether a new request goes straight to a shard of this node. Otherwise the gateway takes it.
+/// `has_mail` says that other cores still have requests of core `core`.
+#[inline(always)]
+pub(super) fn goes_to_shard(
+    (gateway, owner): (&Gateway, &Owner),
+    (core, has_mail): (u8, bool),
+    asker: Asker,
+    request: &mut Request<&[u8]>,
+    now: Now,
+) -> bool {
+    let is_local = match owner.serving(request) {
+        Serving::Here => true,
+        // The core that has the slot may still have earlier requests of this client, although the
+        // ring names another node by now.
+        Serving::Elsewhere => {
+            asker.is_client() && has_mail && gateway.may_own(now) && owner.core_of(request) != core
+        }
+        Serving::NotYet => false,
+    };
+    is_local && !gateway.must_wait(&asker, &request.key, now)
+}
+
+/// The way of a request that has reached the core with its slot; `None` if the owner serves it.
+#[inline(always)]
+pub(super) fn detour(
+    owner: &mut Owner,
+    asker: Asker,
+    request: &mut Request<&[u8]>,
+    now: Now,
+) -> Option<Detour> {
+    if !owner.is_serving(request) {
+        return Some(unserved(owner, asker, request));
+    }
+    if asker.is_client() {
+        return (!owner.can_change(request, now)).then(|| unserved(owner, asker, request));
+    }
+    let is_refused = is_late(request, now) || !owner.can_change(request, now);
+    is_refused.then_some(Detour::Refuse(FailureCode::Overloaded))
+}
+
+/// The way of a request whose slot another host still serves, or serves by now.
+#[cold]
+pub(super) fn unserved(owner: &Owner, asker: Asker, request: &mut Request<&[u8]>) -> Detour {
+    match owner.former_host(request.slot()) {
+        None if !asker.is_client() => Detour::Refuse(FailureCode::NotMember),
+        former_host => Detour::Retry(former_host),
+    }
+}
+
+/// Checks whether the gateway may hand a request to a shard of this node. The error names the host
+/// that probably still serves its slot.
+pub(super) fn check_hand_over(
+    owner: &mut Owner,
+    request: &mut Request<Vec<u8>>,
+    now: Now,
+) -> Result<(), Option<NodeName>> {
+    if owner.can_serve(request) && owner.can_change(&request.borrowed(), now) {
+        return Ok(());
+    }
+    Err(owner.former_host(request.slot()))
+}
+
+/// The refusal of a request from the gateway of host `from`; `None` if this node takes it. It does
+/// so if it owns the key, or if the new owner has not taken over the key yet and passes it on.
+#[inline]
+pub(super) fn refusal(
+    owner: &Owner,
+    from: &NodeName,
+    request: &mut Request<&[u8]>,
+) -> Option<Message<'static>> {
+    match owner.serving(request) {
+        Serving::NotYet => {
+            let failed = failure(FailureCode::NotMember);
+            Some(Message::Answer(Answer::Failed(failed)))
+        }
+        Serving::Elsewhere if !owner.is_heir(from, request.slot()) => Some(Message::NotOwner),
+        Serving::Here | Serving::Elsewhere => None,
+    }
+}
+
+/// Whether the gateway of another node has given up this write by now. It may have repeated it.
+pub(super) fn is_late(request: &Request<&[u8]>, now: Now) -> bool {
+    let id = request.write_id();
+    id.and_then(|id| id.left_ms(now.wall_ms)) == Some(0)
+}
