@@ -131,7 +131,13 @@ impl Link {
     /// space.
     #[inline]
     pub fn poll_frame(&mut self) -> Option<Frame<'_>> {
-        self.inbox.poll_frame(self.config.version)
+        self.poll_frames().next()
+    }
+
+    /// Like `poll_frame`, for callers that hold several frames at once.
+    #[inline]
+    pub fn poll_frames(&mut self) -> impl Iterator<Item = Frame<'_>> {
+        self.inbox.poll_frames(self.config.version)
     }
 
     /// The frames that `poll_frame` will return.

@@ -251,7 +251,7 @@ impl TestNet {
     pub(super) fn inject(&mut self, to: Place, from: &NodeName, role: Role, frame: &[u8]) {
         for frame in whole(frame) {
             self.on(to, |core, now| {
-                core.handle_frame(STRANGER, from, role, &frame, now);
+                core.handle_frames(STRANGER, from, role, [frame], now);
             });
         }
         self.deliver();
@@ -373,7 +373,7 @@ impl TestNet {
         let speaker = name(from.0);
         for frame in whole(frames) {
             self.on(to, |core, now| {
-                core.handle_frame(link, &speaker, Role::Node, &frame, now);
+                core.handle_frames(link, &speaker, Role::Node, [frame], now);
             });
         }
     }

@@ -76,14 +76,17 @@ impl Inbox {
         codec::frames(checked.unwrap_or_default()).map_while(Result::ok)
     }
 
-    /// The next checked frame.
+    /// Takes out the checked frames, one after the other.
     #[inline]
-    pub(super) fn poll_frame(&mut self, version: u8) -> Option<Frame<'_>> {
-        let checked = self.bytes.get(self.start..self.checked)?;
-        let header = Header::parse_as(version, checked).ok()??;
-        let frame = Frame::cut(header, checked)?;
-        self.start = self.start.saturating_add(frame.bytes.len());
-        Some(frame)
+    pub(super) fn poll_frames(&mut self, version: u8) -> impl Iterator<Item = Frame<'_>> {
+        let (bytes, start, end) = (&self.bytes, &mut self.start, self.checked);
+        std::iter::from_fn(move || {
+            let checked = bytes.get(*start..end)?;
+            let header = Header::parse_as(version, checked).ok()??;
+            let frame = Frame::cut(header, checked)?;
+            *start = start.saturating_add(frame.bytes.len());
+            Some(frame)
+        })
     }
 }
 

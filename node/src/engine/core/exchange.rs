@@ -117,7 +117,10 @@ impl Core {
                 role,
                 header,
                 body,
-            } => self.take_frame(reply, &from, role, &header, &body),
+            } => {
+                let decoded = codec::decode(&self.config.params, header.kind, &body);
+                self.take_frame(reply, &from, role, &header, decoded);
+            }
             Mail::Reply { link, frames } => self.outbox.relay(link, &frames),
             Mail::Request { terms, request } => {
                 self.serve_mailed(terms, request.map(|span| values.get(span)));

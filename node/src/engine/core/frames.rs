@@ -14,8 +14,9 @@ use thiserror::Error;
 
 use super::{Core, TAG_COPIES, TAG_CRAWL, TAG_OPERATION, TAG_RING, TAG_ROUTER};
 use crate::engine::mail::Mail;
-use crate::engine::request::{AHEAD_MAX, Asker};
+use crate::engine::request::Asker;
 use crate::engine::shard::Phase;
+use crate::engine::store::Probe;
 use crate::engine::way;
 
 /// A message that its sender may not send (the peer's fault).
@@ -27,6 +28,14 @@ pub enum BrokenRule {
     /// The sender has no right to send this message.
     #[error(transparent)]
     Misbehaviour(#[from] Misbehaviour),
+}
+
+/// A frame that has arrived on a link of this core.
+enum Arrival<'a> {
+    /// It concerns this core. If it asks for a record of this core, the search for that has begun.
+    Here(Result<Message<'a>, codec::DecodeError>, Option<Probe>),
+    /// This other core gets the body and decodes it.
+    For(u8, &'a [u8]),
 }
 
 impl Core {
@@ -45,53 +54,67 @@ impl Core {
         *frames = kept;
     }
 
-    /// Prefetches the records that the next frames of a link ask for, so that their cache misses
-    /// overlap. The first frame is served at once.
-    pub fn look_ahead<'a>(&self, frames: impl Iterator<Item = Frame<'a>>) {
-        let mut ahead = [None; AHEAD_MAX];
-        for (prepared, frame) in ahead.iter_mut().zip(frames.skip(1)) {
-            let Header { kind, .. } = frame.header;
-            if matches!(kind, kind::GET | kind::PUT)
-                && let Ok(Message::Request(request)) =
-                    codec::decode(&self.config.params, kind, frame.body)
-            {
-                *prepared = Some(self.prepare(&request.key));
-            }
-        }
-        let prepared = ahead.into_iter().flatten();
-        prepared.for_each(|prepared| self.warm(prepared));
-    }
-
-    /// Handles a frame from a link that this core accepted. `from` and `role` are those in the
-    /// sender's certificate. The link has checked that this role may send frames of this kind.
-    pub fn handle_frame(
+    /// Handles frames from a link that this core accepted, and returns their number. `from` and
+    /// `role` are those in the sender's certificate. The link has checked that this role may send
+    /// frames of these kinds.
+    ///
+    /// All frames are decoded first. Their records are prefetched, so that the cache misses overlap.
+    pub fn handle_frames<'a>(
         &mut self,
         link: u64,
         from: &NodeName,
         role: Role,
-        frame: &Frame<'_>,
+        frames: impl IntoIterator<Item = Frame<'a>>,
         now: Now,
-    ) {
+    ) -> usize {
         self.now = now;
-        self.counters.frames_in += 1;
-        let reply = ReplyTo {
-            core: self.config.core,
-            link,
-            request: frame.header.request,
-        };
-        match self.home(&frame.header) {
-            Some(home) => {
-                let mail = Mail::Frame {
-                    reply,
-                    from: from.clone(),
-                    role,
-                    header: frame.header,
-                    body: frame.body.to_vec(),
-                };
-                self.outbox.mail(home, mail);
+        let frames = frames.into_iter();
+        let mut arrivals = Vec::with_capacity(frames.size_hint().1.unwrap_or(0));
+        arrivals.extend(frames.map(|frame| (frame.header, self.read_frame(&frame))));
+        for (_, arrival) in &arrivals {
+            if let Arrival::Here(_, Some(probe)) = arrival {
+                self.shard().warm(*probe);
             }
-            None => self.take_frame(reply, from, role, &frame.header, frame.body),
         }
+        let count = arrivals.len();
+        self.counters.frames_in += count as u64;
+        for (header, arrival) in arrivals {
+            let reply = ReplyTo {
+                core: self.config.core,
+                link,
+                request: header.request,
+            };
+            match arrival {
+                Arrival::Here(decoded, _) => self.take_frame(reply, from, role, &header, decoded),
+                Arrival::For(home, body) => {
+                    let mail = Mail::Frame {
+                        reply,
+                        from: from.clone(),
+                        role,
+                        header,
+                        body: body.to_vec(),
+                    };
+                    self.outbox.mail(home, mail);
+                }
+            }
+        }
+        count
+    }
+
+    /// Decodes a frame that concerns this core, and begins to prefetch its record.
+    #[inline]
+    fn read_frame<'a>(&self, frame: &Frame<'a>) -> Arrival<'a> {
+        if let Some(home) = self.home(&frame.header) {
+            return Arrival::For(home, frame.body);
+        }
+        let mut decoded = codec::decode(&self.config.params, frame.header.kind, frame.body);
+        let mut probe = None;
+        if let Ok(Message::Request(request)) = &mut decoded
+            && self.owner.core_of(request) == self.config.core
+        {
+            probe = Some(self.shard().prepare(&request.key));
+        }
+        Arrival::Here(decoded, probe)
     }
 
     /// Handles a frame from the link that this core dialled to `from`. An answer that breaks the
@@ -166,10 +189,10 @@ impl Core {
         from: &NodeName,
         role: Role,
         header: &Header,
-        body: &[u8],
+        decoded: Result<Message<'_>, codec::DecodeError>,
     ) {
         let is_relayed = role == Role::Node && header.flags & RELAYED != 0;
-        let taken = codec::decode(&self.config.params, header.kind, body)
+        let taken = decoded
             .map_err(BrokenRule::from)
             .and_then(|message| self.take_message(reply, from, (role, is_relayed), message));
         if let Err(broken) = taken {

@@ -233,24 +233,20 @@ impl PeerLink {
         let mut machine = self.machine.borrow_mut();
         let mut taken = 0;
         let broken = shell.input(|core, now| {
-            while taken < frames_max {
-                if taken % AHEAD_MAX == 0 && matches!(self.side, Side::Accepted { .. }) {
-                    core.look_ahead(machine.received().take(frames_max - taken));
+            let mut frames = machine.poll_frames().take(frames_max).peekable();
+            if let Side::Accepted { number, .. } = &self.side {
+                while frames.peek().is_some() {
+                    let next = frames.by_ref().take(AHEAD_MAX);
+                    taken += core.handle_frames(*number, name, *role, next, now);
                 }
-                let Some(frame) = machine.poll_frame() else {
-                    return Ok(false);
-                };
-                taken += 1;
-                match &self.side {
-                    Side::Accepted { number, .. } => {
-                        core.handle_frame(*number, name, *role, &frame, now);
-                    }
-                    Side::Dialled(_) => core
-                        .handle_answer(name, &frame, now)
-                        .map_err(|broken| broken.to_string())?,
+            } else {
+                for frame in frames {
+                    taken += 1;
+                    let handled = core.handle_answer(name, &frame, now);
+                    handled.map_err(|broken| broken.to_string())?;
                 }
             }
-            Ok(true)
+            Ok(taken == frames_max)
         });
         drop(machine);
         if *role == Role::Client {

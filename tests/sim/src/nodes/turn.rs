@@ -231,7 +231,7 @@ impl World {
                 Side::Dialler => {
                     let number = link.number();
                     seat.core
-                        .handle_frame(number, &peer, Role::Node, &frame, now);
+                        .handle_frames(number, &peer, Role::Node, [frame], now);
                 }
                 Side::Acceptor => {
                     if let Err(broken) = seat.core.handle_answer(&peer, &frame, now) {
