@@ -35,11 +35,18 @@ impl Key {
     #[must_use]
     pub fn from_name(name: impl AsRef<[u8]>) -> Self {
         let name = name.as_ref();
-        let mut bytes = [0; KEY_BYTES];
-        if name.len() <= KEY_BYTES && name.first() != Some(&0) && name.last() != Some(&0) {
-            bytes[..name.len()].copy_from_slice(name);
-            return Self(bytes);
+        if name.len() > KEY_BYTES || name.first() == Some(&0) || name.last() == Some(&0) {
+            return Self::from_hashed_name(name);
         }
+        let mut bytes = [0; KEY_BYTES];
+        bytes[..name.len()].copy_from_slice(name);
+        Self(bytes)
+    }
+
+    /// Not inlined: the compiler would then copy every key in these three pieces, which is slow.
+    #[inline(never)]
+    fn from_hashed_name(name: &[u8]) -> Self {
+        let mut bytes = [0; KEY_BYTES];
         bytes[1..3].copy_from_slice(&Slot::of_name(name).number().to_be_bytes());
         bytes[3..].copy_from_slice(&Id::digest(&[name]).as_bytes()[..KEY_BYTES - 3]);
         Self(bytes)
