@@ -177,7 +177,7 @@ impl Turns<'_> {
             // Every turn needs a new seed. With the same one, keys would get the same write numbers
             // again, and an outdated value from an earlier turn would go unnoticed.
             seed: given.turn,
-            // Each length has its own keys, so that one load does not replace the values of another.
+            // Each length has its own keys, so that no load replaces another one's values.
             data_seed: load.value_bytes.into(),
             value_bytes: load.value_bytes,
             puts: load.puts,

@@ -58,7 +58,7 @@ impl Core {
     /// `role` are those in the sender's certificate. The link has checked that this role may send
     /// frames of these kinds.
     ///
-    /// All frames are decoded first. Their records are prefetched, so that the cache misses overlap.
+    /// All frames are decoded first. Their records are prefetched, so that cache misses overlap.
     pub fn handle_frames<'a>(
         &mut self,
         link: u64,
