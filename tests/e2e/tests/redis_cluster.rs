@@ -11,7 +11,7 @@ use harness::ring::Ring;
 use proto::slot::Slot;
 use redis::cluster::{ClusterClient, ClusterConnection, cluster_pipe};
 use redis::cluster_routing::{MultipleNodeRoutingInfo, RoutingInfo};
-use redis::{Connection, RedisResult};
+use redis::{AsyncCommands as _, Connection, RedisResult};
 
 use super::redis::{connect, has_module, program, run};
 
@@ -191,6 +191,39 @@ fn redis_rs_follows_when_a_node_dies_and_when_one_joins() {
     ring.restart(3);
     ring.wait_ideal(&[0, 1, 2, 3], secs(30));
     use_all(&mut connection, secs(5));
+}
+
+/// Unlike the blocking connection, this one asks for a new map by itself when a node dies.
+#[test]
+fn one_async_connection_of_redis_rs_survives_a_kill_and_follows_a_join() {
+    let mut ring = Ring::start(4);
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_all().build().expect("a runtime");
+    let start = [3, 0].map(|index| format!("redis://{}/", ring.nodes[index].cluster));
+    let client = ClusterClient::new(Vec::from(start)).expect("two addresses");
+    let connection = runtime.block_on(client.get_async_connection());
+    let mut connection = connection.expect("a connection");
+    let mut numbers = 0u64..;
+    let mut count_nodes = async || -> RedisResult<usize> {
+        for number in numbers.by_ref().take(100) {
+            let () = connection.set(number, number).await?;
+            assert_eq!(connection.get::<_, u64>(number).await?, number);
+        }
+        let all = RoutingInfo::MultiNode((MultipleNodeRoutingInfo::AllNodes, None));
+        let answers = connection.route_command(&redis::cmd("PING"), all).await?;
+        Ok(answers.as_map_iter().map_or(0, Iterator::count))
+    };
+    let mut expect_nodes = |count, limit| {
+        deadline::until(&format!("the client uses {count} nodes"), limit, || {
+            (runtime.block_on(count_nodes()).ok()? == count).then_some(())
+        });
+    };
+    expect_nodes(4, secs(10));
+    ring.kill(3);
+    expect_nodes(3, secs(15));
+    ring.restart(3);
+    ring.wait_ideal(&[0, 1, 2, 3], secs(30));
+    expect_nodes(4, secs(5));
 }
 
 /// Writes and reads until a node is known, or is not known any longer.
