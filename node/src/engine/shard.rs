@@ -367,6 +367,12 @@ impl Shard {
         !matches!(self.backing, Backing::Memory)
     }
 
+    /// Whether a write with a value of this length has to wait: see [`Log::is_backed_up`].
+    #[inline]
+    pub(super) fn is_backed_up(&self, value_bytes: usize) -> bool {
+        matches!(&self.backing, Backing::Open(log) if log.is_backed_up(value_bytes))
+    }
+
     /// Whether the disk has no more work, and every appended record is durable or was dropped.
     #[must_use]
     pub fn is_log_at_rest(&self) -> bool {

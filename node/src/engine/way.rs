@@ -52,10 +52,18 @@ pub(super) fn detour(
         return Some(unserved(owner, asker, request));
     }
     if asker.is_client() {
-        return (!owner.can_change(request, now)).then(|| unserved(owner, asker, request));
+        return (!is_ready(owner, request, now)).then(|| unserved(owner, asker, request));
     }
     let is_refused = is_late(request, now) || !owner.can_change(request, now);
     is_refused.then_some(Detour::Refuse(FailureCode::Overloaded))
+}
+
+/// Whether the owner can carry out a request now. Otherwise it probably can in a moment, so the
+/// gateway keeps the request and the client sees no error.
+#[inline(always)]
+fn is_ready(owner: &mut Owner, request: &Request<&[u8]>, now: Now) -> bool {
+    let waits_for_log = request.is_write() && owner.shard().is_backed_up(request.value_bytes());
+    !waits_for_log && owner.can_change(request, now)
 }
 
 /// The way of a request whose slot another host still serves, or serves by now.
@@ -74,7 +82,7 @@ pub(super) fn check_hand_over(
     request: &mut Request<Vec<u8>>,
     now: Now,
 ) -> Result<(), Option<NodeName>> {
-    if owner.can_serve(request) && owner.can_change(&request.borrowed(), now) {
+    if owner.can_serve(request) && is_ready(owner, &request.borrowed(), now) {
         return Ok(());
     }
     Err(owner.former_host(request.slot()))

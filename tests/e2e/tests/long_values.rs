@@ -29,6 +29,23 @@ fn long_values_are_the_same_through_every_node_and_protocol() {
     compare(&mut Clients::of_all(&ring), &values);
 }
 
+/// These writes fill segments faster than the log makes them. They were once refused.
+#[test]
+fn long_values_wait_for_the_next_segment() {
+    let node = Serve::single("backed_up", &["segment_bytes = 2MiB", "shards = 2"]);
+    let (address, value) = (node.plan.resp(), &text(VALUE_BYTES_MAX));
+    std::thread::scope(|scope| {
+        for key in 0..10 {
+            scope.spawn(move || {
+                let mut pipeline = redis::pipe();
+                pipeline.set(key, value).ignore().set(key, "last").ignore();
+                let read = pipeline.get(key).query(&mut connect(address));
+                assert_eq!(read, Ok(("last".to_owned(),)));
+            });
+        }
+    });
+}
+
 /// Reads all values through all nodes.
 fn compare(nodes: &mut [Clients], values: &[(String, String)]) {
     for node in nodes {

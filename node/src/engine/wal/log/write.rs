@@ -8,7 +8,7 @@ use super::{Log, SEAL_PAUSE, Seal, SealedSegment, Spare, Tail};
 use crate::engine::wal::batch::{BATCH_BYTES_MAX, Batch};
 use crate::engine::wal::buffer::{BLOCK_BYTES, Buffer};
 use crate::engine::wal::disk::{DiskOp, JobId};
-use crate::engine::wal::entry::{COMMIT_BYTES, Entry};
+use crate::engine::wal::entry::{ALIGN_BYTES, COMMIT_BYTES, Entry, RECORD_BYTES};
 use crate::engine::wal::header::SegmentHeader;
 use crate::engine::wal::maker::Plan;
 use crate::engine::wal::names::Lsn;
@@ -42,11 +42,27 @@ impl Log {
         Ok(self.appended)
     }
 
+    /// Whether a value of this length has to wait until the current segment is ready, because it
+    /// may not fit into that segment.
+    #[inline]
+    #[must_use]
+    pub fn is_backed_up(&self, value_bytes: usize) -> bool {
+        let bytes = (RECORD_BYTES + value_bytes).next_multiple_of(ALIGN_BYTES);
+        !self.tail.is_made
+            && self.refusal().is_none()
+            && self.end_after(bytes) > u64::from(self.config.segment_bytes)
+    }
+
+    /// The greatest offset at which the current segment would end with an entry of `bytes` more.
+    fn end_after(&self, bytes: usize) -> u64 {
+        let open = self.open.as_ref().map_or(0, Batch::padded_bytes);
+        self.tail.offset + open + batch_bytes(bytes)
+    }
+
     /// Whether compaction may append `bytes`. It never uses a segment that is not ready yet, and on
     /// a full disk it leaves room for deletes.
     fn may_move(&self, bytes: usize) -> bool {
-        let open = self.open.as_ref().map_or(0, Batch::padded_bytes);
-        let end = self.tail.offset + open + batch_bytes(bytes);
+        let end = self.end_after(bytes);
         let segment_bytes = u64::from(self.config.segment_bytes);
         let has_spare = self.spares.front().is_some_and(|spare| spare.is_made);
         if self.is_full() && !has_spare {
