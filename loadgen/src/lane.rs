@@ -5,7 +5,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use proto::id::Id;
 
@@ -82,12 +82,14 @@ impl<D: Dialect> Lane<D> {
     }
 
     /// Whether a node was the owner of a key. Only judged with churn.
-    fn is_owner(&self, key: u64, named: &Id) -> bool {
+    fn is_owner(&self, lookup: &Pending, named: &Id) -> bool {
         let Some(owners) = &self.plan.owners else {
             return true;
         };
-        let position = self.data.key(key).position();
-        owners.is_owner(&position, named, Instant::now())
+        let position = self.data.key(lookup.request.key).position();
+        let now = Instant::now();
+        let age_ns = self.clock.now_ns().saturating_sub(lookup.intended_ns);
+        owners.is_owner(&position, named, now - Duration::from_nanos(age_ns))
     }
 
     /// Sends a read or lookup again, as a client would whose node has died. Only with churn, and
@@ -160,7 +162,7 @@ impl<D: Dialect> Lane<D> {
             }
             (Kind::Put, Body::Stored(route)) => self.finish(pending, now_ns, route),
             (Kind::Lookup(_), Body::Owner(route, owner)) => {
-                if !self.is_owner(request.key, &owner.id()) {
+                if !self.is_owner(pending, &owner.id()) {
                     if self.repeat(pending, now_ns) {
                         return Ok(());
                     }

@@ -1,10 +1,10 @@
 //! Judges whether an answer names the owner of a key while nodes come and go.
 //!
-//! The other nodes need a moment to notice a change. So an answer is right if its node was the
-//! owner at some time in the last second. While a node starts or ends, it may or may not count.
+//! An answer is right if its node was the owner at some time since the lookup was due. While a node
+//! starts or ends, both it and its successor count as the owner.
 
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use proto::id::Id;
 use proto::peer::{NodeName, Peer, RingParams};
@@ -85,18 +85,18 @@ impl Owners {
         living.map(|(node, _)| node).collect()
     }
 
-    /// Whether the member `named` owned the key at `position` at some time in the last second.
-    pub(crate) fn is_owner(&self, position: &Id, named: &Id, now: Instant) -> bool {
+    /// Whether the member `named` owned the key at `position` at some time since `asked`.
+    pub(crate) fn is_owner(&self, position: &Id, named: &Id, asked: Instant) -> bool {
         let Ring { members, lives } = &*self.ring();
         let first = members.partition_point(|(id, _)| id < position);
         let (before, after) = members.split_at(first);
         for (id, node) in after.iter().chain(before) {
             let life = lives[*node];
             if id == named {
-                return !matches!(life, Life::Gone(since) if now.duration_since(since) >= GRACE);
+                return !matches!(life, Life::Gone(since) if since <= asked);
             }
             let was_there = match life {
-                Life::Up(since) => since.is_none_or(|since| now.duration_since(since) >= GRACE),
+                Life::Up(since) => since.is_none_or(|since| since <= asked),
                 Life::Changing | Life::Gone(_) => false,
             };
             if was_there {
@@ -107,12 +107,13 @@ impl Owners {
     }
 }
 
-/// How long an answer may name the last owner.
-const GRACE: Duration = Duration::from_secs(1);
-
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
 
     #[test]
     fn the_owner_is_the_next_member_that_lives() {
@@ -128,10 +129,10 @@ mod tests {
         assert_eq!([named(15, 0), named(20, 0), named(31, 0)], [[1], [1], [0]]);
         owners.set(1, Life::Changing);
         assert_eq!(named(15, 0), [1, 2]);
-        owners.set(1, Life::Gone(begin));
+        owners.set(1, Life::Gone(begin + SECOND));
         assert_eq!(named(15, 999), [1, 2]);
         assert_eq!(named(15, 1_000), [2]);
-        owners.set(1, Life::Up(Some(begin)));
+        owners.set(1, Life::Up(Some(begin + SECOND)));
         assert_eq!(named(15, 500), [1, 2]);
         assert_eq!(named(15, 1_000), [1]);
         assert_eq!(owners.living().len(), 3);
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_joins_may_own_keys_at_once_and_must_after_a_second() {
+    fn a_node_that_joins_may_own_keys_at_once_and_must_when_it_is_ready() {
         let owners = Owners::new("ring", &[(Id::from_high(10), 0)], 1);
         let name = NodeName::parse("127.0.0.1:7").unwrap();
         assert_eq!(owners.join(&name), 1);
@@ -153,7 +154,7 @@ mod tests {
         let now = Instant::now();
         let may_own = |id: &Id, now| owners.is_owner(&new, id, now);
         assert!(may_own(&new, now) && may_own(&Id::from_high(10), now));
-        owners.set(1, Life::Up(Some(now)));
-        assert!(may_own(&new, now + GRACE) && !may_own(&Id::from_high(10), now + GRACE));
+        owners.set(1, Life::Up(Some(now + SECOND)));
+        assert!(may_own(&new, now + SECOND) && !may_own(&Id::from_high(10), now + SECOND));
     }
 }
