@@ -16,7 +16,11 @@ pub(super) fn add(summary: &mut Summary) {
 fn simulate(summary: &mut Summary) -> io::Result<()> {
     let sim = std::env::current_exe()?.with_file_name("sim");
     if !sim.exists() {
-        return Ok(());
+        let missing = format!(
+            "{} is missing: build it with `cargo build --release --bin sim`",
+            sim.display()
+        );
+        return Err(io::Error::other(missing));
     }
     let mut command = Command::new(&sim);
     command.arg("replay").stdin(Stdio::piped());
