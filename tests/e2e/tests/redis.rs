@@ -408,7 +408,7 @@ fn the_programs_of_redis_work() {
         &port,
         "-q",
         "-n",
-        "2000",
+        "10000",
         "-P",
         "16",
         "-t",

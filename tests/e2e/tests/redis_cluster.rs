@@ -118,7 +118,7 @@ fn the_programs_of_redis_work_with_a_cluster() {
         &port,
         "-q",
         "-n",
-        "3000",
+        "10000",
         "-P",
         "16",
         "-t",

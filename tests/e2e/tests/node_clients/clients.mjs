@@ -23,9 +23,7 @@ const clients = {
   },
   "node-redis-cluster": async () => {
     const rootNodes = cluster.map((port) => ({ socket: { host, port } }));
-    // After this time without a node the client asks the others. The default is 5 seconds.
-    const topologyRefreshOnReconnectionAttemptStrategy = 1_000;
-    const client = createCluster({ rootNodes, topologyRefreshOnReconnectionAttemptStrategy });
+    const client = createCluster({ rootNodes });
     await client.on("error", report).connect();
     const ports = () => client.masters.map((node) => node.port);
     return { client, send: (commands) => sendAll(client, commands), ports };
