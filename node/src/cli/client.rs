@@ -76,6 +76,16 @@ pub(crate) struct Written {
     pub(crate) version: String,
 }
 
+impl From<AdminArgs> for ClientArgs {
+    fn from(node: AdminArgs) -> Self {
+        Self {
+            address: Some(node.address),
+            identity: None,
+            timeout: node.timeout,
+        }
+    }
+}
+
 impl ClientArgs {
     /// The node's admin address. With an identity, `address` belongs to the native API, so this is
     /// the default admin address.

@@ -82,6 +82,23 @@ impl Shell {
     }
 }
 
+/// Runs one line on a node, and returns its output or its error.
+pub(crate) fn run_line(node: AdminArgs, line: &str) -> String {
+    let shell = Shell {
+        client: node.into(),
+        admin: None,
+    };
+    let mut session = Session {
+        shell: &shell,
+        client: None,
+    };
+    match parse(line).and_then(|line| session.run(&line)) {
+        Ok(Some(output)) => String::from_utf8_lossy(&output).into_owned(),
+        Ok(None) => ABSENT.to_owned(),
+        Err(failure) => failure.message,
+    }
+}
+
 #[derive(Debug)]
 struct Session<'a> {
     shell: &'a Shell,
@@ -92,55 +109,49 @@ struct Session<'a> {
 impl Session<'_> {
     /// Runs a line; `None` ends the shell.
     fn carry_out(&mut self, line: &str) -> Result<Option<Exit>, Failure> {
-        match parse(line)? {
-            Line::Quit => Ok(None),
-            line => self.run(&line).map(Some),
+        let line = parse(line)?;
+        if line == Line::Quit {
+            return Ok(None);
+        }
+        match self.run(&line)? {
+            Some(output) => print::bytes(&output).map(|()| Some(Exit::Ok)),
+            None => print::text(ABSENT).map(|()| Some(Exit::Absent)),
         }
     }
 
-    fn run(&mut self, line: &Line<'_>) -> Result<Exit, Failure> {
-        match *line {
-            Line::Nothing | Line::Quit => {}
-            Line::Help => print::text(HELP)?,
+    /// Runs a command and returns its output; `None` if its key is absent.
+    fn run(&mut self, line: &Line<'_>) -> Result<Option<Vec<u8>>, Failure> {
+        let text = match *line {
+            Line::Nothing | Line::Quit => String::new(),
+            Line::Help => HELP.to_owned(),
             Line::Get(name) => return self.get(&key::parse_text(name)?),
             Line::Put(name, value) => self.put(&key::parse_text(name)?, value)?,
             Line::Delete(name) => return self.delete(&key::parse_text(name)?),
-            Line::Lookup(name) => {
-                print::text(&lookup::trace(&self.admin(), &key::parse_text(name)?)?)?;
-            }
-            Line::Status => print::text(&status::render(&self.admin().get("/status")?)?)?,
-            Line::Ring => print::text(&ring::render(&self.admin().ring()?))?,
-        }
-        Ok(Exit::Ok)
-    }
-
-    fn get(&mut self, key: &Key) -> Result<Exit, Failure> {
-        let Some(got) = self.with(|client| client.get(key))? else {
-            print::text("absent\n")?;
-            return Ok(Exit::Absent);
+            Line::Lookup(name) => lookup::trace(&self.admin(), &key::parse_text(name)?)?,
+            Line::Status => status::render(&self.admin().get("/status")?)?,
+            Line::Ring => ring::render(&self.admin().ring()?),
         };
-        print::bytes(&got.value)?;
-        print::text("\n")?;
-        print::text(&format!("{}\n", got.about()))?;
-        Ok(Exit::Ok)
+        Ok(Some(text.into_bytes()))
     }
 
-    fn put(&mut self, key: &Key, value: &str) -> Result<(), Failure> {
+    fn get(&mut self, key: &Key) -> Result<Option<Vec<u8>>, Failure> {
+        let got = self.with(|client| client.get(key))?;
+        Ok(got.map(|got| [&got.value, format!("\n{}\n", got.about()).as_bytes()].concat()))
+    }
+
+    fn put(&mut self, key: &Key, value: &str) -> Result<String, Failure> {
         check_length(value.len())?;
         let new = NewValue {
             key,
             ttl_s: 0,
             value: value.as_bytes(),
         };
-        let stored = self.with(|client| client.put(&new))?;
-        print::text(&format!("{}\n", stored.said))
+        Ok(self.with(|client| client.put(&new))?.said + "\n")
     }
 
-    fn delete(&mut self, key: &Key) -> Result<Exit, Failure> {
-        match self.with(|client| client.delete(key))? {
-            Some(deleted) => print::text(&format!("{}\n", deleted.said)).map(|()| Exit::Ok),
-            None => print::text("absent\n").map(|()| Exit::Absent),
-        }
+    fn delete(&mut self, key: &Key) -> Result<Option<Vec<u8>>, Failure> {
+        let deleted = self.with(|client| client.delete(key))?;
+        Ok(deleted.map(|deleted| (deleted.said + "\n").into_bytes()))
     }
 
     /// Calls `work` with the connection. If the connection fails, it is dropped, and the next line
@@ -198,6 +209,8 @@ fn split(text: &str) -> (&str, &str) {
     let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
     (word, rest.trim_start())
 }
+
+const ABSENT: &str = "absent\n";
 
 /// The commands that the tab key completes.
 const COMMANDS: &[&str] = &[

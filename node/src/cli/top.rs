@@ -5,6 +5,7 @@
 
 mod draw;
 mod metrics;
+mod prompt;
 mod questions;
 mod rates;
 mod screen;
@@ -12,25 +13,30 @@ mod view;
 mod watch;
 
 use std::io::{self, IsTerminal as _};
-use std::sync::mpsc::{self, Receiver};
+use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use node::exit::Exit;
 use proto::peer::NodeName;
+use ratatui::crossterm::event::KeyEvent;
 use tokio::signal::unix::SignalKind;
 
 use super::admin::AdminArgs;
 use super::failure::Failure;
 use super::{address, signals};
 use draw::Look;
+use prompt::{Order, Prompt};
 use questions::Reading;
-use screen::{Order, Screen};
+use screen::Screen;
 use watch::Watch;
 
 /// Watch a ring and one of its nodes live in the terminal
 #[derive(Args, Debug)]
-#[command(after_help = "Keys: q, Esc or Ctrl-C end it; up and down select a node.")]
+#[command(
+    after_help = "Keys: q, Esc or Ctrl-C end it; up and down select a node; \
+                        : opens a line for the commands of `chordite shell`."
+)]
 pub(crate) struct Top {
     /// The node's admin address, the same as --node
     #[arg(value_name = "HOST:PORT", value_parser = address::parse, conflicts_with = "address")]
@@ -44,7 +50,9 @@ enum Event {
     /// The answers of the node asked, or the reason why there are none.
     Reading(Result<Box<Reading>, Failure>),
     /// A key, or a new size of the terminal.
-    Input(Option<Order>),
+    Input(Option<KeyEvent>),
+    /// The output of a command.
+    Output(String),
     /// No more keys can be read.
     InputLost(io::Error),
     Signal,
@@ -65,9 +73,10 @@ impl Top {
         signals::watch(&kinds, move || told.send(Event::Signal).is_ok())?;
         let mut screen = Screen::open()?;
         screen::read_keys(sender.clone());
+        let commands = questions::run_commands(self.admin.clone(), sender.clone());
         questions::start(self.admin.clone(), sender);
         let watch = Watch::new(self.admin.address.as_str());
-        until_end(watch, &mut screen, &events)
+        until_end(watch, &mut screen, &events, &commands)
     }
 }
 
@@ -76,19 +85,26 @@ fn until_end(
     mut watch: Watch,
     screen: &mut Screen,
     events: &Receiver<Event>,
+    commands: &Sender<String>,
 ) -> Result<Exit, Failure> {
     let (start, look) = (Instant::now(), Look::of_environment());
+    let mut prompt = Prompt::default();
     loop {
-        screen.draw(&watch.view(start.elapsed()), look)?;
+        screen.draw(&watch.view(start.elapsed()), &prompt, look)?;
         // While the node is silent, the age of its figures grows.
         let first = events.recv_timeout(REDRAW).ok();
         let now = start.elapsed();
         for event in first.into_iter().chain(events.try_iter()) {
             match event {
                 Event::Reading(reading) => watch.handle_reading(reading, now),
-                Event::Input(Some(Order::Move(step))) => watch.select(step),
-                Event::Input(None) => {}
-                Event::Input(Some(Order::End)) | Event::Signal => return Ok(Exit::Ok),
+                Event::Input(key) => match key.and_then(|key| prompt.handle_key(key)) {
+                    Some(Order::Move(step)) => watch.select(step),
+                    Some(Order::Run(line)) => commands.send(line).expect("its thread lives"),
+                    Some(Order::End) => return Ok(Exit::Ok),
+                    None => {}
+                },
+                Event::Output(output) => prompt.handle_output(&output),
+                Event::Signal => return Ok(Exit::Ok),
                 Event::InputLost(error) => {
                     let why = format!("cannot read keys from the terminal: {error}");
                     return Err(Failure::usage(why));

@@ -122,6 +122,25 @@ fn other_nodes_show_their_own_figures_and_a_signal_ends_the_view() {
 }
 
 #[test]
+fn the_command_line_changes_values_and_looks_up_keys() {
+    let node = Serve::single("prompt", &[]);
+    let mut terminal = Terminal::start(&node.plan.admin().to_string());
+    terminal.wait_for(&["records 0 "]);
+    for (line, shown) in [
+        (":put fruit a quince", "records 1 "),
+        ("lookup fruit", "owner        127.0.0.1"),
+        ("get fruit", "a quince"),
+        ("del fruit\rget fruit", "absent"),
+        ("peel fruit", "unknown command"),
+    ] {
+        write!(terminal.keys, "{line}\r").expect("keys");
+        terminal.wait_for(&[shown]);
+    }
+    terminal.keys.write_all(b"quit\r").expect("keys");
+    terminal.expect_end();
+}
+
+#[test]
 fn without_a_terminal_the_live_view_names_another_command() {
     let finished = Process::finish(&binaries::chordite(), &["top"], secs(10));
     assert_eq!(finished.code, Some(2));

@@ -68,7 +68,7 @@ pub(super) fn draw(frame: &mut Frame, view: &View, look: Look) {
     if view.trouble.is_some() {
         frame.buffer_mut().set_style(body, Modifier::DIM);
     }
-    let keys = "q ends, up and down select a host";
+    let keys = "q ends, up and down select a host, : reads and writes values";
     frame.render_widget(Line::styled(keys, Modifier::DIM), foot);
 }
 
@@ -220,7 +220,10 @@ mod tests {
             "n192:1  25.1 % ████     silent      -         -            -        -",
         ];
         assert_eq!(shown[..wanted.len()], wanted, "{shown:#?}");
-        assert_eq!(shown[23], "q ends, up and down select a host");
+        assert_eq!(
+            shown[23],
+            "q ends, up and down select a host, : reads and writes values"
+        );
     }
 
     #[test]

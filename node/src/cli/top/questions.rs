@@ -1,6 +1,6 @@
 //! Asks the node on a thread of its own, so that a silent node never delays the view.
 
-use std::sync::mpsc::Sender;
+use std::sync::mpsc::{self, Sender};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -11,6 +11,7 @@ use super::metrics::Metrics;
 use super::watch::NodeStatus;
 use crate::cli::admin::{self, AdminArgs};
 use crate::cli::failure::Failure;
+use crate::cli::shell;
 
 /// The answers of the node asked.
 #[derive(Debug)]
@@ -26,6 +27,20 @@ pub(super) struct Reading {
 /// Starts to ask the node once a second until the program ends.
 pub(super) fn start(admin: AdminArgs, events: Sender<Event>) {
     thread::spawn(move || ask_node(&admin, &events));
+}
+
+/// Starts to run commands of the shell in their order. Returns the sender for their lines.
+pub(super) fn run_commands(admin: AdminArgs, events: Sender<Event>) -> Sender<String> {
+    let (commands, lines) = mpsc::channel::<String>();
+    thread::spawn(move || {
+        for line in lines {
+            let output = shell::run_line(admin.clone(), &line);
+            if events.send(Event::Output(output)).is_err() {
+                return;
+            }
+        }
+    });
+    commands
 }
 
 fn ask_node(given: &AdminArgs, events: &Sender<Event>) {

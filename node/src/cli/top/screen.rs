@@ -9,12 +9,13 @@ use node::exit::Exit;
 use ratatui::Terminal;
 use ratatui::backend::CrosstermBackend;
 use ratatui::crossterm::cursor::Show;
-use ratatui::crossterm::event::{self, Event as Input, KeyCode, KeyEvent, KeyModifiers};
+use ratatui::crossterm::event;
 use ratatui::crossterm::execute;
 use ratatui::crossterm::terminal::{self, EnterAlternateScreen, LeaveAlternateScreen};
 
 use super::Event;
 use super::draw::{self, Look};
+use super::prompt::Prompt;
 use super::view::View;
 use crate::cli::failure::Failure;
 
@@ -22,14 +23,6 @@ use crate::cli::failure::Failure;
 #[derive(Debug)]
 pub(super) struct Screen {
     terminal: Terminal<CrosstermBackend<Stdout>>,
-}
-
-/// The meaning of a key.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Order {
-    End,
-    /// Moves the selection down, or up if negative.
-    Move(isize),
 }
 
 impl Screen {
@@ -49,8 +42,11 @@ impl Screen {
         Ok(screen)
     }
 
-    pub(super) fn draw(&mut self, view: &View, look: Look) -> Result<(), Failure> {
-        let drawn = self.terminal.draw(|frame| draw::draw(frame, view, look));
+    pub(super) fn draw(&mut self, view: &View, prompt: &Prompt, look: Look) -> Result<(), Failure> {
+        let drawn = self.terminal.draw(|frame| {
+            draw::draw(frame, view, look);
+            prompt.draw(frame);
+        });
         drawn.map(drop).map_err(|error| failed(&error))
     }
 }
@@ -77,43 +73,12 @@ pub(super) fn read_keys(events: Sender<Event>) {
         loop {
             let input = event::read();
             let is_lost = input.is_err();
-            let event = input.map_or_else(Event::InputLost, |input| Event::Input(order(&input)));
+            let event = input.map_or_else(Event::InputLost, |input| {
+                Event::Input(input.as_key_press_event())
+            });
             if events.send(event).is_err() || is_lost {
                 return;
             }
         }
     });
-}
-
-fn order(input: &Input) -> Option<Order> {
-    let Input::Key(KeyEvent {
-        code, modifiers, ..
-    }) = input
-    else {
-        return None;
-    };
-    match code {
-        KeyCode::Char('c') if modifiers.contains(KeyModifiers::CONTROL) => Some(Order::End),
-        KeyCode::Char('q') | KeyCode::Esc => Some(Order::End),
-        KeyCode::Up => Some(Order::Move(-1)),
-        KeyCode::Down => Some(Order::Move(1)),
-        _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_have_a_meaning() {
-        let order = |code, modifiers| order(&Input::Key(KeyEvent::new(code, modifiers)));
-        let plain = KeyModifiers::NONE;
-        assert_eq!(order(KeyCode::Char('q'), plain), Some(Order::End));
-        assert_eq!(order(KeyCode::Esc, plain), Some(Order::End));
-        assert_eq!(order(KeyCode::Up, plain), Some(Order::Move(-1)));
-        assert_eq!(order(KeyCode::Char('c'), plain), None);
-        let control = KeyModifiers::CONTROL;
-        assert_eq!(order(KeyCode::Char('c'), control), Some(Order::End));
-    }
 }
