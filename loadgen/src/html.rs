@@ -10,7 +10,7 @@ use hdrhistogram::Histogram;
 
 use crate::chord_paper;
 use crate::plot::{Axis, Plot, Series};
-use crate::report::{Hops, Summary};
+use crate::report::{Hops, Percentiles, Summary};
 use crate::table;
 
 /// Renders the figures and plots of a run. `latency` is the histogram behind the summary, in
@@ -82,7 +82,34 @@ fn plots(summary: &Summary, latency: &Histogram<u64>) -> Vec<Plot> {
         let plot = percentile_plot("Latency: one request in … takes longer");
         plots.push(plot.with(Series::measured("latency", points)));
     }
-    plots.extend(seconds::plots(summary));
+    plots.extend(phases(summary));
+    plots.extend(seconds_and_hops(summary));
+    plots
+}
+
+/// The two phases of a request in an open loop: it waits in the generator, and then for the server.
+fn phases(summary: &Summary) -> Option<Plot> {
+    let line = |label, it: &Percentiles| {
+        let points = [
+            (2.0, it.p50_us),
+            (10.0, it.p90_us),
+            (100.0, it.p99_us),
+            (1e3, it.p99_9_us),
+        ];
+        // The axis is logarithmic and has no place for a latency of zero.
+        Series::measured(label, points.map(|(rarity, us)| (rarity, us.max(0.001))))
+    };
+    (summary.send_lag.count > 0).then(|| {
+        percentile_plot("Phases of a request")
+            .with(line("from due to sent", &summary.send_lag))
+            .with(line("from sent to answered", &summary.service))
+    })
+}
+
+/// The plots of each second of a run, and that of its hops.
+#[must_use]
+pub fn seconds_and_hops(summary: &Summary) -> Vec<Plot> {
+    let mut plots = seconds::plots(summary);
     if !summary.hops.is_empty() {
         let (across, up) = (Axis::linear("nodes contacted"), Axis::linear("percent"));
         let mut plot = Plot::new("hops", "Hops to the owner of a key", across, up);
@@ -125,7 +152,9 @@ fn with_figures(svg: &str, plot: &Plot) -> String {
     out
 }
 
-fn escape(text: &str) -> String {
+/// Makes a text safe for HTML.
+#[must_use]
+pub fn escape(text: &str) -> String {
     text.replace('&', "&amp;")
         .replace('<', "&lt;")
         .replace('>', "&gt;")
