@@ -18,10 +18,10 @@ use crate::table::{Table, figure};
 ///
 /// # Errors
 /// If a file cannot be written, or a plot cannot be drawn.
-pub fn write(result: &ResultFile, folder: &Path) -> Result<()> {
+pub fn write(result: &ResultFile, turns: &Path, folder: &Path) -> Result<()> {
     result.write(folder)?;
     fs::write(folder.join("README.md"), page(result))?;
-    fs::write(folder.join(HTML_FILE), html::render(result)?)?;
+    fs::write(folder.join(HTML_FILE), html::render(result, turns)?)?;
     Ok(())
 }
 

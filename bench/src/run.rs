@@ -87,7 +87,7 @@ pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf
         subjects: rounds.subjects().to_vec(),
         skipped: rounds.skipped(),
     };
-    report::write(&result, &folder)?;
+    report::write(&result, &files, &folder)?;
     Ok((result, folder))
 }
 
@@ -176,7 +176,7 @@ impl<'a> Round<'a> {
                     load: load.name.clone(),
                 };
                 steps.next(format!("round {number}: {} at {}", subject.name, load.name));
-                let folder = format!("{}-{}-{number}", subject.name, load.name);
+                let folder = cell.folder(number);
                 self.taken += 1;
                 let given = Given {
                     turn: self.taken,

@@ -187,6 +187,13 @@ pub struct Cell {
     pub load: String,
 }
 
+impl Cell {
+    /// The name of the folder with the files of its turn in a round.
+    pub(crate) fn folder(&self, round: u32) -> String {
+        format!("{}-{}-{round}", self.subject, self.load)
+    }
+}
+
 impl TryFrom<String> for Cell {
     type Error = String;
 

@@ -56,7 +56,7 @@ pub fn run(out: Option<&Path>, command: String) -> Result<PathBuf> {
         subjects: rounds.subjects().to_vec(),
         skipped: Vec::new(),
     };
-    report::write(&result, &folder)?;
+    report::write(&result, &folder, &folder)?;
     Ok(folder)
 }
 
