@@ -19,7 +19,7 @@ pub(super) enum Detour {
 }
 
 /// Whether a new request goes straight to a shard of this node. Otherwise the gateway takes it.
-/// `has_mail` says that other cores still have requests of core `core`.
+/// `core` is this core, and `has_mail` is true while other cores hold requests from it.
 #[inline(always)]
 pub(super) fn goes_to_shard(
     (gateway, owner): (&Gateway, &Owner),
@@ -66,7 +66,7 @@ fn is_ready(owner: &mut Owner, request: &Request<&[u8]>, now: Now) -> bool {
     !waits_for_log && owner.can_change(request, now)
 }
 
-/// The way of a request whose slot another host still serves, or serves by now.
+/// The way of a request that this core cannot serve now, mostly because another host does.
 #[cold]
 pub(super) fn unserved(owner: &Owner, asker: Asker, request: &mut Request<&[u8]>) -> Detour {
     match owner.former_host(request.slot()) {
@@ -79,10 +79,13 @@ pub(super) fn unserved(owner: &Owner, asker: Asker, request: &mut Request<&[u8]>
 /// that probably still serves its slot.
 pub(super) fn check_hand_over(
     owner: &mut Owner,
+    core: u8,
     request: &mut Request<Vec<u8>>,
     now: Now,
 ) -> Result<(), Option<NodeName>> {
-    if owner.can_serve(request) && is_ready(owner, &request.borrowed(), now) {
+    // Another core checks by itself whether it is ready.
+    let is_mailed = owner.core_of(request) != core;
+    if owner.can_serve(request) && (is_mailed || is_ready(owner, &request.borrowed(), now)) {
         return Ok(());
     }
     Err(owner.former_host(request.slot()))

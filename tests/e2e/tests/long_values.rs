@@ -32,8 +32,8 @@ fn long_values_are_the_same_through_every_node_and_protocol() {
 /// These writes fill segments faster than the log makes them. They were once refused.
 #[test]
 fn long_values_wait_for_the_next_segment() {
-    let node = Serve::single("backed_up", &["segment_bytes = 2MiB", "shards = 2"]);
-    let (address, value) = (node.plan.resp(), &text(VALUE_BYTES_MAX));
+    let ring = Ring::with(1, &["segment_bytes=2MiB", "shards=2"]);
+    let (address, value) = (ring.nodes[0].resp, &text(VALUE_BYTES_MAX));
     std::thread::scope(|scope| {
         for key in 0..10 {
             scope.spawn(move || {

@@ -375,7 +375,7 @@ impl Core {
                 }
                 GatewayOutput::Serve(number) => {
                     let can_serve = |request: &mut Request<Vec<u8>>| {
-                        way::check_hand_over(&mut self.owner, request, self.now)
+                        way::check_hand_over(&mut self.owner, self.config.core, request, self.now)
                     };
                     let router = &mut self.router;
                     let taken = self.gateway.hand_over(number, can_serve, router, self.now);
