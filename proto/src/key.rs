@@ -43,7 +43,7 @@ impl Key {
         Self(bytes)
     }
 
-    /// Not inlined: the compiler would then copy every key in these three pieces, which is slow.
+    /// Inlining this function slows down the copy of short names.
     #[inline(never)]
     fn from_hashed_name(name: &[u8]) -> Self {
         let mut bytes = [0; KEY_BYTES];

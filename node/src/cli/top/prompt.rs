@@ -1,4 +1,4 @@
-//! The meaning of keys, and the line in which the operator types commands of `chordite shell`.
+//! The meaning of key presses, and the line in which the operator types commands of `chordite shell`.
 
 use ratatui::Frame;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
@@ -13,7 +13,7 @@ pub(super) struct Prompt {
     output: Vec<String>,
 }
 
-/// The meaning of a key.
+/// The meaning of a key press.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Order {
     End,
@@ -36,7 +36,9 @@ impl Prompt {
             (Some(_), KeyCode::Esc) => *self = Self::default(),
             (Some(line), KeyCode::Char(letter)) => line.push(letter),
             (Some(line), KeyCode::Backspace) => drop(line.pop()),
-            (Some(line), KeyCode::Enter) if line.trim() == "quit" => return Some(Order::End),
+            (Some(line), KeyCode::Enter) if matches!(line.trim(), "quit" | "exit") => {
+                return Some(Order::End);
+            }
             (Some(line), KeyCode::Enter) => {
                 self.output = vec![format!("waiting for the answer to `{line}`")];
                 return Some(Order::Run(std::mem::take(line)));

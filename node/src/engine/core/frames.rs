@@ -32,7 +32,7 @@ pub enum BrokenRule {
 
 /// A frame that has arrived on a link of this core.
 enum Arrival<'a> {
-    /// It concerns this core. If it asks for a record of this core, the search for that has begun.
+    /// The frame is for this core. The probe prefetches its record.
     Here(Result<Message<'a>, codec::DecodeError>, Option<Probe>),
     /// This other core gets the body and decodes it.
     For(u8, &'a [u8]),
