@@ -1,10 +1,7 @@
-//! Asks a node's admin address over HTTP/1.0, and reads metrics and shares of the circle.
-//!
-//! With HTTP/1.0 the server closes the connection after its answer. So the client needs to parse
-//! neither lengths nor chunks.
+//! Asks a node's admin address, and reads metrics and shares of the circle.
 
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -17,15 +14,14 @@ pub fn fetch(address: SocketAddr, path: &str) -> io::Result<String> {
 /// Sends a request without a body and returns the body of the answer. Any status other than 200 is
 /// an error.
 pub fn ask(address: SocketAddr, method: &str, path: &str) -> io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.write_all(format!("{method} {path} HTTP/1.0\r\nHost: {address}\r\n\r\n").as_bytes())?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    body(&answer).map(str::to_owned).ok_or_else(|| {
-        let line = answer.lines().next().unwrap_or("nothing");
-        io::Error::other(format!("{address}{path} answered {line}"))
-    })
+    let request = format!("{method} {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
+    let reply = harness::http::ask(address, &request, PATIENCE)?;
+    match reply.status {
+        200 => Ok(reply.body),
+        status => Err(io::Error::other(format!(
+            "{address}{path} answered {status}"
+        ))),
+    }
 }
 
 /// Sum of the samples of metric `name` over all labels, in the text of `/metrics`.
@@ -75,11 +71,6 @@ fn high(id: &str) -> Result<u64, serde_json::Error> {
     u64::from_str_radix(digits, 16).map_err(serde::de::Error::custom)
 }
 
-fn body(answer: &str) -> Option<&str> {
-    let (head, body) = answer.split_once("\r\n\r\n")?;
-    (head.split_whitespace().nth(1)? == "200").then_some(body)
-}
-
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// 2^64: the size of the circle in units of `high`.
@@ -95,13 +86,6 @@ mod tests {
         assert_eq!(metric(text, "a"), Some(5.0));
         assert_eq!(metric(text, "c"), Some(1.5));
         assert_eq!(metric(text, "b"), None);
-    }
-
-    #[test]
-    fn only_200_has_a_body() {
-        assert_eq!(body("HTTP/1.0 200 OK\r\nA: b\r\n\r\nhello"), Some("hello"));
-        assert_eq!(body("HTTP/1.0 503 No\r\n\r\nhello"), None);
-        assert_eq!(body("garbage"), None);
     }
 
     #[test]
