@@ -7,7 +7,6 @@
 //! did not answer in time: it counts when all nodes are back. `CHORDITE_ROUNDS` sets the number of
 //! rounds of `kill_rounds`. A ring takes longer to come back, so this test runs a tenth of them.
 
-use std::fs;
 use std::sync::Arc;
 
 use harness::deadline::{self, millis, secs};
@@ -27,7 +26,7 @@ enum Fate {
     Stop,
     /// All nodes are restarted in order, one after the other.
     Roll,
-    /// A node leaves for good, and a new one without any data joins in its place.
+    /// A node leaves for good, and a new one without any data joins at another position.
     Replace,
 }
 
@@ -95,8 +94,7 @@ fn strike(ring: &mut Ring, fate: Fate, doubt: &Doubt, dice: &mut Dice) {
             let node = order[at];
             ring.leave(node);
             ring.wait_whole(&ring.all_but(&[node]));
-            fs::remove_dir_all(ring.nodes[node].dir.join("data")).expect("it is there");
-            ring.restart(node);
+            ring.replace(node);
             return ring.wait_whole(&ring.all());
         }
         Fate::KillNeighbours => vec![order[at], order[(at + 1) % nodes]],

@@ -237,6 +237,38 @@ impl Ring {
         self.restarted.push(node);
     }
 
+    /// Starts a new node instead of node `index`, which has ended. It has no data and another name,
+    /// and so another position on the ring.
+    pub fn replace(&mut self, index: usize) {
+        let Node { dir, p2p: old, .. } = &self.nodes[index];
+        let new = format!("127.0.0.1:{}", ports::reserve(1));
+        fs::remove_dir_all(dir.join("data")).expect("it is there");
+        for file in ["key.pem", "cert.pem", "ca.pem"] {
+            fs::remove_file(dir.join(file)).expect("it is there");
+        }
+        let [ca, out] = [&self.dir.join("ca"), dir].map(|it| it.display().to_string());
+        let args = [
+            "ca",
+            "issue",
+            &ca,
+            "--ring",
+            &self.ring,
+            "--advertise",
+            &new,
+            "--out",
+            &out,
+        ];
+        let issued = Process::finish(&binaries::chordite(), &args, secs(20));
+        assert_eq!(issued.code, Some(0), "{issued:?}");
+        for node in &self.nodes {
+            let ini = node.dir.join("node.ini");
+            let text = fs::read_to_string(&ini).expect("dev wrote it");
+            fs::write(&ini, text.replace(old.as_str(), &new)).expect("the folder is ours");
+        }
+        self.circle.nodes[index].p2p = NodeName::parse(&new).expect("host and port");
+        self.restart(index);
+    }
+
     /// Runs `chordite ring --check` against node `index`.
     pub fn check(&self, index: usize) -> Finished {
         let admin = self.nodes[index].admin.to_string();
