@@ -1,4 +1,4 @@
-//! The meaning of key presses, and the line in which the operator types commands of `chordite shell`.
+//! The meaning of key presses, and the line for commands of `chordite shell`.
 
 use ratatui::Frame;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
