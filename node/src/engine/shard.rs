@@ -7,6 +7,7 @@
 //! So the store contains only records that may be served.
 
 mod apply;
+mod duplicates;
 mod in_flight;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ use proto::time::Now;
 use thiserror::Error;
 
 pub(crate) use self::apply::restore;
+pub(crate) use self::duplicates::Duplicates;
 use self::in_flight::InFlight;
 pub(super) use self::in_flight::Last;
 use super::store::record::RecordRef;
@@ -46,6 +48,7 @@ pub struct Shard {
     store: Store,
     backing: Backing,
     in_flight: InFlight,
+    duplicates: Duplicates,
     committed: Lsn,
     dropped: VecDeque<Dropped>,
     recovered: Option<RecoveryReport>,
@@ -160,6 +163,7 @@ impl Shard {
             store: Store::new(StoreLimits { memory_max }, config.seed),
             backing: Backing::Memory,
             in_flight: InFlight::new(),
+            duplicates: Duplicates::default(),
             committed: Lsn(0),
             dropped: VecDeque::new(),
             recovered: None,

@@ -7,9 +7,9 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 use super::in_flight::Write;
-use super::{Applied, Backing, Shard, ShardCounters, WriteError, extended};
+use super::{Applied, Backing, Duplicates, Shard, ShardCounters, WriteError, extended};
 use crate::engine::store::record::{Record, is_expired, is_forgotten};
-use crate::engine::store::{Before, Newest, Probe, PutError, Store, check_length};
+use crate::engine::store::{Before, Newest, Probe, PutError, PutOutcome, Store, check_length};
 use crate::engine::wal::disk::DiskDone;
 use crate::engine::wal::entry::{ALIGN_BYTES, Entry, RECORD_BYTES};
 use crate::engine::wal::log::{AppendError, Log};
@@ -158,7 +158,9 @@ impl Shard {
                     (Entry::Record(record), None) => {
                         self.store.bury(&record, write.slot, now);
                     }
-                    (Entry::DroppedSlot(_), None) => {}
+                    (Entry::DroppedSlot(slot), None) => {
+                        self.duplicates.note_dropped(slot, write.lsn);
+                    }
                     (entry, promise) => {
                         unreachable!("a shard does not append {entry:?} ({promise:?})")
                     }
@@ -191,11 +193,12 @@ impl Shard {
         // Each key costs a cache miss or two. Two passes let these overlap.
         let probes: Vec<_> = log.next_keys().map(|key| store.prepare(&key)).collect();
         probes.iter().for_each(|probe| store.warm(*probe));
-        log.compact(live_bytes, now, |record| {
+        log.compact(live_bytes, now, |lsn, record| {
             let probe = store.probe(&record.key);
             let is_overtaken = || in_flight.contains(probe.hash(), &record.key);
             let is_live = store.has_version(probe, &record.key, record.version)
-                && (!is_overtaken() || planted::is(Bug::TombstoneOvertaken));
+                && (!is_overtaken() || planted::is(Bug::TombstoneOvertaken))
+                && !self.duplicates.is_needless(&record.key, lsn);
             let has_expired = record.value.is_some() && is_expired(record.expiry_ms, now.wall_ms);
             is_live.then(|| match has_expired {
                 // The store needs only the version, to hide older ones.
@@ -212,7 +215,7 @@ impl Shard {
         };
         let (store, stamp, memory_max) = (&mut self.store, &mut self.stamp, reading.memory_max);
         reading.recovery.handle_disk_grouped(done, |entries| {
-            let put = restore(store, stamp, entries, now);
+            let put = restore(store, stamp, &mut self.duplicates, entries, now);
             put.map_err(|error| show_full(&error, memory_max))
         });
         self.end_recovery(now);
@@ -247,10 +250,11 @@ impl Shard {
 pub(crate) fn restore(
     store: &mut Store,
     stamp: &mut u64,
-    entries: &[Entry<'_>],
+    duplicates: &mut Duplicates,
+    entries: &[(Lsn, Entry<'_>)],
     now: Now,
 ) -> Result<(), PutError> {
-    let prepare = |entry: &Entry<'_>| {
+    let prepare = |(_, entry): &(Lsn, Entry<'_>)| {
         let Entry::Record(record) = entry else {
             return None;
         };
@@ -263,25 +267,28 @@ pub(crate) fn restore(
         .iter()
         .flatten()
         .for_each(|(probe, _)| store.warm(*probe));
-    for (entry, place) in entries.iter().zip(places) {
+    for ((lsn, entry), place) in entries.iter().zip(places) {
         if let (Entry::Record(record), Some(place)) = (entry, place) {
-            restore_record(store, stamp, *record, place, now)?;
+            if restore_record(store, stamp, *record, place, now)? {
+                duplicates.note_repeated(record.key, *lsn);
+            }
         } else if let Entry::DroppedSlot(slot) = entry {
             store.drop_slot(*slot);
+            duplicates.note_dropped(*slot, *lsn);
         }
     }
     Ok(())
 }
 
 /// A value that has expired since it was written becomes a tombstone if it is still needed to hide
-/// older versions, and is left out otherwise.
+/// older versions, and is left out otherwise. Returns whether the store had exactly this record.
 fn restore_record(
     store: &mut Store,
     stamp: &mut u64,
     mut record: Record<'_>,
     (probe, slot): (Probe, Slot),
     now: Now,
-) -> Result<(), PutError> {
+) -> Result<bool, PutError> {
     *stamp = record.version.stamp.max(*stamp);
     if planted::is(Bug::TtlFromRestart) && record.expiry_ms != 0 {
         let age_ms = now.wall_ms.saturating_sub(record.version.wall_ms());
@@ -290,14 +297,14 @@ fn restore_record(
     }
     if is_forgotten(record.end_ms, now.wall_ms) {
         store.remove_older(&record.key, record.version);
-        return Ok(());
+        return Ok(false);
     }
     if is_expired(record.expiry_ms, now.wall_ms) {
         record = Record::tombstone(record.key, record.version, record.end_ms);
     }
-    store
-        .put_prepared(probe, &record, Some(slot), now)
-        .map(|_| ())
+    let outcome = store.put_prepared(probe, &record, Some(slot), now)?;
+    let held = || store.newest(&store.place(probe, &record.key), now);
+    Ok(outcome == PutOutcome::Stale && held() == Some(Newest::of(&record)))
 }
 
 /// The reason why a record of the log does not fit into memory, for the operator.

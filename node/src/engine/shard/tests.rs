@@ -247,3 +247,47 @@ fn a_dropped_slot_takes_the_records_before_it_away_and_none_after_it() {
     assert_eq!(records(6), [(in_slot(6, 1), version(1, 1))]);
     assert_eq!((shard.memory().records, shard.memory().tombstones), (2, 0));
 }
+
+/// Lets compaction work for some seconds. Returns the bytes of records that it has moved.
+fn compact(shard: &mut Shard, disk: &mut MemoryDisk) -> u64 {
+    for now in (100..400).map(|step| Now::at_ms(step * 10)) {
+        shard.handle_timeout(now);
+        run(shard, disk, now);
+    }
+    match shard.phase() {
+        Phase::Open(report) => report.moved_bytes,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Each restart during a compaction once left records in the log twice, and for ever.
+#[test]
+fn compaction_keeps_one_of_equal_records() {
+    let record = value(1, version(1, 1), 0);
+    let (put, dropped) = (Entry::Record(record), Entry::DroppedSlot(key(1).slot()));
+    for entries in [[put, put, put], [put, dropped, put]] {
+        let mut disk = written(&entries);
+        let mut shard = started(&mut disk, 1_000);
+        assert_eq!(compact(&mut shard, &mut disk), put.padded_bytes() as u64);
+        let shard = started(&mut disk, 5_000);
+        assert_eq!(read(&shard, 1, 5_000), Some(record.version));
+    }
+}
+
+#[test]
+fn compaction_keeps_one_record_of_a_slot_that_was_dropped_and_is_back() {
+    let mut disk = MemoryDisk::default();
+    let (mut shard, now) = (started(&mut disk, 1_000), Now::at_ms(1_000));
+    let record = value(1, version(1, 1), 0);
+    // Each round takes two blocks, so that the first segment is sealed.
+    for _ in 0..10 {
+        shard.drop_slot(key(1).slot());
+        run(&mut shard, &mut disk, now);
+        shard.apply(&record, None, now).unwrap();
+        run(&mut shard, &mut disk, now);
+    }
+    assert!(compact(&mut shard, &mut disk) <= Entry::Record(record).padded_bytes() as u64);
+    assert!(matches!(shard.phase(), Phase::Open(log) if log.segments_freed > 0));
+    let shard = started(&mut disk, 5_000);
+    assert_eq!(read(&shard, 1, 5_000), Some(record.version));
+}

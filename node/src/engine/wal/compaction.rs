@@ -234,7 +234,7 @@ impl Compaction {
     /// Passes some records to `place`, which appends a live one again and returns false if that is
     /// not possible now. Returns whether the whole segment was examined; [`Compaction::drain`] must
     /// follow then.
-    pub(super) fn judge(&mut self, mut place: impl FnMut(&Entry<'_>) -> bool) -> bool {
+    pub(super) fn judge(&mut self, mut place: impl FnMut(Lsn, &Entry<'_>) -> bool) -> bool {
         let Phase::Judging(window) = &mut self.phase else {
             return false;
         };
@@ -243,7 +243,7 @@ impl Compaction {
         while looked_bytes < self.step_bytes {
             match window.look() {
                 Next::Record(Placed { lsn, entry, bytes }) => {
-                    if !place(&entry) {
+                    if !place(lsn, &entry) {
                         self.is_blocked = true;
                         return false;
                     }

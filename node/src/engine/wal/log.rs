@@ -387,7 +387,7 @@ impl Log {
         &mut self,
         live_bytes: u64,
         now: Now,
-        mut live: impl for<'a> FnMut(&Record<'a>) -> Option<Record<'a>>,
+        mut live: impl for<'a> FnMut(Lsn, &Record<'a>) -> Option<Record<'a>>,
     ) {
         self.live_bytes = live_bytes;
         self.now = now.mono;
@@ -402,8 +402,8 @@ impl Log {
         let paid_bytes = std::mem::take(&mut self.unpaid_bytes);
         self.compaction.pay(paid_bytes, now.mono);
         let mut compaction = std::mem::take(&mut self.compaction);
-        let is_over = compaction.judge(|entry| match entry {
-            Entry::Record(record) => live(record).is_none_or(|record| {
+        let is_over = compaction.judge(|lsn, entry| match entry {
+            Entry::Record(record) => live(lsn, record).is_none_or(|record| {
                 let entry = Entry::Record(record);
                 let bytes = entry.padded_bytes() as u64;
                 let is_placed = self.push(&entry, false).is_ok();

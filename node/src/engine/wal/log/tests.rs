@@ -87,7 +87,7 @@ impl Rig {
     fn poll(&mut self) {
         let (now, live) = (self.now(), &self.live);
         let live_bytes = live.len() as u64 * 1080;
-        self.log.compact(live_bytes, now, |record| {
+        self.log.compact(live_bytes, now, |_, record| {
             (live.get(&record.key) == Some(&record.version)).then_some(*record)
         });
         while let Some(job) = self.log.poll_job(now) {
@@ -502,7 +502,7 @@ fn the_next_keys_are_those_that_compaction_examines() {
         rig.committed();
     }
     let mut examined = Vec::new();
-    rig.log.compact(1, Now::at_ms(rig.now_ms + 1), |record| {
+    rig.log.compact(1, Now::at_ms(rig.now_ms + 1), |_, record| {
         examined.push(record.key);
         None
     });

@@ -50,13 +50,13 @@ struct Place<'a> {
     /// First byte after the last valid record.
     valid_end: u64,
     /// Entries that count and are not handed on yet.
-    group: Vec<Entry<'a>>,
+    group: Vec<(Lsn, Entry<'a>)>,
 }
 
 /// Receives the entries that count, except commit records.
-pub(super) trait Sink: FnMut(&[Entry<'_>]) -> Result<(), String> {}
+pub(super) trait Sink: FnMut(&[(Lsn, Entry<'_>)]) -> Result<(), String> {}
 
-impl<F: FnMut(&[Entry<'_>]) -> Result<(), String>> Sink for F {}
+impl<F: FnMut(&[(Lsn, Entry<'_>)]) -> Result<(), String>> Sink for F {}
 
 impl Walk {
     pub(super) fn new(is_salvage: bool) -> Self {
@@ -224,7 +224,7 @@ impl Walk {
             return Ok(());
         }
         self.report.records += 1;
-        place.group.push(placed.entry);
+        place.group.push((placed.lsn, placed.entry));
         if place.group.len() == GROUP_ENTRIES {
             place.hand_on(sink)?;
         }

@@ -62,8 +62,13 @@ fn walk_all(
     let read: Vec<usize> = walk.lengths().map(|(index, _)| index).collect();
     for (index, bytes) in files.values().enumerate() {
         if read.contains(&index) {
-            walk.read(index, bytes, &mut |entries: &[Entry<'_>]| {
-                puts.extend(entries.iter().map(|entry| origin(entry).0));
+            walk.read(index, bytes, &mut |entries: &[(Lsn, Entry<'_>)]| {
+                puts.extend(
+                    entries
+                        .iter()
+                        .map(|(_, entry)| entry)
+                        .map(|entry| origin(entry).0),
+                );
                 Ok(())
             })?;
         } else {
