@@ -222,7 +222,8 @@ impl Replica {
                 at_ms,
                 is_gone,
             } => {
-                if is_gone && self.places.forget_lost(from) {
+                let until = now.mono + self.config.repair_delay;
+                if is_gone && self.places.forget_lost(from, until) {
                     self.look_after_all(copies, now);
                 }
                 let reply = self.judge_spare(slot, from, digest, at_ms, copies, now);

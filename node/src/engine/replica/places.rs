@@ -31,6 +31,9 @@ pub struct Places {
     /// Members of other hosts that the ring has lost, each with the time until which no other host
     /// gets copies in its place.
     lost: Vec<(Peer, Duration)>,
+    /// Hosts that have left for good, each with the time until which that is remembered. Old
+    /// successor lists may still name them.
+    gone: BTreeMap<NodeName, Duration>,
     found: Found,
 }
 
@@ -78,6 +81,7 @@ impl Places {
             copies,
             zones: BTreeMap::new(),
             lost: Vec::new(),
+            gone: BTreeMap::new(),
             found: Found::default(),
         }
     }
@@ -90,7 +94,8 @@ impl Places {
             let lost = lost_members(&self.view.own, &view.own);
             self.lost.retain(|(peer, _)| !is_listed(peer, &view.own));
             for peer in lost {
-                if !self.lost.iter().any(|(it, _)| *it == peer) {
+                let is_gone = self.gone.contains_key(peer.name());
+                if !is_gone && !self.lost.iter().any(|(it, _)| *it == peer) {
                     self.lost.push((peer, kept_until));
                 }
             }
@@ -239,9 +244,10 @@ impl Places {
         !self.choose(hosts.into_values()).contains(host)
     }
 
-    /// Does not keep the places of a host any longer, because it has left for good. Returns whether
-    /// any was kept.
-    pub(super) fn forget_lost(&mut self, host: &NodeName) -> bool {
+    /// Gives up the places of a host that has left for good, and keeps none for it before `until`.
+    /// Returns whether any was kept.
+    pub(super) fn forget_lost(&mut self, host: &NodeName, until: Duration) -> bool {
+        self.gone.insert(host.clone(), until);
         let kept = self.lost.len();
         self.lost.retain(|(peer, _)| peer.name() != host);
         self.lost.len() < kept
@@ -249,6 +255,7 @@ impl Places {
 
     /// Does not keep places any longer than until now. Returns whether any was kept.
     pub(super) fn give_up_overdue(&mut self, now: Duration) -> bool {
+        self.gone.retain(|_, until| *until > now);
         let kept = self.lost.len();
         self.lost.retain(|(_, until)| *until > now);
         self.lost.len() < kept
@@ -439,7 +446,7 @@ mod tests {
         assert!(world.substitutes(&places, slot).is_empty());
         places.set_view(&world.view(&[1, 4, 5]), UNTIL * 3);
         assert!(
-            places.forget_lost(world.peers[3].name()),
+            places.forget_lost(world.peers[3].name(), UNTIL * 3),
             "it has left for good"
         );
         assert!(world.substitutes(&places, slot).is_empty());
@@ -469,5 +476,20 @@ mod tests {
         let mut places = world.places(&[1, 3, 4, 5, 6]);
         places.set_view(&world.view(&[1, 2, 3, 4, 5, 6]), UNTIL);
         assert_eq!(places.next_given_up(), None);
+    }
+
+    #[test]
+    fn no_place_is_kept_for_a_host_that_an_old_list_names_after_it_has_left() {
+        let world = World::new(6);
+        let (mut places, slot) = (world.places(&[1, 3, 4, 5]), world.slot());
+        let list_and_lose = |places: &mut Places| {
+            places.set_view(&world.view(&[1, 2, 3, 4, 5]), UNTIL * 2);
+            places.set_view(&world.view(&[1, 3, 4, 5]), UNTIL * 2);
+            world.substitutes(places, slot)
+        };
+        places.forget_lost(world.peers[2].name(), UNTIL);
+        assert!(list_and_lose(&mut places).is_empty());
+        places.give_up_overdue(UNTIL);
+        assert_eq!(list_and_lose(&mut places), [3], "it has joined again");
     }
 }
