@@ -78,6 +78,9 @@ const CIRCLE: f64 = 18_446_744_073_709_551_616.0;
 
 #[cfg(test)]
 mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::TcpListener;
+
     use super::*;
 
     #[test]
@@ -86,6 +89,31 @@ mod tests {
         assert_eq!(metric(text, "a"), Some(5.0));
         assert_eq!(metric(text, "c"), Some(1.5));
         assert_eq!(metric(text, "b"), None);
+    }
+
+    /// The body that `fetch` gets from a server with this answer.
+    fn body(answer: &'static str) -> Option<String> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let server = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            let mut lines = BufReader::new(&stream).lines();
+            assert!(lines.any(|line| line.unwrap().is_empty()));
+            stream.write_all(answer.as_bytes()).unwrap();
+        });
+        let body = fetch(address, "/").ok();
+        server.join().unwrap();
+        body
+    }
+
+    #[test]
+    fn only_200_has_a_body() {
+        assert_eq!(
+            body("HTTP/1.0 200 OK\r\nA: b\r\n\r\nhello").as_deref(),
+            Some("hello")
+        );
+        assert_eq!(body("HTTP/1.0 503 No\r\n\r\nhello"), None);
+        assert_eq!(body("garbage"), None);
     }
 
     #[test]
