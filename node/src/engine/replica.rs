@@ -537,6 +537,7 @@ impl Replica {
             // A holder compares its copy less often.
             (share.refused, share.compare_at) = (0, None);
             self.set_role(slot, Role::Serving);
+            records::take_head_start(copies, now);
             if self.is_whole() {
                 self.reminding.clear();
                 self.reach.end_claims();

@@ -190,10 +190,7 @@ impl Replica {
             self.slots.get_mut(slot).due = Some(now.mono + LOOK_PAUSE);
             return;
         }
-        let ahead_ms = now.wall_ms.saturating_add(CLOCK_MARGIN_MS);
-        if !planted::is(Bug::NoHeadStart) {
-            copies.observe(proto::version::stamp_at(ahead_ms));
-        }
+        records::take_head_start(copies, now);
         let mut hosts = if planted::is(Bug::ClaimAsksFew) {
             self.places.holders(slot).to_vec()
         } else {
@@ -589,7 +586,3 @@ impl Replica {
 /// The pause after a claim that was refused. It doubles with each refusal in a row.
 const CLAIM_PAUSE_MIN: Duration = Duration::from_millis(50);
 const CLAIM_PAUSE_DOUBLINGS: u32 = 4;
-
-/// A host that begins to serve gives versions this far ahead of its clock, so that the last writes
-/// of its predecessor do not beat them while the clocks differ by less.
-const CLOCK_MARGIN_MS: u64 = 500;

@@ -7,6 +7,8 @@ use proto::key::{KEY_BYTES, Key};
 use proto::message::copies::{Copied, Entry};
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
+use proto::time::Now;
+use proto::version::stamp_at;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::Copies;
@@ -103,6 +105,17 @@ pub(super) fn newer<'a>(
     });
     newer.map(|entry| entry.key)
 }
+
+/// Sets the clock for versions ahead, so that the last writes of the host that has served before do
+/// not beat those of this one. That host may go on writing for as long as the claim takes.
+pub(super) fn take_head_start(copies: &mut impl Copies, now: Now) {
+    if !planted::is(Bug::NoHeadStart) {
+        copies.observe(stamp_at(now.wall_ms.saturating_add(HEAD_START_MS)));
+    }
+}
+
+/// The head start covers clocks that differ by less than this.
+const HEAD_START_MS: u64 = 500;
 
 /// The most entries in a page of a list.
 const PAGE_ENTRIES_MAX: usize = 2_048;
