@@ -21,6 +21,7 @@ mod reach;
 mod records;
 mod share;
 mod talk;
+mod writes;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -277,7 +278,7 @@ impl Replica {
                 share.nearest = Some(host);
                 share.due = Some(now.mono);
             }
-            Reply::Stored { number } if number != PUSHED => self.confirm(slot, from, number),
+            Reply::Stored { number } if number != PUSHED => share.writes.confirm(from, number),
             Reply::Failed => {
                 self.reach.refuse(from);
                 return self.give_up(from, copies, now);
@@ -318,9 +319,7 @@ impl Replica {
             if !planted::is(Bug::LevelForEver) {
                 share.level.remove(host);
             }
-            for write in &mut share.writes {
-                write.give_up(host, now.mono);
-            }
+            share.writes.give_up(host, now.mono);
             if let Some(talk) = share.talks.remove(host)
                 && share.role == Role::Claiming
                 && !talk.is_repeated
@@ -341,9 +340,8 @@ impl Replica {
             .select(|it| it.is_waiting(kept) || lacks_records(it))
         {
             let share = self.slots.get_mut(slot);
-            let writes = share.writes.len();
-            share.writes.retain(|write| write.lsn < from);
-            let lost = writes - share.writes.len();
+            let writes = &mut share.writes.unanswered;
+            let lost = writes.extract_if(.., |write| write.lsn >= from).count();
             self.unanswered -= lost;
             if lost > 0 {
                 // The holders may have these writes, and the tombstones among them end some day.

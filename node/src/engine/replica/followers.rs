@@ -279,7 +279,7 @@ impl Replica {
         share.level.clear();
         share.outdone.clear();
         share.rest_until = None;
-        let unknown = std::mem::take(&mut share.writes);
+        let unknown = std::mem::take(&mut share.writes).unanswered;
         self.unanswered -= unknown.len();
         let unknown = unknown.into_iter().map(|write| write.lsn);
         self.outputs
@@ -343,7 +343,7 @@ impl Replica {
         }
         let has_all = is_serving && has_committed && is_known;
         let mut others = holders.iter().filter(|host| *host != from);
-        let are_level = others.all(|host| share.level.contains(host));
+        let are_level = others.all(|host| share.is_up_to_date(host));
         let is_surplus = is_serving && !holders.contains(from);
         let are_level = is_surplus && has_all && share.writes.is_empty() && are_level;
         let is_released = are_level || planted::is(Bug::ReleaseTooEarly) && has_all;

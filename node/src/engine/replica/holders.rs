@@ -17,8 +17,9 @@ use proto::time::Now;
 
 use super::message::{copy_of, record_of};
 use super::records::{between, digest, fetch, newer};
-use super::share::{Followed, Share, Write};
+use super::share::{Followed, Share};
 use super::talk::{Stage, Talk};
+use super::writes::Write;
 use super::{Copies, CopiesReport, PUSHED, Replica, ReplicaOutput, Role};
 use crate::engine::mail::SharedView;
 use crate::engine::store::record::Record;
@@ -50,7 +51,7 @@ impl Replica {
             };
             self.ask(host, slot, ask);
         }
-        self.slots.get_mut(slot).writes.push(Write {
+        self.slots.get_mut(slot).writes.unanswered.push(Write {
             number,
             lsn,
             key: record.key,
@@ -124,17 +125,9 @@ impl Replica {
     /// The last write of a key, up to `upto`, that not enough hosts have confirmed.
     #[must_use]
     pub fn unconfirmed(&self, slot: Slot, key: &Key, upto: Lsn) -> Option<Lsn> {
-        let writes = self.slots.get(slot)?.writes.iter().rev();
+        let writes = self.slots.get(slot)?.writes.unanswered.iter().rev();
         let mut meant = writes.filter(|write| write.key == *key && write.lsn <= upto);
         meant.next().map(|write| write.lsn)
-    }
-
-    /// A holder has a write on its disk.
-    pub(super) fn confirm(&mut self, slot: Slot, host: &NodeName, number: u64) {
-        let mut writes = self.slots.get_mut(slot).writes.iter_mut();
-        if let Some(write) = writes.find(|write| write.number == number) {
-            write.confirm(host);
-        }
     }
 
     /// Answers the writes that enough hosts have.
@@ -148,7 +141,7 @@ impl Replica {
         let least = self.config.write_quorum_min;
         let committed = copies.committed();
         let (outputs, unanswered) = (&mut self.outputs, &mut self.unanswered);
-        self.slots.get_mut(slot).writes.retain(|write| {
+        self.slots.get_mut(slot).writes.answer(|write| {
             let others = holders.clone().filter(|it| write.confirmed.contains(it));
             let hosts = 1 + others.count();
             let is_stored = write.lsn <= committed && hosts >= needed;
@@ -161,7 +154,7 @@ impl Replica {
                     ReplicaOutput::Stored { lsn, hosts }
                 });
             }
-            !is_stored
+            is_stored
         });
     }
 
@@ -172,7 +165,7 @@ impl Replica {
         for &slot in slots {
             let holders = self.holders_in_reach(slot);
             let share = self.slots.get_mut(slot);
-            let late = share.writes.iter_mut();
+            let late = share.writes.unanswered.iter_mut();
             for write in late.filter(|write| write.since + patience <= now.mono) {
                 let missing = holders.iter().filter(|it| !write.confirmed.contains(it));
                 if missing.clone().next().is_none() {
@@ -283,7 +276,7 @@ impl Replica {
             let has_talk = share.talks.contains_key(host);
             let is_known = share.level.contains(host) || reach.is_away(host);
             // A write that began before the host was a holder waits for it.
-            let mut writes = share.writes.iter();
+            let mut writes = share.writes.unanswered.iter();
             let is_urgent = writes.any(|write| !write.asked.contains(host));
             let may_wait = || !is_urgent && self.places.is_substitute(slot, host);
             if !has_talk && !is_known && !may_wait() {
@@ -573,9 +566,7 @@ impl Replica {
         if share.role != Role::Serving {
             return;
         }
-        for write in share.writes.iter_mut().filter(|it| it.lsn <= talk.covers) {
-            write.confirm(from);
-        }
+        share.writes.confirm_all(from, talk.covers);
         if !talk.is_outdated {
             share.level.insert(from.clone());
         }

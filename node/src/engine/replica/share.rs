@@ -5,13 +5,13 @@ use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use proto::id::Id;
-use proto::key::Key;
 use proto::message::ReplyTo;
 use proto::peer::NodeName;
 use proto::slot::{SLOTS, Slot};
 
 use super::reach::RETRY;
 use super::talk::{Stage, Talk};
+use super::writes::Writes;
 use crate::engine::wal::names::Lsn;
 
 /// The slots of a core, in ascending order, with this host's part in each.
@@ -158,7 +158,7 @@ pub struct Share {
     /// Copies of other hosts whose records this one has as well or in a newer version, by their
     /// digests.
     pub(super) outdone: BTreeMap<NodeName, u64>,
-    pub(super) writes: Vec<Write>,
+    pub(super) writes: Writes,
     /// The last lsn of the records that this host has taken from others when it began to serve.
     pub(super) taken: Option<Lsn>,
     /// Answers that wait until this host's disk has everything that was appended before.
@@ -198,41 +198,16 @@ pub(super) enum OwedAnswer {
     Stored { number: u64 },
 }
 
-/// A write that is not answered yet.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Write {
-    /// Its number in messages. Lsns may be given again.
-    pub(super) number: u64,
-    pub(super) lsn: Lsn,
-    pub(super) key: Key,
-    /// When the holders were asked, or when one of them was last given up.
-    pub(super) since: Duration,
-    /// The holders that were asked to store it.
-    pub(super) asked: Vec<NodeName>,
-    /// The holders that have it on their disks, in ascending order.
-    pub(super) confirmed: Vec<NodeName>,
-}
-
-impl Write {
-    /// Notes that a holder has the write on its disk.
-    pub(super) fn confirm(&mut self, host: &NodeName) {
-        if let Err(place) = self.confirmed.binary_search(host) {
-            self.confirmed.insert(place, host.clone());
-        }
-    }
-
-    /// Does not count on a host any more.
-    pub(super) fn give_up(&mut self, host: &NodeName, now: Duration) {
-        self.confirmed.retain(|it| it != host);
-        self.since = now;
-    }
-}
-
 impl Share {
+    /// The host that this one follows.
+    #[must_use]
+    pub fn followed(&self) -> Option<&NodeName> {
+        self.follows.as_ref().map(|followed| &followed.host)
+    }
+
     /// Whether this host follows another one.
     pub(super) fn is_following(&self, host: &NodeName) -> bool {
-        let followed = self.follows.as_ref();
-        followed.is_some_and(|followed| followed.host == *host)
+        self.followed() == Some(host)
     }
 
     /// The requests whose answers wait for this host's disk.
@@ -280,7 +255,7 @@ impl Share {
     /// Whether something waits until this host's disk has more than the records up to `committed`.
     pub(super) fn is_waiting(&self, committed: Lsn) -> bool {
         let owed = self.owed.back().map(|owed| owed.lsn);
-        let write = self.writes.last().map(|write| write.lsn);
+        let write = self.writes.unanswered.last().map(|write| write.lsn);
         let mut talks = self.talks.values();
         owed.max(write) > Some(committed) || talks.any(|talk| talk.stage == Stage::Syncing)
     }
@@ -291,6 +266,11 @@ impl Share {
             && self.rest_until.is_none()
             && self.level.len() == holders.len()
             && holders.iter().all(|host| self.level.contains(host))
+    }
+
+    /// Whether a holder's copy was compared, and it has confirmed all answered writes since then.
+    pub(super) fn is_up_to_date(&self, host: &NodeName) -> bool {
+        self.level.contains(host) && !self.writes.is_lagging(host)
     }
 
     /// Whether the ring names this host for the slot, and it does not serve yet.
@@ -314,7 +294,8 @@ impl Share {
 
     /// When there is something to do next, if no message comes before.
     pub(super) fn next_due(&self, reach_timeout: Duration) -> Option<Duration> {
-        let writes = self.writes.iter().map(|write| write.since + reach_timeout);
+        let writes = self.writes.unanswered.iter();
+        let writes = writes.map(|write| write.since + reach_timeout);
         let talks = self.talks.values();
         let talks = talks.filter_map(|talk| talk.until(reach_timeout));
         let others = [self.due, self.compare_at, self.rest_until];
