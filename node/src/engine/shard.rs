@@ -397,7 +397,12 @@ impl Shard {
     #[must_use]
     pub fn may_have_more_on_disk(&self, slot: Slot) -> bool {
         let has_failed = matches!(&self.backing, Backing::Open(log) if log.refusal().is_some());
-        has_failed || self.in_flight.has_slot(slot)
+        has_failed || self.is_storing(slot)
+    }
+
+    /// Whether a write of a key in this slot waits for the disk.
+    pub(super) fn is_storing(&self, slot: Slot) -> bool {
+        self.in_flight.has_slot(slot)
     }
 
     /// The greatest version stamp of all records so far, including those in the log.

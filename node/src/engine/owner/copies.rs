@@ -320,6 +320,10 @@ impl Copies for Shard {
         self.store().has_records(slot)
     }
 
+    fn is_storing(&self, slot: Slot) -> bool {
+        self.is_storing(slot)
+    }
+
     fn appended(&self) -> Lsn {
         self.appended()
     }

@@ -16,7 +16,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 use super::message::{copy_of, record_of};
-use super::records::{between, digest, fetch, newer};
+use super::records::{between, digest, digest_to_offer, fetch, newer};
 use super::share::{Followed, Share};
 use super::talk::{Stage, Talk};
 use super::writes::Write;
@@ -331,7 +331,7 @@ impl Replica {
     /// Asks a host that this one follows whether it still needs the copy.
     pub(super) fn offer(&mut self, slot: Slot, host: &NodeName, copies: &impl Copies, now: Now) {
         let at_ms = now.wall_ms;
-        let digest = digest(slot, at_ms, copies);
+        let digest = digest_to_offer(slot, at_ms, copies);
         let is_gone = self.is_gone;
         let ask = Ask::Spare {
             digest,

@@ -84,6 +84,9 @@ pub trait Copies {
         self.walk(slot, &mut |_| has_any = true);
         has_any
     }
+
+    /// Whether records of a slot are on their way to the disk. [`Copies::walk`] leaves them out.
+    fn is_storing(&self, slot: Slot) -> bool;
     /// The lsn of the last record that was appended to the log.
     fn appended(&self) -> Lsn;
     /// The lsn of the last record that the log has committed.

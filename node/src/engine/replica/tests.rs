@@ -304,6 +304,10 @@ impl Copies for Unsynced<'_> {
         self.0.walk(slot, visit);
     }
 
+    fn is_storing(&self, _: Slot) -> bool {
+        true
+    }
+
     fn appended(&self) -> Lsn {
         self.committed().next()
     }

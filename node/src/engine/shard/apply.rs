@@ -122,7 +122,7 @@ impl Shard {
     /// Removes all records of a slot, because other hosts have them. While a write of the slot is
     /// in flight, or the log refuses writes, the records stay. That does no harm.
     pub fn drop_slot(&mut self, slot: Slot) {
-        if !self.is_serving() || self.in_flight.has_slot(slot) {
+        if !self.is_serving() || self.is_storing(slot) {
             return;
         }
         if let Backing::Open(log) = &mut self.backing {
