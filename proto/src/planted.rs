@@ -75,11 +75,15 @@ pub enum Bug {
     EndNotMerged,
     /// A host forgets a record as soon as it has ended.
     ForgottenAtEnd,
+    /// A write counts the copy of a host that is nearer to the slot and has not claimed it yet.
+    NearerCounted,
+    /// A write counts the copy of a host that should have none any more.
+    SurplusCounted,
 }
 
 impl Bug {
     /// The bugs that `sim::copies` has to find.
-    pub const OF_COPIES: [Self; 15] = [
+    pub const OF_COPIES: [Self; 17] = [
         Self::StoredBeforeDisk,
         Self::HeldBeforeDisk,
         Self::ServesAtOnce,
@@ -95,6 +99,8 @@ impl Bug {
         Self::FirstCopyKept,
         Self::EndNotMerged,
         Self::ForgottenAtEnd,
+        Self::NearerCounted,
+        Self::SurplusCounted,
     ];
 
     /// The bugs that the simulation of whole nodes has to find while these mostly write to their

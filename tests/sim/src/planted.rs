@@ -94,15 +94,15 @@ impl Hunts {
     /// The first seed that fails with the bug and not without it: its place among the seeds that
     /// were tried, the seed itself, and its error.
     fn hunt(&self, bug: Bug, from: u64) -> Option<(u64, u64, String)> {
-        let (failure, count): (fn(u64) -> Option<String>, _) = if Bug::OF_COPIES.contains(&bug) {
-            (failure_of_copies, self.seeds_max * WALKS_PER_SEED)
+        let failure = if Bug::OF_COPIES.contains(&bug) {
+            failure_of_copies
         } else {
-            (failure, self.seeds_max)
+            failure
         };
         let is_meant =
             |seed: &u64| !Bug::OF_LOG.contains(&bug) || Swarm::new(*seed).profile == Profile::Log;
         let seeds = (from..).filter(is_meant);
-        (1..=count).zip(seeds).find_map(|(place, seed)| {
+        (1..=self.seeds_max).zip(seeds).find_map(|(place, seed)| {
             planted::plant(Some(bug));
             let why = failure(seed);
             planted::plant(None);
@@ -111,9 +111,6 @@ impl Hunts {
         })
     }
 }
-
-/// A random walk of the copies takes this much less time than a seed of whole nodes.
-const WALKS_PER_SEED: u64 = 300;
 
 fn failure_of_copies(seed: u64) -> Option<String> {
     trial(seed).err().map(|found| found.why)

@@ -143,7 +143,10 @@ impl Replica {
         let (outputs, unanswered) = (&mut self.outputs, &mut self.unanswered);
         self.slots.get_mut(slot).writes.answer(|write| {
             let others = holders.clone().filter(|it| write.confirmed.contains(it));
-            let hosts = 1 + others.count();
+            let hosts = 1 + match planted::is(Bug::SurplusCounted) {
+                true => write.confirmed.len(),
+                false => others.count(),
+            };
             let is_stored = write.lsn <= committed && hosts >= needed;
             let lsn = write.lsn;
             if is_stored {

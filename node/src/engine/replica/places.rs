@@ -11,6 +11,7 @@ use proto::chord::OwnMember;
 use proto::copy_rules::Zone;
 use proto::id::Id;
 use proto::peer::{NodeName, Peer, RingParams};
+use proto::planted::{self, Bug};
 use proto::slot::Slot;
 
 use crate::engine::mail::SharedView;
@@ -188,6 +189,10 @@ impl Places {
     }
 
     fn find_holders(&self, slot: Slot) -> Vec<NodeName> {
+        if planted::is(Bug::NearerCounted) {
+            let hosts = self.after_member(slot).iter().map(Peer::name);
+            return hosts.take(self.copies - 1).cloned().collect();
+        }
         if self.zones.is_empty() {
             let hosts = self.hosts_after(slot);
             return hosts.take(self.copies - 1).cloned().collect();

@@ -11,7 +11,7 @@ use node::engine::wal::names::Lsn;
 use proto::chord::{OwnMember, RoutingView};
 use proto::copy_rules::Zone;
 use proto::key::Key;
-use proto::message::copies::Reply;
+use proto::message::copies::{Ask, Reply};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::Slot;
@@ -20,6 +20,7 @@ use proto::version::{VersionClock, WriteId};
 
 use super::log::Log;
 use super::plan::{Plan, Start, Step};
+use super::rules;
 use super::shared::{Shared, hash_of};
 use super::world::{Content, Host, Number, Packet, World, Written};
 
@@ -86,6 +87,7 @@ impl Cast {
             cuts: Vec::new(),
             writes: Vec::new(),
             left: plan.left,
+            offence: None,
         };
         let members = self.members();
         for &number in &members {
@@ -146,8 +148,9 @@ impl Cast {
             cuts,
             writes,
             left,
+            offence,
         } = world;
-        hash_of(&(awaited, hosts, links, cuts, writes, left))
+        hash_of(&(awaited, hosts, links, cuts, writes, left, offence))
     }
 
     /// The possible events that are neither faults, nor done by clients, nor timers that run out.
@@ -218,7 +221,7 @@ impl Cast {
         }
     }
 
-    fn number(&self, name: &NodeName) -> Number {
+    pub(super) fn number(&self, name: &NodeName) -> Number {
         let found = self.peers.iter().position(|peer| peer.name() == name);
         found.expect("machines name only hosts of this ring")
     }
@@ -504,6 +507,9 @@ impl Cast {
         if let Content::Reply(Reply::Held { .. }) = packet.content {
             world.hosts[to].partners[from] = !packet.is_late;
         }
+        let is_store = matches!(packet.content, Content::Ask(Ask::Store { .. }));
+        let is_fenced = is_store && !rules::may_store(self, world, to, from);
+        let appended = world.hosts[to].log.appended();
         self.on(world, to, |machine, log, now| match packet.content {
             Content::Ask(ask) => {
                 let reply = ReplyTo {
@@ -518,6 +524,9 @@ impl Cast {
             }
             Content::Leaving => machine.handle_leaving(name, log, now),
         });
+        let has_stored = world.hosts[to].log.appended() > appended;
+        let action = "a host has stored a record for one that it does not follow";
+        world.check(!is_fenced || !has_stored, action);
         if is_leaving {
             self.see(world, to, from, false);
         }
@@ -564,9 +573,12 @@ impl Cast {
 
     fn answer(&self, world: &mut World, number: Number, lsn: Lsn, hosts: usize) {
         let partners = world.count_partners(number, self.plan.copies);
-        let mut writes = world.writes.iter_mut().rev();
-        let write = writes.find(|write| write.host == number && write.lsn == lsn);
-        let write = write.expect("only writes are answered");
+        let mut writes = world.writes.iter();
+        let at = writes.rposition(|write| write.host == number && write.lsn == lsn);
+        let at = at.expect("only writes are answered");
+        let may_count = rules::may_count(self, world, &world.writes[at], hosts);
+        world.check(may_count, "a write has counted a host that is no holder");
+        let write = &mut world.writes[at];
         write.hosts = Some(hosts);
         write.needed = self.plan.write_quorum.min(1 + partners);
     }
@@ -579,12 +591,15 @@ impl Cast {
         call: impl FnOnce(&mut Replica, &mut Log, Now),
     ) {
         let wall_ms = self.wall_ms(world, number);
+        if let Some(end_ms) = world.hosts[number].log.sweep(wall_ms) {
+            let may_forget = rules::may_forget(self, world, end_ms);
+            world.check(may_forget, "a host has forgotten a record that others show");
+        }
         let host = &mut *world.hosts[number];
         let now = Now {
             mono: host.clock,
             wall_ms,
         };
-        host.log.sweep(wall_ms);
         call(&mut host.machine, &mut host.log, now);
         while let Some(output) = world.hosts[number].machine.poll_output() {
             match output {
@@ -593,6 +608,8 @@ impl Cast {
                     world.send(number, self.number(&to), request, Content::Ask(ask));
                 }
                 ReplicaOutput::Reply { to, reply } => {
+                    let may_reply = rules::may_reply(world, number, &reply);
+                    world.check(may_reply, "a host has answered a claim before its disk");
                     let (asker, request) = (host_of(to), to.request);
                     if request.core() == world.crashes[asker] {
                         world.send(number, asker, request, Content::Reply(reply));
@@ -603,7 +620,14 @@ impl Cast {
                     world.send(number, to, RequestId::default(), Content::Leaving);
                 }
                 ReplicaOutput::Stored { lsn, hosts } => self.answer(world, number, lsn, hosts),
-                ReplicaOutput::Drop { .. } => world.hosts[number].log.drop_all(),
+                ReplicaOutput::Drop { .. } => {
+                    let may_drop = rules::may_drop(self, world, number);
+                    world.check(
+                        may_drop,
+                        "a host has dropped a copy that too few others have",
+                    );
+                    world.hosts[number].log.drop_all();
+                }
                 ReplicaOutput::Unknown { .. } => {}
             }
         }

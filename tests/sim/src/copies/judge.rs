@@ -10,10 +10,16 @@ use super::world::{Host, Number, World, Written};
 
 /// Checks what must hold in every state.
 pub fn holds(cast: &Cast, world: &World) -> Result<(), String> {
+    keeps_rules(world)?;
     is_durable(cast, world)?;
     names_enough(world)?;
     are_in_order(cast, world)?;
     shows_newest(cast, world)
+}
+
+/// Checks that no host has broken one of [`super::rules`].
+fn keeps_rules(world: &World) -> Result<(), String> {
+    world.offence.map_or(Ok(()), |action| Err(action.into()))
 }
 
 /// Checks that each write has a higher version than all earlier ones, also those of a host that has
@@ -62,7 +68,7 @@ fn names_enough(world: &World) -> Result<(), String> {
 }
 
 /// Whether the value of a write has expired by the clock of some host.
-fn is_over(cast: &Cast, world: &World, write: &Written) -> bool {
+pub(super) fn is_over(cast: &Cast, world: &World, write: &Written) -> bool {
     is_expired(write.expiry_ms, latest_ms(cast, world))
 }
 
@@ -148,6 +154,11 @@ pub fn heals(cast: &Cast, world: &World) -> Result<(), String> {
         }
     }
     check_rest(cast, &world)?;
+    // The wall clocks stand still during the healing. So a host never forgets a record that has
+    // ended, cannot take an older one in its place, and compares the copies again and again.
+    if has_ended_record(cast, &world) {
+        return Ok(());
+    }
     Err("the hosts do not come to rest".to_owned())
 }
 
@@ -186,7 +197,7 @@ fn members(world: &World) -> Vec<usize> {
 }
 
 /// The record that a host has on its disk, unless it has ended by the clock of some host.
-fn lasting(cast: &Cast, world: &World, number: Number) -> Option<Entry> {
+pub(super) fn lasting(cast: &Cast, world: &World, number: Number) -> Option<Entry> {
     let held = world.hosts[number].log.held(&cast.key);
     let entry = held.map(|copied| copied.entry);
     entry.filter(|entry| !is_expired(entry.end_ms, latest_ms(cast, world)))
@@ -222,6 +233,7 @@ fn check_copies(cast: &Cast, world: &World) -> Result<(), String> {
 }
 
 fn check_rest(cast: &Cast, world: &World) -> Result<(), String> {
+    keeps_rules(world)?;
     check_copies(cast, world)?;
     let members = members(world);
     let Some(&first) = members.first().filter(|_| !has_ended_record(cast, world)) else {

@@ -35,10 +35,13 @@ impl Log {
         }
     }
 
-    /// Removes the records that are no longer needed at this time.
-    pub fn sweep(&mut self, wall_ms: u64) {
+    /// Removes the records that are no longer needed at this time. Returns their latest end.
+    pub fn sweep(&mut self, wall_ms: u64) -> Option<u64> {
+        let ends = self.on_disk.values().map(|copied| copied.entry.end_ms);
+        let latest = ends.filter(|end| is_forgotten(*end, wall_ms)).max()?;
         let is_needed = |copied: &Copied| !is_forgotten(copied.entry.end_ms, wall_ms);
         self.on_disk.retain(|_, copied| is_needed(copied));
+        Some(latest)
     }
 
     /// Whether disk writes are in progress.
@@ -107,6 +110,10 @@ impl Copies for Log {
 
     fn walk(&self, _slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
         self.on_disk.values().for_each(|it| visit(&record_of(it)));
+    }
+
+    fn is_storing(&self, _slot: Slot) -> bool {
+        self.is_busy()
     }
 
     fn appended(&self) -> Lsn {

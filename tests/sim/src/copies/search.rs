@@ -1,9 +1,11 @@
 //! Random walks through the states, for what lies deep.
 
+use std::mem::discriminant;
+
 use harness::random::Dice;
 
 use super::cast::Cast;
-use super::judge;
+use super::judge::{heals, holds};
 use super::plan::{Budget, Plan, Start, Step};
 use super::world::{Number, World};
 
@@ -35,133 +37,188 @@ impl Found {
     }
 }
 
-/// Takes the random walk of a seed, with one of several sizes and budgets.
+/// Takes the random walk of a seed, and heals the last state.
 pub fn trial(seed: u64) -> Result<(), Found> {
     let plans = PLANS.len() as u64;
     let plan = PLANS[usize::try_from(seed % plans).unwrap_or(0)];
-    walk(plan, seed, 60)
-}
-
-/// Takes a random walk, and heals the last state.
-pub fn walk(plan: Plan, seed: u64, length: usize) -> Result<(), Found> {
     let cast = Cast::new(plan);
-    let mut dice = Dice::new(seed);
-    let mut world = cast.start();
-    let mut steps = Vec::new();
-    // One link and one disk are slow, so that much happens meanwhile.
-    let (from, disk) = (dice.index(plan.hosts), dice.index(plan.hosts));
-    let to = (from + 1 + dice.index(plan.hosts - 1)) % plan.hosts;
-    let slow = [Step::Deliver(from, to), Step::Sync(disk)];
-    for _ in 0..length {
-        let mut possible = cast.steps(&world);
-        if !dice.one_in(16) && possible.iter().any(|step| !slow.contains(step)) {
-            possible.retain(|step| !slow.contains(step));
+    let mut walk = Walk {
+        world: cast.start(),
+        cast,
+        dice: Dice::new(seed),
+        steps: Vec::new(),
+        slow: Vec::new(),
+    };
+    let walked = walk.run().and_then(|()| heals(&walk.cast, &walk.world));
+    walked.map_err(|why| Found::new(why, plan, walk.steps))
+}
+
+/// A walk lets faults, clients and timers strike, one after the other. Between two strikes the
+/// messages, disk writes and news take their course, except for a few slow ones. Most bugs need one
+/// such delay that outlasts several strikes, and a walk that draws each step anew seldom has one.
+struct Walk {
+    cast: Cast,
+    world: World,
+    dice: Dice,
+    steps: Vec<Step>,
+    /// The steps that have been possible, each with whether it is held back.
+    slow: Vec<(Step, bool)>,
+}
+
+impl Walk {
+    fn run(&mut self) -> Result<(), String> {
+        let slow_one_in = 2 + self.dice.below(5);
+        for _ in 0..STRIKES {
+            if let Some(strike) = self.choose_strike() {
+                self.take(strike)?;
+            }
+            // Half of the strikes come soon after the one before, and the others at rest.
+            let length = match self.dice.one_in(2) {
+                true => self.choose_low(10),
+                false => STEPS_MAX,
+            };
+            self.go_on(length, slow_one_in)?;
+            if self.dice.one_in(3) {
+                self.slow.clear();
+            }
         }
-        // Faults are rare, so that something happens between them.
-        if !dice.one_in(8) {
-            possible.retain(|step| !is_rare(*step));
-        }
-        if possible.is_empty() {
-            continue;
-        }
-        let step = possible[dice.index(possible.len())];
-        steps.push(step);
-        cast.apply(&mut world, step);
-        if let Err(why) = judge::holds(&cast, &world) {
-            return Err(Found::new(why, plan, steps));
-        }
+        self.slow.clear();
+        self.go_on(STEPS_MAX, u64::MAX)
     }
-    judge(&cast, &world, &steps)
+
+    /// Chooses the kind of a strike first, so that kinds with many possible steps are not favoured.
+    fn choose_strike(&mut self) -> Option<Step> {
+        let mut strikes = self.cast.steps(&self.world);
+        strikes.retain(|step| is_strike(*step));
+        let mut kinds = Vec::new();
+        for kind in strikes.iter().map(discriminant) {
+            if !kinds.contains(&kind) {
+                kinds.push(kind);
+            }
+        }
+        let kind = *kinds.get(self.dice.index(kinds.len()))?;
+        strikes.retain(|step| discriminant(step) == kind);
+        // The first steps are those of the nearest hosts, which matter most.
+        Some(strikes[self.choose_low(strikes.len())])
+    }
+
+    /// A number below `end`. Low ones are more likely.
+    fn choose_low(&mut self, end: usize) -> usize {
+        let most = self.dice.index(end);
+        self.dice.index(most + 1)
+    }
+
+    /// Takes up to `length` steps that are no strikes. One in so many new ones is held back.
+    fn go_on(&mut self, length: usize, one_in: u64) -> Result<(), String> {
+        for _ in 0..length {
+            let mut possible = self.cast.steps(&self.world);
+            possible.retain(|step| !is_strike(*step) && !self.is_slow(*step, one_in));
+            let Some(&step) = possible.get(self.dice.index(possible.len())) else {
+                break;
+            };
+            self.take(step)?;
+        }
+        Ok(())
+    }
+
+    fn is_slow(&mut self, step: Step, one_in: u64) -> bool {
+        let known = self.slow.iter().find(|(other, _)| *other == step);
+        if let Some((_, is_slow)) = known {
+            return *is_slow;
+        }
+        let is_slow = self.dice.one_in(one_in);
+        self.slow.push((step, is_slow));
+        is_slow
+    }
+
+    fn take(&mut self, step: Step) -> Result<(), String> {
+        self.steps.push(step);
+        self.cast.apply(&mut self.world, step);
+        holds(&self.cast, &self.world)
+    }
 }
 
-fn judge(cast: &Cast, world: &World, steps: &[Step]) -> Result<(), Found> {
-    let judged = judge::holds(cast, world).and_then(|()| judge::heals(cast, world));
-    judged.map_err(|why| Found::new(why, cast.plan, steps.to_vec()))
-}
+/// The strikes of a walk.
+const STRIKES: usize = 14;
 
-/// Sizes and budgets for random walks. In the first six no more hosts are away at a time than the
-/// promise allows.
+/// The most steps between two strikes.
+const STEPS_MAX: usize = 200;
+
+/// Sizes and budgets for random walks. The first ones have no more hosts away at a time than the
+/// promise allows, so that reads are judged as well. Plans with few kinds of strikes reach the rare
+/// states of each kind, and those with many kinds mix them.
 const PLANS: [Plan; 20] = [
-    plan(3, 2, &[0], [1, 0, 0, 0, 0]),
-    plan(3, 2, &[3], [1, 0, 0, 0, 0]),
-    plan(2, 2, &[0], [1, 0, 0, 0, 0]),
-    plan(3, 2, &[0], [1, 0, 1, 0, 0]),
-    plan(1, 1, &[3], [0, 0, 1, 0, 0]),
-    plan(3, 2, &[3], [0, 0, 0, 1, 0]),
-    plan(3, 2, &[0], [2, 0, 0, 0, 1]),
-    plan(3, 2, &[3], [2, 0, 0, 0, 1]),
-    plan(3, 2, &[1], [2, 1, 0, 0, 0]),
-    plan(3, 2, &[3], [1, 0, 1, 0, 0]),
-    plan(2, 2, &[0], [2, 1, 1, 0, 2]),
-    plan(2, 2, &[0], [0, 0, 2, 0, 0]),
-    plan(3, 2, &[0], [1, 0, 0, 1, 1]),
-    plan(3, 2, &[0], [0, 0, 0, 0, 1]),
-    plan(3, 2, &[3], [1, 0, 1, 0, 1]),
-    SHORT_LIVED,
-    SHORT_LIVED,
-    SHORT_LIVED,
-    Plan {
-        lives_ms: [1_500, 100, 0],
-        start: Start::Quiet,
-        ..plan(3, 2, &[3], [2, 0, 0, 0, 1])
-    },
-    Plan {
-        lives_ms: [1_500, 100, 0],
-        start: Start::Quiet,
-        ..plan(2, 2, &[0], [0, 0, 0, 0, 2])
-    },
+    plan(4, 3, &[0], [1, 0, 0, 0, 0]),
+    plan(4, 3, &[1], [1, 0, 0, 0, 0]),
+    plan(4, 3, &[0], [1, 0, 1, 0, 0]),
+    plan(4, 2, &[0, 1], [1, 0, 0, 0, 0]),
+    plan(4, 1, &[0, 1], [0, 0, 0, 0, 0]),
+    plan(3, 1, &[], [0, 0, 2, 0, 0]),
+    plan(4, 2, &[0], [0, 0, 2, 0, 0]),
+    busy(plan(3, 3, &[2], [0, 0, 0, 1, 0])),
+    busy(plan(3, 3, &[], [0, 0, 0, 1, 0])),
+    busy(plan(3, 2, &[], [0, 0, 0, 1, 0])),
+    busy(plan(3, 3, &[2], [1, 0, 0, 0, 0])),
+    plan(4, 3, &[0], [0, 0, 0, 0, 1]),
+    plan(3, 1, &[2], [1, 0, 0, 1, 2]),
+    fresh(plan(4, 3, &[0], [2, 0, 0, 0, 1])),
+    fresh(plan(4, 3, &[1], [2, 1, 0, 0, 0])),
+    fresh(plan(4, 2, &[0], [2, 1, 1, 0, 2])),
+    plan(4, 3, &[3], [1, 0, 1, 1, 1]),
+    short_lived([300, 100, 0], plan(3, 3, &[], [1, 0, 0, 0, 0])),
+    short_lived([0, 100, 100], plan(3, 3, &[], [1, 0, 0, 0, 0])),
+    short_lived([1_500, 100, 0], plan(4, 3, &[3], [2, 0, 0, 0, 1])),
 ];
 
-/// All copies have a short-lived value, and another one replaces it. After one tick, both have
-/// ended by the clocks of some hosts, and the first one still lives by those of others.
-const SHORT_LIVED: Plan = Plan {
-    hosts: 3,
-    joiners: &[],
-    copies: 3,
-    write_quorum: 2,
-    lives_ms: [300, 100, 0],
-    start: Start::Quiet,
-    left: Budget {
-        writes: 1,
-        retries: 0,
-        crashes: 1,
-        wipes: 0,
-        joins: 0,
-        leaves: 0,
-        sleeps: 0,
-        cuts: 0,
-        ticks: 1,
-    },
-};
-
+/// A walk that begins with a ring at rest, in which all `joiners` may join.
 const fn plan(
+    hosts: Number,
     copies: usize,
-    write_quorum: usize,
     joiners: &'static [Number],
     [crashes, wipes, leaves, sleeps, cuts]: [u8; 5],
 ) -> Plan {
     Plan {
-        hosts: 4,
+        hosts,
         joiners,
         copies,
-        write_quorum,
+        write_quorum: if copies > 1 { 2 } else { 1 },
         lives_ms: [0; 3],
-        start: Start::Fresh,
+        start: Start::Quiet,
         left: Budget {
             writes: 3,
             retries: 2,
             crashes,
             wipes,
-            joins: 1,
+            joins: joiners.len() as u8,
             leaves,
             sleeps,
             cuts,
-            ticks: 8,
+            ticks: 6,
         },
     }
 }
 
-const fn is_rare(step: Step) -> bool {
+/// The same walk with more writes, the first of which has begun already.
+const fn busy(mut plan: Plan) -> Plan {
+    (plan.start, plan.left.ticks, plan.left.writes) = (Start::Writing, 4, 5);
+    plan
+}
+
+/// The same walk, but it begins before any host serves.
+const fn fresh(mut plan: Plan) -> Plan {
+    plan.start = Start::Fresh;
+    plan
+}
+
+/// The same walk with values that expire, each by the clocks of some hosts first.
+const fn short_lived(lives_ms: [u64; 3], mut plan: Plan) -> Plan {
+    (plan.lives_ms, plan.left.writes, plan.left.retries) = (lives_ms, 2, 0);
+    plan.left.ticks = 3;
+    plan
+}
+
+/// Whether a step is a fault, its end, an action of a client, or a timer that runs out.
+const fn is_strike(step: Step) -> bool {
     !matches!(
         step,
         Step::Deliver(..) | Step::Sync(_) | Step::Notice(..) | Step::Learn(..) | Step::Forget(..)

@@ -1,9 +1,13 @@
 //! Small explorations, and random walks with faults.
 
+use super::cast::Cast;
 use super::explore::{Explored, Scope, all};
-use super::plan::{Budget, Plan, Start};
+use super::judge::holds;
+use super::plan::Step::{Crash, Deliver, Learn, Notice, Start, Sync, Tick};
+use super::plan::{self, Budget, Plan, Step};
 use super::search::trial;
 use super::triples::{Event, Triple};
+use super::world::{Number, World};
 
 #[test]
 fn a_write_reaches_all_copies_in_every_order_of_messages() {
@@ -13,7 +17,7 @@ fn a_write_reaches_all_copies_in_every_order_of_messages() {
         copies: 3,
         write_quorum: 2,
         lives_ms: [0; 3],
-        start: Start::Fresh,
+        start: plan::Start::Fresh,
         left: Budget {
             writes: 1,
             ..Budget::default()
@@ -49,6 +53,85 @@ fn random_walks_with_all_kinds_of_faults_lose_nothing() {
         if let Err(found) = trial(seed) {
             panic!("seed {seed}: {found:?}");
         }
+    }
+}
+
+/// Regression: the write was answered with hosts 0 and 3. Host 1 counted as level although it had
+/// not confirmed the write, so host 3 was told to drop its copy.
+#[test]
+fn a_copy_stays_until_all_holders_have_confirmed_the_last_write() {
+    let mut script = Script::new(Plan {
+        hosts: 4,
+        joiners: &[2],
+        copies: 3,
+        ..Triple([Event::Retry, Event::Join, Event::Crash]).plan(1)
+    });
+    script.take(&[Start(2), Sync(0), Learn(2, 2), Learn(1, 2), Deliver(0, 3)]);
+    script.take(&[Learn(0, 2), Sync(3), Deliver(3, 0)]);
+    script.exchange(0, 2);
+    script.take(&[Sync(2), Deliver(2, 0), Tick(3)]);
+    script.exchange(3, 0);
+    assert!(script.has_copy(3));
+}
+
+/// Regression: host 2 offered its copy while a write was on its way to its disk. The serving host
+/// knew all the other records, and let it drop the copy together with that write.
+#[test]
+fn a_copy_stays_if_it_had_records_on_their_way_to_the_disk_when_it_was_offered() {
+    let mut plan = Triple([Event::Retry, Event::Join, Event::Crash]).plan(9);
+    // With more crashes than the promise allows, timers may run out while a disk is busy.
+    (plan.joiners, plan.left.crashes) = (&[1], 2);
+    let mut script = Script::new(plan);
+    script.take(&[Deliver(0, 2), Crash(0), Notice(2, 0), Start(0), Start(1)]);
+    script.take(&[Learn(1, 1), Learn(0, 1), Learn(0, 0), Deliver(0, 2)]);
+    script.exchange(0, 1);
+    // Host 0 gives up waiting for the disk of host 2, and serves.
+    while !script.world.hosts[0].machine.is_serving(script.cast.slot) {
+        script.take(&[Tick(0)]);
+    }
+    script.exchange(0, 1);
+    script.take(&[
+        Sync(1),
+        Deliver(1, 0),
+        Sync(2),
+        Deliver(2, 0),
+        Deliver(0, 2),
+    ]);
+    assert!(script.has_copy(2));
+}
+
+/// Takes given steps, and checks each state.
+struct Script {
+    cast: Cast,
+    world: World,
+}
+
+impl Script {
+    fn new(plan: Plan) -> Self {
+        let cast = Cast::new(plan);
+        let world = cast.start();
+        Self { cast, world }
+    }
+
+    fn take(&mut self, steps: &[Step]) {
+        for step in steps {
+            assert!(self.cast.steps(&self.world).contains(step), "{step:?}");
+            self.cast.apply(&mut self.world, *step);
+            assert_eq!(holds(&self.cast, &self.world), Ok(()), "{step:?}");
+        }
+    }
+
+    /// Delivers all messages between two hosts.
+    fn exchange(&mut self, one: Number, other: Number) {
+        let links = [Deliver(one, other), Deliver(other, one)];
+        let is_between = |step: &Step| links.contains(step);
+        while let Some(step) = self.cast.steps(&self.world).into_iter().find(is_between) {
+            self.take(&[step]);
+        }
+    }
+
+    fn has_copy(&self, number: Number) -> bool {
+        self.world.hosts[number].log.held(&self.cast.key).is_some()
     }
 }
 

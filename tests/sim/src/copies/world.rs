@@ -30,6 +30,8 @@ pub struct World {
     pub(super) cuts: Vec<(Number, Number)>,
     pub writes: Vec<Written>,
     pub left: Budget,
+    /// The first action that has broken one of [`super::rules`].
+    pub(super) offence: Option<&'static str>,
 }
 
 pub(super) type Links = BTreeMap<(Number, Number), VecDeque<Packet>>;
@@ -144,11 +146,14 @@ impl World {
         (0..self.hosts.len()).any(may_help)
     }
 
-    /// A host learns of a successor from the list of its first successor, and of a predecessor from
-    /// that one itself.
+    /// A host learns of a successor from its first successor, as one of that host's successors or
+    /// as its predecessor. It learns of a predecessor from that one itself.
     pub(super) fn may_learn(&self, number: Number, other: Number) -> bool {
         let known = |of: Number, it: Number| self.hosts[of].view[it];
-        let first = (number + 1..other).find(|it| known(number, *it));
+        let between = (number + 1..other).find(|it| known(number, *it));
+        let behind = other + 1..if other > number { self.hosts.len() } else { 0 };
+        let mut behind = behind.filter(|it| known(number, *it) && self.reaches(number, *it));
+        let first = between.or_else(|| behind.next());
         self.reaches(number, other)
             && self.hosts[other].is_member
             && !self.hosts[other].is_leaving
@@ -164,11 +169,15 @@ impl World {
         })
     }
 
-    /// Whether the ring may tell `number` that another host has left. A host first tells its
-    /// successors, and then leaves the ring.
+    /// Whether the ring may tell `number` that another host has left. A host first tells all
+    /// its successors in reach, and then leaves the ring.
     pub(super) fn has_left(&self, other: Number, number: Number) -> bool {
-        let mut packets = self.links.get(&(other, number)).into_iter().flatten();
-        self.hosts[other].is_leaving && packets.all(|packet| packet.content != Content::Leaving)
+        let mut links = self.links.iter().filter(|((from, _), _)| *from == other);
+        let is_telling = links.any(|((_, to), packets)| {
+            let mut awaited = packets.iter().filter(|it| !it.is_late || *to == number);
+            awaited.any(|packet| packet.content == Content::Leaving)
+        });
+        self.hosts[other].is_leaving && !is_telling
     }
 
     pub(super) fn send(&mut self, from: Number, to: Number, request: RequestId, content: Content) {
@@ -204,11 +213,23 @@ impl World {
     /// The number of hosts that certainly store what a serving host writes.
     pub(super) fn count_partners(&self, number: Number, copies: usize) -> usize {
         let host = &self.hosts[number];
-        // A host that is nearer to the slot has to claim it first.
-        let after = number + 1..self.hosts.len();
-        let holders = after.filter(|other| host.view[*other]).take(copies - 1);
         let is_partner = |other: &Number| host.partners[*other] && !self.hosts[*other].is_leaving;
-        holders.filter(is_partner).count()
+        self.holders(number, copies).filter(is_partner).count()
+    }
+
+    /// The other hosts that should have a copy, in the view of a serving host. A host that is
+    /// nearer to the slot has to claim it first.
+    pub(super) fn holders(&self, number: Number, copies: usize) -> impl Iterator<Item = Number> {
+        let view = &self.hosts[number].view;
+        let after = number + 1..self.hosts.len();
+        after.filter(|other| view[*other]).take(copies - 1)
+    }
+
+    /// Notes an action that a host has taken, unless it `is_allowed`.
+    pub(super) fn check(&mut self, is_allowed: bool, action: &'static str) {
+        if !is_allowed {
+            self.offence.get_or_insert(action);
+        }
     }
 
     /// When a timer of a host runs out that runs.
