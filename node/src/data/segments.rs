@@ -36,6 +36,8 @@ pub struct DiskFolder {
     path: PathBuf,
     access: Access,
     is_direct_refused: bool,
+    /// Whether a file was created or renamed. The log is read completely before that.
+    has_changed: bool,
     /// The most recently used file is the last one.
     open: Vec<(FileName, File)>,
     /// The most recently removed file: see `remove`.
@@ -91,6 +93,7 @@ impl DiskFolder {
             path,
             access,
             is_direct_refused: false,
+            has_changed: false,
             open: Vec::new(),
             removed: None,
             zeros: None,
@@ -112,6 +115,7 @@ impl DiskFolder {
     pub fn carry_out(&mut self, job: DiskJob) -> DiskDone {
         let DiskJob { id, op } = job;
         let (name, file) = (op.name(), op.file());
+        self.has_changed |= matches!(op, DiskOp::Create { .. } | DiskOp::Rename { .. });
         let (result, buffer) = match op {
             DiskOp::Create { file } => (self.create(file).map(|()| 0), None),
             DiskOp::Zero {
@@ -284,10 +288,11 @@ impl DiskFolder {
             }
         }
         let file = open(path, self.access, opening, flags)?;
-        if opening == Opening::Existing {
+        if !self.has_changed {
             // After a failed fsync the page cache may hold data that the disk lacks. Drop clean
             // pages, so that recovery reads the disk. Pages that are still to be written stay. A
-            // file system without a page cache may refuse this, which does no harm.
+            // file system without a page cache may refuse this, which does no harm. Later the pages
+            // are kept: a write into a cached page costs a fraction of one into a new page.
             let _ = fadvise(&file, 0, None, Advice::DontNeed);
         }
         Ok(file)
