@@ -96,6 +96,8 @@ pub struct Core {
     operators: Operators,
     outbox: Outbox,
     view: SharedView,
+    /// When the neighbours of this node in the ring have last changed, in monotonic time.
+    pub(crate) ring_changed_at: Duration,
     /// Requests that other cores have not answered yet: those of clients, and all.
     handed_over: (usize, usize),
     counters: Counters,
@@ -156,6 +158,7 @@ impl Core {
             operators: Operators::new(RequestIds::new(core, TAG_CRAWL, 0)),
             outbox: Outbox::new(core),
             view: SharedView::default(),
+            ring_changed_at: Duration::ZERO,
             handed_over: (0, 0),
             counters: Counters::default(),
             now: Now::default(),
@@ -564,6 +567,7 @@ impl Core {
             // The pointers to distant members change often, and no key moves with them.
             if view.own != self.view.own {
                 self.gateway.handle_view(self.now);
+                self.ring_changed_at = self.now.mono;
             }
             self.owner.handle_view(view, self.now);
             self.view = Arc::clone(view);

@@ -136,14 +136,31 @@ impl SlotMap {
 #[derive(Debug, Default)]
 pub(crate) struct Redirects {
     next: Duration,
+    /// Only for a client that renews its map after `MOVED` and at no other time: when it has last
+    /// done so. A dead host cannot send it `MOVED`, so the others have to.
+    renewed_at: Option<Duration>,
 }
 
 impl Redirects {
+    /// Notes the name of the client's library, which it tells when it connects.
+    pub(crate) fn note_library(&mut self, name: &[u8], now: Duration) {
+        self.renewed_at = name.starts_with(b"redis-rs").then_some(now);
+    }
+
+    /// Whether the client is redirected even for a key of this host, so that it renews its map. The
+    /// maps of the hosts may still be from before the last change of the ring for a second.
+    #[inline]
+    pub(crate) fn is_outdated(&self, ring_changed_at: Duration, now: Duration) -> bool {
+        let is_outdated = |at| (at..now).contains(&(ring_changed_at + RENEWED_EVERY));
+        self.renewed_at.is_some_and(is_outdated)
+    }
+
     /// The slot and the address to which the client is sent, if it is, and whether the admin thread
     /// has to make a new map.
     pub(crate) fn judge(
         &mut self,
         slot: Slot,
+        is_outdated: bool,
         cluster: &Cluster,
         now: Duration,
     ) -> (Option<String>, bool) {
@@ -152,12 +169,13 @@ impl Redirects {
         }
         self.next = now + MAP_PAUSE;
         let map = cluster.last().filter(|map| now < map.made + USEFUL_FOR);
-        let Some(map) = map else {
+        let Some(map) = map.filter(|map| !is_outdated || !map.is_old(now)) else {
             return (None, true);
         };
-        let host = map.host(slot).filter(|host| *host > 0);
+        let host = map.host(slot).filter(|host| *host > 0 || is_outdated);
         let place = host.map(|host| {
             self.next = now + PAUSE;
+            self.renewed_at = self.renewed_at.and(Some(now));
             let Host { address, port, .. } = &map.hosts[host];
             format!("{} {address}:{port}", slot.number())
         });
@@ -265,7 +283,7 @@ mod tests {
     fn a_client_is_redirected_at_most_once_a_second() {
         let (cluster, mut redirects) = (Cluster::default(), Redirects::default());
         let slot = Slot::new(0x2000);
-        let mut judge = |ms| redirects.judge(slot, &cluster, Duration::from_millis(ms));
+        let mut judge = |ms| redirects.judge(slot, false, &cluster, Duration::from_millis(ms));
         assert_eq!(judge(0), (None, true));
         assert_eq!(judge(19), (None, false));
         cluster.renew(map(&[
@@ -278,6 +296,25 @@ mod tests {
             assert_eq!(judge(ms + 999), (None, false));
         }
         assert_eq!(judge(10_000), (None, true));
+    }
+
+    #[test]
+    fn only_redis_rs_is_redirected_to_this_host_and_once_for_a_change_of_the_ring() {
+        let (cluster, mut redirects) = (Cluster::default(), Redirects::default());
+        let at = Duration::from_millis;
+        redirects.note_library(b"redis-py", at(0));
+        assert!(!redirects.is_outdated(at(100), at(2_000)));
+        redirects.note_library(b"redis-rs", at(0));
+        assert!(
+            !redirects.is_outdated(at(100), at(1_000)),
+            "maps may be old"
+        );
+        assert!(redirects.is_outdated(at(100), at(2_000)));
+        let members = [member("40", "127.0.0.1:7501", 0)];
+        cluster.renew(SlotMap::new(&members, &Config::defaults(), at(1_500)));
+        let (place, _) = redirects.judge(Slot::new(5), true, &cluster, at(2_000));
+        assert_eq!(place.as_deref(), Some("5 127.0.0.1:7701"));
+        assert!(!redirects.is_outdated(at(100), at(9_000)));
     }
 
     #[test]

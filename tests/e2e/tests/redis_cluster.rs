@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::ops::RangeFrom;
+use std::path::Path;
 use std::time::Instant;
 
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::ring::Ring;
+use harness::workdir;
 use proto::slot::Slot;
 use redis::cluster::{ClusterClient, ClusterConnection, cluster_pipe};
 use redis::cluster_routing::{MultipleNodeRoutingInfo, RoutingInfo};
@@ -180,20 +182,16 @@ fn redis_rs_follows_when_a_node_dies_and_when_one_joins() {
     };
     use_all(&mut connection, secs(10));
     ring.kill(3);
+    let mut after_kill = 0..;
     deadline::until("the client works without the node", secs(15), || {
-        let known = work(&mut connection, &mut (0..));
-        if known.is_err() {
-            // The connection keeps its old map, so a new one is needed.
-            connection = client.get_connection().ok()?;
-        }
-        (known.ok()? == rest).then_some(())
+        (work(&mut connection, &mut after_kill).ok()? == rest).then_some(())
     });
     ring.restart(3);
     ring.wait_ideal(&[0, 1, 2, 3], secs(30));
     use_all(&mut connection, secs(5));
 }
 
-/// Unlike the blocking connection, this one asks for a new map by itself when a node dies.
+/// Unlike the blocking connection, this one needs no `MOVED` to ask for a new map.
 #[test]
 fn one_async_connection_of_redis_rs_survives_a_kill_and_follows_a_join() {
     let mut ring = Ring::start(4);
@@ -262,19 +260,36 @@ fn redis_py_follows_when_a_node_dies_and_when_one_joins() {
     if !has_module("redis") {
         return;
     }
+    follow_with_python(Path::new(""), 0);
+}
+
+/// The version of the distribution may be too old for this.
+#[test]
+fn a_new_redis_py_survives_the_node_from_which_it_has_its_map() {
+    let folder = workdir::create("redis-py-cluster");
+    if super::redis_py::fetch(&folder) {
+        follow_with_python(&folder, 3);
+    }
+}
+
+/// Kills the last node and starts it again. Python looks for redis-py in `folder` first, and the
+/// client that sees the kill knows only the node `seed` when it starts.
+fn follow_with_python(folder: &Path, seed: usize) {
     let mut ring = Ring::start(4);
-    let (first, last) = (ring.nodes[0].cluster.port(), ring.nodes[3].cluster.port());
-    let start = |what: &str| {
-        let ports = [first.to_string(), last.to_string()];
-        let args = ["-c", PYTHON, &ports[0], &ports[1], what];
-        let client = Process::start("/usr/bin/python3".as_ref(), &args);
+    let ports = [0, seed, 3].map(|index| ring.nodes[index].cluster.port().to_string());
+    let [first, seed, last] = &ports;
+    let start = |port: &str, what: &str| {
+        let args = ["-c", PYTHON, port, last, what];
+        let client = Process::start_with("/usr/bin/python3".as_ref(), &args, |command| {
+            command.env("PYTHONPATH", folder);
+        });
         expect(&client, "works", secs(30));
         client
     };
-    let client = start("dies");
+    let client = start(seed, "dies");
     ring.kill(3);
     expect(&client, "done", secs(15));
-    let client = start("joins");
+    let client = start(first, "joins");
     ring.restart(3);
     ring.wait_ideal(&[0, 1, 2, 3], secs(30));
     expect(&client, "done", secs(5));

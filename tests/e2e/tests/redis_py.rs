@@ -18,7 +18,7 @@ const VERSION: &str = "redis==8.2.1";
 
 /// Fetches the source of redis-py and the programs that its tests need. If `CI` is set, this has to
 /// succeed.
-fn fetch(folder: &Path) -> bool {
+pub(crate) fn fetch(folder: &Path) -> bool {
     let folder = folder.to_str().expect("a folder of ours");
     let site = format!("{folder}/site");
     let pip = |args: &[&str]| {

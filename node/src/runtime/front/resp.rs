@@ -334,12 +334,16 @@ impl<'a> Turn<'a> {
         let Some(index) = command.keys(self.words.len()).next() else {
             return Ok(());
         };
-        let (_, prepared) = self.prepare(index);
-        let (Prepared::Elsewhere(slot), Some(redirects)) = (prepared, &mut self.session.redirects)
-        else {
+        let ((key, prepared), now) = (self.prepare(index), self.now.mono);
+        let Some(redirects) = &mut self.session.redirects else {
             return Ok(());
         };
-        let (place, is_old) = redirects.judge(slot, &self.connections.cluster, self.now.mono);
+        let is_outdated = redirects.is_outdated(self.core.ring_changed_at, now);
+        if !is_outdated && !matches!(prepared, Prepared::Elsewhere(_)) {
+            return Ok(());
+        }
+        let cluster = &self.connections.cluster;
+        let (place, is_old) = redirects.judge(key.slot(), is_outdated, cluster, now);
         if is_old {
             self.connections.ask_for_new_map();
         }

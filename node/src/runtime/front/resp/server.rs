@@ -158,8 +158,13 @@ pub(super) fn client(turn: &mut Turn<'_>) -> Done {
             turn.session.name = checked_name(turn.word(2))?;
             turn.answer(reply::ok)
         }
-        // The names and versions of client libraries are taken and not kept.
-        b"SETINFO" if count == 4 => turn.answer(reply::ok),
+        b"SETINFO" if count == 4 => {
+            let library = turn.is(2, "LIB-NAME").then(|| turn.word(3));
+            if let (Some(name), Some(redirects)) = (library, &mut turn.session.redirects) {
+                redirects.note_library(name, turn.now.mono);
+            }
+            turn.answer(reply::ok)
+        }
         b"NO-EVICT" | b"NO-TOUCH" if count == 3 => turn.answer(reply::ok),
         b"INFO" if count == 2 => {
             let name = turn.session.name.escape_ascii().to_string();
