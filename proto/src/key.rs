@@ -32,14 +32,21 @@ impl Key {
     ///      1      2  slot, big-endian
     ///      3     29  the first bytes of the name's SHA-256
     /// ```
+    #[inline(always)]
     #[must_use]
     pub fn from_name(name: impl AsRef<[u8]>) -> Self {
         let name = name.as_ref();
-        if name.len() > KEY_BYTES || name.first() == Some(&0) || name.last() == Some(&0) {
-            return Self::from_hashed_name(name);
-        }
+        let is_hashed =
+            name.len() > KEY_BYTES || name.first() == Some(&0) || name.last() == Some(&0);
+        let halves = if is_hashed {
+            Self::from_hashed_name(name).halves()
+        } else {
+            let (low, high) = name.split_at(name.len().min(KEY_BYTES / 2));
+            [padded(low), padded(high)]
+        };
         let mut bytes = [0; KEY_BYTES];
-        bytes[..name.len()].copy_from_slice(name);
+        bytes[..KEY_BYTES / 2].copy_from_slice(&halves[0].to_le_bytes());
+        bytes[KEY_BYTES / 2..].copy_from_slice(&halves[1].to_le_bytes());
         Self(bytes)
     }
 
@@ -100,13 +107,31 @@ impl Key {
 
     /// The bytes before the NULs at the end.
     fn unpadded(&self) -> &[u8] {
-        let (halves, _) = self.0.as_chunks();
-        let zero_bits = match u128::from_le_bytes(halves[1]) {
-            0 => u128::BITS + u128::from_le_bytes(halves[0]).leading_zeros(),
-            last => last.leading_zeros(),
+        let zero_bits = match self.halves() {
+            [first, 0] => u128::BITS + first.leading_zeros(),
+            [_, last] => last.leading_zeros(),
         };
         &self.0[..KEY_BYTES - zero_bits as usize / 8]
     }
+
+    /// The bytes as two little-endian numbers.
+    #[inline(always)]
+    fn halves(&self) -> [u128; 2] {
+        let (halves, _) = self.0.as_chunks();
+        [halves[0], halves[1]].map(u128::from_le_bytes)
+    }
+}
+
+/// Up to 16 bytes as a little-endian number. Two loads that overlap cost less than a copy of
+/// unknown length, after which the processor stalls when it reads the key.
+#[inline(always)]
+fn padded(bytes: &[u8]) -> u128 {
+    if let (Some(first), Some(last)) = (bytes.first_chunk(), bytes.last_chunk()) {
+        let [first, last] = [first, last].map(|half| u128::from(u64::from_le_bytes(*half)));
+        return first | last << (8 * (bytes.len() - 8));
+    }
+    let number = |number: u64, byte: &u8| number << 8 | u64::from(*byte);
+    u128::from(bytes.iter().rev().fold(0, number))
 }
 
 /// All 64 hexadecimal digits.
@@ -127,6 +152,16 @@ mod tests {
     use super::*;
     use proptest::collection::vec;
     use proptest::prelude::*;
+
+    #[test]
+    fn a_name_of_each_length_is_padded() {
+        let name: Vec<u8> = (0xe0..=0xff).collect();
+        for length in 0..=KEY_BYTES {
+            let mut bytes = [0; KEY_BYTES];
+            bytes[..length].copy_from_slice(&name[..length]);
+            assert_eq!(Key::from_name(&name[..length]), Key::from_bytes(bytes));
+        }
+    }
 
     #[test]
     fn short_names_are_their_own_keys_and_others_have_their_slot_and_hash() {

@@ -26,13 +26,18 @@ pub(super) enum Access {
 }
 
 /// Finds a command by its name, in small or capital letters.
+#[inline(always)]
 pub(super) fn find(name: &[u8]) -> Option<&'static Command> {
     // Most commands are one of these two.
-    match name {
-        b"GET" | b"get" => return Some(&GET),
-        b"SET" | b"set" => return Some(&SET),
-        _ => {}
+    match <&[u8; 3]>::try_from(name) {
+        Ok(b"GET" | b"get") => Some(&GET),
+        Ok(b"SET" | b"set") => Some(&SET),
+        _ => search(name),
     }
+}
+
+#[inline(never)]
+fn search(name: &[u8]) -> Option<&'static Command> {
     let mut small = [0; NAME_BYTES_MAX];
     let small = small.get_mut(..name.len())?;
     small.copy_from_slice(name);

@@ -46,6 +46,7 @@ impl Reply {
     }
 
     /// Writes the answer to a request.
+    #[inline]
     pub(crate) fn write(self, answer: &Answer<&[u8]>, wall_ms: u64, out: &mut Vec<u8>) {
         match answer {
             Answer::Failed(failed) => error(out, &reason(failed)),
@@ -182,8 +183,17 @@ pub(crate) fn integer(out: &mut Vec<u8>, number: i64) {
 #[inline]
 pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     out.reserve(bytes.len() + HEAD_BYTES_MAX);
-    out.push(b'$');
-    digits(out, bytes.len() as u64);
+    match u8::try_from(bytes.len()) {
+        // Many values have a length of two digits.
+        Ok(length @ 10..100) => {
+            let (tens, ones) = (b'0' + length / 10, b'0' + length % 10);
+            out.extend_from_slice(&[b'$', tens, ones, b'\r', b'\n']);
+        }
+        _ => {
+            out.push(b'$');
+            digits(out, bytes.len() as u64);
+        }
+    }
     out.extend_from_slice(bytes);
     out.extend_from_slice(END);
 }
