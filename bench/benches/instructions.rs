@@ -125,8 +125,8 @@ fn get(rounds: u64) {
     let (shard, _) = filled(None);
     for first in (0..rounds).flat_map(|_| (0..REQUESTS).step_by(TURN)) {
         let keys: [Key; TURN] = std::array::from_fn(|at| key(first + at));
-        let probes = keys.map(|key| shard.prepare(&key));
-        probes.iter().for_each(|probe| shard.warm(*probe));
+        let mut probes = keys.map(|key| shard.prepare(&key));
+        probes.iter_mut().for_each(|probe| shard.warm(probe));
         for (key, probe) in keys.iter().zip(probes) {
             assert!(black_box(shard.read(probe, key, Now::at_ms(2))).is_some());
         }

@@ -139,7 +139,7 @@ fn reads(criterion: &mut Criterion) {
                     for keys in batches.next().unwrap().chunks_exact(turn) {
                         probes.clear();
                         probes.extend(keys.iter().map(|key| store.prepare(key)));
-                        probes.iter().for_each(|&probe| store.warm(probe));
+                        probes.iter_mut().for_each(|probe| store.warm(probe));
                         for (key, &probe) in keys.iter().zip(&probes) {
                             let read = store.get_prepared(probe, key, 1).unwrap();
                             out.copy_from_slice(read.value);
@@ -160,12 +160,14 @@ fn index(criterion: &mut Criterion) {
     let store = filled(RECORDS, &[7; 64], |_| 0);
     let single = |(), key: &Key| store.get(key, 1).unwrap().value;
     read(&mut group, "store, singly", |_| (), |()| (), single);
-    let (prepare, warm) = (|key: &Key| store.prepare(key), |probe| store.warm(probe));
+    let prepare = |key: &Key| store.prepare(key);
+    let warm = |probe: &mut _| store.warm(probe);
     let get = |probe, key: &Key| store.get_prepared(probe, key, 1).unwrap().value;
     read(&mut group, "store, two passes", prepare, warm, get);
     let mut table = TableStore::new();
     (0..RECORDS).for_each(|number| table.insert(number));
-    let (prepare, warm) = (|key: &Key| hash(key.as_bytes()), |hash| table.touch(hash));
+    let prepare = |key: &Key| hash(key.as_bytes());
+    let warm = |hash: &mut u64| table.touch(*hash);
     let get = |hash, key: &Key| table.find(hash, key).unwrap();
     let single = |(), key: &Key| get(prepare(key), key);
     read(&mut group, "HashTable, singly", |_| (), |()| (), single);
@@ -192,7 +194,7 @@ fn read<'a, P: Copy>(
     group: &mut BenchmarkGroup<'_, WallTime>,
     name: &str,
     prepare: impl Fn(&Key) -> P,
-    warm: impl Fn(P),
+    warm: impl Fn(&mut P),
     get: impl Fn(P, &Key) -> &'a [u8],
 ) {
     let keys = shuffled(1 << 18, RECORDS);
@@ -204,7 +206,7 @@ fn read<'a, P: Copy>(
             let keys = batches.next().unwrap();
             probes.clear();
             probes.extend(keys.iter().map(&prepare));
-            probes.iter().for_each(|&probe| warm(probe));
+            probes.iter_mut().for_each(&warm);
             for (key, &probe) in keys.iter().zip(&probes) {
                 out.copy_from_slice(get(probe, key));
                 black_box(&mut out);

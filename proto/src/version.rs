@@ -133,6 +133,7 @@ impl VersionClock {
 
     /// The version of a write at wall time `wall_ms`: higher than every version given or seen
     /// before. If the counter overflows, the version has the time of the next millisecond.
+    #[inline]
     pub fn next(&mut self, wall_ms: u64, write: WriteId) -> Version {
         self.last = stamp_at(wall_ms).max(self.last.saturating_add(1));
         Version {
@@ -148,6 +149,7 @@ impl VersionClock {
     }
 
     /// Notes a stamp that was given elsewhere, so that the next one is greater.
+    #[inline]
     pub fn observe(&mut self, stamp: u64) {
         self.last = self.last.max(stamp);
     }

@@ -31,7 +31,7 @@ use super::outbox::Outbox;
 use super::output::Output;
 use super::owner::{LocalRead, Owner, OwnerConfig, Prepared};
 use super::replica::{CopiesReport, Replica, ReplicaConfig};
-use super::request::{Asker, OnAnswer, Taker, Terms, Ticket};
+use super::request::{Asker, AtOnce, Taker, Terms, Ticket};
 use super::shard::{Shard, ShardConfig};
 use super::wal::disk::DiskDone;
 use super::wal::recovery::FoundFile;
@@ -208,12 +208,12 @@ impl Core {
 
     /// The second pass: see [`Owner::warm`].
     #[inline]
-    pub fn warm(&self, prepared: Prepared) {
+    pub fn warm(&self, prepared: &mut Prepared) {
         self.owner.warm(prepared);
     }
 
     /// The fast path of a read, after the key was prepared: see [`Owner::read_local`].
-    #[inline]
+    #[inline(always)]
     pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
         if matches!(prepared, Prepared::Here(_)) && self.gateway.may_hold_own(now) {
             // An earlier write of this client may have to be served first.
@@ -225,22 +225,27 @@ impl Core {
     /// Handles a client's request to one of this core's own servers (DHT API or admin), which gets
     /// an answer in `Output::Answers`. Returns the part of the system that has the request now.
     #[inline(always)]
-    pub fn handle_request(&mut self, ticket: Ticket, request: Request<&[u8]>, now: Now) -> Taker {
+    pub fn handle_request(
+        &mut self,
+        ticket: Ticket,
+        mut request: Request<&[u8]>,
+        now: Now,
+    ) -> Taker {
         self.now = now;
-        self.take_request(self.front(ticket), request, None)
+        self.take_request(self.front(ticket), &mut request, None)
     }
 
     /// The same for a server that can send an answer at once. Returns [`Taker::Answered`] if
-    /// `on_answer` has got the answer. Otherwise the answer comes in `Output::Answers`.
+    /// `at_once` has got the answer. Otherwise the answer comes in `Output::Answers`.
     pub fn handle_or_answer(
         &mut self,
         ticket: Ticket,
-        request: Request<&[u8]>,
+        request: &mut Request<&[u8]>,
         now: Now,
-        on_answer: OnAnswer<'_>,
+        at_once: AtOnce<'_>,
     ) -> Taker {
         self.now = now;
-        self.take_request(self.front(ticket), request, Some(on_answer))
+        self.take_request(self.front(ticket), request, Some(at_once))
     }
 
     /// The same for a request for the owner of a position.
@@ -497,20 +502,20 @@ impl Core {
     fn take_request(
         &mut self,
         asker: Asker,
-        mut request: Request<&[u8]>,
-        on_answer: Option<OnAnswer<'_>>,
+        request: &mut Request<&[u8]>,
+        at_once: Option<AtOnce<'_>>,
     ) -> Taker {
-        if let Err(failed) = self.gateway.accept(asker, &mut request) {
+        if let Err(failed) = self.gateway.accept(asker, request) {
             self.outbox.answer(asker, Answer::Failed(failed));
             return Taker::Elsewhere;
         }
         let machines = (&self.gateway, &self.owner);
         let mail = (self.config.core, self.handed_over.1 > 0);
-        if way::goes_to_shard(machines, mail, asker, &mut request, self.now) {
-            return self.serve(self.terms(asker), request, on_answer);
+        if way::goes_to_shard(machines, mail, asker, request, self.now) {
+            return self.serve(&self.terms(asker), request, at_once);
         }
         let (router, now) = (&mut self.router, self.now);
-        self.gateway.handle_request(asker, request, router, now);
+        self.gateway.handle_request(asker, *request, router, now);
         Taker::Elsewhere
     }
 
@@ -523,39 +528,42 @@ impl Core {
     }
 
     /// Serves a request on a key of this node, here or on the key's core. If the answer is known at
-    /// once, `on_answer` gets it.
+    /// once, `at_once` gets it.
     #[inline(always)]
     fn serve(
         &mut self,
-        terms: Terms,
-        mut request: Request<&[u8]>,
-        on_answer: Option<OnAnswer<'_>>,
+        terms: &Terms,
+        request: &mut Request<&[u8]>,
+        at_once: Option<AtOnce<'_>>,
     ) -> Taker {
-        let core = self.owner.core_of(&mut request);
+        let core = self.owner.core_of(request);
         if core != self.config.core {
-            return self.mail_to_core(core, terms, request);
+            return self.mail_to_core(core, *terms, *request);
         }
-        self.serve_here(terms, request, on_answer)
+        self.serve_here(terms, request, at_once)
     }
 
     /// Serves a request on a key of this core.
+    #[inline(always)]
     fn serve_here(
         &mut self,
-        terms: Terms,
-        mut request: Request<&[u8]>,
-        on_answer: Option<OnAnswer<'_>>,
+        terms: &Terms,
+        request: &mut Request<&[u8]>,
+        at_once: Option<AtOnce<'_>>,
     ) -> Taker {
-        if let Some(detour) = way::detour(&mut self.owner, terms.asker, &mut request, self.now) {
-            return self.take_detour(detour, terms, request);
+        if let Some(detour) = way::detour(&mut self.owner, terms.asker, request, self.now) {
+            return self.take_detour(detour, *terms, *request);
         }
-        let answer = self.owner.handle_request(terms, &request, self.now);
-        match (answer, on_answer) {
-            (Some(answer), Some(on_answer)) => {
-                on_answer(&answer);
+        let probe = at_once.as_ref().and_then(|it| it.probe);
+        // The answer is not moved: the processor stalls when it copies what it has just stored.
+        let answer = self.owner.handle_request(terms, request, probe, self.now);
+        match (&answer, at_once) {
+            (Some(answer), Some(AtOnce { on_answer, .. })) => {
+                on_answer(answer);
                 return Taker::Answered;
             }
-            (Some(answer), None) => self.outbox.answer(terms.asker, answer),
-            (None, _) => self.tell_later(terms.asker, &request),
+            (Some(answer), None) => self.outbox.answer(terms.asker, answer.clone()),
+            (None, _) => self.tell_later(terms.asker, request),
         }
         Taker::Shard
     }

@@ -1,14 +1,13 @@
 //! The counts of a core. Each of the core's state machines has counts of its own, and a report adds
 //! them up. Counts are never reset.
 
-use std::time::Duration;
-
 use proto::chord::LookupResult;
 use proto::message::copies::{Ask, Reply};
+use proto::time::Now;
 
 use super::latency::Latencies;
 use super::replica::{PUSHED, ReplicaOutput};
-use super::request::Asker;
+use super::request::Terms;
 
 /// Counts since the core started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -106,10 +105,18 @@ impl Counters {
         self.hits += u64::from(is_hit);
     }
 
-    /// Counts the latency of a request that is answered now. Requests of other nodes are left out,
+    /// Counts a request that is answered now. The latencies of other nodes' requests are left out,
     /// because those nodes count them.
-    pub(super) fn count_latency(&mut self, asker: Asker, is_write: bool, latency: Duration) {
-        if !asker.is_client() {
+    #[inline]
+    pub(super) fn count_answer(
+        &mut self,
+        terms: &Terms,
+        is_write: bool,
+        is_failed: bool,
+        now: Now,
+    ) {
+        self.failed_requests += u64::from(is_failed);
+        if !terms.asker.is_client() {
             return;
         }
         let histogram = if is_write {
@@ -117,7 +124,7 @@ impl Counters {
         } else {
             &mut self.latencies.reads
         };
-        histogram.record(latency);
+        histogram.record(now.mono.saturating_sub(terms.since));
     }
 
     /// Counts a lookup that has ended.

@@ -148,8 +148,10 @@ impl Gateway {
 
     /// Whether an earlier request of the same client on this key is in progress here, so that the
     /// next one has to wait for it.
+    #[inline]
     pub(super) fn must_wait(&self, asker: &Asker, key: &Key, now: Now) -> bool {
-        self.may_own(now) && line_of(asker, key).is_some_and(|line| self.order.holds(&line))
+        let holds = || line_of(asker, key).is_some_and(|line| self.order.holds(&line));
+        self.may_hold_own(now) && holds()
     }
 
     /// Whether there may be operations on keys that this node serves.
@@ -566,15 +568,14 @@ impl Gateway {
     ) -> Option<End<'a>> {
         let operation = self.remove(number)?;
         let terms = operation.terms;
-        let latency = now.mono.saturating_sub(terms.since);
-        match operation.task {
-            Task::Lookup(_) => self.counters.latencies.lookups.record(latency),
-            Task::Request(request) => {
-                let is_write = request.is_write();
-                self.counters.count_latency(terms.asker, is_write, latency);
-            }
+        let (counters, is_failed) = (&mut self.counters, answer.is_failed());
+        if let Task::Request(request) = operation.task {
+            counters.count_answer(&terms, request.is_write(), is_failed, now);
+        } else {
+            counters.failed_requests += u64::from(is_failed);
+            let latency = now.mono.saturating_sub(terms.since);
+            counters.latencies.lookups.record(latency);
         }
-        self.counters.failed_requests += u64::from(answer.is_failed());
         Some((terms.asker, terms.settle(answer)))
     }
 }

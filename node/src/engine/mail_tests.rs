@@ -8,7 +8,7 @@ use proto::message::{Answer, FailureCode, Message, Request, RequestId, Role};
 use super::core::Core;
 use super::mail::Mail;
 use super::output::Output;
-use super::request::{Taker, Ticket};
+use super::request::{AtOnce, Taker, Ticket};
 use super::testnet::{TestNet, config, name};
 use super::wal::disk::DiskOp;
 use super::wal::settings::SyncPolicy;
@@ -244,7 +244,11 @@ fn an_answer_that_is_known_at_once_does_not_pass_the_outputs() {
     net.on((0, 0), |core, now| {
         let mut answers = Vec::new();
         let mut on_answer = |answer: &Answer<&[u8]>| answers.push(answer.is_failed());
-        let taker = core.handle_or_answer(Ticket(1), put(key(1)), now, &mut on_answer);
+        let at_once = AtOnce {
+            probe: None,
+            on_answer: &mut on_answer,
+        };
+        let taker = core.handle_or_answer(Ticket(1), &mut put(key(1)), now, at_once);
         assert_eq!((taker, answers), (Taker::Answered, vec![false]));
         assert!(core.poll_output().is_none());
     });

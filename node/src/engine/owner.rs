@@ -24,7 +24,7 @@ use proto::message::{Action, Answer, Failed, FailureCode, Request};
 use proto::peer::{NodeName, Peer};
 use proto::slot::Slot;
 use proto::time::Now;
-use proto::version::{Version, VersionClock, WriteId};
+use proto::version::VersionClock;
 
 pub(super) use self::answers::show;
 use self::answers::{expiry_ms, given_up, refusal};
@@ -32,12 +32,12 @@ use self::changes::Drafts;
 use self::clocks::PeerClocks;
 use self::commit_times::CommitTimes;
 pub(crate) use self::outcome::whole_number;
-use self::waits::{Until, Waiter, Waits, Wanted, Written};
+use self::waits::{Until, Waiter, Waits, Wanted};
 use super::counters::Counters;
 use super::mail::SharedView;
 use super::replica::Replica;
 use super::request::{Asker, Terms, failure};
-use super::shard::{Applied, Phase, Shard, ShardConfig, WriteError};
+use super::shard::{Phase, Shard, ShardConfig, WriteError};
 use super::store::Probe;
 use super::store::record::{Record, RecordRef};
 use super::sweep::{SWEEP_INTERVAL, Sweep};
@@ -244,7 +244,7 @@ impl Owner {
     /// The first pass over the keys that a turn reads or writes: finds out where each key is, and
     /// prefetches the memory where the search for it begins, so that the cache misses of the turn
     /// overlap. [`Owner::warm`] is the second pass.
-    #[inline]
+    #[inline(always)]
     #[must_use]
     pub fn prepare(&self, key: &Key) -> Prepared {
         if !self.is_alone || self.config.cores > 1 {
@@ -264,7 +264,7 @@ impl Owner {
 
     /// The second pass: prefetches the record itself.
     #[inline]
-    pub fn warm(&self, prepared: Prepared) {
+    pub fn warm(&self, prepared: &mut Prepared) {
         if let Prepared::Here(probe) = prepared {
             self.shard.warm(probe);
         }
@@ -272,7 +272,7 @@ impl Owner {
 
     /// The fast path of a read. It succeeds if this core has the key's slot and no write of the key
     /// waits for the disk. `prepared` is the result of [`Owner::prepare`] in the same turn.
-    #[inline]
+    #[inline(always)]
     pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
         match prepared {
             Prepared::Here(probe) => self.read_here(probe, key, now),
@@ -282,7 +282,7 @@ impl Owner {
     }
 
     /// Reads a key of this core.
-    #[inline]
+    #[inline(always)]
     pub(super) fn read_here(&mut self, probe: Probe, key: &Key, now: Now) -> LocalRead<'_> {
         if self.shard.last_write(probe, key).is_some() || self.unconfirmed(key).is_some() {
             return LocalRead::Pending;
@@ -294,11 +294,12 @@ impl Owner {
     }
 
     /// Carries out a request on a key of this core. Returns `None` if the answer has to wait for
-    /// the disk: [`Owner::poll_answer`] returns it later.
+    /// the disk: [`Owner::poll_answer`] returns it later. `probe` is that of the key, if known.
     pub fn handle_request(
         &mut self,
-        terms: Terms,
+        terms: &Terms,
         request: &Request<&[u8]>,
+        probe: Option<Probe>,
         now: Now,
     ) -> Option<Answer<&[u8]>> {
         let held_bytes = request.value_bytes();
@@ -311,7 +312,7 @@ impl Owner {
             Ok(repeated)
         } else {
             match request.action {
-                Action::Get => return self.read(terms, &request.key, now),
+                Action::Get => return self.read(*terms, &request.key, now),
                 Action::Put {
                     ttl_s,
                     write,
@@ -320,22 +321,14 @@ impl Owner {
                     let expiry_ms = expiry_ms(ttl_s, now.wall_ms);
                     let version = self.next_version(write, now);
                     let record = Record::new(request.key, version, expiry_ms, value);
-                    self.write(&record, request.slot, now)
+                    let written = self.write(&record, request.slot, probe, now);
+                    return self.conclude(terms, written, held_bytes, now);
                 }
                 Action::Delete { write } => self.delete(request, write, now),
-                Action::Change(change) => return self.change(terms, request, &change, now),
+                Action::Change(change) => return self.change(*terms, request, &change, now),
             }
         };
-        let answer = match written {
-            Ok((written, Some(until))) => {
-                self.wait(until, terms, Wanted::Written(written), held_bytes);
-                return None;
-            }
-            Ok((written, None)) => written.answer(1),
-            Err(failed) => Answer::Failed(failed),
-        };
-        self.count_answer(terms, true, &answer, now);
-        Some(terms.settle(answer))
+        self.conclude(terms, written, held_bytes, now)
     }
 
     /// The next answer that had to wait for the disk, and where it goes.
@@ -349,7 +342,7 @@ impl Owner {
             let is_write = waiter.wanted.is_write();
             let answer = match (result, waiter.wanted) {
                 (Err(failed), _) => Answer::Failed(failed),
-                (Ok(hosts), Wanted::Written(written)) => written.answer(hosts),
+                (Ok(hosts), Wanted::Written(written)) => written.answer(hosts, &terms),
                 (Ok(_), Wanted::Read(key)) => {
                     if let Some(until) = self.unconfirmed(&key) {
                         self.show_later(until, terms, &key, now);
@@ -362,17 +355,18 @@ impl Owner {
                     if let Answer::Changed(changed) = &mut *answer {
                         changed.hosts = hosts;
                     }
-                    self.count_answer(terms, true, &*answer, now);
+                    self.counters.count_answer(&terms, true, false, now);
                     let answer = self.seen.insert(*answer).borrowed();
                     return Some((terms.asker, terms.settle(answer)));
                 }
                 (Ok(_), Wanted::Seen(_, answer)) => {
                     self.counters.count_get(matches!(*answer, Answer::Value(_)));
-                    self.count_answer(terms, false, &*answer, now);
+                    self.counters.count_answer(&terms, false, false, now);
                     return Some((terms.asker, self.seen.insert(*answer).borrowed()));
                 }
             };
-            self.count_answer(terms, is_write, &answer, now);
+            self.counters
+                .count_answer(&terms, is_write, answer.is_failed(), now);
             return Some((terms.asker, terms.settle(answer)));
         }
     }
@@ -495,45 +489,10 @@ impl Owner {
 
     /// Reads a key for which no write waits for the disk, and counts the read.
     fn find(&mut self, terms: Terms, probe: Probe, key: &Key, now: Now) -> Answer<&[u8]> {
-        let latency = now.mono.saturating_sub(terms.since);
-        self.counters.count_latency(terms.asker, false, latency);
+        self.counters.count_answer(&terms, false, false, now);
         let found = self.shard.read(probe, key, now);
         self.counters.count_get(found.is_some());
         show(found)
-    }
-
-    #[inline(always)]
-    fn write(
-        &mut self,
-        record: &Record<'_>,
-        slot: Option<Slot>,
-        now: Now,
-    ) -> Result<(Written, Option<Until>), Failed> {
-        let slot_of_key = || slot.unwrap_or_else(|| record.key.slot());
-        if !self.replica.may_write(slot_of_key) {
-            return Err(failure(FailureCode::TooFewHosts));
-        }
-        let written = Written::Stored(record.version);
-        let applied = self.shard.apply(record, slot, now);
-        let applied = applied.map_err(|error| refusal(&error))?;
-        self.counters.count_write(record.value.is_some());
-        let until = match applied {
-            Applied::At(lsn) => {
-                if !self.drafts.is_empty() {
-                    self.drafts.note(record, lsn);
-                }
-                Some(Until::Committed(lsn))
-            }
-            Applied::Now => None,
-            Applied::Stale => return Ok((written, None)),
-        };
-        Ok((written, self.copy(record, slot, now).or(until)))
-    }
-
-    /// A version above all versions that this core has seen.
-    fn next_version(&mut self, write: WriteId, now: Now) -> Version {
-        self.clock.observe(self.shard.stamp());
-        self.clock.next(now.wall_ms, write)
     }
 
     #[inline]
@@ -589,12 +548,5 @@ impl Owner {
             let reason = format!("{silent} not answer{effect}");
             self.ended.push_back((waiter, Err(Failed { code, reason })));
         }
-    }
-
-    #[inline]
-    fn count_answer<V>(&mut self, terms: Terms, is_write: bool, answer: &Answer<V>, now: Now) {
-        self.counters.failed_requests += u64::from(answer.is_failed());
-        let latency = now.mono.saturating_sub(terms.since);
-        self.counters.count_latency(terms.asker, is_write, latency);
     }
 }

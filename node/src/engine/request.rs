@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use proto::message::{Answer, Failed, FailureCode, ReplyTo};
+use proto::message::{Answer, Failed, FailureCode, ReplyTo, Route};
 use proto::planted::{self, Bug};
+
+use super::store::Probe;
 
 /// The shell's number for a client's request. The answer has the same number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -50,8 +52,13 @@ pub struct Terms {
     pub is_doubtful: bool,
 }
 
-/// Gets an answer that is known at once.
-pub type OnAnswer<'a> = &'a mut dyn FnMut(&Answer<&[u8]>);
+/// The means of a server that answers at once whenever it can.
+pub struct AtOnce<'a> {
+    /// The probe of the request's key, if the server has prepared the key in this turn.
+    pub probe: Option<Probe>,
+    /// Gets the answer if it is known at once.
+    pub on_answer: &'a mut dyn FnMut(&Answer<&[u8]>),
+}
 
 /// The number of requests whose records are prefetched together.
 pub const AHEAD_MAX: usize = 32;
@@ -94,6 +101,15 @@ impl Terms {
             Self::doubt(answer)
         } else {
             answer
+        }
+    }
+
+    /// The route of an answer that this node gives itself: see [`Terms::settle`].
+    #[inline]
+    pub(super) fn route(&self) -> Route {
+        Route {
+            timeouts: u8::from(self.is_doubtful),
+            ..Route::default()
         }
     }
 

@@ -216,7 +216,7 @@ impl Shard {
 
     /// The second pass: see [`Store::warm`].
     #[inline]
-    pub fn warm(&self, probe: Probe) {
+    pub fn warm(&self, probe: &mut Probe) {
         self.store.warm(probe);
     }
 

@@ -65,6 +65,8 @@ pub struct Store {
     payload_bytes: u64,
     /// Entries of the index that are reserved for writes in flight.
     promised_entries: u64,
+    /// How often a record has left its place in the slab. Each time, older handles may be wrong.
+    moves: u32,
 }
 
 /// The outcome of a put.
@@ -101,17 +103,25 @@ pub enum PutError {
     },
 }
 
-/// The hash of a key, with which this store finds the key's record.
+/// The hash of a key, with which this store finds the key's record. After [`Store::warm`] it also
+/// has the likely place of that record, which saves a second search.
 #[derive(Clone, Copy, Debug)]
 pub struct Probe {
     hash: u64,
+    /// The handle of the record, or [`Probe::NO_GUESS`].
+    guess: u32,
+    /// [`Store::moves`] at the time of the guess.
+    moves: u32,
 }
 
 impl Probe {
+    const NO_GUESS: u32 = u32::MAX;
+
     /// The probe of a key with this hash.
     #[inline]
     pub(crate) const fn of(hash: u64) -> Self {
-        Self { hash }
+        let (guess, moves) = (Self::NO_GUESS, 0);
+        Self { hash, guess, moves }
     }
 
     /// The key's hash, seeded with the store's secret.
@@ -200,6 +210,7 @@ impl Store {
             dropped_tombstones: 0,
             payload_bytes: 0,
             promised_entries: 0,
+            moves: 0,
         }
     }
 
@@ -215,7 +226,7 @@ impl Store {
     /// [`Store::get_prepared`]: their cache misses overlap instead of following each other. The two
     /// passes cost 4 ns a key in a store that fits into the cache, and halve the time of a read in
     /// a larger one.
-    #[inline]
+    #[inline(always)]
     #[must_use]
     pub fn prepare(&self, key: &Key) -> Probe {
         let probe = self.probe(key);
@@ -223,20 +234,26 @@ impl Store {
         probe
     }
 
-    /// Prefetches the record of a prepared key.
-    #[inline]
-    pub fn warm(&self, probe: Probe) {
-        if let Some(handle) = self.index.find(probe.hash, |_| true) {
-            self.slab.slot(Handle(handle)).prefetch();
+    /// Prefetches the record of a prepared key, and notes its place in the probe.
+    #[inline(always)]
+    pub fn warm(&self, probe: &mut Probe) {
+        let mut found = self.guessed(*probe);
+        if found.is_none() {
+            found = self.index.find(probe.hash, |_| true).map(Handle);
+        }
+        if let Some(handle) = found {
+            (probe.guess, probe.moves) = (handle.0, self.moves);
+            self.slab.slot(handle).prefetch();
         }
     }
 
-    /// Prefetches the entries in the index and then the records of several keys.
+    /// Prefetches the entry in the index of a key that was hashed before, unless the place of its
+    /// record is known.
     #[inline]
-    pub(crate) fn warm_all(&self, probes: impl Iterator<Item = Probe> + Clone) {
-        let homes = probes.clone().map(|probe| self.index.home(probe.hash));
-        homes.for_each(prefetch);
-        probes.for_each(|probe| self.warm(probe));
+    pub(crate) fn prepare_again(&self, probe: Probe) {
+        if self.guessed(probe).is_none() {
+            prefetch(self.index.home(probe.hash));
+        }
     }
 
     /// Prefetches the record that a new record of this slot is linked with.
@@ -248,23 +265,22 @@ impl Store {
     }
 
     /// Hashes a key without prefetching anything.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn probe(&self, key: &Key) -> Probe {
-        let hash = self.hash(key.as_bytes());
-        Probe { hash }
+        Probe::of(self.hash(key.as_bytes()))
     }
 
     /// Like [`Store::get`], for a key that was hashed already.
     #[inline(always)]
     #[must_use]
     pub fn get_prepared(&self, probe: Probe, key: &Key, wall_ms: u64) -> Option<RecordRef<'_>> {
-        let handle = self.find(probe.hash, key)?;
+        let handle = self.place(probe, key).handle?;
         self.slab.slot(handle).shown(wall_ms)
     }
 
     /// Whether the store has exactly this version of a key, as a value or as a tombstone.
     pub(crate) fn has_version(&self, probe: Probe, key: &Key, version: Version) -> bool {
-        let held = self.find(probe.hash, key);
+        let held = self.place(probe, key).handle;
         held.is_some_and(|handle| self.slab.slot(handle).version() == version)
     }
 
@@ -292,6 +308,7 @@ impl Store {
     }
 
     /// Stores a value that is newer than the record at `place`.
+    #[inline]
     pub(crate) fn put_newest(
         &mut self,
         place: Place,
@@ -299,10 +316,9 @@ impl Store {
         slot: Option<Slot>,
         now: Now,
     ) -> Result<PutOutcome, PutError> {
-        self.with_room(&record.key, place, |store, place| {
-            store.admit(place, record)?;
-            Ok(store.file(place, record, slot, now))
-        })
+        let admit = |store: &mut Self, place: &Place| store.admit(place, record).map(|()| *place);
+        let place = self.with_room(&record.key, place, admit)?;
+        Ok(self.file(&place, record, slot, now))
     }
 
     /// Removes the record of `key` without leaving a tombstone. Returns false if the key had no
@@ -477,13 +493,20 @@ impl Store {
         self.memory_max = memory_max;
     }
 
+    /// The handle in a probe, if it is still that of a record.
+    #[inline(always)]
+    fn guessed(&self, probe: Probe) -> Option<Handle> {
+        let is_valid = probe.guess != Probe::NO_GUESS && probe.moves == self.moves;
+        is_valid.then_some(Handle(probe.guess))
+    }
+
     #[inline]
     fn find(&self, hash: u64, key: &Key) -> Option<Handle> {
         let is_it = |handle| self.slab.slot(Handle(handle)).key() == key.as_bytes();
         self.index.find(hash, is_it).map(Handle)
     }
 
-    #[inline]
+    #[inline(always)]
     fn hash(&self, key: &[u8; KEY_BYTES]) -> u64 {
         xxh3_64_with_seed(key, self.seed)
     }

@@ -24,6 +24,8 @@ pub struct Request<V> {
 
 /// An operation on a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+// A tag of its own is faster to read than one that hides in a field of `Change`.
+#[repr(u8)]
 pub enum Action<V> {
     /// Read the value.
     Get,

@@ -76,8 +76,8 @@ impl Core {
         for (probe, (_, key, _)) in probes.iter_mut().zip(reads) {
             *probe = Some(self.shard().prepare(key));
         }
-        let found = probes.iter().flatten();
-        found.for_each(|probe| self.shard().warm(*probe));
+        let found = probes.iter_mut().flatten();
+        found.for_each(|probe| self.shard().warm(probe));
         let answers = &mut self.outbox.parcel(from).answers;
         let mut waiting = Vec::new();
         let may_wait = self.gateway.may_own(self.now);
@@ -101,11 +101,11 @@ impl Core {
     }
 
     /// Serves a request of another core's client, after earlier ones that were taken back.
-    fn serve_mailed(&mut self, terms: Terms, request: Request<&[u8]>) {
+    fn serve_mailed(&mut self, terms: Terms, mut request: Request<&[u8]>) {
         if self.gateway.must_wait(&terms.asker, &request.key, self.now) {
             self.turn_away(terms, request);
         } else {
-            self.serve(terms, request, None);
+            self.serve(&terms, &mut request, None);
         }
     }
 
@@ -380,7 +380,7 @@ impl Core {
                     let router = &mut self.router;
                     let taken = self.gateway.hand_over(number, can_serve, router, self.now);
                     if let Some((terms, request)) = taken {
-                        self.serve(terms, request.borrowed(), None);
+                        self.serve(&terms, &mut request.borrowed(), None);
                     }
                 }
                 GatewayOutput::Answer(asker, answer) => {

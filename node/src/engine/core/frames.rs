@@ -71,9 +71,9 @@ impl Core {
         let frames = frames.into_iter();
         let mut arrivals = Vec::with_capacity(frames.size_hint().1.unwrap_or(0));
         arrivals.extend(frames.map(|frame| (frame.header, self.read_frame(&frame))));
-        for (_, arrival) in &arrivals {
+        for (_, arrival) in &mut arrivals {
             if let Arrival::Here(_, Some(probe)) = arrival {
-                self.shard().warm(*probe);
+                self.shard().warm(probe);
             }
         }
         let count = arrivals.len();
@@ -212,13 +212,13 @@ impl Core {
         let now = self.now;
         match message {
             Message::Ping => self.outbox.reply(reply, &Message::Pong),
-            Message::Request(request) if role == Role::Client => {
-                self.take_request(Asker::Client(reply), request, None);
+            Message::Request(mut request) if role == Role::Client => {
+                self.take_request(Asker::Client(reply), &mut request, None);
             }
             Message::Request(request) if way::is_late(&request, now) => self.refuse_late(reply),
             // The asking node cannot reach the owner.
-            Message::Request(request) if is_relayed => {
-                self.take_request(Asker::Gateway(reply), request, None);
+            Message::Request(mut request) if is_relayed => {
+                self.take_request(Asker::Gateway(reply), &mut request, None);
             }
             Message::Request(request) => self.take_owned(reply, from, request),
             Message::Lookup(lookup) if role == Role::Client => {
@@ -319,6 +319,6 @@ impl Core {
         if let Some(refusal) = way::refusal(&self.owner, from, &mut request) {
             return self.outbox.reply(reply, &refusal);
         }
-        self.serve(self.terms(Asker::Gateway(reply)), request, None);
+        self.serve(&self.terms(Asker::Gateway(reply)), &mut request, None);
     }
 }

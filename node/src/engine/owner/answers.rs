@@ -3,6 +3,7 @@
 use proto::message::{Answer, Failed, FailureCode, Route, Stored, Value};
 
 use super::waits::Written;
+use crate::engine::request::Terms;
 use crate::engine::shard::WriteError;
 use crate::engine::store::PutError;
 use crate::engine::store::record::{RecordRef, TIME_MS_MAX};
@@ -10,8 +11,9 @@ use crate::engine::wal::log::{AppendError, Dropped};
 
 impl Written {
     /// The answer to the write, which so many hosts have.
-    pub(super) fn answer<V>(self, hosts: u8) -> Answer<V> {
-        let route = Route::default();
+    #[inline(always)]
+    pub(super) fn answer<V>(self, hosts: u8, terms: &Terms) -> Answer<V> {
+        let route = terms.route();
         match self {
             Self::Stored(version) => Answer::Stored(Stored {
                 version,

@@ -1,4 +1,5 @@
-//! Writes that depend on the record that the key has: deletes and changes.
+//! The writes of an owner: puts, and those that depend on the record that the key has, which are
+//! deletes and changes.
 //!
 //! A change works on the newest record of its key, even if the disk does not have that one yet, so
 //! that many changes of one key share a batch. The values of such records are kept here until they
@@ -11,6 +12,7 @@ use proto::key::Key;
 use proto::message::{
     Action, Answer, Change, Changed, Failed, FailureCode, Request, Returned, Route,
 };
+use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{Version, WriteId};
 
@@ -19,7 +21,8 @@ use super::outcome::{self, Effect, Outcome};
 use super::waits::{Until, Wanted, Written};
 use super::{Owner, Shard};
 use crate::engine::request::{Terms, failure};
-use crate::engine::shard::WriteError;
+use crate::engine::shard::{Applied, WriteError};
+use crate::engine::store::Probe;
 use crate::engine::store::record::{Record, RecordRef, is_expired};
 use crate::engine::wal::names::Lsn;
 
@@ -79,6 +82,68 @@ impl Drafts {
 }
 
 impl Owner {
+    /// Applies a record, and sends it to the hosts with copies. Returns the answer, and the event
+    /// that it has to wait for. `slot` and `probe` are those of the key, if they are known.
+    #[inline(always)]
+    pub(super) fn write(
+        &mut self,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        probe: Option<Probe>,
+        now: Now,
+    ) -> Result<(Written, Option<Until>), Failed> {
+        let slot_of_key = || slot.unwrap_or_else(|| record.key.slot());
+        if !self.replica.may_write(slot_of_key) {
+            return Err(failure(FailureCode::TooFewHosts));
+        }
+        let written = Written::Stored(record.version);
+        let probe = probe.unwrap_or_else(|| self.shard.prepare(&record.key));
+        let applied = self.shard.apply_prepared(probe, record, slot, now);
+        let applied = applied.map_err(|error| refusal(&error))?;
+        self.counters.count_write(record.value.is_some());
+        let until = match applied {
+            Applied::At(lsn) => {
+                if !self.drafts.is_empty() {
+                    self.drafts.note(record, lsn);
+                }
+                Some(Until::Committed(lsn))
+            }
+            Applied::Now => None,
+            Applied::Stale => return Ok((written, None)),
+        };
+        if self.is_alone {
+            return Ok((written, until));
+        }
+        Ok((written, self.copy(record, slot, now).or(until)))
+    }
+
+    /// The answer to a put or a delete; `None` if it has to wait.
+    #[inline(always)]
+    pub(super) fn conclude<V>(
+        &mut self,
+        terms: &Terms,
+        written: Result<(Written, Option<Until>), Failed>,
+        held_bytes: usize,
+        now: Now,
+    ) -> Option<Answer<V>> {
+        if let Ok((written, Some(until))) = written {
+            self.wait(until, *terms, Wanted::Written(written), held_bytes);
+            return None;
+        }
+        self.counters
+            .count_answer(terms, true, written.is_err(), now);
+        Some(match written {
+            Ok((written, _)) => written.answer(1, terms),
+            Err(failed) => terms.settle(Answer::Failed(failed)),
+        })
+    }
+
+    /// A version above all versions that this core has seen.
+    pub(super) fn next_version(&mut self, write: WriteId, now: Now) -> Version {
+        self.clock.observe(self.shard.stamp());
+        self.clock.next(now.wall_ms, write)
+    }
+
     /// Whether this core has the newest record of the key in memory. If not, the disk has it at
     /// this moment, and a change has to be tried again.
     pub fn can_change(&mut self, request: &Request<&[u8]>, now: Now) -> bool {
@@ -111,7 +176,8 @@ impl Owner {
             self.wait(until, terms, wanted, request.value_bytes() + returned_bytes);
             return None;
         }
-        self.count_answer(terms, true, &answer, now);
+        self.counters
+            .count_answer(&terms, true, answer.is_failed(), now);
         Some(terms.settle(self.seen.insert(answer).borrowed()))
     }
 
@@ -171,7 +237,7 @@ impl Owner {
             self.drafts.watch(key, now.mono);
             self.sweep.expect(now.mono);
         }
-        let (_, until): (Written, _) = self.write(&record, request.slot, now)?;
+        let (_, until): (Written, _) = self.write(&record, request.slot, None, now)?;
         Ok((Answer::Changed(changed), until))
     }
 
@@ -201,7 +267,8 @@ impl Owner {
         let version = self.next_version(write, now);
         // The shard computes how long the tombstone is needed, because that depends on the record
         // before it.
-        self.write(&Record::tombstone(key, version, 0), request.slot, now)
+        let tombstone = Record::tombstone(key, version, 0);
+        self.write(&tombstone, request.slot, Some(probe), now)
     }
 }
 

@@ -206,9 +206,6 @@ impl Owner {
         slot: Option<Slot>,
         now: Now,
     ) -> Option<Until> {
-        if self.is_alone {
-            return None;
-        }
         let slot = slot.unwrap_or_else(|| record.key.slot());
         if !self.replica.is_serving(slot) || self.replica.is_single(slot) {
             return None;
@@ -273,11 +270,13 @@ impl Owner {
 
     /// The event that makes the value of a key visible, if this host has committed the value and
     /// too few others have confirmed it.
+    #[inline]
     pub(super) fn unconfirmed(&self, key: &Key) -> Option<Until> {
         let last = self.last_unconfirmed(key, self.shard.committed());
         last.map(Until::Confirmed)
     }
 
+    #[inline]
     fn last_unconfirmed(&self, key: &Key, upto: Lsn) -> Option<Lsn> {
         if self.replica.is_quiet() {
             return None;

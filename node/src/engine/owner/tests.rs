@@ -7,6 +7,8 @@ mod waits;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use proto::version::{Version, WriteId};
+
 use super::*;
 use crate::engine::request::Ticket;
 use crate::engine::store::ScanCursor;
@@ -162,7 +164,7 @@ impl Rig {
             deadline: self.now.mono + REQUEST_DEADLINE,
             is_doubtful: self.is_doubtful,
         };
-        let answer = self.owner.handle_request(terms, &request, self.now);
+        let answer = self.owner.handle_request(&terms, &request, None, self.now);
         if let Some(answer) = answer.map(Answer::into_owned) {
             self.note(terms.asker, answer);
         }

@@ -24,7 +24,19 @@ impl Shard {
         slot: Option<Slot>,
         now: Now,
     ) -> Result<Applied, WriteError> {
-        let applied = self.take(record, slot, now);
+        self.apply_prepared(self.store.probe(&record.key), record, slot, now)
+    }
+
+    /// Like [`Shard::apply`], for a key that was hashed already.
+    pub(in crate::engine) fn apply_prepared(
+        &mut self,
+        probe: Probe,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        now: Now,
+    ) -> Result<Applied, WriteError> {
+        debug_assert_eq!(probe.hash(), self.store.probe(&record.key).hash());
+        let applied = self.take(probe, record, slot, now);
         applied.inspect_err(|error| self.counters.count_refusal(error))
     }
 
@@ -45,6 +57,7 @@ impl Shard {
 
     fn take(
         &mut self,
+        probe: Probe,
         record: &Record<'_>,
         slot: Option<Slot>,
         now: Now,
@@ -53,7 +66,6 @@ impl Shard {
             return Err(WriteError::NotOpen);
         }
         check_length(record)?;
-        let probe = self.store.probe(&record.key);
         let place = self.store.place(probe, &record.key);
         let last = self.in_flight.last(probe.hash(), &record.key);
         let newest = last.map(|last| last.newest);
@@ -94,7 +106,7 @@ impl Shard {
         self.in_flight.push(Write {
             lsn,
             drops_slot: false,
-            hash: probe.hash(),
+            probe,
             key: record.key,
             slot,
             newest: Newest::of(&record),
@@ -144,16 +156,19 @@ impl Shard {
             for (number, placed) in batch.entries().enumerate() {
                 if number.is_multiple_of(WARMED) {
                     let count = WARMED.min(batch.entries().len() - number);
-                    self.store.warm_all(self.in_flight.first(count));
+                    let (store, in_flight) = (&self.store, &mut self.in_flight);
+                    in_flight
+                        .first(count)
+                        .for_each(|it| store.prepare_again(*it));
+                    in_flight.first(count).for_each(|it| store.warm(it));
                 }
                 let write = self.in_flight.pop();
                 let write = write.expect("a committed write was in flight");
                 assert_eq!(write.lsn, placed.lsn, "writes are committed in order");
                 match (placed.entry, write.promise) {
                     (Entry::Record(record), Some(promise)) => {
-                        let probe = Probe::of(write.hash);
                         self.store
-                            .put_promised(probe, &record, promise, write.slot, now);
+                            .put_promised(write.probe, &record, promise, write.slot, now);
                     }
                     (Entry::Record(record), None) => {
                         self.store.bury(&record, write.slot, now);
@@ -191,10 +206,13 @@ impl Shard {
         let records = store.len() + store.tombstones();
         let live_bytes = store.payload_bytes() + records * RECORD_BYTES_ABOVE_PAYLOAD;
         // Each key costs a cache miss or two. Two passes let these overlap.
-        let probes: Vec<_> = log.next_keys().map(|key| store.prepare(&key)).collect();
-        probes.iter().for_each(|probe| store.warm(*probe));
+        let mut probes: Vec<_> = log.next_keys().map(|key| store.prepare(&key)).collect();
+        probes.iter_mut().for_each(|probe| store.warm(probe));
+        let mut probes = probes.into_iter().peekable();
         log.compact(live_bytes, now, |lsn, record| {
-            let probe = store.probe(&record.key);
+            let hashed = store.probe(&record.key);
+            let warmed = probes.next_if(|probe| probe.hash() == hashed.hash());
+            let probe = warmed.unwrap_or(hashed);
             let is_overtaken = || in_flight.contains(probe.hash(), &record.key);
             let is_live = store.has_version(probe, &record.key, record.version)
                 && (!is_overtaken() || planted::is(Bug::TombstoneOvertaken))
@@ -262,11 +280,10 @@ pub(crate) fn restore(
         store.warm_slot(slot);
         Some((store.prepare(&record.key), slot))
     };
-    let places: Vec<_> = entries.iter().map(prepare).collect();
-    places
-        .iter()
-        .flatten()
-        .for_each(|(probe, _)| store.warm(*probe));
+    let mut places: Vec<_> = entries.iter().map(prepare).collect();
+    for (probe, _) in places.iter_mut().flatten() {
+        store.warm(probe);
+    }
     for ((lsn, entry), place) in entries.iter().zip(places) {
         if let (Entry::Record(record), Some(place)) = (entry, place) {
             if restore_record(store, stamp, *record, place, now)? {

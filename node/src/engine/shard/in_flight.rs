@@ -29,7 +29,7 @@ pub(super) struct Write {
     pub(super) lsn: Lsn,
     /// Whether it has removed all records of the slot. It then has no key.
     pub(super) drops_slot: bool,
-    pub(super) hash: u64,
+    pub(super) probe: Probe,
     pub(super) key: Key,
     /// The slot of the key, if it was computed already.
     pub(super) slot: Option<KeySlot>,
@@ -83,9 +83,9 @@ impl InFlight {
     }
 
     /// The places in the store of the first `count` writes.
-    pub(super) fn first(&self, count: usize) -> impl Iterator<Item = Probe> + Clone {
-        let writes = self.writes.iter().take(count);
-        writes.map(|write| Probe::of(write.hash))
+    pub(super) fn first(&mut self, count: usize) -> impl Iterator<Item = &mut Probe> {
+        let writes = self.writes.iter_mut().take(count);
+        writes.map(|write| &mut write.probe)
     }
 
     /// Whether a write of `key` is in flight.
@@ -133,7 +133,7 @@ impl InFlight {
         self.push(Write {
             lsn,
             drops_slot: true,
-            hash: 0,
+            probe: Probe::of(0),
             key: Slot::FREE.key,
             slot: Some(slot),
             newest: Slot::FREE.newest,
@@ -147,7 +147,7 @@ impl InFlight {
         if write.drops_slot {
             return Some(write);
         }
-        let at = self.find(write.hash, &write.key);
+        let at = self.find(write.probe.hash(), &write.key);
         let at = at.expect("a write in flight has its key in the table");
         self.slots[at].writes -= 1;
         if self.slots[at].writes == 0 {
@@ -178,14 +178,14 @@ impl InFlight {
         if (self.keys + 1) * 2 > self.slots.len() {
             self.grow();
         }
-        let mut at = self.home(write.hash);
-        while self.slots[at].writes != 0 && !self.slots[at].is_of(write.hash, &write.key) {
+        let mut at = self.home(write.probe.hash());
+        while self.slots[at].writes != 0 && !self.slots[at].is_of(write.probe.hash(), &write.key) {
             at = self.after(at);
         }
         let slot = &mut self.slots[at];
         self.keys += usize::from(slot.writes == 0);
         *slot = Slot {
-            hash: write.hash,
+            hash: write.probe.hash(),
             key: write.key,
             lsn: write.lsn,
             writes: slot.writes + 1,
@@ -295,7 +295,7 @@ mod tests {
         Write {
             lsn: Lsn(lsn),
             drops_slot: false,
-            hash: tag / 3 * 5,
+            probe: Probe::of(tag / 3 * 5),
             key: key(tag),
             slot: None,
             newest: Newest::of(&Record::tombstone(key(tag), Version::default(), lsn)),
@@ -306,9 +306,12 @@ mod tests {
     fn last(in_flight: &InFlight, tag: u64) -> Option<u64> {
         let write = write(0, tag);
         let last = in_flight
-            .last(write.hash, &write.key)
+            .last(write.probe.hash(), &write.key)
             .map(|last| last.lsn.0);
-        assert_eq!(in_flight.contains(write.hash, &write.key), last.is_some());
+        assert_eq!(
+            in_flight.contains(write.probe.hash(), &write.key),
+            last.is_some()
+        );
         last
     }
 
@@ -368,7 +371,7 @@ mod tests {
     fn the_last_write_says_what_the_next_one_finds() {
         let mut in_flight = InFlight::new();
         in_flight.push(write(4, 1));
-        let found = in_flight.last(write(0, 1).hash, &key(1));
+        let found = in_flight.last(write(0, 1).probe.hash(), &key(1));
         let want = Last {
             lsn: Lsn(4),
             is_delete: true,

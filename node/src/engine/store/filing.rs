@@ -14,6 +14,7 @@ use super::{Newest, Probe, PutError, PutOutcome, Store, check_length};
 
 /// The place of a key's record, or the key's hash if it has none. It is valid until the store
 /// changes.
+#[derive(Clone, Copy)]
 pub(crate) struct Place {
     pub(super) hash: u64,
     pub(super) handle: Option<Handle>,
@@ -21,16 +22,18 @@ pub(crate) struct Place {
 
 impl Store {
     /// Finds the place of a key.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn place(&self, probe: Probe, key: &Key) -> Place {
-        Place {
-            hash: probe.hash,
-            handle: self.find(probe.hash, key),
+        let is_it = |handle: &Handle| self.slab.slot(*handle).key() == key.as_bytes();
+        let (hash, mut handle) = (probe.hash, self.guessed(probe).filter(is_it));
+        if handle.is_none() {
+            handle = self.find(hash, key);
         }
+        Place { hash, handle }
     }
 
     /// The version and the end of the record at a place, unless that record is no longer needed.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn newest(&self, place: &Place, now: Now) -> Option<Newest> {
         let slot = self.slab.slot(place.handle?);
         let end_ms = slot.end_ms();
@@ -48,6 +51,7 @@ impl Store {
     }
 
     /// Checks that there is memory for `record` at `place`.
+    #[inline(always)]
     pub(crate) fn admit(&mut self, place: &Place, record: &Record<'_>) -> Result<(), PutError> {
         check_length(record)?;
         let body_bytes = record.body_bytes();
@@ -106,23 +110,30 @@ impl Store {
 
     /// Tries to find memory for a value of `key`, which is at `place`. As long as there is none, it
     /// drops tombstones, because a value is worth more.
+    #[inline(always)]
     pub(crate) fn with_room<T>(
         &mut self,
         key: &Key,
         mut place: Place,
         mut attempt: impl FnMut(&mut Self, &Place) -> Result<T, PutError>,
     ) -> Result<T, PutError> {
-        for _ in 0..ROOM_ATTEMPTS {
+        let mut attempts_left = ROOM_ATTEMPTS;
+        loop {
             match attempt(self, &place) {
-                Ok(done) => return Ok(done),
-                Err(PutError::Full { .. }) if self.drop_tombstone() => {}
-                Err(error) => return Err(error),
+                Err(PutError::Full { .. }) if attempts_left > 0 && self.drop_tombstones() => {}
+                result => return result,
             }
-            let _ = (1..TOMBSTONES_PER_ATTEMPT).all(|_| self.drop_tombstone());
+            attempts_left -= 1;
             // Other records may have moved.
             place.handle = self.find(place.hash, key);
         }
-        attempt(self, &place)
+    }
+
+    /// Drops tombstones to make room for a value. Returns false if there are none.
+    #[cold]
+    fn drop_tombstones(&mut self) -> bool {
+        let dropped = (0..TOMBSTONES_PER_ATTEMPT).take_while(|_| self.drop_tombstone());
+        dropped.count() > 0
     }
 
     /// Drops the tombstone that ends first. Returns false if there is none.
@@ -257,6 +268,7 @@ impl Store {
 
     /// Frees a slab slot, and updates the other parts for the record that moves into it.
     fn vacate(&mut self, handle: Handle) {
+        self.moves = self.moves.wrapping_add(1);
         let Some(moved) = self.slab.remove(handle) else {
             return;
         };

@@ -249,7 +249,7 @@ impl<'a> SlabSlot<'a> {
     }
 
     /// The value, unless it is deleted or has expired at `wall_ms`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn shown(&self, wall_ms: u64) -> Option<RecordRef<'a>> {
         let expiry_ms = self.expiry_ms();
         if self.is_tombstone() || is_expired(expiry_ms, wall_ms) {
@@ -282,6 +282,7 @@ impl<'a> SlabSlot<'a> {
 
 /// Writes `record` into a slab slot that is long enough, and keeps the slot's links. The slot of a
 /// value of 65,535 bytes or more has to be exactly as long as the record.
+#[inline]
 pub(crate) fn write_record(slot: &mut [u8], record: &Record<'_>) {
     let value = record.value.unwrap_or(&[]);
     let len = u16::try_from(value.len()).unwrap_or(UP_TO_END);

@@ -79,7 +79,7 @@ impl Slab {
     }
 
     /// The record at `handle`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn slot(&self, handle: Handle) -> SlabSlot<'_> {
         let page = &self.pages[handle.page()];
         SlabSlot::new(&page.bytes[page.offset(handle)..])
@@ -138,9 +138,10 @@ impl Slab {
 
     /// Whether a record with `body_bytes` after its head can overwrite one with `old_bytes` in
     /// place.
+    #[inline]
     pub(crate) fn fits(old_bytes: usize, body_bytes: usize) -> bool {
-        let class = class_of(HEAD_BYTES + body_bytes);
-        class_of(HEAD_BYTES + old_bytes) == class && (class != BIG || old_bytes == body_bytes)
+        let class = || class_of(HEAD_BYTES + body_bytes);
+        old_bytes == body_bytes || class_of(HEAD_BYTES + old_bytes) == class() && class() != BIG
     }
 
     /// Stores a record in a new slot. Its links are unset.

@@ -41,6 +41,27 @@ fn keys_of(store: &Store, slot: Slot, wall_ms: u64) -> Vec<Key> {
 }
 
 #[test]
+fn a_warmed_probe_is_right_after_records_have_moved() {
+    let mut store = store(u64::MAX);
+    for number in 0..3 {
+        let put = store.put(&record(number, 1, 0, b"old"), Now::default());
+        assert_eq!(put, Ok(PutOutcome::Inserted));
+    }
+    let probes = [0, 1, 2].map(|number| {
+        let mut probe = store.prepare(&key(number));
+        store.warm(&mut probe);
+        probe
+    });
+    // The last record moves into the first place, and its bytes stay behind in the last one.
+    assert!(store.remove(&key(0), 0) && store.remove(&key(2), 0));
+    let put = store.put(&record(1, 2, 0, &[7; 100]), Now::default());
+    assert_eq!(put, Ok(PutOutcome::Replaced));
+    let read = |number: u64| store.get_prepared(probes[number as usize], &key(number), 0);
+    let values = [0, 1, 2].map(|number| read(number).map(|found| found.value));
+    assert_eq!(values, [None, Some(&[7; 100][..]), None]);
+}
+
+#[test]
 fn overhead_is_at_most_56_bytes_a_record() {
     let count = if cfg!(debug_assertions) {
         250_000

@@ -2,10 +2,12 @@
 
 use proto::dht_api::{self, Parse};
 use proto::key::Key;
+use proto::slot::Slot;
 
 use crate::engine::core::Core;
 use crate::engine::owner::Prepared;
 use crate::engine::request::AHEAD_MAX;
+use crate::engine::store::Probe;
 use crate::runtime::limits::REQUESTS_ALLOWANCE;
 
 /// The next requests in a receive buffer. Their records are prefetched while earlier requests are
@@ -22,6 +24,17 @@ pub(super) struct Seen {
     pub(super) prepared: Prepared,
     /// The length of the request.
     pub(super) bytes: usize,
+}
+
+impl Seen {
+    /// The probe of a key, if it is that of this request and this core has it.
+    #[inline]
+    pub(super) fn probe(&self, key: &Key) -> Option<Probe> {
+        match self.prepared {
+            Prepared::Here(probe) => (self.key == *key).then_some(probe),
+            Prepared::Near(_) | Prepared::Elsewhere(_) => None,
+        }
+    }
 }
 
 impl Ahead {
@@ -41,21 +54,25 @@ impl Ahead {
         self.next = 0;
         self.requests.clear();
         self.requests.reserve(AHEAD_MAX);
+        // The processor would stall if it hashed a key that it has just stored. So all keys are read
+        // first, with a placeholder for where they are.
         for number in 0..AHEAD_MAX {
             let Some((key, bytes)) = read(number, rest) else {
                 break;
             };
-            let prepared = core.prepare(&key);
             self.requests.push(Seen {
                 key,
-                prepared,
+                prepared: Prepared::Near(Slot::new(0)),
                 bytes,
             });
             rest = rest.get(bytes..).unwrap_or(&[]);
         }
-        self.requests
-            .iter()
-            .for_each(|seen| core.warm(seen.prepared));
+        for seen in &mut self.requests {
+            seen.prepared = core.prepare(&seen.key);
+        }
+        for seen in &mut self.requests {
+            core.warm(&mut seen.prepared);
+        }
     }
 
     /// The current request and its number, if it was looked at.

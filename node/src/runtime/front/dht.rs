@@ -16,6 +16,7 @@ use super::ordered::{ApiQueue, Form, Number, load};
 use super::ticket::{ApiTicket, Front};
 use crate::engine::core::Core;
 use crate::engine::owner::LocalRead;
+use crate::engine::request::AtOnce;
 use crate::runtime::count::bump;
 use crate::runtime::limits::{BYTES_PER_WORK, SLICE_WORK};
 use crate::runtime::receive_buffer::ReceiveBuffer;
@@ -67,7 +68,14 @@ impl ApiConnection {
                 }
                 Request::Put { value, .. } => {
                     *work += PUT_WORK + value.len() / BYTES_PER_WORK;
-                    let put = self.put(core, &mut queue, &request, (&mut room, connections), now);
+                    let put = self.put(
+                        core,
+                        &mut queue,
+                        &ahead,
+                        &request,
+                        (&mut room, connections),
+                        now,
+                    );
                     put.map(|()| puts += 1)
                 }
             };
@@ -92,6 +100,7 @@ impl ApiConnection {
         &self,
         core: &mut Core,
         queue: &mut ApiQueue,
+        ahead: &Ahead,
         request: &Request<'_>,
         (room, connections): (&mut usize, &ApiConnections),
         now: Now,
@@ -114,11 +123,13 @@ impl ApiConnection {
         *room = room.checked_sub(load(value.len())).ok_or(Served::Full)?;
         let number = queue.next_write();
         let ttl_s = connections.lifetimes.get().of_put(ttl_s);
-        let request = message::Request::put(key, ttl_s, value);
+        let mut request = message::Request::put(key, ttl_s, value);
         let ticket = self.ticket(Number::Write(number));
-        let taker = core.handle_or_answer(ticket, request, now, &mut |answer| {
-            connections.counts.note_put(answer);
-        });
+        let at_once = AtOnce {
+            probe: ahead.current().and_then(|(_, seen)| seen.probe(&key)),
+            on_answer: &mut |answer| connections.counts.note_put(answer),
+        };
+        let taker = core.handle_or_answer(ticket, &mut request, now, at_once);
         queue.start_write(number, key, value.len(), taker);
         Ok(())
     }

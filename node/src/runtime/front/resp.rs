@@ -32,7 +32,7 @@ use super::ticket::{ApiTicket, Front};
 use super::users::{Role, Users};
 use crate::engine::core::Core;
 use crate::engine::owner::{LocalRead, Prepared, whole_number};
-use crate::engine::request::{Taker, Ticket};
+use crate::engine::request::{AtOnce, Taker, Ticket};
 use crate::runtime::cluster::Redirects;
 use crate::runtime::count::bump;
 use crate::runtime::limits::{BYTES_PER_WORK, RECEIVE_BYTES_MIN, REQUESTS_ALLOWANCE, SLICE_WORK};
@@ -141,6 +141,7 @@ fn tell(queue: &mut ApiQueue, violation: resp::Violation) -> Served {
 }
 
 /// The first key of the command at the start of `bytes`, and the length of the command.
+#[inline(always)]
 fn first_key(bytes: &[u8], words: &mut Words) -> Option<(Key, usize)> {
     let Parse::Command { consumed } = resp::parse(bytes, words) else {
         return None;
@@ -360,6 +361,7 @@ impl<'a> Turn<'a> {
         self.word(index).eq_ignore_ascii_case(text.as_bytes())
     }
 
+    #[inline(always)]
     fn key(&self, index: usize) -> Key {
         match self.first_key {
             Some(seen) if index == 1 => seen.key,
@@ -368,6 +370,7 @@ impl<'a> Turn<'a> {
     }
 
     /// A word as a key, and where that key is.
+    #[inline(always)]
     fn prepare(&self, index: usize) -> (Key, Prepared) {
         if let Some(first) = self.first_key.filter(|_| index == 1) {
             return (first.key, first.prepared);
@@ -435,11 +438,11 @@ impl<'a> Turn<'a> {
 
     /// Passes a request on a key to the core. Its answer is sent in this form.
     #[inline(always)]
-    fn ask(&mut self, request: Request<&[u8]>, shape: Shape) -> Done {
+    fn ask(&mut self, mut request: Request<&[u8]>, shape: Shape) -> Done {
         self.admit(&request)?;
         let reply = self.reply(shape);
         if request.is_write() {
-            self.write(request, reply);
+            self.write(&mut request, reply);
         } else {
             let number = self.queue.start_read(request.key, Form::Resp(reply));
             let taker = self.pass(Number::Asked(number), request);
@@ -450,16 +453,20 @@ impl<'a> Turn<'a> {
 
     /// Passes a write to the core. Its answer is often known at once, for example without a log and
     /// copies.
-    #[inline]
-    fn write(&mut self, request: Request<&[u8]>, reply: Reply) {
+    #[inline(always)]
+    fn write(&mut self, request: &mut Request<&[u8]>, reply: Reply) {
         let ticket = self.ticket(Number::Asked(self.queue.next_asked()));
         let (queue, wall_ms) = (&mut *self.queue, self.now.wall_ms);
         let mut on_answer = |answer: &Answer<&[u8]>| {
             queue.answer_now(|out| reply.write(answer, wall_ms, out));
         };
+        let at_once = AtOnce {
+            probe: self.first_key.and_then(|seen| seen.probe(&request.key)),
+            on_answer: &mut on_answer,
+        };
         let taker = self
             .core
-            .handle_or_answer(ticket, request, self.now, &mut on_answer);
+            .handle_or_answer(ticket, request, self.now, at_once);
         if taker != Taker::Answered {
             let form = Form::Resp(reply);
             self.queue.start(request.key, form, request.value_bytes());

@@ -381,8 +381,8 @@ impl World {
 
 /// Reads a key on the fast path. Returns `None` when that path cannot answer.
 fn read_local(core: &mut Core, key: &Key, now: Now) -> Option<Answer<Vec<u8>>> {
-    let prepared = core.prepare(key);
-    core.warm(prepared);
+    let mut prepared = core.prepare(key);
+    core.warm(&mut prepared);
     match core.read_local(prepared, key, now) {
         LocalRead::Value(record) => Some(Answer::Value(Value {
             version: record.version,

@@ -118,7 +118,7 @@ impl Subject {
             deadline: now.mono + NEVER,
             is_doubtful: false,
         };
-        if let Some(answer) = self.owner.handle_request(terms, request, now) {
+        if let Some(answer) = self.owner.handle_request(&terms, request, None, now) {
             self.answers.push((token, answer_of(answer)));
         }
         self.hear(now);

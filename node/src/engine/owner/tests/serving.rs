@@ -162,8 +162,8 @@ fn a_local_read_says_where_the_key_lies() {
     let (own, near) = (of_core(0).unwrap(), of_core(1).unwrap());
     let now = rig.now;
     let read = |rig: &mut Rig, key: Key| {
-        let probe = rig.owner.prepare(&key);
-        rig.owner.warm(probe);
+        let mut probe = rig.owner.prepare(&key);
+        rig.owner.warm(&mut probe);
         format!("{:?}", rig.owner.read_local(probe, &key, now))
     };
     let elsewhere = format!("{:?}", LocalRead::Elsewhere(own.slot()));
