@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use proto::copy_rules::Zone;
 use proto::message::ReplyTo;
-use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::copies::{Ask, Reply};
 use proto::peer::{NodeName, RingParams};
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
@@ -75,6 +75,8 @@ pub struct Replica {
     untold: BTreeSet<NodeName>,
     /// The number of the last write that was sent to holders.
     number: u64,
+    /// The same when the holders last changed. A host that is no holder has no later write.
+    number_at_change: u64,
     /// No slot has anything to do before this time.
     next_look: Option<Duration>,
     outputs: VecDeque<ReplicaOutput>,
@@ -111,6 +113,7 @@ impl Replica {
             told: BTreeSet::new(),
             untold: BTreeSet::new(),
             number: PUSHED,
+            number_at_change: PUSHED,
             next_look: None,
             outputs: VecDeque::new(),
         }
@@ -132,6 +135,7 @@ impl Replica {
         if !self.places.set_view(view, kept_until) && !is_back {
             return;
         }
+        self.number_at_change = self.number;
         let given_up = self.places.next_given_up();
         given_up.into_iter().for_each(|at| self.expect(at));
         if is_back {
@@ -162,6 +166,7 @@ impl Replica {
     /// Notes the zone of a host.
     pub fn handle_zone(&mut self, host: &NodeName, zone: Zone, copies: &mut impl Copies, now: Now) {
         if self.places.set_zone(host, zone) {
+            self.number_at_change = self.number;
             self.look_after_all(copies, now);
         }
     }
@@ -545,11 +550,11 @@ impl Replica {
         let share = self.slots.get_mut(slot);
         if share.compare_at.is_none() && self.places.has_others() {
             let is_loose = share.role == Role::Holder && share.follows.is_none();
-            // Records on their way to the disk are not found yet.
-            let is_storing = !share.owed.is_empty();
+            // An answer is owed for records on their way to the disk, which are not found yet.
+            let is_owing = !share.owed.is_empty();
             let at = if share.is_needed {
                 now.mono + HAND_OVER_PAUSE
-            } else if is_loose && (is_storing || copies.has_records(slot)) {
+            } else if is_loose && (is_owing || copies.has_records(slot)) {
                 // No host has asked for this copy, which may have what the others lack.
                 now.mono + RETRY
             } else {
@@ -582,13 +587,6 @@ impl Replica {
         }
         let due = self.queue.next_due(now.mono);
         due.into_iter().for_each(|at| self.expect(at));
-    }
-
-    /// Notes that records were sent or taken to make copies equal.
-    fn pace(&mut self, records: &[Copied], now: Now) {
-        let values = records.iter().map(|copied| copied.value.as_deref());
-        let bytes = values.map(records::size).sum();
-        self.queue.pace(bytes, self.config.repair_rate, now.mono);
     }
 }
 

@@ -343,7 +343,7 @@ impl Replica {
         }
         let has_all = is_serving && has_committed && is_known;
         let mut others = holders.iter().filter(|host| *host != from);
-        let are_level = others.all(|host| share.is_up_to_date(host));
+        let are_level = others.all(|host| share.is_up_to_date(host, self.number_at_change));
         let is_surplus = is_serving && !holders.contains(from);
         let are_level = is_surplus && has_all && share.writes.is_empty() && are_level;
         let is_released = are_level || planted::is(Bug::ReleaseTooEarly) && has_all;
@@ -355,6 +355,8 @@ impl Replica {
         if is_serving && !has_all && !is_compared() {
             self.talk_to(slot, from, true, copies);
             let talk = self.slots.get_mut(slot).talks.get_mut(from);
+            // An exchange that has begun may have missed records of this copy.
+            let talk = talk.filter(|talk| matches!(talk.stage, Stage::Syncing | Stage::Queued));
             talk.into_iter().for_each(|talk| talk.held = Some(other));
         }
         if is_claiming && !is_known && !self.slots.get_mut(slot).talks.contains_key(from) {

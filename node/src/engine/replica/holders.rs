@@ -482,7 +482,7 @@ impl Replica {
             share.level.clear();
             let others = share.talks.iter_mut().filter(|(host, _)| *host != from);
             others.for_each(|(_, talk)| talk.is_outdated = true);
-            self.pace(records, now);
+            self.queue.pace(records, self.config.repair_rate, now.mono);
         }
         self.fetch(from, slot, copies, now);
     }
@@ -547,7 +547,7 @@ impl Replica {
         let sent: BTreeSet<_> = records.iter().map(|copied| copied.entry.key).collect();
         lacks.retain(|key| !sent.contains(key));
         talk.lacks = lacks;
-        self.pace(&records, now);
+        self.queue.pace(&records, self.config.repair_rate, now.mono);
         let (member, number) = (self.places.member_number(slot), PUSHED);
         let ask = Ask::Store {
             member,

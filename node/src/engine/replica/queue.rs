@@ -4,8 +4,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use proto::message::copies::Copied;
 use proto::slot::Slot;
 
+use super::records::size;
 use super::share::{Role, Share};
 use super::talk::Stage;
 
@@ -53,9 +55,11 @@ impl Queue {
         Some(slot)
     }
 
-    /// Notes that so many bytes of records were sent or taken to make copies equal. `rate` is the
-    /// most in a second.
-    pub(super) fn pace(&mut self, bytes: usize, rate: u64, now: Duration) {
+    /// Notes that records were sent or taken to make copies equal. `rate` is the most bytes in a
+    /// second.
+    pub(super) fn pace(&mut self, records: &[Copied], rate: u64, now: Duration) {
+        let values = records.iter().map(|copied| copied.value.as_deref());
+        let bytes: usize = values.map(size).sum();
         let nanos = (bytes as u64).saturating_mul(1_000_000_000) / rate.max(1);
         self.paced_until = self.paced_until.max(now) + Duration::from_nanos(nanos);
     }

@@ -40,7 +40,8 @@ pub(super) fn digest(slot: Slot, at_ms: u64, copies: &impl Copies) -> u64 {
 }
 
 /// The digest with which a host offers its copy. While records are on their way to its disk, the
-/// digest equals no other one: the serving host must not release records that it has not seen.
+/// digest differs from that of every copy. So the serving host compares the records, which waits
+/// for the disk, before it releases them.
 pub(super) fn digest_to_offer(slot: Slot, at_ms: u64, copies: &impl Copies) -> u64 {
     let unseen = copies.is_storing(slot).then(|| copies.appended().0);
     digest(slot, at_ms, copies).wrapping_add(unseen.unwrap_or(0))

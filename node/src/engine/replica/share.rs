@@ -268,9 +268,10 @@ impl Share {
             && holders.iter().all(|host| self.level.contains(host))
     }
 
-    /// Whether a holder's copy was compared, and it has confirmed all answered writes since then.
-    pub(super) fn is_up_to_date(&self, host: &NodeName) -> bool {
-        self.level.contains(host) && !self.writes.is_lagging(host)
+    /// Whether a holder's copy was compared, and it has confirmed the answered writes with numbers
+    /// up to `upto`.
+    pub(super) fn is_up_to_date(&self, host: &NodeName, upto: u64) -> bool {
+        self.level.contains(host) && !self.writes.is_lagging(host, upto)
     }
 
     /// Whether the ring names this host for the slot, and it does not serve yet.

@@ -13,7 +13,7 @@ use crate::engine::wal::names::Lsn;
 pub(super) struct Writes {
     /// The writes without an answer, in ascending order.
     pub(super) unanswered: Vec<Write>,
-    lag: Option<Lag>,
+    lags: Vec<Lag>,
 }
 
 /// A write that is not answered yet.
@@ -31,13 +31,15 @@ pub(super) struct Write {
     pub(super) confirmed: Vec<NodeName>,
 }
 
-/// The last answered write, as long as some holders have not confirmed it. A holder confirms writes
-/// in their order, so the earlier ones need not be kept.
+/// The answered writes that a holder has not confirmed. A holder confirms writes in their order, so
+/// the range of their numbers is enough.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Lag {
-    number: u64,
+    host: NodeName,
+    first: u64,
+    last: u64,
+    /// The lsn of the last one.
     lsn: Lsn,
-    hosts: Vec<NodeName>,
 }
 
 impl Writes {
@@ -51,7 +53,12 @@ impl Writes {
         if let Some(write) = self.unanswered.iter_mut().find(|it| it.number == number) {
             write.confirm(host);
         }
-        self.catch_up(host, |lag| lag.number <= number);
+        self.lags.retain_mut(|lag| {
+            if lag.host == *host {
+                lag.first = lag.first.max(number.saturating_add(1));
+            }
+            lag.first <= lag.last
+        });
     }
 
     /// Notes that a holder has all records up to `covers` on its disk.
@@ -59,7 +66,8 @@ impl Writes {
         for write in self.unanswered.iter_mut().filter(|it| it.lsn <= covers) {
             write.confirm(host);
         }
-        self.catch_up(host, |lag| lag.lsn <= covers);
+        self.lags
+            .retain(|lag| lag.host != *host || lag.lsn > covers);
     }
 
     /// Does not count on a host any more. The others get their full time to answer again.
@@ -68,29 +76,33 @@ impl Writes {
             write.confirmed.retain(|it| it != host);
             write.since = now;
         }
+        self.lags.retain(|lag| lag.host != *host);
     }
 
     /// Removes the writes for which `answer` returns true.
     pub(super) fn answer(&mut self, mut answer: impl FnMut(&Write) -> bool) {
         for write in self.unanswered.extract_if(.., |write| answer(write)) {
-            let (number, lsn, mut hosts) = (write.number, write.lsn, write.asked);
-            if self.lag.as_ref().is_none_or(|lag| lag.number < number) {
-                hosts.retain(|host| !write.confirmed.contains(host));
-                self.lag = (!hosts.is_empty()).then_some(Lag { number, lsn, hosts });
+            let (number, lsn) = (write.number, write.lsn);
+            let asked = write.asked.into_iter();
+            for host in asked.filter(|host| !write.confirmed.contains(host)) {
+                match self.lags.iter_mut().find(|lag| lag.host == host) {
+                    Some(lag) if lag.last < number => (lag.last, lag.lsn) = (number, lsn),
+                    Some(lag) => lag.first = lag.first.min(number),
+                    None => self.lags.push(Lag {
+                        host,
+                        first: number,
+                        last: number,
+                        lsn,
+                    }),
+                }
             }
         }
     }
 
-    /// Whether a holder has not confirmed a write that was answered without it.
-    pub(super) fn is_lagging(&self, host: &NodeName) -> bool {
-        self.lag.iter().any(|lag| lag.hosts.contains(host))
-    }
-
-    fn catch_up(&mut self, host: &NodeName, is_covered: impl Fn(&Lag) -> bool) {
-        if let Some(lag) = self.lag.as_mut().filter(|lag| is_covered(lag)) {
-            lag.hosts.retain(|it| it != host);
-        }
-        self.lag.take_if(|lag| lag.hosts.is_empty());
+    /// Whether a holder may lack an answered write whose number is at most `upto`.
+    pub(super) fn is_lagging(&self, host: &NodeName, upto: u64) -> bool {
+        let mut lags = self.lags.iter();
+        lags.any(|lag| lag.host == *host && lag.first <= upto)
     }
 }
 
@@ -99,5 +111,34 @@ impl Write {
         if let Err(place) = self.confirmed.binary_search(host) {
             self.confirmed.insert(place, host.clone());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::testnet::name;
+
+    /// A slot that is written all the time must not keep a host from leaving.
+    #[test]
+    fn a_holder_that_is_always_behind_catches_up_with_each_write() {
+        let (fast, slow) = (name(1), name(2));
+        let mut writes = Writes::default();
+        for number in 1..10 {
+            writes.unanswered.push(Write {
+                number,
+                lsn: Lsn(number),
+                key: Key::from_name("key"),
+                since: Duration::ZERO,
+                asked: vec![fast.clone(), slow.clone()],
+                confirmed: vec![fast.clone()],
+            });
+            writes.answer(|_| true);
+            writes.confirm(&slow, number - 1);
+            assert!(writes.is_lagging(&slow, number) && !writes.is_lagging(&fast, number));
+            assert!(!writes.is_lagging(&slow, number - 1));
+        }
+        writes.confirm_all(&slow, Lsn(9));
+        assert_eq!(writes, Writes::default());
     }
 }

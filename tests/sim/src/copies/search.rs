@@ -144,7 +144,7 @@ const STRIKES: usize = 14;
 /// The most steps between two strikes.
 const STEPS_MAX: usize = 200;
 
-/// Sizes and budgets for random walks. The first ones have no more hosts away at a time than the
+/// Sizes and budgets for random walks. The first eleven have no more hosts away at a time than the
 /// promise allows, so that reads are judged as well. Plans with few kinds of strikes reach the rare
 /// states of each kind, and those with many kinds mix them.
 const PLANS: [Plan; 20] = [

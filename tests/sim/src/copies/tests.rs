@@ -64,14 +64,25 @@ fn a_copy_stays_until_all_holders_have_confirmed_the_last_write() {
         hosts: 4,
         joiners: &[2],
         copies: 3,
-        ..Triple([Event::Retry, Event::Join, Event::Crash]).plan(1)
+        ..Triple([Event::Retry, Event::Join, Event::Crash]).plan(8)
     });
-    script.take(&[Start(2), Sync(0), Learn(2, 2), Learn(1, 2), Deliver(0, 3)]);
-    script.take(&[Learn(0, 2), Sync(3), Deliver(3, 0)]);
+    script.take(&[Sync(0), Deliver(0, 3), Sync(3), Deliver(3, 0), Start(2)]);
+    script.take(&[Learn(2, 2), Learn(3, 2), Learn(1, 2), Learn(0, 2)]);
     script.exchange(0, 2);
-    script.take(&[Sync(2), Deliver(2, 0), Tick(3)]);
+    script.take(&[Sync(2), Deliver(2, 0)]);
     script.exchange(3, 0);
+    let offer = |script: &mut Script| {
+        for _ in 0..4 {
+            script.take(&[Tick(3)]);
+            script.exchange(3, 0);
+        }
+    };
+    offer(&mut script);
     assert!(script.has_copy(3));
+    script.take(&[Deliver(0, 1), Sync(1)]);
+    script.exchange(0, 1);
+    offer(&mut script);
+    assert!(!script.has_copy(3));
 }
 
 /// Regression: host 2 offered its copy while a write was on its way to its disk. The serving host
@@ -83,7 +94,7 @@ fn a_copy_stays_if_it_had_records_on_their_way_to_the_disk_when_it_was_offered()
     (plan.joiners, plan.left.crashes) = (&[1], 2);
     let mut script = Script::new(plan);
     script.take(&[Deliver(0, 2), Crash(0), Notice(2, 0), Start(0), Start(1)]);
-    script.take(&[Learn(1, 1), Learn(0, 1), Learn(0, 0), Deliver(0, 2)]);
+    script.take(&[Learn(1, 1), Learn(0, 0), Deliver(0, 2)]);
     script.exchange(0, 1);
     // Host 0 gives up waiting for the disk of host 2, and serves.
     while !script.world.hosts[0].machine.is_serving(script.cast.slot) {
