@@ -136,8 +136,8 @@ impl SlotMap {
 #[derive(Debug, Default)]
 pub(crate) struct Redirects {
     next: Duration,
-    /// Only for a client that renews its map after `MOVED` and at no other time: when it has last
-    /// done so. A dead host cannot send it `MOVED`, so the others have to.
+    /// Only for redis-rs: when the client last renewed its map. Its blocking connection does that
+    /// only after `MOVED`. A dead host cannot send this answer, so the others have to.
     renewed_at: Option<Duration>,
 }
 
@@ -168,11 +168,13 @@ impl Redirects {
             return (None, false);
         }
         self.next = now + MAP_PAUSE;
-        let map = cluster.last().filter(|map| now < map.made + USEFUL_FOR);
-        let Some(map) = map.filter(|map| !is_outdated || !map.is_old(now)) else {
+        let Some(map) = cluster.last() else {
             return (None, true);
         };
-        let host = map.host(slot).filter(|host| *host > 0 || is_outdated);
+        let is_useful = now < map.made + USEFUL_FOR;
+        let other = map.host(slot).filter(|host| *host > 0 && is_useful);
+        // The map may name the dead host, too. This one passes on any request.
+        let host = if is_outdated { Some(0) } else { other };
         let place = host.map(|host| {
             self.next = now + PAUSE;
             self.renewed_at = self.renewed_at.and(Some(now));
@@ -310,8 +312,7 @@ mod tests {
             "maps may be old"
         );
         assert!(redirects.is_outdated(at(100), at(2_000)));
-        let members = [member("40", "127.0.0.1:7501", 0)];
-        cluster.renew(SlotMap::new(&members, &Config::defaults(), at(1_500)));
+        cluster.renew(map(&[member("40", "127.0.0.1:7502", 7702)]));
         let (place, _) = redirects.judge(Slot::new(5), true, &cluster, at(2_000));
         assert_eq!(place.as_deref(), Some("5 127.0.0.1:7701"));
         assert!(!redirects.is_outdated(at(100), at(9_000)));

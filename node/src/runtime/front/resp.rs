@@ -340,11 +340,13 @@ impl<'a> Turn<'a> {
             return Ok(());
         };
         let is_outdated = redirects.is_outdated(self.core.ring_changed_at, now);
-        if !is_outdated && !matches!(prepared, Prepared::Elsewhere(_)) {
-            return Ok(());
-        }
+        let slot = match prepared {
+            Prepared::Elsewhere(slot) => slot,
+            _ if is_outdated => key.slot(),
+            _ => return Ok(()),
+        };
         let cluster = &self.connections.cluster;
-        let (place, is_old) = redirects.judge(key.slot(), is_outdated, cluster, now);
+        let (place, is_old) = redirects.judge(slot, is_outdated, cluster, now);
         if is_old {
             self.connections.ask_for_new_map();
         }
