@@ -7,7 +7,6 @@
 //! [`Owner::poll_timeout`].
 
 mod answers;
-mod changes;
 mod clocks;
 mod commit_times;
 mod copies;
@@ -15,6 +14,7 @@ mod outcome;
 #[cfg(test)]
 mod tests;
 mod waits;
+mod writes;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -28,11 +28,11 @@ use proto::version::VersionClock;
 
 pub(super) use self::answers::show;
 use self::answers::{expiry_ms, given_up, refusal};
-use self::changes::Drafts;
 use self::clocks::PeerClocks;
 use self::commit_times::CommitTimes;
 pub(crate) use self::outcome::whole_number;
 use self::waits::{Until, Waiter, Waits, Wanted};
+use self::writes::Drafts;
 use super::counters::Counters;
 use super::mail::SharedView;
 use super::replica::Replica;

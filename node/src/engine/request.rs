@@ -52,7 +52,7 @@ pub struct Terms {
     pub is_doubtful: bool,
 }
 
-/// The means of a server that answers at once whenever it can.
+/// A server passes this with a request whose answer it can send at once.
 pub struct AtOnce<'a> {
     /// The probe of the request's key, if the server has prepared the key in this turn.
     pub probe: Option<Probe>,

@@ -493,7 +493,7 @@ impl Store {
         self.memory_max = memory_max;
     }
 
-    /// The handle in a probe, if it is still that of a record.
+    /// The handle in a probe, unless a record has moved since the probe got it.
     #[inline(always)]
     fn guessed(&self, probe: Probe) -> Option<Handle> {
         let is_valid = probe.guess != Probe::NO_GUESS && probe.moves == self.moves;

@@ -24,7 +24,7 @@ pub struct Request<V> {
 
 /// An operation on a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-// A tag of its own is faster to read than one that hides in a field of `Change`.
+// Otherwise the compiler encodes the variant in a field of `Change`, which is slower to read.
 #[repr(u8)]
 pub enum Action<V> {
     /// Read the value.

@@ -52,7 +52,8 @@ fn a_warmed_probe_is_right_after_records_have_moved() {
         store.warm(&mut probe);
         probe
     });
-    // The last record moves into the first place, and its bytes stay behind in the last one.
+    // Record 2 moves into the place of record 0. Its bytes stay in its old place, where its probe
+    // must not find them after it was removed.
     assert!(store.remove(&key(0), 0) && store.remove(&key(2), 0));
     let put = store.put(&record(1, 2, 0, &[7; 100]), Now::default());
     assert_eq!(put, Ok(PutOutcome::Replaced));

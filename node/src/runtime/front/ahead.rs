@@ -54,8 +54,8 @@ impl Ahead {
         self.next = 0;
         self.requests.clear();
         self.requests.reserve(AHEAD_MAX);
-        // The processor would stall if it hashed a key that it has just stored. So all keys are read
-        // first, with a placeholder for where they are.
+        // The processor would stall if it hashed a key that it has just stored. So all keys are
+        // read first, with a placeholder for where they are.
         for number in 0..AHEAD_MAX {
             let Some((key, bytes)) = read(number, rest) else {
                 break;

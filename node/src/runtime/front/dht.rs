@@ -68,14 +68,8 @@ impl ApiConnection {
                 }
                 Request::Put { value, .. } => {
                     *work += PUT_WORK + value.len() / BYTES_PER_WORK;
-                    let put = self.put(
-                        core,
-                        &mut queue,
-                        &ahead,
-                        &request,
-                        (&mut room, connections),
-                        now,
-                    );
+                    let room = (&mut room, connections);
+                    let put = self.put(core, &mut queue, &ahead, &request, room, now);
                     put.map(|()| puts += 1)
                 }
             };
