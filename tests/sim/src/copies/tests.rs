@@ -94,20 +94,16 @@ fn a_copy_stays_if_it_had_records_on_their_way_to_the_disk_when_it_was_offered()
     (plan.joiners, plan.left.crashes) = (&[1], 2);
     let mut script = Script::new(plan);
     script.take(&[Deliver(0, 2), Crash(0), Notice(2, 0), Start(0), Start(1)]);
-    script.take(&[Learn(1, 1), Learn(0, 0), Deliver(0, 2)]);
+    script.take(&[Learn(1, 1), Learn(2, 1), Learn(0, 1), Learn(0, 0)]);
+    script.take(&[Deliver(0, 2), Learn(2, 0)]);
     script.exchange(0, 1);
     // Host 0 gives up waiting for the disk of host 2, and serves.
     while !script.world.hosts[0].machine.is_serving(script.cast.slot) {
         script.take(&[Tick(0)]);
     }
     script.exchange(0, 1);
-    script.take(&[
-        Sync(1),
-        Deliver(1, 0),
-        Sync(2),
-        Deliver(2, 0),
-        Deliver(0, 2),
-    ]);
+    script.take(&[Sync(1), Deliver(1, 0), Sync(2)]);
+    script.exchange(0, 2);
     assert!(script.has_copy(2));
 }
 
