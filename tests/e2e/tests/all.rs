@@ -45,6 +45,7 @@ mod power_cut;
 mod rate_limits;
 mod redis;
 mod redis_cluster;
+mod redis_errors;
 mod redis_py;
 mod reload;
 mod ring_copies;

@@ -75,6 +75,9 @@ pipe = r.pipeline(transaction=False)
 for i in range(10_000):
     pipe.incr("n")
 assert pipe.execute() == list(range(1, 10_001))
+from redis.cluster import RedisCluster
+cluster = RedisCluster(host="127.0.0.1", port=int(sys.argv[3]), ssl=True, ssl_ca_certs=ca)
+assert cluster.get("n") == b"10000"
 print("ok")
 "#;
 
@@ -88,7 +91,8 @@ fn clients_use_tls_and_those_without_it_are_told() {
     }
     if has_module("redis") {
         let port = secure.node.plan.resp().port().to_string();
-        let args = ["-c", PYTHON, &port, &secure.file("ca.pem")];
+        let cluster = secure.node.plan.cluster().port().to_string();
+        let args = ["-c", PYTHON, &port, &secure.file("ca.pem"), &cluster];
         let said = program("/usr/bin/python3", &args).expect("it was there");
         assert_eq!(said.stdout, "ok\n", "{}", said.stderr);
     }

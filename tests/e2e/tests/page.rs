@@ -50,7 +50,8 @@ fn the_page_shows_the_ring_and_changes_values() {
     assert_eq!(value(ring.nodes[1].admin), (200, "apple".into()));
     let way = "return document.querySelectorAll('#ring .way').length === 1";
     wait_for(&browser, "the page shows the way to the owner", way);
-    browser.click("#read");
+    // This is the key Enter, as WebDriver encodes it.
+    browser.write("#name", "\u{e007}");
     wait_for(&browser, "the value is read", &said("read 5 bytes"));
     browser.click("#delete");
     wait_for(&browser, "the value is deleted", &said("deleted"));

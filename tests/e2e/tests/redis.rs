@@ -402,6 +402,13 @@ fn the_programs_of_redis_work() {
     let port = node.plan.resp().port().to_string();
     if let Some(said) = program("redis-cli", &["-p", &port, "-3", "SET", "fruit", "apple"]) {
         assert_eq!(said.stdout, "OK\n", "{}", said.stderr);
+        let pipe = format!("yes 'INCR n' | head -n 10000 | redis-cli -p {port} --pipe");
+        let said = program("sh", &["-c", &pipe]).expect("there is a shell");
+        assert!(
+            said.stdout.contains("errors: 0, replies: 10000"),
+            "{said:?}"
+        );
+        assert_eq!(run(&mut connect(node.plan.resp()), "GET n"), "'10000'");
     }
     let load = [
         "-p",

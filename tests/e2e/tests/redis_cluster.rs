@@ -9,7 +9,7 @@ use std::time::Instant;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::ring::Ring;
-use harness::workdir;
+use harness::{dht, http, workdir};
 use proto::slot::Slot;
 use redis::cluster::{ClusterClient, ClusterConnection, cluster_pipe};
 use redis::cluster_routing::{MultipleNodeRoutingInfo, RoutingInfo};
@@ -55,6 +55,20 @@ fn all_nodes_name_the_same_owner_for_each_slot() {
         run(first, "CLUSTER COUNTKEYSINSLOT 16384"),
         "ERR Invalid slot"
     );
+    let (id, nodes) = (run(first, "CLUSTER MYID"), run(first, "CLUSTER NODES"));
+    let (id, own) = (id.trim_matches('\''), ring.nodes[0].cluster);
+    let line = format!("'{id} {own}@{} myself,master ", own.port());
+    assert!(id.len() == 40 && nodes.starts_with(&line), "{id}: {nodes}");
+    let shards = run(first, "CLUSTER SHARDS");
+    for port in named {
+        let own = all.iter().filter(|range| range.2 == port);
+        let ends: Vec<_> = own.map(|it| format!("{} {}", it.0, it.1)).collect();
+        let start = format!("[{}] 'nodes'", ends.join(" "));
+        let mut listed = shards.split("['slots' ");
+        let shard = listed.find(|shard| shard.starts_with(&start));
+        let is_named = |shard: &str| shard.contains(&format!("'port' {port} "));
+        assert!(shard.is_some_and(is_named), "{shards}");
+    }
     let info = run(first, "INFO");
     assert!(info.contains("cluster_enabled:1") && info.contains("redis_mode:cluster"));
     let mut other = connect(ring.nodes[0].resp);
@@ -103,21 +117,31 @@ fn a_client_is_sent_to_the_owner_at_most_once_a_second() {
 }
 
 #[test]
-fn the_programs_of_redis_work_with_a_cluster() {
-    let ring = Ring::shared(3, &[]);
+fn the_programs_of_redis_work_with_a_cluster_also_after_a_node_has_died() {
+    let ring = Ring::start(4);
     let port = ring.nodes[1].cluster.port().to_string();
-    for (command, said) in [("SET", "OK\n"), ("GET", "\n")] {
-        let args = ["-c", "-p", &port, command, "pear", ""];
-        let args = if command == "GET" { &args[..5] } else { &args };
-        let Some(finished) = program("redis-cli", args) else {
-            return;
-        };
-        assert_eq!(finished.stdout, said, "{}", finished.stderr);
-    }
+    let cli = |words: &[&str]| program("redis-cli", &[&["-c", "-p", &port], words].concat());
+    let Some(stored) = cli(&["SET", "pear", "green"]) else {
+        return;
+    };
+    assert_eq!(stored.stdout, "OK\n", "{}", stored.stderr);
+    benchmark(&port);
+    let others = ring.all_but(&[1]);
+    ring.kill(ring.owner(&others, &dht::key("pear")));
+    deadline::until("redis-cli reads the value", secs(5), || {
+        (cli(&["GET", "pear"])?.stdout == "green\n").then_some(())
+    });
+    deadline::until("the map has no dead node", secs(10), || {
+        (cli(&["CLUSTER", "NODES"])?.stdout.trim().lines().count() == 3).then_some(())
+    });
+    benchmark(&port);
+}
+
+fn benchmark(port: &str) {
     let load = [
         "--cluster",
         "-p",
-        &port,
+        port,
         "-q",
         "-n",
         "10000",
@@ -194,13 +218,19 @@ fn redis_rs_follows_when_a_node_dies_and_when_one_joins() {
 /// Unlike the blocking connection, this one needs no `MOVED` to ask for a new map.
 #[test]
 fn one_async_connection_of_redis_rs_survives_a_kill_and_follows_a_join() {
-    let mut ring = Ring::start(4);
+    let ring = Ring::resizable(4, 5, &[]);
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().expect("a runtime");
     let start = [3, 0].map(|index| format!("redis://{}/", ring.nodes[index].cluster));
     let client = ClusterClient::new(Vec::from(start)).expect("two addresses");
     let connection = runtime.block_on(client.get_async_connection());
     let mut connection = connection.expect("a connection");
+    let mut pipeline = redis::pipe();
+    for _ in 0..10_000 {
+        pipeline.incr("counter", 1);
+    }
+    let counts = runtime.block_on(pipeline.query_async::<Vec<u64>>(&mut connection));
+    assert!(counts.expect("all answers").into_iter().eq(1..=10_000));
     let mut numbers = 0u64..;
     let mut count_nodes = async || -> RedisResult<usize> {
         for number in numbers.by_ref().take(100) {
@@ -219,8 +249,13 @@ fn one_async_connection_of_redis_rs_survives_a_kill_and_follows_a_join() {
     expect_nodes(4, secs(10));
     ring.kill(3);
     expect_nodes(3, secs(15));
-    ring.restart(3);
-    ring.wait_ideal(&[0, 1, 2, 3], secs(30));
+    // The new node has an address that the client has never seen.
+    let joiner = http::send(ring.page(), "POST /fleet", "\r\n").json();
+    let admin = joiner["admin"].as_str().expect("the state of the new node");
+    let admin = admin.parse().expect("an address");
+    deadline::until("the new node is ready", secs(30), || {
+        (http::get(admin, "/readyz", secs(5)).ok()?.status == 200).then_some(())
+    });
     expect_nodes(4, secs(5));
 }
 

@@ -80,6 +80,25 @@ fn a_node_told_to_stop_answers_what_is_in_flight() {
 }
 
 #[test]
+fn leave_tells_its_progress_and_fails_at_its_limit_while_no_node_takes_the_values() {
+    let ring = Ring::with(2, &[]);
+    let key = harness::dht::key("kept");
+    ring.client(0).write(&key, b"there");
+    ring.pause(1);
+    let admin = ring.nodes[0].admin.to_string();
+    let args = ["leave", "-a", &admin, "--limit", "2s"];
+    let said = process::Process::finish(&harness::binaries::chordite(), &args, secs(20));
+    assert_eq!(said.code, Some(5), "{said:?}");
+    assert!(said.stderr.contains(" to move\n"), "{said:?}");
+    assert!(said.stderr.contains("keep its data folder"), "{said:?}");
+    // The node goes on without the command.
+    ring.signal(1, Signal::CONT);
+    ring.wait_end(0, secs(30));
+    let read = ring.client(1).try_read(&key, secs(10)).expect("an answer");
+    assert_eq!(read.as_deref(), Some(&b"there"[..]));
+}
+
+#[test]
 fn a_ring_of_one_told_to_stop_exits_with_0() {
     let node = Serve::single("leave", &[]);
     node.process.signal(Signal::TERM);
