@@ -43,17 +43,17 @@ const PATHS: [Path; 4] = [
     },
     Path {
         name: "get",
-        bound: 340,
+        bound: 295,
         run: get,
     },
     Path {
         name: "put",
-        bound: 930,
+        bound: 825,
         run: put,
     },
     Path {
         name: "put with a log",
-        bound: 2400,
+        bound: 2300,
         run: put_logged,
     },
 ];
