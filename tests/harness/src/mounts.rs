@@ -168,6 +168,10 @@ impl Disk {
             "{} is still in use",
             self.dir.display()
         );
+        // Another test may have started `ip netns exec`, which gives its process a copy of every
+        // mount. Removing the mount point ends those copies.
+        fs::remove_dir(&self.dir).expect("the mount point is empty");
+        fs::create_dir(&self.dir).expect("the folder is writable");
         // The kernel may still write the last pages to the image. A second device on the same image
         // would not see them, and would lose its own.
         deadline::until("the loop device lets go of the image", secs(20), || {
@@ -284,6 +288,23 @@ fn text(path: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::process::Process;
+
+    #[test]
+    fn a_disk_is_unmounted_although_another_process_has_a_copy_of_the_mount() {
+        if is_skipped() {
+            return;
+        }
+        let memory = Mount::tmpfs("16m");
+        let mut disk = Disk::create(&memory.path().join("image"), 8 << 20);
+        let args = ["--mount", "sh", "-c", "echo copied; exec sleep 600"];
+        let other = Process::start(Path::new("unshare"), &args);
+        deadline::until("the other process has copied the mounts", secs(10), || {
+            other.stdout().contains("copied").then_some(())
+        });
+        disk.unmount();
+        disk.mount();
+    }
 
     #[test]
     fn what_a_killed_test_program_leaves_is_unmounted() {
