@@ -30,7 +30,7 @@ impl ConnectionsMax {
     pub(crate) fn of(limit: usize, shards: usize) -> Self {
         let reserve = FILES_OF_PROCESS + shards * (FILES_OF_CORE + DISK_FILES_MAX);
         let each = limit.saturating_sub(reserve) / shards;
-        let part = |percent: usize, files: usize| each * percent / 100 / files;
+        let part = |percent: usize, files: usize| each.saturating_mul(percent) / 100 / files;
         Self {
             api: part(50, 2).clamp(CONNECTIONS_MIN, API_CONNECTIONS_MAX),
             accepted: part(25, 2).clamp(CONNECTIONS_MIN, LINKS_MAX),
