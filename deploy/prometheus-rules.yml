@@ -48,11 +48,6 @@ groups:
         labels: {severity: warn}
         annotations:
           summary: "{{ $labels.instance }} has no room for tombstones: deleted values may come back"
-      - alert: ChorditeLogDamaged
-        expr: chordite_wal_damaged > 0
-        labels: {severity: warn}
-        annotations:
-          summary: "a segment of the log on {{ $labels.instance }} cannot be read: stop the node, run chordite wal verify"
       - alert: ChorditeMemoryNearlyFull
         expr: chordite_store_used_bytes / chordite_store_limit_bytes > 0.9
         for: 5m

@@ -7,7 +7,6 @@
 //! So the store contains only records that may be served.
 
 mod apply;
-mod duplicates;
 mod in_flight;
 #[cfg(test)]
 mod tests;
@@ -21,11 +20,10 @@ use proto::time::Now;
 use thiserror::Error;
 
 pub(crate) use self::apply::restore;
-pub(crate) use self::duplicates::Duplicates;
 use self::in_flight::InFlight;
 pub(super) use self::in_flight::Last;
 use super::store::record::RecordRef;
-use super::store::{Probe, PutError, Store, StoreLimits, Swept};
+use super::store::{Probe, PutError, Segments, Store, StoreLimits, Swept};
 use super::wal::disk::{DiskDone, DiskJob};
 use super::wal::log::{AppendError, Dropped, Log, LogReport};
 use super::wal::names::Lsn;
@@ -48,7 +46,6 @@ pub struct Shard {
     store: Store,
     backing: Backing,
     in_flight: InFlight,
-    duplicates: Duplicates,
     committed: Lsn,
     dropped: VecDeque<Dropped>,
     recovered: Option<RecoveryReport>,
@@ -163,7 +160,6 @@ impl Shard {
             store: Store::new(StoreLimits { memory_max }, config.seed),
             backing: Backing::Memory,
             in_flight: InFlight::new(),
-            duplicates: Duplicates::default(),
             committed: Lsn(0),
             dropped: VecDeque::new(),
             recovered: None,
@@ -227,7 +223,13 @@ impl Shard {
         // Keep the record of a key that has a write in flight: that write will reuse the record's
         // slot.
         let is_in_use = |probe: Probe, key: &Key| in_flight.contains(probe.hash(), key);
-        let swept = self.store.advance_except(now, SWEEP_RECORDS_MAX, is_in_use);
+        let sought = match &self.backing {
+            Backing::Open(log) => log.compacted(),
+            Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => Segments::NONE,
+        };
+        let swept = self
+            .store
+            .advance_except(now, SWEEP_RECORDS_MAX, sought, is_in_use);
         self.counters.expired += swept.expired;
         if let Backing::Open(log) = &mut self.backing {
             log.handle_timeout(now);
@@ -375,6 +377,15 @@ impl Shard {
     #[inline]
     pub(super) fn is_backed_up(&self, value_bytes: usize) -> bool {
         matches!(&self.backing, Backing::Open(log) if log.is_backed_up(value_bytes))
+    }
+
+    /// The reason why the log refuses writes now, if it does.
+    #[must_use]
+    pub fn refusal(&self) -> Option<AppendError> {
+        match &self.backing {
+            Backing::Open(log) if log.is_settled() => log.refusal(),
+            _ => None,
+        }
     }
 
     /// Whether the disk has no more work, and every appended record is durable or was dropped.

@@ -9,6 +9,7 @@ mod index;
 mod lists;
 #[cfg(test)]
 mod model;
+mod origin;
 mod prefetch;
 mod promise;
 pub mod record;
@@ -30,9 +31,11 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use self::filing::{Place, due_s};
 use self::index::Index;
 use self::lists::Lists;
+pub(crate) use self::origin::{Origin, Segments};
 use self::prefetch::prefetch;
 pub(crate) use self::promise::{Before, Promise};
 use self::record::{Record, RecordRef, SLOT_LINKS, is_forgotten, later};
+pub(crate) use self::slab::SlabCursor;
 use self::slab::{Handle, Slab};
 use self::wheel::Wheel;
 
@@ -278,15 +281,9 @@ impl Store {
         self.slab.slot(handle).shown(wall_ms)
     }
 
-    /// Whether the store has exactly this version of a key, as a value or as a tombstone.
-    pub(crate) fn has_version(&self, probe: Probe, key: &Key, version: Version) -> bool {
-        let held = self.place(probe, key).handle;
-        held.is_some_and(|handle| self.slab.slot(handle).version() == version)
-    }
-
     /// Stores `record`, a value or a tombstone, unless the key has the same version or a newer one.
     pub fn put(&mut self, record: &Record<'_>, now: Now) -> Result<PutOutcome, PutError> {
-        self.put_prepared(self.probe(&record.key), record, None, now)
+        self.put_prepared(self.probe(&record.key), record, Origin::default(), now)
     }
 
     /// Like [`Store::put`], for a key that was hashed already.
@@ -294,17 +291,17 @@ impl Store {
         &mut self,
         probe: Probe,
         record: &Record<'_>,
-        slot: Option<Slot>,
+        origin: Origin,
         now: Now,
     ) -> Result<PutOutcome, PutError> {
         if record.value.is_none() {
-            return Ok(self.bury(record, slot, now));
+            return Ok(self.bury(record, origin, now));
         }
         let place = self.place(probe, &record.key);
         if self.has_newer(&place, record, now) {
             return Ok(PutOutcome::Stale);
         }
-        self.put_newest(place, record, slot, now)
+        self.put_newest(place, record, origin, now)
     }
 
     /// Stores a value that is newer than the record at `place`.
@@ -313,12 +310,12 @@ impl Store {
         &mut self,
         place: Place,
         record: &Record<'_>,
-        slot: Option<Slot>,
+        origin: Origin,
         now: Now,
     ) -> Result<PutOutcome, PutError> {
         let admit = |store: &mut Self, place: &Place| store.admit(place, record).map(|()| *place);
         let place = self.with_room(&record.key, place, admit)?;
-        Ok(self.file(&place, record, slot, now))
+        Ok(self.file(&place, record, origin, now))
     }
 
     /// Removes the record of `key` without leaving a tombstone. Returns false if the key had no
@@ -353,15 +350,18 @@ impl Store {
 
     /// Removes expired records. It looks at no more than `budget` records.
     pub fn advance(&mut self, now: Now, budget: usize) -> Swept {
-        self.advance_except(now, budget, |_, _| false)
+        self.advance_except(now, budget, Segments::NONE, |_, _| false)
     }
 
     /// Like [`Store::advance`], but keeps the records of keys that are in use for at least another
     /// second. An expired value becomes a tombstone if it is still needed to hide older versions.
+    /// That has to wait as well while compaction looks for records of the segments `sought`, because
+    /// the tombstone may get a place that compaction has passed.
     pub(crate) fn advance_except(
         &mut self,
         now: Now,
         budget: usize,
+        sought: Segments,
         is_in_use: impl Fn(Probe, &Key) -> bool,
     ) -> Swept {
         let now_s = now.mono.as_secs();
@@ -377,7 +377,9 @@ impl Store {
                 (slot.expiry_ms(), slot.end_ms(), slot.is_tombstone());
             let (key, version) = (Key::from_bytes(*slot.key()), slot.version());
             let probe = self.probe(&key);
-            if !is_forgotten(expiry_ms, now.wall_ms) || is_in_use(probe, &key) {
+            let (segment, leaves_tombstone) = (slot.segment(), !is_forgotten(end_ms, now.wall_ms));
+            let is_kept = is_in_use(probe, &key) || leaves_tombstone && sought.contains(segment);
+            if !is_forgotten(expiry_ms, now.wall_ms) || is_kept {
                 let turned_s = self.wheel.now_s().max(self.graves.now_s());
                 let due_s = due_s(expiry_ms, now).max(turned_s + 1);
                 self.wheel_mut(is_tombstone).link(handle, due_s);
@@ -385,8 +387,9 @@ impl Store {
             }
             self.remove_unlinked(probe.hash, handle);
             expired += u64::from(!is_tombstone);
-            if !is_forgotten(end_ms, now.wall_ms) {
-                self.bury(&Record::tombstone(key, version, end_ms), None, now);
+            if leaves_tombstone {
+                let origin = Origin::new(None, u64::from(segment));
+                self.bury(&Record::tombstone(key, version, end_ms), origin, now);
             }
         }
         let has_more = self.next_sweep_s().is_some_and(|due_s| due_s <= now_s);
@@ -412,6 +415,27 @@ impl Store {
             }
         });
         next.map(|next_hash| ScanCursor { next_hash })
+    }
+
+    /// Moves `cursor` past the next record of one of the `segments`. Each record that it looks at
+    /// uses up one of the `looks`. The handle is valid until the store changes.
+    #[inline]
+    pub(crate) fn seek(
+        &self,
+        cursor: &mut SlabCursor,
+        segments: Segments,
+        looks: &mut u64,
+    ) -> Option<(Handle, Record<'_>)> {
+        let handle = self
+            .slab
+            .seek(cursor, looks, |slot| segments.contains(slot.segment()))?;
+        Some((handle, self.slab.slot(handle).record()))
+    }
+
+    /// Notes that the log has a record in the segment with this number.
+    #[inline]
+    pub(crate) fn set_segment(&mut self, handle: Handle, segment: u64) {
+        self.slab.write_segment(handle, segment as u16);
     }
 
     /// Whether a slot has any value or tombstone.

@@ -30,7 +30,6 @@ use crate::config::Config;
 use crate::engine::core::Core;
 use crate::engine::mail::Parcel;
 use crate::engine::output::Output;
-use crate::engine::shard::Phase;
 use crate::engine::wal::disk::{DiskDone, DiskJob};
 use crate::engine::wal::log::AppendError;
 
@@ -71,7 +70,6 @@ pub(crate) struct Shell {
     pub(crate) disk_moved: Notify,
     /// The last logged reason why the log refuses writes.
     refusal: RefCell<Option<AppendError>>,
-    is_damage_told: Cell<bool>,
     /// The warnings of the last moments, which are not repeated.
     pub(crate) log_limit: RefCell<LogLimit>,
     transport: OnceCell<Weak<dyn Transport>>,
@@ -126,7 +124,6 @@ impl Shell {
             disk,
             disk_moved: Notify::default(),
             refusal: RefCell::default(),
-            is_damage_told: Cell::default(),
             clock,
             mail,
             turn: Notify::default(),
@@ -446,20 +443,9 @@ impl Shell {
         self.tell_refusal();
     }
 
-    /// Logs a message when the log begins to refuse writes, when it accepts them again, and when it
-    /// cannot be compacted.
+    /// Logs a message when the log begins to refuse writes, and when it accepts them again.
     fn tell_refusal(&self) {
-        let (refusal, damage) = match self.core.borrow().shard().phase() {
-            Phase::Open(report) => (report.refusal, report.damage),
-            Phase::Memory | Phase::Recovering(_) | Phase::Failed(_) => (None, None),
-        };
-        if let Some(damage) = damage.filter(|_| !self.is_damage_told.replace(true)) {
-            tracing::error!(
-                shard = self.number,
-                "the log cannot be compacted and grows until it is repaired: {damage}; stop the \
-                 node and run `chordite wal verify`"
-            );
-        }
+        let refusal = self.core.borrow().shard().refusal();
         let mut told = self.refusal.borrow_mut();
         if told.as_ref().map(mem::discriminant) == refusal.as_ref().map(mem::discriminant) {
             return;

@@ -8,12 +8,7 @@ use sim::nodes::campaign::{Campaign, Totals, run_caught};
 
 /// Seeds that found a bug, with a description of it. After a change of the simulator the same seed
 /// tests something else, so each bug also has a test beside the code that had it.
-const REGRESSIONS: [(u64, &str); 16] = [
-    (
-        300,
-        "a read of a segment under compaction returned a wrong bit in its last block; compaction \
-         took the unreadable part for padding and removed the segment with a live record in it",
-    ),
+const REGRESSIONS: [(u64, &str); 15] = [
     (
         216,
         "a put whose owner did not answer was refused by the next owner and reported as failed, \

@@ -4,10 +4,10 @@
 use proto::slot::Slot;
 use proto::time::Now;
 
-use crate::engine::shard::{Duplicates, restore};
+use crate::engine::shard::restore;
 use crate::engine::store::{Store, StoreLimits};
 use crate::engine::wal::entry::Entry;
-use crate::engine::wal::names::Lsn;
+use crate::engine::wal::names::SegmentNumber;
 
 /// The records of the new generation.
 pub(crate) struct Survivors {
@@ -47,10 +47,14 @@ impl Survivors {
         };
         let shard = shard_of(slot, self.stores.len());
         let store = &mut self.stores[shard];
-        // The new log is written from the store, so it has no duplicates.
-        let (unused, entries) = (&mut Duplicates::default(), [(Lsn(0), *entry)]);
-        restore(store, &mut self.stamp, unused, &entries, self.now)
-            .map_err(|error| error.to_string())
+        restore(
+            store,
+            &mut self.stamp,
+            SegmentNumber(0),
+            &[*entry],
+            self.now,
+        )
+        .map_err(|error| error.to_string())
     }
 
     /// Notes a version stamp that was found in a log.

@@ -1,19 +1,21 @@
 //! Brings records into a shard, from requests and from its log. A record replaces the one that its
 //! key has if it has a higher version. Otherwise it changes nothing.
 
-use proto::key::{KEY_BYTES, Key};
+use proto::key::Key;
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 
 use super::in_flight::Write;
-use super::{Applied, Backing, Duplicates, Shard, ShardCounters, WriteError, extended};
+use super::{Applied, Backing, Shard, ShardCounters, WriteError, extended};
 use crate::engine::store::record::{Record, is_expired, is_forgotten};
-use crate::engine::store::{Before, Newest, Probe, PutError, PutOutcome, Store, check_length};
+use crate::engine::store::{
+    Before, Newest, Origin, Probe, PutError, PutOutcome, Store, check_length,
+};
 use crate::engine::wal::disk::DiskDone;
-use crate::engine::wal::entry::{ALIGN_BYTES, Entry, RECORD_BYTES};
+use crate::engine::wal::entry::Entry;
 use crate::engine::wal::log::{AppendError, Log};
-use crate::engine::wal::names::Lsn;
+use crate::engine::wal::names::{Lsn, SegmentNumber};
 
 impl Shard {
     /// Applies a record that has a version already. `slot` is the slot of its key, if it was
@@ -80,10 +82,11 @@ impl Shard {
         }
         self.stamp = self.stamp.max(record.version.stamp);
         let Backing::Open(log) = &mut self.backing else {
+            let origin = Origin::new(slot, 0);
             if record.value.is_none() {
-                self.store.bury(&record, slot, now);
+                self.store.bury(&record, origin, now);
             } else {
-                self.store.put_newest(place, &record, slot, now)?;
+                self.store.put_newest(place, &record, origin, now)?;
             }
             self.committed = self.committed.next();
             return Ok(Applied::Now);
@@ -165,17 +168,16 @@ impl Shard {
                 let write = self.in_flight.pop();
                 let write = write.expect("a committed write was in flight");
                 assert_eq!(write.lsn, placed.lsn, "writes are committed in order");
+                let origin = Origin::new(write.slot, batch.segment().0);
                 match (placed.entry, write.promise) {
                     (Entry::Record(record), Some(promise)) => {
                         self.store
-                            .put_promised(write.probe, &record, promise, write.slot, now);
+                            .put_promised(write.probe, &record, promise, origin, now);
                     }
                     (Entry::Record(record), None) => {
-                        self.store.bury(&record, write.slot, now);
+                        self.store.bury(&record, origin, now);
                     }
-                    (Entry::DroppedSlot(slot), None) => {
-                        self.duplicates.note_dropped(slot, write.lsn);
-                    }
+                    (Entry::DroppedSlot(_), None) => {}
                     (entry, promise) => {
                         unreachable!("a shard does not append {entry:?} ({promise:?})")
                     }
@@ -202,27 +204,9 @@ impl Shard {
         let Backing::Open(log) = &mut self.backing else {
             return;
         };
-        let (store, in_flight) = (&self.store, &self.in_flight);
-        let records = store.len() + store.tombstones();
-        let live_bytes = store.payload_bytes() + records * RECORD_BYTES_ABOVE_PAYLOAD;
-        // Each key costs a cache miss or two. Two passes let these overlap.
-        let mut probes: Vec<_> = log.next_keys().map(|key| store.prepare(&key)).collect();
-        probes.iter_mut().for_each(|probe| store.warm(probe));
-        let mut probes = probes.into_iter().peekable();
-        log.compact(live_bytes, now, |lsn, record| {
-            let hashed = store.probe(&record.key);
-            let warmed = probes.next_if(|probe| probe.hash() == hashed.hash());
-            let probe = warmed.unwrap_or(hashed);
-            let is_overtaken = || in_flight.contains(probe.hash(), &record.key);
-            let is_live = store.has_version(probe, &record.key, record.version)
-                && (!is_overtaken() || planted::is(Bug::TombstoneOvertaken))
-                && !self.duplicates.is_needless(&record.key, lsn);
-            let has_expired = record.value.is_some() && is_expired(record.expiry_ms, now.wall_ms);
-            is_live.then(|| match has_expired {
-                // The store needs only the version, to hide older ones.
-                true => Record::tombstone(record.key, record.version, record.end_ms),
-                false => *record,
-            })
+        log.compact(&mut self.store, now, |store, key| {
+            let is_overtaken = || self.in_flight.contains(store.probe(key).hash(), key);
+            self.in_flight.len() > 0 && is_overtaken() && !planted::is(Bug::TombstoneOvertaken)
         });
     }
 
@@ -232,10 +216,12 @@ impl Shard {
             return;
         };
         let (store, stamp, memory_max) = (&mut self.store, &mut self.stamp, reading.memory_max);
-        reading.recovery.handle_disk_grouped(done, |entries| {
-            let put = restore(store, stamp, &mut self.duplicates, entries, now);
-            put.map_err(|error| show_full(&error, memory_max))
-        });
+        reading
+            .recovery
+            .handle_disk_grouped(done, |segment, entries| {
+                let put = restore(store, stamp, segment, entries, now);
+                put.map_err(|error| show_full(&error, memory_max))
+            });
         self.end_recovery(now);
     }
 
@@ -263,16 +249,16 @@ impl Shard {
     }
 }
 
-/// Applies entries of the log to a store. It prefetches for all of them first, so that their cache
+/// Applies entries of a segment to a store. It prefetches for all of them first, so that their cache
 /// misses overlap.
 pub(crate) fn restore(
     store: &mut Store,
     stamp: &mut u64,
-    duplicates: &mut Duplicates,
-    entries: &[(Lsn, Entry<'_>)],
+    segment: SegmentNumber,
+    entries: &[Entry<'_>],
     now: Now,
 ) -> Result<(), PutError> {
-    let prepare = |(_, entry): &(Lsn, Entry<'_>)| {
+    let prepare = |entry: &Entry<'_>| {
         let Entry::Record(record) = entry else {
             return None;
         };
@@ -284,28 +270,26 @@ pub(crate) fn restore(
     for (probe, _) in places.iter_mut().flatten() {
         store.warm(probe);
     }
-    for ((lsn, entry), place) in entries.iter().zip(places) {
-        if let (Entry::Record(record), Some(place)) = (entry, place) {
-            if restore_record(store, stamp, *record, place, now)? {
-                duplicates.note_repeated(record.key, *lsn);
-            }
+    for (entry, place) in entries.iter().zip(places) {
+        if let (Entry::Record(record), Some((probe, slot))) = (entry, place) {
+            let origin = Origin::new(Some(slot), segment.0);
+            restore_record(store, stamp, *record, (probe, origin), now)?;
         } else if let Entry::DroppedSlot(slot) = entry {
             store.drop_slot(*slot);
-            duplicates.note_dropped(*slot, *lsn);
         }
     }
     Ok(())
 }
 
 /// A value that has expired since it was written becomes a tombstone if it is still needed to hide
-/// older versions, and is left out otherwise. Returns whether the store had exactly this record.
+/// older versions, and is left out otherwise.
 fn restore_record(
     store: &mut Store,
     stamp: &mut u64,
     mut record: Record<'_>,
-    (probe, slot): (Probe, Slot),
+    (probe, origin): (Probe, Origin),
     now: Now,
-) -> Result<bool, PutError> {
+) -> Result<(), PutError> {
     *stamp = record.version.stamp.max(*stamp);
     if planted::is(Bug::TtlFromRestart) && record.expiry_ms != 0 {
         let age_ms = now.wall_ms.saturating_sub(record.version.wall_ms());
@@ -314,14 +298,15 @@ fn restore_record(
     }
     if is_forgotten(record.end_ms, now.wall_ms) {
         store.remove_older(&record.key, record.version);
-        return Ok(false);
+        return Ok(());
     }
     if is_expired(record.expiry_ms, now.wall_ms) {
         record = Record::tombstone(record.key, record.version, record.end_ms);
     }
-    let outcome = store.put_prepared(probe, &record, Some(slot), now)?;
-    let held = || store.newest(&store.place(probe, &record.key), now);
-    Ok(outcome == PutOutcome::Stale && held() == Some(Newest::of(&record)))
+    if store.put_prepared(probe, &record, origin, now)? == PutOutcome::Stale {
+        store.note_repeated(probe, &record, origin, now);
+    }
+    Ok(())
 }
 
 /// The reason why a record of the log does not fit into memory, for the operator.
@@ -353,7 +338,3 @@ impl ShardCounters {
 
 /// Committed writes whose places in the store are prefetched together.
 const WARMED: usize = 32;
-
-/// Bytes that a record takes in a log besides its key and value, including half of the most
-/// padding.
-const RECORD_BYTES_ABOVE_PAYLOAD: u64 = (RECORD_BYTES - KEY_BYTES + ALIGN_BYTES / 2) as u64;

@@ -10,7 +10,7 @@ use super::promise::Before;
 use super::record::{HEAD_BYTES, Record, SLOT_LINKS, WHEEL_LINKS, forgotten_at, is_forgotten};
 use super::slab::{Handle, Slab};
 use super::wheel::Wheel;
-use super::{Newest, Probe, PutError, PutOutcome, Store, check_length};
+use super::{Newest, Origin, Probe, PutError, PutOutcome, Store, check_length};
 
 /// The place of a key's record, or the key's hash if it has none. It is valid until the store
 /// changes.
@@ -50,6 +50,22 @@ impl Store {
         newest.is_some_and(|newest| newest.outranks(&Newest::of(record)))
     }
 
+    /// Notes that the log has `record` once more, if it is the one that the store has. Compaction
+    /// then need not move it again.
+    pub(crate) fn note_repeated(
+        &mut self,
+        probe: Probe,
+        record: &Record<'_>,
+        at: Origin,
+        now: Now,
+    ) {
+        let place = self.place(probe, &record.key);
+        let is_same = self.newest(&place, now) == Some(Newest::of(record));
+        if let Some(handle) = place.handle.filter(|_| is_same) {
+            self.set_segment(handle, at.segment);
+        }
+    }
+
     /// Checks that there is memory for `record` at `place`.
     #[inline(always)]
     pub(crate) fn admit(&mut self, place: &Place, record: &Record<'_>) -> Result<(), PutError> {
@@ -64,21 +80,22 @@ impl Store {
         self.reserve(body_bytes, None, self.slab.shrinkage(handle))
     }
 
-    /// Stores a record for which [`Store::admit`] has found memory. `slot` is the slot of its key,
-    /// if it was computed already.
+    /// Stores a record for which [`Store::admit`] has found memory.
     pub(crate) fn file(
         &mut self,
         place: &Place,
         record: &Record<'_>,
-        slot: Option<Slot>,
+        origin: Origin,
         now: Now,
     ) -> PutOutcome {
         let Some(handle) = place.handle else {
-            self.insert(place.hash, record, slot, now);
+            let handle = self.insert(place.hash, record, origin.slot, now);
+            self.set_segment(handle, origin.segment);
             return PutOutcome::Inserted;
         };
         let was_shown = self.slab.slot(handle).shown(now.wall_ms).is_some();
-        self.replace(place.hash, handle, record, now);
+        let handle = self.replace(place.hash, handle, record, now);
+        self.set_segment(handle, origin.segment);
         if was_shown {
             PutOutcome::Replaced
         } else {
@@ -89,7 +106,7 @@ impl Store {
     /// Replaces the older record of a key by a tombstone. If all tombstones together would take too
     /// much memory, those that end first are dropped. If there is no memory for the new one either,
     /// the older record is removed without a tombstone, because a delete must always succeed.
-    pub(crate) fn bury(&mut self, record: &Record<'_>, slot: Option<Slot>, now: Now) -> PutOutcome {
+    pub(crate) fn bury(&mut self, record: &Record<'_>, origin: Origin, now: Now) -> PutOutcome {
         let probe = self.probe(&record.key);
         if self.has_newer(&self.place(probe, &record.key), record, now) {
             return PutOutcome::Stale;
@@ -99,7 +116,7 @@ impl Store {
         {}
         let place = self.place(probe, &record.key);
         if let Ok(promise) = self.promise(&place, record.body_bytes(), Before::Held) {
-            return self.put_promised(probe, record, promise, slot, now);
+            return self.put_promised(probe, record, promise, origin, now);
         }
         if let Some(handle) = place.handle {
             self.unfile(place.hash, handle);
@@ -147,7 +164,7 @@ impl Store {
         true
     }
 
-    fn insert(&mut self, hash: u64, record: &Record<'_>, slot: Option<Slot>, now: Now) {
+    fn insert(&mut self, hash: u64, record: &Record<'_>, slot: Option<Slot>, now: Now) -> Handle {
         let slot = slot.unwrap_or_else(|| record.key.slot());
         let list = usize::from(slot.number());
         self.warm_slot(slot);
@@ -161,9 +178,11 @@ impl Store {
         self.slots.push(&mut self.slab, list, handle);
         *self.count_mut(record.value.is_none()) += 1;
         self.payload_bytes += payload_bytes(record.value);
+        handle
     }
 
-    fn replace(&mut self, hash: u64, handle: Handle, record: &Record<'_>, now: Now) {
+    /// Returns the place of the new record.
+    fn replace(&mut self, hash: u64, handle: Handle, record: &Record<'_>, now: Now) -> Handle {
         let old = self.slab.slot(handle).record();
         let (old_expiry_ms, old_payload) = (old.expiry_ms, payload_bytes(old.value));
         let (was_tombstone, is_tombstone) = (old.value.is_none(), record.value.is_none());
@@ -185,6 +204,7 @@ impl Store {
         *self.count_mut(is_tombstone) += 1;
         self.payload_bytes -= old_payload;
         self.payload_bytes += payload_bytes(record.value);
+        at
     }
 
     /// Moves a record to a slab slot of another length, and updates the other parts. `is_linked`

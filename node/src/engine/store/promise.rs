@@ -7,13 +7,12 @@
 //! same length reuses its slot and needs no promise, but then the old record must not be removed
 //! before.
 
-use proto::slot::Slot;
 use proto::time::Now;
 
 use super::filing::Place;
 use super::record::Record;
 use super::slab::Slab;
-use super::{Probe, PutError, PutOutcome, Store};
+use super::{Origin, Probe, PutError, PutOutcome, Store};
 
 /// The memory that is promised to a write in flight. [`Store::put_promised`] or [`Store::release`]
 /// ends the promise.
@@ -108,7 +107,7 @@ impl Store {
         probe: Probe,
         record: &Record<'_>,
         promise: Promise,
-        slot: Option<Slot>,
+        origin: Origin,
         now: Now,
     ) -> PutOutcome {
         self.release(promise);
@@ -121,7 +120,7 @@ impl Store {
         {
             self.slab.drop_spare();
         }
-        let outcome = self.file(&place, record, slot, now);
+        let outcome = self.file(&place, record, origin, now);
         if self.bytes_used() > self.memory_max {
             self.slab.drop_spare();
         }
@@ -154,6 +153,7 @@ mod tests {
     use proto::version::Version;
 
     use super::*;
+    use crate::engine::store::Segments;
     use crate::engine::store::StoreLimits;
     use proto::key::Key;
 
@@ -241,7 +241,8 @@ mod tests {
                 Op::Sweep => {
                     let in_flight = &self.in_flight;
                     let is_in_use = |_, key: &Key| in_flight.iter().any(|it| it.key == *key);
-                    self.store.advance_except(self.now, 64, is_in_use);
+                    self.store
+                        .advance_except(self.now, 64, Segments::NONE, is_in_use);
                 }
             }
             self.check();
@@ -287,14 +288,14 @@ mod tests {
             let Some(promise) = write.promise else {
                 let end_ms = self.now.wall_ms + 1_500;
                 let tombstone = Record::tombstone(write.key, write.version, end_ms);
-                self.store.bury(&tombstone, None, self.now);
+                self.store.bury(&tombstone, Origin::default(), self.now);
                 return;
             };
             let value = vec![1; write.len];
             let record = Record::new(write.key, write.version, write.expiry_ms, &value);
             let probe = self.store.probe(&record.key);
             self.store
-                .put_promised(probe, &record, promise, None, self.now);
+                .put_promised(probe, &record, promise, Origin::default(), self.now);
             self.check();
         }
 

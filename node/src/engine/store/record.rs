@@ -147,8 +147,9 @@ pub(crate) const fn later(one_ms: u64, other_ms: u64) -> u64 {
 ///     24      8  timing wheel: previous record, next record
 ///     32     32  key
 ///     64      8  records of the slot: previous record, next record
-///     72      n  value
-///   72+n      8  end, when it differs from the expiry
+///     72      2  the low bits of the number of its segment in the log
+///     74      n  value
+///   74+n      8  end, when it differs from the expiry
 /// ```
 ///
 /// The slab slot may be longer than the record, unless the value has 65,535 bytes or more.
@@ -217,6 +218,12 @@ impl<'a> SlabSlot<'a> {
         if has_end { END_BYTES } else { 0 }
     }
 
+    /// The low bits of the number of the record's segment.
+    #[inline]
+    pub(crate) fn segment(&self) -> u16 {
+        u16::from_le_bytes(*self.head.last_chunk().expect("the segment ends the head"))
+    }
+
     /// The previous and the next record of the list whose links lie at `at`.
     #[inline]
     pub(crate) fn links(&self, at: usize) -> (u32, u32) {
@@ -280,8 +287,8 @@ impl<'a> SlabSlot<'a> {
     }
 }
 
-/// Writes `record` into a slab slot that is long enough, and keeps the slot's links. The slot of a
-/// value of 65,535 bytes or more has to be exactly as long as the record.
+/// Writes `record` into a slab slot that is long enough, and keeps the slot's links and segment.
+/// The slot of a value of 65,535 bytes or more has to be exactly as long as the record.
 #[inline]
 pub(crate) fn write_record(slot: &mut [u8], record: &Record<'_>) {
     let value = record.value.unwrap_or(&[]);
@@ -311,11 +318,14 @@ fn u64_at(head: &[u8; HEAD_BYTES], at: usize) -> u64 {
 }
 
 /// Bytes of a record before its value.
-pub(crate) const HEAD_BYTES: usize = 72;
+pub(crate) const HEAD_BYTES: usize = 74;
 
 /// Offsets of the links of the timing wheel, and of the links of the slot's records.
 pub(crate) const WHEEL_LINKS: usize = 24;
 pub(crate) const SLOT_LINKS: usize = 64;
+
+/// Offset of the segment.
+pub(crate) const SEGMENT_AT: usize = HEAD_BYTES - 2;
 
 /// The latest time that a record can hold, in milliseconds since 1970: the year 4199. Later times
 /// are stored as this one.

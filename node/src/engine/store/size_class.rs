@@ -1,18 +1,20 @@
 //! Size classes of the slab: which slots suit a record, and how many of them a page has.
 //!
-//! The lengths of slots are multiples of 4 bytes up to 256, of 8 up to 512, of 32 up to 1,024 and
-//! of 64 up to 2,048. Rounding wastes at most 7 bytes for a record of up to 512 bytes, and at most
-//! 6.25 % for a longer one.
+//! Without two bytes of the head, the lengths of slots are multiples of 4 bytes up to 256, of 8 up
+//! to 512, of 32 up to 1,024 and of 64 up to 2,048. So values of round lengths fit exactly.
+//! Rounding wastes at most 7 bytes for a record of up to 512 bytes, and at most 6.25 % for a longer
+//! one.
 
 use super::record::HEAD_BYTES;
 
 /// The class whose slots suit a record of `record_bytes`, [`BIG`] when none does.
 pub(crate) fn class_of(record_bytes: usize) -> u8 {
-    let class = match record_bytes {
-        0..=256 => record_bytes.max(HEAD_BYTES).div_ceil(4) - 16,
-        257..=512 => 49 + (record_bytes - 256).div_ceil(8) - 1,
-        513..=1024 => 81 + (record_bytes - 512).div_ceil(32) - 1,
-        1025..=SLOT_BYTES_MAX => 97 + (record_bytes - 1024).div_ceil(64) - 1,
+    let bytes = record_bytes.max(HEAD_BYTES) - usize::from(ODD_BYTES);
+    let class = match bytes {
+        0..=256 => bytes.div_ceil(4) - 16,
+        257..=512 => 49 + (bytes - 256).div_ceil(8) - 1,
+        513..=1024 => 81 + (bytes - 512).div_ceil(32) - 1,
+        1025..=2048 => 97 + (bytes - 1024).div_ceil(64) - 1,
         _ => usize::from(BIG),
     };
     u8::try_from(class).expect("there are 113 classes")
@@ -21,12 +23,13 @@ pub(crate) fn class_of(record_bytes: usize) -> u8 {
 /// Length of a class's slots in bytes.
 pub(crate) fn slot_bytes_of(class: u8) -> u16 {
     let class16 = u16::from(class);
-    match class {
+    let bytes = match class {
         0..49 => 64 + class16 * 4,
         49..81 => 256 + (class16 - 48) * 8,
         81..97 => 512 + (class16 - 80) * 32,
         _ => 1024 + (class16 - 96) * 64,
-    }
+    };
+    bytes + ODD_BYTES
 }
 
 /// Number of slots in a page of a class.
@@ -40,7 +43,10 @@ pub(crate) const CLASSES: u8 = 113;
 pub(crate) const BIG: u8 = u8::MAX;
 
 /// Longest slot in bytes.
-pub(crate) const SLOT_BYTES_MAX: usize = 2048;
+pub(crate) const SLOT_BYTES_MAX: usize = 2048 + ODD_BYTES as usize;
+
+/// The bytes by which a head is longer than a multiple of 8.
+const ODD_BYTES: u16 = HEAD_BYTES as u16 % 8;
 
 /// Bytes of a page. A class wastes at most one page, all classes together 3.5 MiB.
 pub(crate) const PAGE_BYTES: usize = 32 * 1024;
@@ -63,7 +69,7 @@ mod tests {
             let slot = usize::from(slot_bytes_of(class));
             assert!(slot >= bytes, "{bytes} in {slot}");
             assert!(
-                slot - bytes < if bytes <= 256 { 4 } else { 8 } || (slot - bytes) * 16 < bytes,
+                slot - bytes < if bytes <= 258 { 4 } else { 8 } || (slot - bytes) * 16 < bytes,
                 "{bytes} in {slot}"
             );
             assert!(class == 0 || usize::from(slot_bytes_of(class - 1)) < bytes);

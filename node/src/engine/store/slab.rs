@@ -10,7 +10,7 @@
 mod promise;
 
 use self::promise::Promised;
-use super::record::{HEAD_BYTES, Record, SlabSlot, write_record};
+use super::record::{HEAD_BYTES, Record, SEGMENT_AT, SlabSlot, write_record};
 use super::size_class::{
     BIG, CLASSES, LINE_BYTES, PAGE_BYTES, SLOT_BYTES_MAX, SLOT_ROOM_BYTES, class_of, slot_bytes_of,
     slots_of,
@@ -26,6 +26,17 @@ pub(crate) struct Handle(pub(crate) u32);
 pub(crate) struct Moved {
     pub(crate) from: Handle,
     pub(crate) to: Handle,
+}
+
+/// The position of a pass through all records. The pass takes one class after the other, each from
+/// its last record to its first. A removal moves a record in the same direction, so the pass misses
+/// none that was there when it began.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct SlabCursor {
+    /// The class; [`CLASSES`] stands for the records that have a page of their own.
+    class: u8,
+    /// The records of the class that are still to be looked at; `None` for all.
+    left: Option<usize>,
 }
 
 /// All records of a shard.
@@ -81,8 +92,7 @@ impl Slab {
     /// The record at `handle`.
     #[inline(always)]
     pub(crate) fn slot(&self, handle: Handle) -> SlabSlot<'_> {
-        let page = &self.pages[handle.page()];
-        SlabSlot::new(&page.bytes[page.offset(handle)..])
+        self.pages[handle.page()].slot(handle)
     }
 
     /// Bytes on the heap: all pages, the spare page and the tables.
@@ -219,6 +229,48 @@ impl Slab {
         self.write_prev(handle, at + 4, next);
     }
 
+    /// Sets the low bits of the number of a record's segment.
+    #[inline]
+    pub(crate) fn write_segment(&mut self, handle: Handle, low: u16) {
+        self.slot_mut(handle)[SEGMENT_AT..HEAD_BYTES].copy_from_slice(&low.to_le_bytes());
+    }
+
+    /// Moves `cursor` past the next record that `is_it` accepts. Each record that it looks at uses
+    /// up one of the `looks`.
+    #[inline]
+    pub(crate) fn seek(
+        &self,
+        cursor: &mut SlabCursor,
+        looks: &mut u64,
+        is_it: impl Fn(SlabSlot<'_>) -> bool,
+    ) -> Option<Handle> {
+        while *looks > 0 && !cursor.is_at_end() {
+            let own = self.classes.get(usize::from(cursor.class));
+            let slots = own.map_or(1, |_| slots_of(cursor.class) as usize);
+            let len = own.map_or(self.pages.len(), |own| own.len(slots));
+            let left = cursor.left.map_or(len, |left| left.min(len));
+            let Some(last) = left.checked_sub(1) else {
+                (cursor.class, cursor.left) = (cursor.class + 1, None);
+                continue;
+            };
+            let (place, in_page) = (last / slots, last % slots + 1);
+            let number = own.map_or(place as u32, |own| own.pages[place]);
+            let page = &self.pages[number as usize];
+            let has_records = own.is_some() || page.class == BIG && !page.bytes.is_empty();
+            let count = in_page.min(usize::try_from(*looks).unwrap_or(usize::MAX));
+            let handles = (in_page - count..in_page).map(|slot| Handle::new(number, slot as u32));
+            let mut handles = handles.rev();
+            let found = handles.find(|handle| has_records && is_it(page.slot(*handle)));
+            let looked = count - handles.len();
+            cursor.left = Some(left - looked);
+            *looks -= looked as u64;
+            if found.is_some() {
+                return found;
+            }
+        }
+        None
+    }
+
     fn slot_mut(&mut self, handle: Handle) -> &mut [u8] {
         let page = &mut self.pages[handle.page()];
         let offset = page.offset(handle);
@@ -331,7 +383,24 @@ impl Handle {
     }
 }
 
+impl SlabCursor {
+    /// Whether the pass has looked at all records.
+    pub(crate) const fn is_at_end(self) -> bool {
+        self.class > CLASSES
+    }
+
+    /// Goes back before the record that was just found.
+    pub(crate) fn step_back(&mut self) {
+        self.left = self.left.map(|left| left + 1);
+    }
+}
+
 impl Page {
+    #[inline(always)]
+    fn slot(&self, handle: Handle) -> SlabSlot<'_> {
+        SlabSlot::new(&self.bytes[self.offset(handle)..])
+    }
+
     #[inline]
     fn offset(&self, handle: Handle) -> usize {
         usize::from(self.start) + handle.slot() * usize::from(self.slot_bytes)
@@ -339,6 +408,11 @@ impl Page {
 }
 
 impl Class {
+    /// The number of its records, if a page has so many `slots`.
+    fn len(&self, slots: usize) -> usize {
+        self.pages.len().saturating_sub(1) * slots + self.tail_len as usize
+    }
+
     fn has_room(&self, class: u8) -> bool {
         !self.pages.is_empty() && self.tail_len < slots_of(class)
     }
@@ -439,7 +513,7 @@ mod tests {
     fn long_records_take_their_length_and_give_it_back() {
         let mut slab = Slab::new();
         let handle = slab.insert(&record(1, &[1; 5000]));
-        assert_eq!(slab.page_bytes, 5072);
+        assert_eq!(slab.page_bytes, 5074);
         assert!(!slab.overwrite(handle, &record(1, &[1; 5001])));
         assert!(slab.overwrite(handle, &record(1, &[2; 5000])));
         assert_eq!(slab.slot(handle).record().value, Some(&[2; 5000][..]));

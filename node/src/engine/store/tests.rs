@@ -92,9 +92,9 @@ fn at_the_cap_new_keys_are_refused_and_overwrites_that_fit_are_not() {
     let mut store = store(MEMORY_MAX);
     let count = fill(&mut store, 100);
     let now = Now::default();
-    // A record takes 172 bytes, and the index at most 13 more. The last page may not fit.
+    // A record takes 174 bytes, and the index at most 13 more. The last page may not fit.
     let bytes_min = (1 << 20) - 32 * 1024;
-    assert!(count * (172 + 13) > bytes_min, "{count} records fit");
+    assert!(count * (174 + 13) > bytes_min, "{count} records fit");
     assert!(store.bytes_used() <= MEMORY_MAX);
     let full = store.put(&record(count, 1, 0, &[0; 100]), now);
     assert!(matches!(full, Err(PutError::Full { .. })));
@@ -373,3 +373,39 @@ fn every_record_is_found_by_its_slot_wherever_it_lies() {
 
 /// A megabyte for records, and the lists of the slots.
 const MEMORY_MAX: u64 = (1 << 20) + (64 << 10);
+
+/// Records move in memory when others are removed, and when they expire and leave a tombstone.
+#[test]
+fn a_pass_finds_each_record_of_the_sought_segments_while_the_store_changes() {
+    let memory_max = u64::MAX;
+    let mut store = Store::new(StoreLimits { memory_max }, 1);
+    let key_of = |number: u64| Key::from_name(number.to_string().as_bytes());
+    let (value, version) = ([7; 3000], Version::default());
+    for segment in 1..=6_000 {
+        let value = &value[..[0, 10, 900, 3000][segment as usize % 4]];
+        let record = Record {
+            end_ms: 0,
+            ..Record::new(key_of(segment), version, segment % 5 * segment * 4, value)
+        };
+        let (probe, origin) = (store.probe(&record.key), Origin::new(None, segment));
+        let put = store.put_prepared(probe, &record, origin, Now::default());
+        put.unwrap();
+    }
+    let (sought, mut cursor) = (Segments::new(1_001, 4_000), SlabCursor::default());
+    let (mut steps, mut found) = (0, 0);
+    while !cursor.is_at_end() {
+        steps += 1;
+        if let Some((handle, _)) = store.seek(&mut cursor, sought, &mut 3) {
+            store.set_segment(handle, 10_000);
+            found += 1;
+        }
+        if steps % 4 == 0 {
+            store.remove(&key_of(steps * 7 % 6_001), 0);
+        }
+        store.advance_except(Now::at_ms(steps * 30), 8, sought, |_, _| false);
+    }
+    assert!(found > 2_000 && store.tombstones() > 1_000, "{found}");
+    let mut looks = u64::MAX;
+    let missed = store.seek(&mut SlabCursor::default(), sought, &mut looks);
+    assert_eq!(missed, None);
+}

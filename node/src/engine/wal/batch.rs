@@ -29,6 +29,8 @@ pub struct Batch {
     pub(super) buffer: Buffer,
     /// Offsets of the records that callers appended, without those that compaction moved.
     pub(super) starts: Vec<u32>,
+    /// Bytes of the records that compaction moved.
+    pub(super) moved_bytes: u64,
     /// Most bytes that the batch may have at its place.
     room_bytes: usize,
 }
@@ -59,6 +61,7 @@ impl Batch {
             last: first,
             buffer,
             starts,
+            moved_bytes: 0,
             room_bytes: room_bytes.min(buffer_bytes),
         }
     }
@@ -103,6 +106,12 @@ impl Batch {
     #[must_use]
     pub fn last(&self) -> Lsn {
         self.last
+    }
+
+    /// The segment that contains it.
+    #[must_use]
+    pub const fn segment(&self) -> SegmentNumber {
+        self.place.segment
     }
 
     /// The record with this lsn, if a caller has appended it to this batch.

@@ -9,17 +9,16 @@ mod write;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use proto::key::Key;
-use proto::planted::{self, Bug};
+use proto::key::{KEY_BYTES, Key};
 use proto::time::Now;
 
 use self::results::Round;
 use self::write::batch_bytes;
 use super::batch::{BATCH_BYTES_MAX, Batch, Place};
 use super::buffer::{BLOCK_BYTES, Buffer};
-use super::compaction::Compaction;
+use super::compaction::{Compaction, Move};
 use super::disk::{DiskDone, DiskJob, JobId};
-use super::entry::Entry;
+use super::entry::{ALIGN_BYTES, Entry, RECORD_BYTES};
 use super::flight::Flight;
 use super::maker::{Maker, Plan};
 use super::names::{FileName, Lsn, SegmentNumber};
@@ -28,6 +27,7 @@ pub use super::report::{AppendError, Dropped, LogReport};
 use super::settings::{LogConfig, SEGMENT_BYTES_ANY, SEGMENT_BYTES_MIN};
 use super::syncs::Syncs;
 use crate::engine::store::record::Record;
+use crate::engine::store::{Segments, Store};
 
 /// The log of one shard, open for writing.
 ///
@@ -69,8 +69,10 @@ pub struct Log {
     round: Round,
     seal: Seal,
     is_closing: bool,
-    /// Bytes appended since the budget of compaction was last increased.
+    /// Bytes of batches since the budget of compaction was last increased, without moved records.
     unpaid_bytes: u64,
+    /// Segments that compaction has freed since the disk was last full; `None` if it never was.
+    freed_since_full: Option<usize>,
     now: Duration,
     figures: Figures,
 }
@@ -98,14 +100,10 @@ pub struct LogStart {
 pub struct SealedSegment {
     /// Its number.
     pub number: SegmentNumber,
-    /// Its salt.
-    pub salt: u64,
     /// The lsn of its first record that counts.
     pub first: Lsn,
     /// The lsn of its last record that counts.
     pub last: Lsn,
-    /// The end of the last batch that counts, in bytes from the start of the file.
-    pub end: u64,
     /// Length of the file.
     pub file_bytes: u64,
 }
@@ -162,7 +160,6 @@ struct Jobs {
     next: u64,
     under_way: u64,
     maker: Option<JobId>,
-    reader: Option<JobId>,
 }
 
 #[derive(Debug, Default)]
@@ -230,6 +227,7 @@ impl Log {
             seal,
             is_closing: false,
             unpaid_bytes: 0,
+            freed_since_full: None,
             now: now.mono,
             figures: Figures::default(),
         };
@@ -305,9 +303,6 @@ impl Log {
         if self.jobs.maker == Some(id) {
             self.jobs.maker = None;
             self.handle_made(&result);
-        } else if self.jobs.reader == Some(id) {
-            self.jobs.reader = None;
-            self.compaction.handle_read(result, buffer);
         } else if let Some(synced) = self.syncs.handle_done(id, &result) {
             match synced {
                 Ok(Some(upto)) => self.advance_durable(upto),
@@ -374,59 +369,45 @@ impl Log {
         self.dropped.take()
     }
 
-    /// The keys of the records that the next step of compaction examines.
-    pub fn next_keys(&self) -> impl Iterator<Item = Key> {
-        let compaction = Some(&self.compaction).filter(|_| self.may_compact());
-        compaction.into_iter().flat_map(Compaction::next_keys)
+    /// The segments that are being compacted.
+    pub(crate) fn compacted(&self) -> Segments {
+        self.compaction.numbers()
     }
 
-    /// Does a bounded amount of compaction if the log is too large for `live_bytes`, the bytes that
-    /// the live records take in a log. `live` returns what is still needed of a record: nothing,
-    /// unless it is the one that the store has of its key and no write of that key is in progress.
+    /// Does a bounded amount of compaction if the log is too large for the records in `store`,
+    /// which has all committed ones. `is_replaced` tells whether a write of a key is in flight.
     pub fn compact(
         &mut self,
-        live_bytes: u64,
+        store: &mut Store,
         now: Now,
-        mut live: impl for<'a> FnMut(Lsn, &Record<'a>) -> Option<Record<'a>>,
+        is_replaced: impl Fn(&Store, &Key) -> bool,
     ) {
-        self.live_bytes = live_bytes;
+        let records = store.len() + store.tombstones();
+        self.live_bytes = store.payload_bytes() + records * RECORD_BYTES_ABOVE_PAYLOAD;
         self.now = now.mono;
         if !self.may_compact() {
             return;
         }
-        self.begin_compaction();
-        if !self.compaction.is_active() {
-            self.unpaid_bytes = 0;
-            return;
-        }
+        self.begin_compaction(records);
         let paid_bytes = std::mem::take(&mut self.unpaid_bytes);
         self.compaction.pay(paid_bytes, now.mono);
+        if !self.compaction.is_active() {
+            return;
+        }
         let mut compaction = std::mem::take(&mut self.compaction);
-        let is_over = compaction.judge(|lsn, entry| match entry {
-            Entry::Record(record) => live(lsn, record).is_none_or(|record| {
-                let entry = Entry::Record(record);
-                let bytes = entry.padded_bytes() as u64;
-                let is_placed = self.push(&entry, false).is_ok();
-                self.figures_of_move(is_placed, bytes)
-            }),
-            Entry::DroppedSlot(_) | Entry::Commit(_) => true,
+        let is_over = compaction.step(store, now.wall_ms, |store, record| {
+            if is_replaced(store, &record.key) {
+                return Move::Needless;
+            }
+            let pushed = self.push(&Entry::Record(*record), false);
+            pushed.map_or(Move::Blocked, |_| Move::Done(self.tail.plan.number))
         });
         if is_over {
             compaction.drain(self.appended);
         }
-        compaction.moved_bytes += std::mem::take(&mut self.compaction.moved_bytes);
         self.compaction = compaction;
-        if let Some(freed) = self.compaction.poll_freed(self.durable) {
-            let oldest = if planted::is(Bug::TombstoneDropped) {
-                let at = self.sealed.iter().position(|it| *it == freed);
-                at.and_then(|at| self.sealed.remove(at))
-            } else {
-                self.sealed.pop_front()
-            };
-            assert_eq!(oldest, Some(freed), "the oldest segment is compacted");
-            self.sealed_bytes -= freed.file_bytes;
-            self.end_segment(&freed);
-            self.dispose(freed);
+        for _ in 0..self.compaction.poll_freed(self.durable) {
+            self.free_oldest();
         }
     }
 
@@ -440,8 +421,7 @@ impl Log {
         let op = self
             .poll_write(id)
             .or_else(|| self.poll_sync(id))
-            .or_else(|| self.poll_maker(id))
-            .or_else(|| self.poll_read(id))?;
+            .or_else(|| self.poll_maker(id))?;
         self.jobs.next += 1;
         self.jobs.under_way += 1;
         Some(DiskJob { id, op })
@@ -472,7 +452,6 @@ impl Log {
         let own_bytes = (own + self.maker.free_len()) * u64::from(self.config.segment_bytes);
         LogReport {
             refusal: self.refusal(),
-            damage: self.compaction.damage.clone(),
             segments: self.sealed.len() as u64 + own + self.maker.free_len(),
             bytes: self.sealed_bytes + own_bytes,
             live_bytes: self.live_bytes,
@@ -482,7 +461,6 @@ impl Log {
             batch_bytes: self.figures.batch_bytes,
             records: self.figures.records,
             syncs: self.syncs.rounds(),
-            compacted_bytes: self.compaction.read_bytes,
             moved_bytes: self.compaction.moved_bytes,
             segments_freed: self.compaction.segments_freed,
             jobs: self.jobs.under_way,
@@ -528,6 +506,10 @@ impl Tail {
         }
     }
 }
+
+/// Bytes that a record takes in a log besides its key and value, including half of the most
+/// padding.
+const RECORD_BYTES_ABOVE_PAYLOAD: u64 = (RECORD_BYTES - KEY_BYTES + ALIGN_BYTES / 2) as u64;
 
 /// Most finished batches whose memory is kept for reuse.
 const POOL_BATCHES: usize = 8;

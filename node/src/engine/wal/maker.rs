@@ -146,13 +146,16 @@ impl Maker {
         self.step == Step::Rest
     }
 
-    /// Removes a file that is not needed, if nothing else is in progress.
-    pub(super) fn tidy(&mut self) {
-        if self.step == Step::Rest
-            && let Some(file) = self
-                .rubbish
-                .pop_front()
-                .or_else(|| self.free.pop_front().map(|(file, _)| file))
+    /// Removes a file that is not needed, if nothing else is in progress. Up to `kept` old segments
+    /// stay for reuse.
+    pub(super) fn tidy(&mut self, kept: usize) {
+        if self.step != Step::Rest {
+            return;
+        }
+        if let Some(file) = self.rubbish.pop_front() {
+            self.step = Step::Removing(file);
+        } else if self.free.len() > kept
+            && let Some((file, _)) = self.free.pop_front()
         {
             self.step = Step::Removing(file);
         }

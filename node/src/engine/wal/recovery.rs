@@ -191,7 +191,7 @@ impl Recovery {
             Err(error) => recovery.end(Err(error)),
         }
         // Without any file, no job would end and continue the recovery.
-        recovery.advance(&mut |_: &[(Lsn, Entry<'_>)]| Ok(()));
+        recovery.advance(&mut |_, _: &[Entry<'_>]| Ok(()));
         recovery
     }
 
@@ -207,16 +207,14 @@ impl Recovery {
         done: DiskDone,
         mut sink: impl FnMut(&Entry<'_>) -> Result<(), String>,
     ) {
-        self.handle_disk_grouped(done, |entries| {
-            entries.iter().try_for_each(|(_, entry)| sink(entry))
-        });
+        self.handle_disk_grouped(done, |_, entries| entries.iter().try_for_each(&mut sink));
     }
 
-    /// The same for a sink that takes several entries at a time, so that it can prefetch.
+    /// The same for a sink that takes several entries of a segment, so that it can prefetch.
     pub fn handle_disk_grouped(
         &mut self,
         done: DiskDone,
-        mut sink: impl FnMut(&[(Lsn, Entry<'_>)]) -> Result<(), String>,
+        mut sink: impl FnMut(SegmentNumber, &[Entry<'_>]) -> Result<(), String>,
     ) {
         if let Err(error) = self.intake.handle_disk(done) {
             self.end(Err(error));

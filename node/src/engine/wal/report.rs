@@ -55,8 +55,6 @@ pub struct Dropped {
 pub struct LogReport {
     /// The reason why writes are refused now, if they are.
     pub refusal: Option<AppendError>,
-    /// The reason why compaction has stopped, if it has: a segment that cannot be read.
-    pub damage: Option<String>,
     /// Segment files, including the current one and the spare one.
     pub segments: u64,
     /// Bytes of all segment files.
@@ -75,8 +73,6 @@ pub struct LogReport {
     pub records: u64,
     /// Rounds of syncs, without durable writes.
     pub syncs: u64,
-    /// Bytes that compaction has read.
-    pub compacted_bytes: u64,
     /// Bytes of live records that compaction has appended again.
     pub moved_bytes: u64,
     /// Segments that compaction has freed.

@@ -351,10 +351,6 @@ fn has_failed(log: &LogReport) -> u64 {
     u64::from(matches!(log.refusal, Some(AppendError::Poisoned { .. })))
 }
 
-fn is_damaged(log: &LogReport) -> u64 {
-    u64::from(log.damage.is_some())
-}
-
 /// The greatest difference between the clocks of this node and another one, in milliseconds.
 pub(super) fn clock_skew_ms(reports: &[CoreReport]) -> u64 {
     let skews = reports.iter().map(|core| core.clock_skew_ms);
@@ -376,7 +372,7 @@ fn counters_of_copies() -> [Row; 4] {
 }
 
 #[rustfmt::skip]
-fn counters() -> [Row; 52] {
+fn counters() -> [Row; 51] {
     [
         ("api_connections", "Connections of clients accepted", None, |c| c.api.connections),
         ("resp_commands", "Commands of Redis clients", None, |c| c.api.commands),
@@ -437,7 +433,6 @@ fn counters() -> [Row; 52] {
         ("wal_batch", "Bytes written to the log", bytes(), |c| log(c, |l| l.batch_bytes)),
         ("wal_records", "Puts and deletes in the log", None, |c| log(c, |l| l.records)),
         ("wal_syncs", "Syncs of the log besides durable writes", None, |c| log(c, |l| l.syncs)),
-        ("wal_compacted", "Log read for compaction", bytes(), |c| log(c, |l| l.compacted_bytes)),
         ("wal_moved", "Live records moved by compaction", bytes(), |c| log(c, |l| l.moved_bytes)),
         ("wal_segments_freed", "Segments freed", None, |c| log(c, |l| l.segments_freed)),
         ("recovery_records", "Records read at start", None, |c| c.recovery.records),
@@ -446,7 +441,7 @@ fn counters() -> [Row; 52] {
 }
 
 #[rustfmt::skip]
-fn gauges() -> [Row; 24] {
+fn gauges() -> [Row; 23] {
     [
         ("store_records", "Records held", None, |c| c.memory.records),
         ("store_tombstones", "Tombstones held", None, |c| c.memory.tombstones),
@@ -473,7 +468,6 @@ fn gauges() -> [Row; 24] {
         ("wal_jobs", "Disk jobs in progress", None, |c| log(c, |l| l.jobs)),
         ("wal_full", "Shards that refuse writes: disk full", None, |c| log(c, is_full)),
         ("wal_failed", "Shards whose log has failed", None, |c| log(c, has_failed)),
-        ("wal_damaged", "Shards that cannot be compacted", None, |c| log(c, is_damaged)),
     ]
 }
 

@@ -78,7 +78,6 @@ struct LogStatus {
     /// not.
     is_writing: bool,
     refusal: Option<String>,
-    damage: Option<String>,
     segments: u64,
     bytes: u64,
     live_bytes: u64,
@@ -87,7 +86,6 @@ struct LogStatus {
     batches: u64,
     records: u64,
     syncs: u64,
-    compacted_bytes: u64,
     moved_bytes: u64,
     segments_freed: u64,
 }
@@ -171,7 +169,6 @@ impl LogStatus {
             fsync: config::show_sync(node.current().config.fsync),
             is_writing: refusal.is_none(),
             refusal,
-            damage: logs().find_map(|log| log.damage.clone()),
             segments: sum(|log| log.segments),
             bytes: sum(|log| log.bytes),
             live_bytes: sum(|log| log.live_bytes),
@@ -180,7 +177,6 @@ impl LogStatus {
             batches: sum(|log| log.batches),
             records: sum(|log| log.records),
             syncs: sum(|log| log.syncs),
-            compacted_bytes: sum(|log| log.compacted_bytes),
             moved_bytes: sum(|log| log.moved_bytes),
             segments_freed: sum(|log| log.segments_freed),
         }

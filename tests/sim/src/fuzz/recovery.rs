@@ -300,7 +300,6 @@ impl Outcome {
         for segment in &start.sealed {
             let name = FileName::Segment(segment.number);
             assert!(!start.leftovers.contains(&name), "{start:?}");
-            assert!(segment.end <= segment.file_bytes, "{start:?}");
             assert!(segment.number < start.next_segment);
         }
     }

@@ -49,7 +49,6 @@ impl Run {
             Phase::Open(report) => {
                 marks.hit_if(Mark::SegmentFreed, report.segments_freed > 0);
                 marks.hit_if(Mark::RecordsMoved, report.moved_bytes > 0);
-                marks.hit_if(Mark::CompactionDamaged, report.damage.is_some());
                 let is_full = matches!(report.refusal, Some(AppendError::Full { .. }));
                 let is_poisoned = matches!(report.refusal, Some(AppendError::Poisoned { .. }));
                 marks.hit_if(Mark::LogFull, is_full);

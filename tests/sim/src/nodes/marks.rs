@@ -22,8 +22,6 @@ pub enum Mark {
     SegmentFreed,
     /// Compaction moved live records.
     RecordsMoved,
-    /// Compaction found a segment that it could not read.
-    CompactionDamaged,
     /// A log refused writes because its disk had failed.
     LogPoisoned,
     /// A log refused writes because its disk was full.
@@ -109,7 +107,7 @@ pub enum Mark {
 
 impl Mark {
     /// All marks, in the order of their declaration.
-    pub const ALL: [Self; 49] = [
+    pub const ALL: [Self; 48] = [
         Self::TornTailCut,
         Self::ManySegmentsRecovered,
         Self::OrderChecked,
@@ -118,7 +116,6 @@ impl Mark {
         Self::RecoveryInterrupted,
         Self::SegmentFreed,
         Self::RecordsMoved,
-        Self::CompactionDamaged,
         Self::LogPoisoned,
         Self::LogFull,
         Self::LogResumed,

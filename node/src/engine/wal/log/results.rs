@@ -4,6 +4,7 @@
 use proto::planted::{self, Bug};
 
 use super::{Log, SEAL_PAUSE, Seal, SealedSegment, State, Tail};
+use crate::engine::store::Segments;
 use crate::engine::wal::batch::Batch;
 use crate::engine::wal::buffer::Buffer;
 use crate::engine::wal::disk::{DiskError, JobId};
@@ -24,30 +25,62 @@ pub(super) struct Round {
 }
 
 impl Log {
-    /// Starts to compact the oldest segment when the size of the sealed segments is more than
-    /// halfway between that of the live records and the bound.
-    pub(super) fn begin_compaction(&mut self) {
+    /// Starts to compact the oldest segments when the size of the sealed segments is more than
+    /// halfway between that of the live records and the bound. The store has so many `records`.
+    pub(super) fn begin_compaction(&mut self, records: u64) {
         if self.compaction.is_active() || self.is_last_named() {
             return;
         }
         let percent = u64::from(self.config.space_percent.max(SPACE_PERCENT_MIN));
         let begin_percent = 100 + (percent - 100) / 2;
         let warranted = self.live_bytes.saturating_mul(begin_percent) / 100;
-        let first = usize::from(planted::is(Bug::TombstoneDropped) && self.sealed.len() > 1);
-        let Some(oldest) = self.sealed.get(first) else {
+        if self.sealed_bytes <= warranted || self.is_futile() {
+            return;
+        }
+        let oldest = self.sealed.iter().skip(self.oldest());
+        let oldest = oldest.take(self.segments_per_pass());
+        let (Some(first), Some(last)) = (oldest.clone().next(), oldest.clone().next_back()) else {
             return;
         };
-        let is_warranted = self.sealed_bytes > warranted && !self.is_futile();
-        if is_warranted && oldest.last <= self.written.min(self.appended) {
-            self.compaction.begin(*oldest);
-            if self.round.segments_left == 0 {
-                self.round = Round {
-                    segments_left: self.sealed.len(),
-                    moved_before: self.compaction.moved_bytes,
-                    ..Round::default()
-                };
-            }
+        if last.last > self.written.min(self.appended) {
+            return;
         }
+        let (segments, numbers) = (oldest.len(), Segments::new(first.number.0, last.number.0));
+        let bytes = oldest.map(|segment| segment.file_bytes).sum();
+        self.compaction.begin(segments, bytes, numbers, records);
+        if self.round.segments_left == 0 {
+            self.round = Round {
+                segments_left: self.sealed.len(),
+                moved_before: self.compaction.moved_bytes,
+                ..Round::default()
+            };
+        }
+    }
+
+    /// The number of segments that are compacted together. A pass looks at all records, so a long
+    /// log needs more of them. But their live records need room before any of them is freed: after
+    /// a full disk the number starts at one again.
+    pub(super) fn segments_per_pass(&self) -> usize {
+        let freed = self.freed_since_full.unwrap_or(usize::MAX);
+        1 + self.sealed.len().min(freed) / PASSES_PER_ROUND
+    }
+
+    /// The place of the oldest segment among the sealed ones.
+    fn oldest(&self) -> usize {
+        usize::from(planted::is(Bug::TombstoneDropped) && self.sealed.len() > 1)
+    }
+
+    /// Frees the oldest segment, which was compacted. Its file is reused if it has the configured
+    /// length, and removed otherwise.
+    pub(super) fn free_oldest(&mut self) {
+        let freed = self.sealed.remove(self.oldest());
+        let freed = freed.expect("a compacted segment is sealed");
+        self.sealed_bytes -= freed.file_bytes;
+        self.freed_since_full = self.freed_since_full.map(|freed| freed + 1);
+        self.end_segment(&freed);
+        let is_of_use = freed.file_bytes == u64::from(self.config.segment_bytes);
+        self.maker
+            .dispose(FileName::Segment(freed.number), is_of_use);
     }
 
     /// Whether the only sealed segment is also the only segment with a name, as after a start. Its
@@ -59,7 +92,7 @@ impl Log {
 
     /// Notes that a segment was compacted. If a round through all segments has freed less than a
     /// third of their bytes, another round would not gain more soon.
-    pub(super) fn end_segment(&mut self, freed: &SealedSegment) {
+    fn end_segment(&mut self, freed: &SealedSegment) {
         let round = &mut self.round;
         round.freed_bytes += freed.file_bytes;
         round.segments_left = round.segments_left.saturating_sub(1);
@@ -78,21 +111,10 @@ impl Log {
             self.sealed_bytes < sealed + change && self.live_bytes + change > live
         })
     }
-
-    /// Reuses the file if it has the configured length, and removes it otherwise.
-    pub(super) fn dispose(&mut self, segment: SealedSegment) {
-        let is_of_use = segment.file_bytes == u64::from(self.config.segment_bytes);
-        self.maker
-            .dispose(FileName::Segment(segment.number), is_of_use);
-    }
-
-    pub(super) fn figures_of_move(&mut self, is_placed: bool, bytes: u64) -> bool {
-        if is_placed {
-            self.compaction.moved_bytes += bytes;
-        }
-        is_placed
-    }
 }
+
+/// The most passes through the store in which compaction gets through a long log.
+const PASSES_PER_ROUND: usize = 16;
 
 /// Least bound of the segments, in per cent of the live records. With less, batches that are not
 /// full would keep compaction busy for ever.
@@ -166,6 +188,8 @@ impl Log {
             return;
         }
         self.state = State::Full(reason);
+        self.freed_since_full = Some(0);
+        self.compaction.cancel_if_large();
         if self.tail.is_made {
             return;
         }
@@ -183,7 +207,7 @@ impl Log {
         self.open = None;
         self.tail = Tail::new(self.tail.plan);
         self.appended = Lsn(from.0.saturating_sub(1));
-        self.compaction.restart();
+        self.compaction.cancel();
         self.drop_from(from, false);
     }
 

@@ -9,6 +9,7 @@ use proto::slot::Slot;
 use proto::version::Version;
 
 use super::*;
+use crate::engine::store::{Origin, StoreLimits};
 use crate::engine::wal::disk::{DiskError, DiskErrorKind, DiskOp};
 use crate::engine::wal::entry::{Commit, Placed};
 use crate::engine::wal::header::SegmentHeader;
@@ -22,7 +23,13 @@ struct Rig {
     names: Vec<&'static str>,
     now_ms: u64,
     room: u64,
-    live: BTreeMap<Key, Version>,
+    /// Gets each record as soon as it is appended.
+    store: Store,
+}
+
+fn empty_store() -> Store {
+    let memory_max = u64::MAX;
+    Store::new(StoreLimits { memory_max }, 1)
 }
 
 impl Rig {
@@ -51,7 +58,7 @@ impl Rig {
             names: Vec::new(),
             now_ms: 0,
             room: u64::MAX,
-            live: BTreeMap::new(),
+            store: empty_store(),
         }
     }
 
@@ -74,22 +81,35 @@ impl Rig {
 
     fn delete(&mut self, key: u8, stamp: u64) -> Result<Lsn, AppendError> {
         let key = Key::from_bytes([key; 32]);
-        self.append(&Record::tombstone(key, version(stamp), 9))
+        self.append(&Record::tombstone(key, version(stamp), 1 << 40))
     }
 
     fn append(&mut self, record: &Record<'_>) -> Result<Lsn, AppendError> {
         let stamp = record.version.stamp;
         let lsn = self.log.append(&Entry::Record(*record), stamp)?;
-        self.live.insert(record.key, record.version);
+        let (probe, origin) = (
+            self.store.probe(&record.key),
+            Origin::new(None, self.log.tail.plan.number.0),
+        );
+        let now = self.now();
+        self.store.put_prepared(probe, record, origin, now).unwrap();
         Ok(lsn)
     }
 
+    /// Writes values to so many `keys` in turn, one in each millisecond.
+    fn overwrite(&mut self, stamps: std::ops::Range<u64>, keys: u64) {
+        for stamp in stamps {
+            self.put(u8::try_from(stamp % keys).unwrap(), stamp, 1000)
+                .unwrap();
+            self.now_ms += 1;
+            self.run();
+            self.committed();
+        }
+    }
+
     fn poll(&mut self) {
-        let (now, live) = (self.now(), &self.live);
-        let live_bytes = live.len() as u64 * 1080;
-        self.log.compact(live_bytes, now, |_, record| {
-            (live.get(&record.key) == Some(&record.version)).then_some(*record)
-        });
+        let now = self.now();
+        self.log.compact(&mut self.store, now, |_, _| false);
         while let Some(job) = self.log.poll_job(now) {
             self.names.push(job.op.name());
             self.jobs.push(job);
@@ -97,7 +117,6 @@ impl Rig {
     }
 
     fn carry_out(&mut self, job: DiskJob) {
-        let mut buffer = None;
         match job.op {
             DiskOp::Create { file } => drop(self.files.insert(file, Vec::new())),
             DiskOp::Zero { file, bytes, .. } if self.room < bytes => {
@@ -129,23 +148,10 @@ impl Rig {
                 self.files.insert(to, bytes);
             }
             DiskOp::Remove { file } => drop(self.files.remove(&file)),
-            DiskOp::Read {
-                file,
-                offset,
-                buffer: mut into,
-            } => {
-                let at = offset as usize;
-                let bytes = into.len();
-                into.as_mut_bytes()
-                    .copy_from_slice(&self.files[&file][at..at + bytes]);
-                buffer = Some(into);
-            }
+            DiskOp::Read { .. } => panic!("an open log reads nothing"),
             DiskOp::Sync { .. } | DiskOp::SyncFolder => {}
         }
-        let bytes = buffer
-            .as_ref()
-            .map_or(1 << 20, |buffer| buffer.len() as u64);
-        self.end(job.id, Ok(bytes), buffer);
+        self.end(job.id, Ok(1 << 20), None);
     }
 
     fn fail(&mut self, id: JobId, kind: DiskErrorKind, reason: &str) {
@@ -404,16 +410,12 @@ fn overwrites_keep_to_the_bound_and_lose_nothing() {
         bytes_max = bytes_max.max(rig.log.report().bytes);
     }
     rig.rest(5_000);
-    let kept = rig.kept();
-    assert!(rig.live.keys().all(|key| kept.contains(&key.as_bytes()[0])));
+    assert_eq!(rig.kept(), (0..200).collect());
     let bound = 200 * 1080 * 2 + 2 * u64::from(SEGMENT_BYTES_MIN);
     assert!(bytes_max <= bound, "{bytes_max} of {bound} bytes");
     let report = rig.log.report();
-    assert!(
-        report.segments_freed > 50 && report.damage.is_none(),
-        "{report:?}"
-    );
-    assert!(rig.names.contains(&"rename") && rig.names.contains(&"read"));
+    assert!(report.segments_freed > 50, "{report:?}");
+    assert!(rig.names.contains(&"rename"));
     let made = rig.names.iter().filter(|name| **name == "create").count();
     let removed = rig.names.iter().filter(|name| **name == "remove").count();
     assert!(
@@ -422,7 +424,7 @@ fn overwrites_keep_to_the_bound_and_lose_nothing() {
     );
 }
 
-/// Long records have batches of their own, which are longer than what compaction reads at a time.
+/// Long records have batches of their own, which are longer than a step of compaction.
 #[test]
 fn long_records_are_moved_like_others() {
     let mut rig = Rig::with(SyncPolicy::Always, SEGMENT_BYTES_ANY);
@@ -446,7 +448,6 @@ fn long_records_are_moved_like_others() {
     rig.rest(5_000);
     let report = rig.log.report();
     assert!(report.segments_freed > 20, "{report:?}");
-    assert_eq!(report.damage, None);
     assert_eq!(rig.kept(), (0..=5).collect());
     let too_long = Rig::made(SyncPolicy::Always).put(1, 1, 62_000);
     assert!(
@@ -467,78 +468,45 @@ fn compaction_keeps_live_tombstones_and_leaves_dropped_slots_behind() {
     let has = |rig: &Rig, key| rig.records().iter().any(|record| record.1 == key);
     assert!(has(&rig, 201) && has(&rig, 202) && has(&rig, u8::MAX));
     // The store has forgotten one of them.
-    rig.live.remove(&Key::from_bytes([202; 32]));
-    for stamp in 1..2_000 {
-        rig.put(u8::try_from(stamp % 50).unwrap(), stamp, 1000)
-            .unwrap();
-        rig.now_ms += 1;
-        rig.run();
-        rig.committed();
-    }
+    rig.store.remove(&Key::from_bytes([202; 32]), 0);
+    rig.overwrite(1..2_000, 50);
     assert!(rig.log.report().segments_freed > 10);
     assert!(has(&rig, 201) && !has(&rig, 202) && !has(&rig, u8::MAX));
 }
 
 #[test]
-fn the_next_keys_are_those_that_compaction_examines() {
+fn a_damaged_segment_is_replaced_by_the_records_in_memory() {
     let mut rig = Rig::made(SyncPolicy::Always);
-    let mut next = Vec::new();
-    let mut stamp = 0;
-    while next.is_empty() {
-        stamp += 1;
-        rig.put(u8::try_from(stamp % 50).unwrap(), stamp, 1000)
-            .unwrap();
-        rig.now_ms += 1;
-        rig.poll();
-        while next.is_empty() && !rig.jobs.is_empty() {
-            let job = rig.jobs.remove(0);
-            rig.carry_out(job);
-            // Compaction has just read a part of a segment if there are any.
-            next = rig.log.next_keys().collect();
-            if next.is_empty() {
-                rig.poll();
-            }
-        }
-        rig.committed();
-    }
-    let mut examined = Vec::new();
-    rig.log.compact(1, Now::at_ms(rig.now_ms + 1), |_, record| {
-        examined.push(record.key);
-        None
-    });
-    assert_eq!(examined[..3], next[..3]);
-    rig.log.handle_loss("the folder is gone");
-    assert_eq!(rig.log.next_keys().count(), 0);
+    rig.put(200, 1, 1000).unwrap();
+    rig.run();
+    let first = FileName::Segment(rig.log.tail.plan.number);
+    rig.files.get_mut(&first).unwrap()[BLOCK_BYTES..].fill(0);
+    assert!(!rig.kept().contains(&200));
+    rig.overwrite(1..500, 20);
+    assert!(rig.kept().contains(&200) && !rig.files.contains_key(&first));
 }
 
-/// Regression: a flipped bit in the last block of a segment's last batch was taken for padding, and
-/// the segment was freed although live records were in it.
 #[test]
-fn a_segment_whose_last_record_reads_wrong_is_not_given_back() {
+fn a_long_log_is_compacted_several_segments_at_a_time_and_reuses_them() {
     let mut rig = Rig::made(SyncPolicy::Always);
-    let mut stamp = 0;
-    while rig.log.sealed.len() < 3 {
-        stamp += 1;
-        rig.put(u8::try_from(stamp).unwrap(), stamp, 1000).unwrap();
-        if stamp % 3 == 0 {
-            rig.run();
-            rig.committed();
-        }
-        assert_eq!(rig.log.report().segments_freed, 0, "all records are live");
+    let mut freed_max = 0;
+    for stamp in 1..4_000 {
+        let before = rig.log.report().segments_freed;
+        let key = u8::try_from(stamp * stamp / 7 % 250).unwrap();
+        rig.put(key, stamp, 12_000).unwrap();
+        rig.run();
+        freed_max = freed_max.max(rig.log.report().segments_freed - before);
     }
-    let oldest = rig.log.sealed[0];
-    let name = FileName::Segment(oldest.number);
-    let file = rig.files.get_mut(&name).unwrap();
-    let end = usize::try_from(oldest.end).unwrap();
-    let last = file[..end].iter().rposition(|byte| *byte != 0).unwrap();
-    file[last] ^= 1;
-    // Most of the segment is dead now, so that compaction has to begin.
-    rig.live.retain(|key, _| key.as_bytes()[0] % 16 == 1);
-    for _ in 0..200 {
-        rig.rest(5);
-    }
-    assert!(rig.log.report().damage.is_some(), "{:?}", rig.log.report());
-    assert!(rig.files.contains_key(&name), "the segment was freed");
+    let report = rig.log.report();
+    assert!(freed_max > 3, "{freed_max}");
+    let bound = 2 * report.live_bytes + 3 * u64::from(SEGMENT_BYTES_MIN);
+    assert!(report.bytes <= bound, "{report:?}");
+    assert_eq!(rig.kept().len() as u64, rig.store.len());
+    let removed = rig.names.iter().filter(|name| **name == "remove").count();
+    assert!(
+        (removed as u64) < report.segments_freed / 10,
+        "{removed} of {report:?}"
+    );
 }
 
 /// Found by simulation. After a start on one segment whose records were all dead, that segment was
@@ -552,10 +520,8 @@ fn a_folder_always_has_a_segment_with_a_name() {
     let (tail, last) = (&rig.log.tail, rig.log.appended);
     let only = SealedSegment {
         number: tail.plan.number,
-        salt: tail.plan.salt,
         first: Lsn(1),
         last,
-        end: tail.offset,
         file_bytes: u64::from(SEGMENT_BYTES_MIN),
     };
     let start = LogStart {
@@ -568,7 +534,7 @@ fn a_folder_always_has_a_segment_with_a_name() {
     };
     let name = FileName::Segment(only.number);
     rig.files.retain(|file, _| *file == name);
-    rig.live.clear();
+    rig.store = empty_store();
     rig.log = Log::new(rig.log.config, start, rig.now());
     for _ in 0..200 {
         rig.now_ms += 5;

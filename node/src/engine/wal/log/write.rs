@@ -1,6 +1,6 @@
 //! Fills batches and chooses the next job for the disk: first writes of batches, then syncs, then
-//! segments that will be needed, then the reads of compaction. A batch gets its place before its
-//! segment is ready, because its checksums depend on the segment.
+//! segments that will be needed. A batch gets its place before its segment is ready, because its
+//! checksums depend on the segment.
 
 use proto::planted::{self, Bug};
 
@@ -36,6 +36,8 @@ impl Log {
         if is_callers {
             open.mark();
             self.figures.records += 1;
+        } else {
+            open.moved_bytes += bytes as u64;
         }
         self.appended = open.push(entry);
         self.seal = Seal::At(self.now + SEAL_PAUSE);
@@ -122,10 +124,8 @@ impl Log {
             self.sealed_bytes += u64::from(self.config.segment_bytes);
             self.sealed.push_back(SealedSegment {
                 number: old.plan.number,
-                salt: old.plan.salt,
                 first,
                 last,
-                end: old.offset,
                 file_bytes: u64::from(self.config.segment_bytes),
             });
         }
@@ -142,7 +142,7 @@ impl Log {
         self.tail.offset += bytes;
         let first = self.tail.records.map_or(batch.first, |(first, _)| first);
         self.tail.records = Some((first, batch.last));
-        self.unpaid_bytes += bytes;
+        self.unpaid_bytes += bytes - batch.moved_bytes;
         batch.close(self.durable, self.stamp);
         self.figures.batches += 1;
         self.figures.batch_bytes += bytes;
@@ -281,16 +281,8 @@ impl Log {
         }
         match self.spares.iter().find(|spare| !spare.is_made) {
             Some(spare) => self.maker.make(spare.plan),
-            None => self.maker.tidy(),
+            // A pass of compaction frees several segments at once. They are reused one by one.
+            None => self.maker.tidy(self.segments_per_pass() - 1),
         }
-    }
-
-    pub(super) fn poll_read(&mut self, id: JobId) -> Option<DiskOp> {
-        if self.is_closing {
-            return None;
-        }
-        let op = self.compaction.poll_op()?;
-        self.jobs.reader = Some(id);
-        Some(op)
     }
 }

@@ -64,10 +64,8 @@ impl Segment {
     pub(super) fn seal(&self, counted: Counted) -> SealedSegment {
         SealedSegment {
             number: self.head.number,
-            salt: self.head.header.map_or(0, |header| header.salt),
             first: counted.first,
             last: counted.last,
-            end: self.end(),
             file_bytes: self.head.file_bytes,
         }
     }

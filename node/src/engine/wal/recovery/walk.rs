@@ -40,6 +40,7 @@ pub(super) struct Walk {
 /// The state of the walk within one segment.
 struct Place<'a> {
     index: usize,
+    number: SegmentNumber,
     limit: Lsn,
     is_recycled: bool,
     bytes: &'a [u8],
@@ -50,13 +51,13 @@ struct Place<'a> {
     /// First byte after the last valid record.
     valid_end: u64,
     /// Entries that count and are not handed on yet.
-    group: Vec<(Lsn, Entry<'a>)>,
+    group: Vec<Entry<'a>>,
 }
 
 /// Receives the entries that count, except commit records.
-pub(super) trait Sink: FnMut(&[(Lsn, Entry<'_>)]) -> Result<(), String> {}
+pub(super) trait Sink: FnMut(SegmentNumber, &[Entry<'_>]) -> Result<(), String> {}
 
-impl<F: FnMut(&[(Lsn, Entry<'_>)]) -> Result<(), String>> Sink for F {}
+impl<F: FnMut(SegmentNumber, &[Entry<'_>]) -> Result<(), String>> Sink for F {}
 
 impl Walk {
     pub(super) fn new(is_salvage: bool) -> Self {
@@ -164,6 +165,7 @@ impl Walk {
         }
         let mut place = Place {
             index,
+            number: segment.head.number,
             limit: segment.limit,
             is_recycled: header.is_recycled,
             bytes,
@@ -224,7 +226,7 @@ impl Walk {
             return Ok(());
         }
         self.report.records += 1;
-        place.group.push((placed.lsn, placed.entry));
+        place.group.push(placed.entry);
         if place.group.len() == GROUP_ENTRIES {
             place.hand_on(sink)?;
         }
@@ -516,7 +518,7 @@ impl Walk {
 
 impl Place<'_> {
     fn hand_on(&mut self, sink: &mut impl Sink) -> Result<(), RecoveryError> {
-        let taken = sink(&self.group);
+        let taken = sink(self.number, &self.group);
         self.group.clear();
         taken.map_err(|reason| RecoveryError::Memory { reason })
     }

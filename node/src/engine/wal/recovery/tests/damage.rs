@@ -62,13 +62,8 @@ fn walk_all(
     let read: Vec<usize> = walk.lengths().map(|(index, _)| index).collect();
     for (index, bytes) in files.values().enumerate() {
         if read.contains(&index) {
-            walk.read(index, bytes, &mut |entries: &[(Lsn, Entry<'_>)]| {
-                puts.extend(
-                    entries
-                        .iter()
-                        .map(|(_, entry)| entry)
-                        .map(|entry| origin(entry).0),
-                );
+            walk.read(index, bytes, &mut |_, entries: &[Entry<'_>]| {
+                puts.extend(entries.iter().map(|entry| origin(entry).0));
                 Ok(())
             })?;
         } else {

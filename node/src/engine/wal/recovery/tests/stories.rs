@@ -39,7 +39,6 @@ fn all_that_was_written_comes_back_in_order() {
     assert!(!outcome.is_noticed(), "{:?}", outcome.report);
     let start = outcome.start.unwrap();
     assert_eq!(start.next_segment, SegmentNumber(4));
-    assert_eq!(start.sealed[0].end, 5 * BLOCK as u64);
     assert_eq!(start.sealed[0].file_bytes, 16 * BLOCK as u64);
     assert_eq!(start.stamp, 20 << 20, "of the last commit record");
     assert_eq!(outcome.report.records, 12);
@@ -110,7 +109,7 @@ fn the_records_before_a_tear_count() {
     assert_eq!(outcome.puts, [2, 3, 5, 6, 7]);
     assert_eq!(outcome.next_lsn(), 8);
     assert!(outcome.report.torn_bytes > 0);
-    assert_eq!(outcome.start.unwrap().sealed[0].end, 3 * BLOCK as u64);
+    assert_eq!(outcome.start.unwrap().sealed.len(), 1);
 }
 
 #[test]
