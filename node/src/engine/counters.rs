@@ -127,6 +127,13 @@ impl Counters {
         histogram.record(now.mono.saturating_sub(terms.since));
     }
 
+    /// The same for the answer to a lookup.
+    pub(super) fn count_lookup_answer(&mut self, terms: &Terms, is_failed: bool, now: Now) {
+        self.failed_requests += u64::from(is_failed);
+        let latency = now.mono.saturating_sub(terms.since);
+        self.latencies.lookups.record(latency);
+    }
+
     /// Counts a lookup that has ended.
     pub(super) fn count_lookup(&mut self, result: &LookupResult) {
         match result {

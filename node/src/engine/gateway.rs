@@ -572,9 +572,7 @@ impl Gateway {
         if let Task::Request(request) = operation.task {
             counters.count_answer(&terms, request.is_write(), is_failed, now);
         } else {
-            counters.failed_requests += u64::from(is_failed);
-            let latency = now.mono.saturating_sub(terms.since);
-            counters.latencies.lookups.record(latency);
+            counters.count_lookup_answer(&terms, is_failed, now);
         }
         Some((terms.asker, terms.settle(answer)))
     }
