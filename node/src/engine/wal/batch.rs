@@ -2,7 +2,7 @@
 //! because the checksums of its records depend on the segment.
 
 use super::buffer::{BLOCK_BYTES, Buffer};
-use super::entry::{COMMIT_BYTES, Commit, Entry, Placed};
+use super::entry::{COMMIT_BYTES, Commit, Entry, Placed, seal_all};
 use super::names::{FileName, Lsn, SegmentNumber};
 use crate::engine::store::record::Record;
 
@@ -53,7 +53,7 @@ impl Batch {
     ) -> Self {
         buffer.clear();
         let buffer_bytes = buffer.room();
-        buffer.extend(&Commit::default().encode(first, place.salt));
+        buffer.extend(&[0; COMMIT_BYTES]);
         starts.clear();
         Self {
             place,
@@ -72,19 +72,21 @@ impl Batch {
     }
 
     /// Adds a record and returns its lsn. The caller has checked that there is room.
+    #[inline(always)]
     pub(super) fn push(&mut self, entry: &Entry<'_>) -> Lsn {
         self.last = self.last.next();
-        entry.encode(self.last, self.place.salt, &mut self.buffer);
+        entry.encode_unsealed(self.last, &mut self.buffer);
         self.last
     }
 
     /// Notes that a caller appended the next record, not compaction.
+    #[inline(always)]
     pub(super) fn mark(&mut self) {
         let start = u32::try_from(self.buffer.len()).expect("batches are small");
         self.starts.push(start);
     }
 
-    /// Pads the batch to the end of its last block and completes its commit record.
+    /// Pads the batch to the end of its last block, and adds its commit record and the checksums.
     pub(super) fn close(&mut self, durable: Lsn, stamp: u64) {
         self.buffer.pad();
         let batch_bytes = u32::try_from(self.buffer.len()).expect("batches are small");
@@ -93,8 +95,9 @@ impl Batch {
             stamp,
             batch_bytes,
         };
-        let record = commit.encode(self.first, self.place.salt);
-        self.buffer.as_mut_bytes()[..COMMIT_BYTES].copy_from_slice(&record);
+        let bytes = self.buffer.as_mut_bytes();
+        bytes[..COMMIT_BYTES].copy_from_slice(&commit.unsealed(self.first));
+        seal_all(bytes, self.place.salt);
     }
 
     /// Bytes of the batch on the disk.
@@ -134,10 +137,13 @@ impl Batch {
     /// moved.
     pub fn entries(&self) -> impl ExactSizeIterator<Item = Placed<'_>> {
         let bytes = self.buffer.as_bytes();
-        self.starts.iter().map(move |start| {
-            let record = bytes.get(*start as usize..).unwrap_or(&[]);
-            Entry::decode_trusted(record).expect("a batch contains valid records")
-        })
+        self.starts.iter().map(
+            #[inline(always)]
+            move |start| {
+                let record = bytes.get(*start as usize..).unwrap_or(&[]);
+                Entry::decode_trusted(record).expect("a batch contains valid records")
+            },
+        )
     }
 }
 

@@ -83,6 +83,7 @@ impl Buffer {
     }
 
     /// Appends `bytes`, which must fit into [`Buffer::room`].
+    #[inline]
     pub fn extend(&mut self, bytes: &[u8]) {
         assert!(
             bytes.len() <= self.room(),
@@ -92,6 +93,7 @@ impl Buffer {
     }
 
     /// Sets the length to `bytes`, which must be within the capacity. Added bytes are zeros.
+    #[inline]
     pub fn resize(&mut self, bytes: usize) {
         assert!(
             bytes <= self.capacity,

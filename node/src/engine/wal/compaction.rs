@@ -41,7 +41,7 @@ struct Pass {
     upto: Option<Lsn>,
 }
 
-/// What the log has done with a live record.
+/// The result of an attempt to move a live record.
 pub(super) enum Move {
     /// It has appended the record to this segment.
     Done(SegmentNumber),
@@ -65,7 +65,7 @@ impl Compaction {
     }
 
     /// Starts to compact the oldest `segments`, which have `bytes` together and these `numbers`.
-    /// The store has so many `records`.
+    /// `records` is the number of records in the store.
     pub(super) fn begin(&mut self, segments: usize, bytes: u64, numbers: Segments, records: u64) {
         self.pass = Some(Pass {
             segments,
@@ -77,15 +77,17 @@ impl Compaction {
         });
     }
 
-    /// Gives up the pass, because it has skipped records for writes that were then dropped.
+    /// Gives up the pass. The records that it has moved stay moved: they are only appended to
+    /// segments that are ready, and a full disk drops nothing of those.
     pub(super) fn cancel(&mut self) {
         self.pass = None;
     }
 
-    /// Gives up the pass if it is one for several segments, because the disk may have room for the
-    /// records of only one.
-    pub(super) fn cancel_if_large(&mut self) {
-        self.pass.take_if(|pass| pass.segments > 1);
+    /// Whether records of several segments are being moved. None of these is freed before all
+    /// records are moved, so such a pass must leave room for one that serves a single segment.
+    pub(super) fn is_large(&self) -> bool {
+        let is_large = |pass: &Pass| pass.segments > 1 && pass.upto.is_none();
+        self.pass.as_ref().is_some_and(is_large)
     }
 
     /// Adds to the work that is due: by the bytes that callers have appended, and by time.

@@ -6,7 +6,8 @@ use proto::limits::VALUE_BYTES_MAX;
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::version::Version;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::const_xxh3::const_custom_default_secret;
+use xxhash_rust::xxh3::{xxh3_64_with_secret, xxh3_64_with_seed};
 
 use super::buffer::Buffer;
 use super::names::Lsn;
@@ -132,14 +133,21 @@ impl<'a> Entry<'a> {
 
     /// Appends the entry and its padding to `out`, which must have room for them.
     pub fn encode(&self, lsn: Lsn, salt: u64, out: &mut Buffer) {
+        let at = out.len();
+        self.encode_unsealed(lsn, out);
+        seal_all(&mut out.as_mut_bytes()[at..], salt);
+    }
+
+    /// The same without the checksum, which [`seal_all`] adds.
+    #[inline(always)]
+    pub(super) fn encode_unsealed(&self, lsn: Lsn, out: &mut Buffer) {
         let record = match self {
-            Self::Commit(commit) => return out.extend(&commit.encode(lsn, salt)),
+            Self::Commit(commit) => return out.extend(&commit.unsealed(lsn)),
             Self::DroppedSlot(slot) => {
                 let mut entry = [0; DROPPED_SLOT_BYTES];
                 let head = entry_head([KIND_DROPPED_SLOT, 0], DROPPED_SLOT_BYTES, lsn);
                 entry[..HEAD_BYTES].copy_from_slice(&head);
                 entry[HEAD_BYTES..HEAD_BYTES + 2].copy_from_slice(&slot.number().to_le_bytes());
-                seal(&mut entry, salt);
                 return out.extend(&entry);
             }
             Self::Record(record) => record,
@@ -147,19 +155,21 @@ impl<'a> Entry<'a> {
         let (at, length) = (out.len(), self.length());
         let has_end = record.end_ms != record.expiry_ms;
         let flags = if record.value.is_none() { TOMBSTONE } else { 0 } | u8::from(has_end) << 1;
-        let mut head = [0; RECORD_BYTES];
+        out.resize(at + RECORD_BYTES);
+        let head = out.as_mut_bytes().last_chunk_mut::<RECORD_BYTES>();
+        let head = head.expect("the buffer has grown by a head");
         head[..HEAD_BYTES].copy_from_slice(&entry_head([KIND_RECORD, flags], length, lsn));
         head[24..32].copy_from_slice(&record.version.stamp.to_le_bytes());
         head[32..40].copy_from_slice(&record.version.source.to_le_bytes());
         head[40..48].copy_from_slice(&record.expiry_ms.to_le_bytes());
         head[48..].copy_from_slice(record.key.as_bytes());
-        out.extend(&head);
         if has_end {
             out.extend(&record.end_ms.to_le_bytes());
         }
         out.extend(record.value.unwrap_or(&[]));
-        out.resize(at + length.next_multiple_of(ALIGN_BYTES));
-        seal(&mut out.as_mut_bytes()[at..at + length], salt);
+        if !length.is_multiple_of(ALIGN_BYTES) {
+            out.resize(at + length.next_multiple_of(ALIGN_BYTES));
+        }
     }
 
     /// Bytes of the entry in a log, with its padding.
@@ -188,16 +198,14 @@ impl<'a> Entry<'a> {
 }
 
 impl Commit {
-    /// The record's bytes, which need no padding.
-    #[must_use]
-    pub fn encode(&self, lsn: Lsn, salt: u64) -> [u8; COMMIT_BYTES] {
+    /// The record's bytes without the checksum. They need no padding.
+    pub(super) fn unsealed(&self, lsn: Lsn) -> [u8; COMMIT_BYTES] {
         let mut record = [0; COMMIT_BYTES];
         let head = entry_head([KIND_COMMIT, 0], COMMIT_BYTES, lsn);
         record[..HEAD_BYTES].copy_from_slice(&head);
         record[24..32].copy_from_slice(&self.durable.0.to_le_bytes());
         record[32..40].copy_from_slice(&self.stamp.to_le_bytes());
         record[40..44].copy_from_slice(&self.batch_bytes.to_le_bytes());
-        seal(&mut record, salt);
         record
     }
 }
@@ -212,11 +220,22 @@ fn entry_head([kind, flags]: [u8; 2], length: usize, lsn: Lsn) -> [u8; HEAD_BYTE
     head
 }
 
-/// Writes the checksum of an entry whose other fields are complete.
-fn seal(record: &mut [u8], salt: u64) {
-    let covered = checked(record).expect("a record has a head");
-    let checksum = xxh3_64_with_seed(covered, salt);
-    record[..8].copy_from_slice(&checksum.to_le_bytes());
+/// Writes the checksums of the entries in `bytes`, whose other fields are complete. That is faster
+/// for many at once: the processor stalls when it hashes bytes that it has just stored.
+pub(super) fn seal_all(mut bytes: &mut [u8], salt: u64) {
+    let mut secret = None;
+    while let Some(length) = length_at(bytes) {
+        let (entry, rest) = bytes.split_at_mut(length.next_multiple_of(ALIGN_BYTES));
+        let covered = checked(&entry[..length]).expect("an entry has a head");
+        let checksum = if covered.len() <= SEEDED_BYTES_MAX {
+            xxh3_64_with_seed(covered, salt)
+        } else {
+            let secret = secret.get_or_insert_with(|| const_custom_default_secret(salt));
+            xxh3_64_with_secret(covered, secret)
+        };
+        entry[..8].copy_from_slice(&checksum.to_le_bytes());
+        bytes = rest;
+    }
 }
 
 /// The part of an entry that its checksum covers.
@@ -298,11 +317,26 @@ pub(super) const DROPPED_SLOT_BYTES: usize = COMMIT_BYTES;
 
 const HEAD_BYTES: usize = 24;
 
+/// XXH3 derives a secret from its seed for each input that is longer than this.
+const SEEDED_BYTES_MAX: usize = 240;
+
 const _: () = assert!(RECORD_BYTES == 80 && COMMIT_BYTES == 48);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn values_of_all_lengths_get_the_checksum_that_is_checked() {
+        let (value, key) = ([5; 2_000], Key::from_bytes([1; KEY_BYTES]));
+        for (length, salt) in (0..value.len()).zip([0, 11, u64::MAX].into_iter().cycle()) {
+            let entry = Entry::Record(Record::new(key, Version::default(), 0, &value[..length]));
+            let mut bytes = Buffer::with_capacity(entry.padded_bytes());
+            entry.encode(Lsn(9), salt, &mut bytes);
+            let decoded = Entry::decode(bytes.as_bytes(), salt);
+            assert_eq!(decoded.map(|placed| placed.entry), Some(entry));
+        }
+    }
 
     fn entries() -> [Entry<'static>; 5] {
         let version = Version {

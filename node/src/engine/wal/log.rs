@@ -256,10 +256,11 @@ impl Log {
     /// Appends an entry to the open batch. `stamp` is the greatest version stamp given or seen so
     /// far. On a full disk a delete is accepted as long as a segment has room for it, because
     /// deletes are what frees space.
+    #[inline(always)]
     pub fn append(&mut self, entry: &Entry<'_>, stamp: u64) -> Result<Lsn, AppendError> {
-        let is_delete = entry.is_delete();
-        if let Some(refusal) = self.refusal()
-            && !(is_delete && matches!(refusal, AppendError::Full { .. }))
+        if !matches!(self.state, State::Open)
+            && let Some(refusal) = self.refusal()
+            && !(entry.is_delete() && self.is_full())
         {
             return Err(refusal);
         }
@@ -395,9 +396,13 @@ impl Log {
             return;
         }
         let mut compaction = std::mem::take(&mut self.compaction);
+        let is_large = compaction.is_large();
         let is_over = compaction.step(store, now.wall_ms, |store, record| {
             if is_replaced(store, &record.key) {
                 return Move::Needless;
+            }
+            if is_large && !self.has_all_spares() {
+                return Move::Blocked;
             }
             let pushed = self.push(&Entry::Record(*record), false);
             pushed.map_or(Move::Blocked, |_| Move::Done(self.tail.plan.number))
@@ -406,8 +411,10 @@ impl Log {
             compaction.drain(self.appended);
         }
         self.compaction = compaction;
-        for _ in 0..self.compaction.poll_freed(self.durable) {
-            self.free_oldest();
+        let freed = self.compaction.poll_freed(self.durable);
+        if freed > 0 {
+            self.free_oldest(freed);
+            self.begin_compaction(records);
         }
     }
 

@@ -114,7 +114,7 @@ impl Maker {
 
     /// Whether the names found at the start are durable.
     pub(super) fn is_settled(&self) -> bool {
-        self.step != Step::Settling
+        !matches!(self.step, Step::Settling)
     }
 
     /// Starts to prepare `plan`, unless another step is in progress. Rubbish is removed before an

@@ -3,7 +3,7 @@
 
 use proto::planted::{self, Bug};
 
-use super::{Log, SEAL_PAUSE, Seal, SealedSegment, State, Tail};
+use super::{Log, SEAL_PAUSE, Seal, State, Tail};
 use crate::engine::store::Segments;
 use crate::engine::wal::batch::Batch;
 use crate::engine::wal::buffer::Buffer;
@@ -26,7 +26,8 @@ pub(super) struct Round {
 
 impl Log {
     /// Starts to compact the oldest segments when the size of the sealed segments is more than
-    /// halfway between that of the live records and the bound. The store has so many `records`.
+    /// halfway between that of the live records and the bound.
+    /// `records` is the number of records in the store.
     pub(super) fn begin_compaction(&mut self, records: u64) {
         if self.compaction.is_active() || self.is_last_named() {
             return;
@@ -70,17 +71,19 @@ impl Log {
         usize::from(planted::is(Bug::TombstoneDropped) && self.sealed.len() > 1)
     }
 
-    /// Frees the oldest segment, which was compacted. Its file is reused if it has the configured
+    /// Frees the oldest `segments`, which were compacted. A file is reused if it has the configured
     /// length, and removed otherwise.
-    pub(super) fn free_oldest(&mut self) {
-        let freed = self.sealed.remove(self.oldest());
-        let freed = freed.expect("a compacted segment is sealed");
-        self.sealed_bytes -= freed.file_bytes;
-        self.freed_since_full = self.freed_since_full.map(|freed| freed + 1);
-        self.end_segment(&freed);
-        let is_of_use = freed.file_bytes == u64::from(self.config.segment_bytes);
-        self.maker
-            .dispose(FileName::Segment(freed.number), is_of_use);
+    pub(super) fn free_oldest(&mut self, segments: usize) {
+        let first = self.oldest();
+        for freed in self.sealed.drain(first..first + segments) {
+            self.sealed_bytes -= freed.file_bytes;
+            self.round.freed_bytes += freed.file_bytes;
+            let is_of_use = freed.file_bytes == u64::from(self.config.segment_bytes);
+            self.maker
+                .dispose(FileName::Segment(freed.number), is_of_use);
+        }
+        self.freed_since_full = self.freed_since_full.map(|freed| freed + segments);
+        self.end_pass(segments);
     }
 
     /// Whether the only sealed segment is also the only segment with a name, as after a start. Its
@@ -90,12 +93,11 @@ impl Log {
         self.sealed.len() == 1 && !self.tail.is_made
     }
 
-    /// Notes that a segment was compacted. If a round through all segments has freed less than a
+    /// Notes that `segments` were compacted. If a round through all segments has freed less than a
     /// third of their bytes, another round would not gain more soon.
-    fn end_segment(&mut self, freed: &SealedSegment) {
+    fn end_pass(&mut self, segments: usize) {
         let round = &mut self.round;
-        round.freed_bytes += freed.file_bytes;
-        round.segments_left = round.segments_left.saturating_sub(1);
+        round.segments_left = round.segments_left.saturating_sub(segments);
         let moved = self.compaction.moved_bytes - round.moved_before;
         if round.segments_left == 0 && moved > round.freed_bytes / 3 * 2 {
             round.futile_at = Some((self.sealed_bytes, self.live_bytes));
@@ -189,7 +191,9 @@ impl Log {
         }
         self.state = State::Full(reason);
         self.freed_since_full = Some(0);
-        self.compaction.cancel_if_large();
+        if self.compaction.is_large() {
+            self.compaction.cancel();
+        }
         if self.tail.is_made {
             return;
         }
@@ -207,6 +211,7 @@ impl Log {
         self.open = None;
         self.tail = Tail::new(self.tail.plan);
         self.appended = Lsn(from.0.saturating_sub(1));
+        // Compaction has skipped the records that the dropped writes would have replaced.
         self.compaction.cancel();
         self.drop_from(from, false);
     }

@@ -23,6 +23,7 @@ struct Rig {
     names: Vec<&'static str>,
     now_ms: u64,
     room: u64,
+    files_max: usize,
     /// Gets each record as soon as it is appended.
     store: Store,
 }
@@ -58,6 +59,7 @@ impl Rig {
             names: Vec::new(),
             now_ms: 0,
             room: u64::MAX,
+            files_max: usize::MAX,
             store: empty_store(),
         }
     }
@@ -119,7 +121,9 @@ impl Rig {
     fn carry_out(&mut self, job: DiskJob) {
         match job.op {
             DiskOp::Create { file } => drop(self.files.insert(file, Vec::new())),
-            DiskOp::Zero { file, bytes, .. } if self.room < bytes => {
+            DiskOp::Zero { file, bytes, .. }
+                if self.room < bytes || self.files.len() > self.files_max =>
+            {
                 return self.fail(job.id, DiskErrorKind::Full, &file.to_string());
             }
             DiskOp::Zero {
@@ -506,6 +510,33 @@ fn a_long_log_is_compacted_several_segments_at_a_time_and_reuses_them() {
     assert!(
         (removed as u64) < report.segments_freed / 10,
         "{removed} of {report:?}"
+    );
+}
+
+/// A pass for several segments once used up the disk before it had freed any of them.
+#[test]
+fn a_long_log_of_live_records_is_compacted_on_a_disk_with_little_room() {
+    let mut rig = Rig::made(SyncPolicy::Always);
+    let put = |rig: &mut Rig, number: u64, stamp| {
+        let key = Key::from_name(number.to_string());
+        let appended = rig.append(&Record::new(key, version(stamp), 0, &[1; 3_900]));
+        rig.rest(1);
+        appended
+    };
+    for number in 0..4_500 {
+        put(&mut rig, number, 1).unwrap();
+    }
+    let mut stamps = 2..;
+    while !rig.log.compaction.is_active() {
+        put(&mut rig, 0, stamps.next().unwrap()).unwrap();
+    }
+    assert!(rig.log.compaction.is_large());
+    rig.files_max = rig.files.len() + 4;
+    (0..20_000).for_each(|_| rig.rest(1));
+    let report = rig.log.report();
+    assert!(
+        report.segments_freed > 300 && report.refusal.is_none(),
+        "{report:?}"
     );
 }
 

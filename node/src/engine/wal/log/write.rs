@@ -18,6 +18,7 @@ use crate::engine::wal::settings::SyncPolicy;
 impl Log {
     /// Adds a record to the open batch and returns its lsn. `is_callers` is false for a record that
     /// compaction moves.
+    #[inline(always)]
     pub(super) fn push(&mut self, entry: &Entry<'_>, is_callers: bool) -> Result<Lsn, AppendError> {
         let bytes = entry.padded_bytes();
         if !is_callers && !self.may_move(bytes) {
@@ -40,7 +41,6 @@ impl Log {
             open.moved_bytes += bytes as u64;
         }
         self.appended = open.push(entry);
-        self.seal = Seal::At(self.now + SEAL_PAUSE);
         Ok(self.appended)
     }
 
@@ -73,7 +73,15 @@ impl Log {
         self.tail.is_made && (has_spare || end <= segment_bytes)
     }
 
+    /// Whether all segments are ready that may be prepared ahead of their use.
+    pub(super) fn has_all_spares(&self) -> bool {
+        self.spares
+            .get(SPARES_MAX - 1)
+            .is_some_and(|spare| spare.is_made)
+    }
+
     /// Opens a batch with room for `bytes` at the end of the log.
+    #[inline(never)]
     pub(super) fn open_batch(&mut self, bytes: usize) -> Result<(), AppendError> {
         let needed = batch_bytes(bytes);
         let segment_bytes = u64::from(self.config.segment_bytes);
@@ -102,6 +110,7 @@ impl Log {
         let first = self.appended.next();
         self.open = Some(Batch::open(self.tail.place(), first, room, memory));
         self.appended = first;
+        self.seal = Seal::At(self.now + SEAL_PAUSE);
         Ok(())
     }
 
@@ -133,6 +142,7 @@ impl Log {
     }
 
     /// Completes the open batch, which then waits for a place in flight.
+    #[inline(never)]
     pub(super) fn close_batch(&mut self) {
         let Some(mut batch) = self.open.take() else {
             return;
@@ -269,11 +279,11 @@ impl Log {
         // Compaction will soon free a segment, and to reuse that costs less than to create a new
         // one.
         let may_wait = self.compaction.is_active() && self.tail.offset < half && !self.is_full();
-        let has_free = self.maker.has_free();
+        let wants_all = self.maker.has_free() || self.compaction.is_large();
         let needs_spare = match self.spares.front() {
-            None => has_free || !may_wait,
+            None => wants_all || !may_wait,
             // Compaction often frees two segments soon after each other, and then none for a while.
-            Some(spare) => has_free && spare.is_made && self.spares.len() < SPARES_MAX,
+            Some(spare) => wants_all && spare.is_made && self.spares.len() < SPARES_MAX,
         };
         if needs_spare {
             let plan = self.plan();
@@ -281,8 +291,8 @@ impl Log {
         }
         match self.spares.iter().find(|spare| !spare.is_made) {
             Some(spare) => self.maker.make(spare.plan),
-            // A pass of compaction frees several segments at once. They are reused one by one.
-            None => self.maker.tidy(self.segments_per_pass() - 1),
+            // Two passes of compaction may free many segments. They are reused one by one.
+            None => self.maker.tidy(2 * (self.segments_per_pass() - 1)),
         }
     }
 }
