@@ -1,6 +1,7 @@
 //! Carries out the disk jobs of one core's log. With io_uring, the worker's ring reads, writes and
 //! syncs segments, and a separate thread does all other jobs, because those block. With epoll, the
-//! thread does every job.
+//! thread does every job. Writes into the page cache are the exception: with io_uring, the worker
+//! makes these system calls itself, as long as they are fast.
 //!
 //! The thread opens a file for the first job that needs it, and sends the ring a handle together
 //! with the answer. The ring and the thread may work at the same time: the log never starts a job
@@ -8,6 +9,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::io;
+use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::thread;
@@ -21,6 +23,7 @@ use super::limits::{DISK_QUEUE, RING_FILES_MAX};
 use super::tasks::Tasks;
 use crate::data::segments::{Access, DiskFolder, OpenFile, disk_error};
 use crate::data::watch::FolderWatch;
+use crate::engine::wal::batch::BATCH_BYTES_MAX;
 use crate::engine::wal::buffer::{BLOCK_BYTES, Buffer};
 use crate::engine::wal::disk::{DiskDone, DiskJob, DiskOp, JobId};
 use crate::engine::wal::names::FileName;
@@ -31,9 +34,25 @@ pub(crate) struct Disk {
     reports: flume::Receiver<Report>,
     /// Segments that the ring can use, the most recently used last.
     open: RefCell<Vec<(FileName, Rc<RingFile>)>>,
+    /// The newest segment, if it is written through the page cache.
+    cached: RefCell<Option<(FileName, OpenFile)>>,
+    /// Until then the ring writes to that segment, because a write was slow.
+    slow_until: Cell<Instant>,
+    /// Bytes that the worker has written itself in this turn.
+    turn_bytes: Cell<usize>,
     /// Jobs in progress.
     pub(crate) jobs: Tasks,
     is_closed: Cell<bool>,
+}
+
+/// The state of a job after it was submitted.
+pub(crate) enum Submitted {
+    /// It has ended already.
+    Done(DiskDone),
+    /// The caller has to run it on its ring.
+    Ring(RingJob),
+    /// The disk thread has it, or the disk is closed.
+    Passed,
 }
 
 /// A job for the caller to run on its ring.
@@ -95,29 +114,40 @@ impl Disk {
             orders,
             reports,
             open: RefCell::default(),
+            cached: RefCell::default(),
+            slow_until: Cell::new(Instant::now()),
+            turn_bytes: Cell::default(),
             jobs: Tasks::default(),
             is_closed: Cell::default(),
         })
     }
 
-    /// Gives a job to the disk thread, or returns it for the caller to run on its ring. When a job
-    /// has ended, the caller calls `end` of [`Disk::jobs`].
-    pub(crate) fn submit(&self, job: DiskJob) -> Option<RingJob> {
+    /// Starts a job. When it has ended, the caller calls `end` of [`Disk::jobs`].
+    pub(crate) fn submit(&self, job: DiskJob) -> Submitted {
         if self.is_closed.get() {
-            return None;
+            return Submitted::Passed;
         }
         self.jobs.start();
         self.forget(&job.op);
+        let job = match self.write_at_once(job) {
+            Ok(done) => return Submitted::Done(done),
+            Err(job) => job,
+        };
         match self.on_ring(&job.op) {
-            Some(file) => Some(RingJob::new(job, file)),
+            Some(file) => Submitted::Ring(RingJob::new(job, file)),
             None => {
                 // The channel never fills: the log has only a few jobs in progress. The thread
                 // lives until this sender is dropped.
                 let is_taken = self.orders.try_send(job).is_ok();
                 assert!(is_taken, "the disk thread accepts every job");
-                None
+                Submitted::Passed
             }
         }
+    }
+
+    /// Call this at the end of every turn.
+    pub(crate) fn end_turn(&self) {
+        self.turn_bytes.set(0);
     }
 
     /// Ignores further jobs: the worker is stopping and waits only for those in progress.
@@ -136,6 +166,40 @@ impl Disk {
             }
             Report::Lost(reason) => Some(DiskNews::Lost(reason)),
         }
+    }
+
+    /// Writes a batch into the page cache. That takes less time than the ring needs to pass it to a
+    /// thread of the kernel. Returns any other job, and all batches after a slow write or beyond
+    /// the bytes of a turn.
+    fn write_at_once(&self, job: DiskJob) -> Result<DiskDone, DiskJob> {
+        let (cached, start) = (self.cached.borrow(), Instant::now());
+        let (
+            DiskOp::Write {
+                file,
+                offset,
+                buffer,
+                is_durable: false,
+            },
+            Some((name, open)),
+        ) = (&job.op, &*cached)
+        else {
+            return Err(job);
+        };
+        let turn_bytes = self.turn_bytes.get() + buffer.len();
+        if file != name || turn_bytes > TURN_BYTES_MAX || start < self.slow_until.get() {
+            return Err(job);
+        }
+        self.turn_bytes.set(turn_bytes);
+        let result = open.file.write_at(buffer.as_bytes(), *offset);
+        if start.elapsed() > SLOW_WRITE {
+            self.slow_until.set(Instant::now() + SLOW_PAUSE);
+        }
+        let result = result.map_err(|error| disk_error("write", &open.path, &error));
+        Ok(DiskDone {
+            id: job.id,
+            result: result.map(|bytes| bytes as u64),
+            buffer: job.op.into_buffer(),
+        })
     }
 
     /// The open file of a job that the ring can run.
@@ -172,6 +236,8 @@ impl Disk {
         };
         let mut open = self.open.borrow_mut();
         open.retain(|(name, _)| !gone.contains(&Some(*name)));
+        let mut cached = self.cached.borrow_mut();
+        cached.take_if(|(name, _)| gone.contains(&Some(*name)));
     }
 
     fn keep(&self, name: FileName, opened: OpenFile) {
@@ -180,6 +246,25 @@ impl Disk {
             path,
             is_durable,
         } = opened;
+        let is_newest = self
+            .cached
+            .borrow()
+            .as_ref()
+            .is_none_or(|(last, _)| *last < name);
+        if is_newest
+            && !is_durable
+            && let Ok(file) = file.try_clone()
+        {
+            let path = path.clone();
+            self.cached.replace(Some((
+                name,
+                OpenFile {
+                    file,
+                    path,
+                    is_durable,
+                },
+            )));
+        }
         // If the event loop cannot take the file, the disk thread keeps doing its jobs.
         let Ok(file) = File::from_std(file) else {
             return;
@@ -329,6 +414,15 @@ async fn read(file: &File, offset: u64, buffer: Buffer) -> (io::Result<u64>, Buf
     (result, Buffer::from_parts((memory, start, capacity)))
 }
 
+/// Bytes that the worker writes itself in one turn, which takes about 0.2 ms.
+const TURN_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX;
+
+/// A write into the page cache that takes longer has waited for the disk.
+const SLOW_WRITE: Duration = Duration::from_millis(10);
+
+/// After such a write, the worker leaves all writes to its ring for so long.
+const SLOW_PAUSE: Duration = Duration::from_secs(1);
+
 /// How often the thread checks that the log is still in its folder.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
 
@@ -344,12 +438,13 @@ mod tests {
     const FRESH: FileName = FileName::Fresh(SegmentNumber(1));
     const BLOCK: u64 = BLOCK_BYTES as u64;
 
-    /// Runs one job. Also returns whether the ring did it.
+    /// Runs one job. Also returns whether the worker did it, with or without its ring.
     async fn run(disk: &Disk, op: DiskOp) -> (DiskDone, bool) {
         let id = JobId(3);
         let (done, is_on_ring) = match disk.submit(DiskJob { id, op }) {
-            Some(job) => (job.run().await, true),
-            None => match disk.next_news().await {
+            Submitted::Done(done) => (done, true),
+            Submitted::Ring(job) => (job.run().await, true),
+            Submitted::Passed => match disk.next_news().await {
                 Some(DiskNews::Done(done)) => (done, false),
                 Some(DiskNews::Lost(reason)) => panic!("{reason}"),
                 None => panic!("the disk thread has ended"),
@@ -440,6 +535,28 @@ mod tests {
             let (past, _) = run(&disk, read(4 * BLOCK, 1)).await;
             assert_eq!(past.result, Ok(0));
             assert_eq!(disk.jobs.live(), 0);
+        });
+    }
+
+    #[test]
+    fn the_worker_writes_into_the_page_cache_itself_unless_that_was_slow() {
+        with_disks(async |disk, is_uring| {
+            make(&disk).await;
+            done(&disk, write(SEGMENT, BLOCK, 1, false)).await;
+            let is_cached = is_uring && !disk.open.borrow()[0].1.is_durable;
+            let at_once = |is_durable| {
+                let (id, op) = (JobId(1), write(SEGMENT, BLOCK, 2, is_durable));
+                disk.write_at_once(DiskJob { id, op })
+                    .ok()
+                    .map(|done| done.result)
+            };
+            assert_eq!(at_once(true), None);
+            assert_eq!(at_once(false), is_cached.then_some(Ok(BLOCK)));
+            disk.turn_bytes.set(TURN_BYTES_MAX);
+            assert_eq!(at_once(false), None);
+            disk.end_turn();
+            disk.slow_until.set(Instant::now() + 60 * SLOW_PAUSE);
+            assert_eq!(at_once(false), None);
         });
     }
 

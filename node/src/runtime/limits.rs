@@ -173,12 +173,12 @@ pub(crate) const CONTROL_QUEUE: usize = 256;
 /// progress.
 pub(crate) const DISK_QUEUE: usize = 256;
 
-/// Segments that a worker's ring has open: the one being written, and some being read.
+/// Segments that a worker's ring has open: the last ones that were written or recovered.
 pub(crate) const RING_FILES_MAX: usize = 16;
 
-/// Files that the log of one core has open: on its ring, on its disk thread, and some on the way
-/// from one to the other.
-pub(crate) const DISK_FILES_MAX: usize = 2 * RING_FILES_MAX + 4;
+/// Files that the log of one core has open: on its ring, on its disk thread, the one that the
+/// worker writes itself, and some on the way from one to the other.
+pub(crate) const DISK_FILES_MAX: usize = 2 * RING_FILES_MAX + 5;
 
 /// Connections to each HTTP server; more wait in the kernel's queue.
 pub(crate) const ADMIN_CONNECTIONS_MAX: usize = 64;

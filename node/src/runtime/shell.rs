@@ -17,7 +17,7 @@ use proto::time::Now;
 use super::clock::Clock;
 use super::deadlines::Deadlines;
 use super::descriptors::ConnectionsMax;
-use super::disk::{Disk, DiskNews};
+use super::disk::{Disk, DiskNews, Submitted};
 use super::limits::{MAILS_PER_TURN, MEMORY_ALLOWANCE, REQUESTS_ALLOWANCE};
 use super::log_limit::LogLimit;
 use super::mailbox::{MailPort, Undelivered};
@@ -383,6 +383,7 @@ impl Shell {
             self.settle();
         }
         self.mail.flush();
+        self.disk.iter().for_each(Disk::end_turn);
         self.set_alarm();
         self.clock.end_turn();
         self.mail.may_sleep();
@@ -426,7 +427,11 @@ impl Shell {
 
     fn begin_job(self: &Rc<Self>, job: DiskJob) {
         let disk = self.disk.as_ref().expect("a core with a log has a disk");
-        let Some(job) = disk.submit(job) else { return };
+        let job = match disk.submit(job) {
+            Submitted::Done(done) => return self.take_done(done),
+            Submitted::Ring(job) => job,
+            Submitted::Passed => return,
+        };
         let shell = Rc::clone(self);
         drop(monoio::spawn(async move {
             let done = job.run().await;

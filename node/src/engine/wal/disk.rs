@@ -129,6 +129,20 @@ impl DiskOp {
         }
     }
 
+    /// The buffer of a read or a write.
+    #[must_use]
+    pub fn into_buffer(self) -> Option<Buffer> {
+        match self {
+            Self::Write { buffer, .. } | Self::Read { buffer, .. } => Some(buffer),
+            Self::Create { .. }
+            | Self::Zero { .. }
+            | Self::Sync { .. }
+            | Self::Rename { .. }
+            | Self::Remove { .. }
+            | Self::SyncFolder => None,
+        }
+    }
+
     /// The file of the operation, for a rename the new name; `None` for the folder.
     #[must_use]
     pub const fn file(&self) -> Option<FileName> {
