@@ -184,7 +184,10 @@ impl DiskFolder {
 
     fn zero(&mut self, file: FileName, offset: u64, bytes: u64) -> io::Result<()> {
         let zeros = self.zeros.take();
-        let zeros = zeros.unwrap_or_else(|| Buffer::zeroed(ZEROS_BYTES));
+        let zeros = zeros.unwrap_or_else(|| match self.access {
+            Access::Durable => Buffer::zeroed(ZEROS_BYTES),
+            Access::Buffered | Access::Read => Buffer::zeroed(CACHED_ZEROS_BYTES),
+        });
         let written = self
             .file(file, Opening::Existing)
             .and_then(|file| write_zeros(file, zeros.as_bytes(), offset, bytes));
@@ -372,6 +375,10 @@ const OPEN_FILES_MAX: usize = 16;
 
 /// Bytes of zeros in one write.
 const ZEROS_BYTES: usize = 1024 * 1024;
+
+/// The same through the page cache. The kernel keeps the bytes of one write together, and each
+/// later write to a part of them takes time for all of them.
+const CACHED_ZEROS_BYTES: usize = 64 * 1024;
 
 /// The type that `statfs` reports for FUSE.
 const FUSE_SUPER_MAGIC: rustix::fs::FsWord = 0x6573_5546;
