@@ -18,6 +18,7 @@ pub mod output;
 pub mod owner;
 pub mod replica;
 pub mod request;
+pub(crate) mod rewind;
 pub mod shard;
 pub mod store;
 mod sweep;

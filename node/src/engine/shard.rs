@@ -204,10 +204,12 @@ impl Shard {
     }
 
     /// The first pass over many keys: see [`Store::prepare`].
-    #[inline]
+    #[inline(always)]
     #[must_use]
     pub fn prepare(&self, key: &Key) -> Probe {
-        self.store.prepare(key)
+        let probe = self.store.prepare(key);
+        self.in_flight.prepare(probe.hash());
+        probe
     }
 
     /// The second pass: see [`Store::warm`].
@@ -358,6 +360,7 @@ impl Shard {
     /// Whether the shard serves requests: it has no log, or its log is open and durable. After a
     /// crash, records may have been read from the system's page cache that are not on the disk yet.
     /// They are made durable first.
+    #[inline]
     #[must_use]
     pub fn is_serving(&self) -> bool {
         match &self.backing {

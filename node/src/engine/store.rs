@@ -32,7 +32,7 @@ use self::filing::{Place, due_s};
 use self::index::Index;
 use self::lists::Lists;
 pub(crate) use self::origin::{Origin, Segments};
-use self::prefetch::prefetch;
+pub(crate) use self::prefetch::prefetch;
 pub(crate) use self::promise::{Before, Promise};
 use self::record::{Record, RecordRef, SLOT_LINKS, is_forgotten, later};
 pub(crate) use self::slab::SlabCursor;
@@ -41,6 +41,10 @@ use self::wheel::Wheel;
 
 /// Bytes of memory that an empty store takes: the first record of each slot.
 pub const SLOT_TABLE_BYTES: u64 = SLOTS as u64 * 4;
+
+/// A loop prefetches the record that it needs so many steps later. The processor ignores prefetches
+/// if too many come at once.
+pub(crate) const WARM_DISTANCE: usize = 8;
 
 /// The limits of a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -355,8 +359,8 @@ impl Store {
 
     /// Like [`Store::advance`], but keeps the records of keys that are in use for at least another
     /// second. An expired value becomes a tombstone if it is still needed to hide older versions.
-    /// That has to wait as well while compaction looks for records of the segments `sought`, because
-    /// the tombstone may get a place that compaction has passed.
+    /// That has to wait as well while compaction looks for records of the segments `sought`,
+    /// because the tombstone may get a place that compaction has passed.
     pub(crate) fn advance_except(
         &mut self,
         now: Now,

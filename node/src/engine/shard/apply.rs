@@ -6,11 +6,11 @@ use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 
-use super::in_flight::Write;
+use super::in_flight::{InFlight, Write};
 use super::{Applied, Backing, Shard, ShardCounters, WriteError, extended};
 use crate::engine::store::record::{Record, is_expired, is_forgotten};
 use crate::engine::store::{
-    Before, Newest, Origin, Probe, PutError, PutOutcome, Store, check_length,
+    Before, Newest, Origin, Probe, PutError, PutOutcome, Store, WARM_DISTANCE, check_length,
 };
 use crate::engine::wal::disk::DiskDone;
 use crate::engine::wal::entry::Entry;
@@ -69,6 +69,7 @@ impl Shard {
         }
         check_length(record)?;
         let place = self.store.place(probe, &record.key);
+        let probe = self.store.probe_of(&place);
         let last = self.in_flight.last(probe.hash(), &record.key);
         let newest = last.map(|last| last.newest);
         let mut record = *record;
@@ -85,7 +86,7 @@ impl Shard {
             let origin = Origin::new(slot, 0);
             if record.value.is_none() {
                 self.store.bury(&record, origin, now);
-            } else {
+            } else if !self.store.renew(probe, &record, origin) {
                 self.store.put_newest(place, &record, origin, now)?;
             }
             self.committed = self.committed.next();
@@ -156,32 +157,31 @@ impl Shard {
             return;
         };
         while let Some(batch) = log.poll_committed() {
-            for (number, placed) in batch.entries().enumerate() {
-                if number.is_multiple_of(WARMED) {
-                    let count = WARMED.min(batch.entries().len() - number);
-                    let (store, in_flight) = (&self.store, &mut self.in_flight);
-                    in_flight
-                        .first(count)
-                        .for_each(|it| store.prepare_again(*it));
-                    in_flight.first(count).for_each(|it| store.warm(it));
-                }
-                let write = self.in_flight.pop();
+            (0..2 * WARM_DISTANCE).for_each(|at| warm(&self.store, &mut self.in_flight, at));
+            for placed in batch.entries() {
+                warm(&self.store, &mut self.in_flight, 2 * WARM_DISTANCE);
+                let write = self.in_flight.front();
                 let write = write.expect("a committed write was in flight");
                 assert_eq!(write.lsn, placed.lsn, "writes are committed in order");
                 let origin = Origin::new(write.slot, batch.segment().0);
-                match (placed.entry, write.promise) {
+                match (&placed.entry, write.promise) {
                     (Entry::Record(record), Some(promise)) => {
-                        self.store
-                            .put_promised(write.probe, &record, promise, origin, now);
+                        if self.store.renew(write.probe, record, origin) {
+                            self.store.release(promise);
+                        } else {
+                            self.store
+                                .put_promised(write.probe, record, promise, origin, now);
+                        }
                     }
                     (Entry::Record(record), None) => {
-                        self.store.bury(&record, origin, now);
+                        self.store.bury(record, origin, now);
                     }
                     (Entry::DroppedSlot(_), None) => {}
                     (entry, promise) => {
                         unreachable!("a shard does not append {entry:?} ({promise:?})")
                     }
                 }
+                self.in_flight.pop();
             }
             self.committed = batch.last();
             log.recycle(batch);
@@ -249,8 +249,20 @@ impl Shard {
     }
 }
 
-/// Applies entries of a segment to a store. It prefetches for all of them first, so that their cache
-/// misses overlap.
+/// Prefetches the entry in the index of the write in flight at position `at`, and the record of an
+/// earlier write.
+#[inline(always)]
+fn warm(store: &Store, in_flight: &mut InFlight, at: usize) {
+    if let Some(probe) = in_flight.probe_mut(at) {
+        store.prepare_again(*probe);
+    }
+    if let Some(probe) = in_flight.probe_mut(at.wrapping_sub(WARM_DISTANCE)) {
+        store.warm(probe);
+    }
+}
+
+/// Applies entries of a segment to a store. It prefetches for all of them first, so that their
+/// cache misses overlap.
 pub(crate) fn restore(
     store: &mut Store,
     stamp: &mut u64,
@@ -335,6 +347,3 @@ impl ShardCounters {
         }
     }
 }
-
-/// Committed writes whose places in the store are prefetched together.
-const WARMED: usize = 32;

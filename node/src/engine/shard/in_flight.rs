@@ -1,26 +1,30 @@
 //! The writes in flight: records that are appended to the log but not committed yet, in the order
 //! of their lsns, and the last one of each key.
 //!
-//! The last writes are in a small hash table with linear probing. It uses the hash that the store
-//! has computed already, which has a secret seed. A search costs nothing while no write is in
-//! flight, and a few nanoseconds otherwise.
+//! The writes have consecutive numbers. A small hash table has the number of the last write for
+//! each bucket, and each write that of the one before it in its bucket. The number of a committed
+//! write ends such a chain, so nothing has to be removed from the table. It uses the hash that the
+//! store has computed already, which has a secret seed.
 
 use std::collections::VecDeque;
 
-use proto::key::Key;
-use proto::slot::Slot as KeySlot;
+use proto::key::{KEY_BYTES, Key};
+use proto::slot::Slot;
 use proto::version::Version;
 
-use crate::engine::store::{Before, Newest, Probe, Promise};
+use crate::engine::rewind::pop_and_rewind;
+use crate::engine::store::{Before, Newest, Probe, Promise, prefetch};
 use crate::engine::wal::names::Lsn;
 
 /// The writes in flight of a shard, in the order of their lsns.
 #[derive(Debug)]
 pub(super) struct InFlight {
-    /// The hash table. Its length is a power of two, and at most half of the slots are in use.
-    slots: Vec<Slot>,
-    keys: usize,
-    writes: VecDeque<Write>,
+    /// The hash table. Its length is a power of two.
+    buckets: Vec<u64>,
+    /// Each write, with the number of the one before it in its bucket.
+    writes: VecDeque<(Write, u64)>,
+    /// The number of the first write. It is above 0, which stands for none.
+    first: u64,
 }
 
 /// A write in flight.
@@ -32,7 +36,7 @@ pub(super) struct Write {
     pub(super) probe: Probe,
     pub(super) key: Key,
     /// The slot of the key, if it was computed already.
-    pub(super) slot: Option<KeySlot>,
+    pub(super) slot: Option<Slot>,
     pub(super) newest: Newest,
     /// The memory promised for a value; `None` for a tombstone.
     pub(super) promise: Option<Promise>,
@@ -49,26 +53,13 @@ pub(crate) struct Last {
     pub(super) before: Before,
 }
 
-/// A slot of the hash table: a key with writes in flight, or nothing.
-#[derive(Clone, Copy, Debug)]
-struct Slot {
-    hash: u64,
-    key: Key,
-    lsn: Lsn,
-    /// The number of the key's writes in flight; 0 if the slot is free.
-    writes: u32,
-    /// Bytes of the last write's record after its head; [`DELETED`] for a tombstone.
-    body_bytes: u32,
-    newest: Newest,
-}
-
 impl InFlight {
     /// No writes.
     pub(super) fn new() -> Self {
         Self {
-            slots: vec![Slot::FREE; SLOTS_MIN],
-            keys: 0,
+            buckets: vec![0; BUCKETS_MIN],
             writes: VecDeque::new(),
+            first: 1,
         }
     }
 
@@ -79,183 +70,166 @@ impl InFlight {
 
     /// The lsn of the last write in flight.
     pub(super) fn last_lsn(&self) -> Option<Lsn> {
-        self.writes.back().map(|write| write.lsn)
+        self.writes.back().map(|(write, _)| write.lsn)
     }
 
-    /// The places in the store of the first `count` writes.
-    pub(super) fn first(&mut self, count: usize) -> impl Iterator<Item = &mut Probe> {
-        let writes = self.writes.iter_mut().take(count);
-        writes.map(|write| &mut write.probe)
+    /// The place in the store of the write at position `at`.
+    #[inline(always)]
+    pub(super) fn probe_mut(&mut self, at: usize) -> Option<&mut Probe> {
+        self.writes.get_mut(at).map(|(write, _)| &mut write.probe)
+    }
+
+    /// Prefetches the bucket of a key that is about to be read or written.
+    #[inline(always)]
+    pub(super) fn prepare(&self, hash: u64) {
+        if !self.writes.is_empty() {
+            prefetch(&self.buckets[self.bucket(hash)]);
+        }
     }
 
     /// Whether a write of `key` is in flight.
     #[inline]
     pub(super) fn contains(&self, hash: u64, key: &Key) -> bool {
-        self.keys != 0 && self.find(hash, key).is_some()
+        self.find(hash, key).is_some()
     }
 
     /// The last write of `key` in flight.
     #[inline]
     pub(super) fn last(&self, hash: u64, key: &Key) -> Option<Last> {
-        if self.keys == 0 {
-            return None;
-        }
-        let slot = &self.slots[self.find(hash, key)?];
-        let is_delete = slot.body_bytes == DELETED;
+        let write = self.find(hash, key)?;
+        let put = |promise: Promise| Before::Put(promise.body_bytes());
         Some(Last {
-            lsn: slot.lsn,
-            is_delete,
-            newest: slot.newest,
-            before: if is_delete {
-                Before::Deleted
-            } else {
-                Before::Put(slot.body_bytes)
-            },
+            lsn: write.lsn,
+            is_delete: write.promise.is_none(),
+            newest: write.newest,
+            before: write.promise.map_or(Before::Deleted, put),
         })
     }
 
     /// Adds a write that was appended. Its lsn must be higher than all others.
+    #[inline(always)]
     pub(super) fn push(&mut self, write: Write) {
-        let last = self.writes.back().map_or(Lsn(0), |last| last.lsn);
-        assert!(last < write.lsn, "lsns ascend");
-        self.writes.push_back(write);
-        self.enter(&write);
+        assert!(self.last_lsn() < Some(write.lsn), "lsns ascend");
+        if self.writes.len() * BUCKETS_PER_WRITE >= self.buckets.len() {
+            self.rebuild(self.buckets.len() * 2);
+        }
+        let mut before = 0;
+        if !write.drops_slot {
+            let (at, number) = (self.bucket(write.probe.hash()), self.next_number());
+            before = std::mem::replace(&mut self.buckets[at], number);
+        }
+        // Skip the write that this one replaces, so that a hot key does not make a long chain.
+        if let Some((earlier, next)) = self.numbered(before)
+            && earlier.is_of(write.probe.hash(), &write.key)
+        {
+            before = *next;
+        }
+        // The processor would stall if it copied the write as a whole, so each field is set.
+        self.writes.push_back((Write::DROP, before));
+        if let Some((last, _)) = self.writes.back_mut() {
+            Write {
+                lsn: last.lsn,
+                drops_slot: last.drops_slot,
+                probe: last.probe,
+                key: last.key,
+                slot: last.slot,
+                newest: Newest {
+                    version: last.newest.version,
+                    end_ms: last.newest.end_ms,
+                },
+                promise: last.promise,
+            } = write;
+        }
     }
 
     /// Whether a write of a key in this slot is in flight.
-    pub(super) fn has_slot(&self, slot: KeySlot) -> bool {
+    pub(super) fn has_slot(&self, slot: Slot) -> bool {
         let of = |write: &Write| write.slot.unwrap_or_else(|| write.key.slot());
-        self.writes.iter().any(|write| of(write) == slot)
+        self.writes.iter().any(|(write, _)| of(write) == slot)
     }
 
     /// Adds the removal of a slot that was appended.
-    pub(super) fn push_drop(&mut self, lsn: Lsn, slot: KeySlot) {
+    pub(super) fn push_drop(&mut self, lsn: Lsn, slot: Slot) {
+        let slot = Some(slot);
         self.push(Write {
             lsn,
-            drops_slot: true,
-            probe: Probe::of(0),
-            key: Slot::FREE.key,
-            slot: Some(slot),
-            newest: Slot::FREE.newest,
-            promise: None,
+            slot,
+            ..Write::DROP
         });
     }
 
+    /// The first write.
+    #[inline(always)]
+    pub(super) fn front(&self) -> Option<&Write> {
+        self.writes.front().map(|(write, _)| write)
+    }
+
     /// Removes the first write, which the log has committed.
+    #[inline(always)]
     pub(super) fn pop(&mut self) -> Option<Write> {
-        let write = self.writes.pop_front()?;
-        if write.drops_slot {
-            return Some(write);
-        }
-        let at = self.find(write.probe.hash(), &write.key);
-        let at = at.expect("a write in flight has its key in the table");
-        self.slots[at].writes -= 1;
-        if self.slots[at].writes == 0 {
-            self.vacate(at);
+        let (write, _) = pop_and_rewind(&mut self.writes)?;
+        self.first += 1;
+        if self.writes.is_empty() {
+            self.buckets.truncate(BUCKETS_KEPT);
         }
         Some(write)
     }
 
     /// Removes the writes from `from` on, and passes each to `forgotten`.
     pub(super) fn drop_from(&mut self, from: Lsn, mut forgotten: impl FnMut(&Write)) {
-        let kept = self.writes.partition_point(|write| write.lsn < from);
-        self.writes
-            .drain(kept..)
-            .for_each(|write| forgotten(&write));
-        // Build the table again from the remaining writes, to find the last one of each key. That
-        // is slow, but only a full or broken disk causes it.
-        self.slots.fill(Slot::FREE);
-        self.keys = 0;
-        let writes = std::mem::take(&mut self.writes);
-        writes.iter().for_each(|write| self.enter(write));
-        self.writes = writes;
+        let kept = self.writes.partition_point(|(write, _)| write.lsn < from);
+        let dropped = self.writes.drain(kept..);
+        dropped.for_each(|(write, _)| forgotten(&write));
+        self.rebuild(self.buckets.len());
     }
 
-    fn enter(&mut self, write: &Write) {
-        if write.drops_slot {
-            return;
+    /// Builds a new table with so many `buckets` from the writes.
+    #[cold]
+    fn rebuild(&mut self, buckets: usize) {
+        self.buckets = vec![0; buckets];
+        for (write, _) in std::mem::take(&mut self.writes) {
+            self.push(write);
         }
-        if (self.keys + 1) * 2 > self.slots.len() {
-            self.grow();
-        }
-        let mut at = self.home(write.probe.hash());
-        while self.slots[at].writes != 0 && !self.slots[at].is_of(write.probe.hash(), &write.key) {
-            at = self.after(at);
-        }
-        let slot = &mut self.slots[at];
-        self.keys += usize::from(slot.writes == 0);
-        *slot = Slot {
-            hash: write.probe.hash(),
-            key: write.key,
-            lsn: write.lsn,
-            writes: slot.writes + 1,
-            body_bytes: write.promise.map_or(DELETED, Promise::body_bytes),
-            newest: write.newest,
-        };
     }
 
-    #[inline]
-    fn find(&self, hash: u64, key: &Key) -> Option<usize> {
-        let mut at = self.home(hash);
+    #[inline(always)]
+    fn find(&self, hash: u64, key: &Key) -> Option<&Write> {
+        if self.writes.is_empty() {
+            return None;
+        }
+        let mut number = self.buckets[self.bucket(hash)];
         loop {
-            let slot = &self.slots[at];
-            if slot.writes == 0 {
-                return None;
+            let (write, before) = self.numbered(number)?;
+            if write.is_of(hash, key) {
+                return Some(write);
             }
-            if slot.is_of(hash, key) {
-                return Some(at);
-            }
-            at = self.after(at);
+            number = *before;
         }
     }
 
-    /// Frees a slot, and moves later entries forward so that no search stops at the gap.
-    fn vacate(&mut self, at: usize) {
-        let mask = self.slots.len() - 1;
-        let (mut hole, mut next) = (at, self.after(at));
-        while self.slots[next].writes != 0 {
-            let home = self.home(self.slots[next].hash);
-            let is_between = next.wrapping_sub(home) & mask < next.wrapping_sub(hole) & mask;
-            if !is_between {
-                self.slots[hole] = self.slots[next];
-                hole = next;
-            }
-            next = self.after(next);
-        }
-        self.slots[hole] = Slot::FREE;
-        self.keys -= 1;
+    /// The write with this number, unless it is committed.
+    #[inline(always)]
+    fn numbered(&self, number: u64) -> Option<&(Write, u64)> {
+        self.writes.get(number.checked_sub(self.first)? as usize)
     }
 
-    fn grow(&mut self) {
-        let wider = vec![Slot::FREE; self.slots.len() * 2];
-        let slots = std::mem::replace(&mut self.slots, wider);
-        for slot in slots.into_iter().filter(|slot| slot.writes != 0) {
-            let mut at = self.home(slot.hash);
-            while self.slots[at].writes != 0 {
-                at = self.after(at);
-            }
-            self.slots[at] = slot;
-        }
+    fn next_number(&self) -> u64 {
+        self.first + self.writes.len() as u64
     }
 
-    #[inline]
-    fn home(&self, hash: u64) -> usize {
-        usize::try_from(hash & (self.slots.len() as u64 - 1)).unwrap_or(0)
-    }
-
-    #[inline]
-    fn after(&self, at: usize) -> usize {
-        (at + 1) & (self.slots.len() - 1)
+    #[inline(always)]
+    fn bucket(&self, hash: u64) -> usize {
+        hash as usize & (self.buckets.len() - 1)
     }
 }
 
-impl Slot {
-    const FREE: Self = Self {
-        hash: 0,
-        key: Key::from_bytes([0; 32]),
+impl Write {
+    const DROP: Self = Self {
         lsn: Lsn(0),
-        writes: 0,
-        body_bytes: 0,
+        drops_slot: true,
+        probe: Probe::of(0),
+        key: Key::from_bytes([0; KEY_BYTES]),
+        slot: None,
         newest: Newest {
             version: Version {
                 stamp: 0,
@@ -263,19 +237,22 @@ impl Slot {
             },
             end_ms: 0,
         },
+        promise: None,
     };
 
-    #[inline]
+    #[inline(always)]
     fn is_of(&self, hash: u64, key: &Key) -> bool {
-        self.hash == hash && self.key == *key
+        self.probe.hash() == hash && self.key == *key
     }
 }
 
-/// The least number of slots: 5 KiB.
-const SLOTS_MIN: usize = 64;
+const BUCKETS_MIN: usize = 64;
 
-/// The `body_bytes` of a tombstone. No record is that long.
-const DELETED: u32 = u32::MAX;
+/// The table shrinks to this length when it is empty, so that it stays in the cache.
+const BUCKETS_KEPT: usize = 4096;
+
+/// With so many buckets, the processor guesses right that a bucket is empty.
+const BUCKETS_PER_WRITE: usize = 4;
 
 #[cfg(test)]
 mod tests {
@@ -290,7 +267,7 @@ mod tests {
         Key::from_bytes(bytes)
     }
 
-    /// Few hashes, so that keys share them and slots lie in long rows.
+    /// Few hashes, so that keys share them and chains are long.
     fn write(lsn: u64, tag: u64) -> Write {
         Write {
             lsn: Lsn(lsn),
@@ -328,7 +305,6 @@ mod tests {
             );
         }
         assert_eq!(in_flight.len(), model.len());
-        assert_eq!(in_flight.keys, lasts.len());
     }
 
     #[test]

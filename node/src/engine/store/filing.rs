@@ -7,7 +7,9 @@ use proto::time::Now;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::promise::Before;
-use super::record::{HEAD_BYTES, Record, SLOT_LINKS, WHEEL_LINKS, forgotten_at, is_forgotten};
+use super::record::{
+    HEAD_BYTES, Record, SLOT_LINKS, WHEEL_LINKS, forgotten_at, is_forgotten, renew_record,
+};
 use super::slab::{Handle, Slab};
 use super::wheel::Wheel;
 use super::{Newest, Origin, Probe, PutError, PutOutcome, Store, check_length};
@@ -64,6 +66,26 @@ impl Store {
         if let Some(handle) = place.handle.filter(|_| is_same) {
             self.set_segment(handle, at.segment);
         }
+    }
+
+    /// The probe of the key at a place, which finds its record again without a search.
+    #[inline(always)]
+    pub(crate) fn probe_of(&self, place: &Place) -> Probe {
+        Probe {
+            hash: place.hash,
+            guess: place.handle.map_or(Probe::NO_GUESS, |handle| handle.0),
+            moves: self.moves,
+        }
+    }
+
+    /// The fast path of a put, for a value that is like the one that it replaces: see
+    /// [`renew_record`]. Returns whether the record is stored.
+    #[inline(always)]
+    pub(crate) fn renew(&mut self, probe: Probe, record: &Record<'_>, origin: Origin) -> bool {
+        let Some(handle) = self.guessed(probe) else {
+            return false;
+        };
+        renew_record(self.slab.slot_mut(handle), record, origin.segment as u16)
     }
 
     /// Checks that there is memory for `record` at `place`.

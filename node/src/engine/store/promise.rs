@@ -46,6 +46,7 @@ pub(crate) enum Before {
 
 impl Store {
     /// Reserves memory for a record with `body_bytes` after its head.
+    #[inline(always)]
     pub(crate) fn promise(
         &mut self,
         place: &Place,
@@ -75,6 +76,7 @@ impl Store {
         Ok(promise)
     }
 
+    #[inline(never)]
     fn set_aside(&mut self, place: &Place, promise: Promise) -> Result<(), PutError> {
         let has_number = self.slab.has_number();
         let has_room = promise.takes == Takes::Place || self.index.has_room(place.hash);
@@ -94,6 +96,7 @@ impl Store {
     }
 
     /// Ends a promise.
+    #[inline(always)]
     pub(crate) fn release(&mut self, promise: Promise) {
         if promise.takes != Takes::Nothing {
             self.slab.release(promise.len());

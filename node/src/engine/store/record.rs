@@ -6,7 +6,6 @@ use proto::planted::{self, Bug};
 use proto::version::Version;
 
 use super::prefetch::prefetch;
-use super::size_class::LINE_BYTES;
 
 /// A value that was read, borrowed from the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -250,8 +249,9 @@ impl<'a> SlabSlot<'a> {
     pub(crate) fn prefetch(&self) {
         prefetch(&self.head[0]);
         prefetch(&self.head[LINE_BYTES]);
-        if let Some(byte) = self.rest.get(2 * LINE_BYTES - HEAD_BYTES) {
-            prefetch(byte);
+        // A record with a value of 64 bytes may lie in four lines.
+        for at in [2 * LINE_BYTES - HEAD_BYTES, LINE_BYTES - 1] {
+            self.rest.get(at).into_iter().for_each(prefetch);
         }
     }
 
@@ -287,6 +287,43 @@ impl<'a> SlabSlot<'a> {
     }
 }
 
+/// Writes `record` over an older value of the same key and length, if `record` expires no earlier.
+/// Nothing else in a store has to change for that. Returns false in any other case.
+#[inline(always)]
+pub(crate) fn renew_record(slot: &mut [u8], record: &Record<'_>, segment: u16) -> bool {
+    let old = SlabSlot::new(slot);
+    let Some(value) = record.value.filter(|it| it.len() < usize::from(UP_TO_END)) else {
+        return false;
+    };
+    // The length, and no flag.
+    let is_alike = old.word() % (1 << TIME_SHIFT) == value.len() as u64 && !record.has_end();
+    let gains_time = match old.expiry_ms() {
+        0 => record.expiry_ms == 0,
+        old_ms => (old_ms..=TIME_MS_MAX).contains(&record.expiry_ms),
+    };
+    let is_newer = old.key() == record.key.as_bytes() && old.version() < record.version;
+    if !(is_alike && gains_time && is_newer) {
+        return false;
+    }
+    let (head, rest) = slot.split_at_mut(HEAD_BYTES);
+    write_version(
+        head,
+        record,
+        value.len() as u64 | record.expiry_ms << TIME_SHIFT,
+    );
+    head[SEGMENT_AT..].copy_from_slice(&segment.to_le_bytes());
+    rest[..value.len()].copy_from_slice(value);
+    true
+}
+
+/// Writes the version of a record, and the word with its length, flags and expiry.
+#[inline(always)]
+fn write_version(slot: &mut [u8], record: &Record<'_>, word: u64) {
+    slot[0..8].copy_from_slice(&record.version.stamp.to_le_bytes());
+    slot[8..16].copy_from_slice(&record.version.source.to_le_bytes());
+    slot[16..24].copy_from_slice(&word.to_le_bytes());
+}
+
 /// Writes `record` into a slab slot that is long enough, and keeps the slot's links and segment.
 /// The slot of a value of 65,535 bytes or more has to be exactly as long as the record.
 #[inline]
@@ -304,9 +341,7 @@ pub(crate) fn write_record(slot: &mut [u8], record: &Record<'_>) {
         word |= HAS_END;
         slot[value_end..value_end + END_BYTES].copy_from_slice(&record.end_ms.to_le_bytes());
     }
-    slot[0..8].copy_from_slice(&record.version.stamp.to_le_bytes());
-    slot[8..16].copy_from_slice(&record.version.source.to_le_bytes());
-    slot[16..24].copy_from_slice(&word.to_le_bytes());
+    write_version(slot, record, word);
     slot[KEY_AT..KEY_AT + KEY_BYTES].copy_from_slice(record.key.as_bytes());
     slot[HEAD_BYTES..value_end].copy_from_slice(value);
 }
@@ -333,6 +368,9 @@ pub const TIME_MS_MAX: u64 = (1 << 46) - 1;
 
 /// The time for which a record is kept after its end.
 const FORGET_AFTER_MS: u64 = 1_000;
+
+/// Bytes of a cache line.
+const LINE_BYTES: usize = 64;
 
 const KEY_AT: usize = 32;
 const END_BYTES: usize = 8;

@@ -1,9 +1,8 @@
 //! Size classes of the slab: which slots suit a record, and how many of them a page has.
 //!
-//! Without two bytes of the head, the lengths of slots are multiples of 4 bytes up to 256, of 8 up
-//! to 512, of 32 up to 1,024 and of 64 up to 2,048. So values of round lengths fit exactly.
-//! Rounding wastes at most 7 bytes for a record of up to 512 bytes, and at most 6.25 % for a longer
-//! one.
+//! The length of a slot is two bytes more than a multiple of 4 up to 256, of 8 up to 512, of 32 up
+//! to 1,024 and of 64 up to 2,048. So a head and a value of a round length fit exactly. Rounding
+//! wastes at most 7 bytes for a record of up to 514 bytes, and at most 6.25 % for a longer one.
 
 use super::record::HEAD_BYTES;
 
@@ -34,7 +33,7 @@ pub(crate) fn slot_bytes_of(class: u8) -> u16 {
 
 /// Number of slots in a page of a class.
 pub(crate) fn slots_of(class: u8) -> u32 {
-    SLOT_ROOM_BYTES / u32::from(slot_bytes_of(class))
+    PAGE_BYTES as u32 / u32::from(slot_bytes_of(class))
 }
 
 pub(crate) const CLASSES: u8 = 113;
@@ -50,12 +49,6 @@ const ODD_BYTES: u16 = HEAD_BYTES as u16 % 8;
 
 /// Bytes of a page. A class wastes at most one page, all classes together 3.5 MiB.
 pub(crate) const PAGE_BYTES: usize = 32 * 1024;
-
-/// Bytes of a cache line, where the first slot of a page starts.
-pub(crate) const LINE_BYTES: usize = 64;
-
-/// Bytes of a page that slots can use, wherever the first cache line in it starts.
-pub(crate) const SLOT_ROOM_BYTES: u32 = (PAGE_BYTES - LINE_BYTES) as u32;
 
 #[cfg(test)]
 mod tests {

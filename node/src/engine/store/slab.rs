@@ -12,8 +12,7 @@ mod promise;
 use self::promise::Promised;
 use super::record::{HEAD_BYTES, Record, SEGMENT_AT, SlabSlot, write_record};
 use super::size_class::{
-    BIG, CLASSES, LINE_BYTES, PAGE_BYTES, SLOT_BYTES_MAX, SLOT_ROOM_BYTES, class_of, slot_bytes_of,
-    slots_of,
+    BIG, CLASSES, PAGE_BYTES, SLOT_BYTES_MAX, class_of, slot_bytes_of, slots_of,
 };
 
 /// The place of a record: its page and its slot there. The highest bit is never set, because in a
@@ -58,8 +57,6 @@ pub(crate) struct Slab {
 
 struct Page {
     bytes: Box<[u8]>,
-    /// Bytes before the first slot, which starts at a cache line.
-    start: u8,
     class: u8,
     slot_bytes: u16,
     /// For a freed page: the next free page number.
@@ -271,7 +268,8 @@ impl Slab {
         None
     }
 
-    fn slot_mut(&mut self, handle: Handle) -> &mut [u8] {
+    #[inline(always)]
+    pub(super) fn slot_mut(&mut self, handle: Handle) -> &mut [u8] {
         let page = &mut self.pages[handle.page()];
         let offset = page.offset(handle);
         &mut page.bytes[offset..]
@@ -315,15 +313,8 @@ impl Slab {
 
     fn add_page(&mut self, bytes: Box<[u8]>, class: u8) -> u32 {
         self.page_bytes += bytes.len() as u64;
-        // A page for one record is exactly as long as the record: there is no room to align it.
-        let start = if class == BIG {
-            0
-        } else {
-            bytes.as_ptr().align_offset(LINE_BYTES)
-        };
         let page = Page {
             bytes,
-            start: u8::try_from(start).expect("a cache line is less than 256 bytes"),
             class,
             slot_bytes: if class == BIG {
                 0
@@ -403,7 +394,7 @@ impl Page {
 
     #[inline]
     fn offset(&self, handle: Handle) -> usize {
-        usize::from(self.start) + handle.slot() * usize::from(self.slot_bytes)
+        handle.slot() * usize::from(self.slot_bytes)
     }
 }
 
@@ -437,7 +428,7 @@ const SLOT_BITS: u32 = 9;
 /// Most pages of a shard: 128 GiB in slots.
 const PAGES_MAX: usize = 1 << (31 - SLOT_BITS);
 
-const _: () = assert!(SLOT_ROOM_BYTES as usize / HEAD_BYTES <= 1 << SLOT_BITS);
+const _: () = assert!(PAGE_BYTES / HEAD_BYTES <= 1 << SLOT_BITS);
 
 #[cfg(test)]
 impl Slab {
