@@ -232,7 +232,7 @@ impl Core {
         now: Now,
     ) -> Taker {
         self.now = now;
-        self.take_request(self.front(ticket), &mut request, None)
+        self.take_request(&self.terms(self.front(ticket)), &mut request, None)
     }
 
     /// The same for a server that can send an answer at once. Returns [`Taker::Answered`] if
@@ -245,7 +245,7 @@ impl Core {
         at_once: AtOnce<'_>,
     ) -> Taker {
         self.now = now;
-        self.take_request(self.front(ticket), request, Some(at_once))
+        self.take_request(&self.terms(self.front(ticket)), request, Some(at_once))
     }
 
     /// The same for a request for the owner of a position.
@@ -488,6 +488,7 @@ impl Core {
     }
 
     /// The terms of a new request.
+    #[inline(always)]
     fn terms(&self, asker: Asker) -> Terms {
         Terms {
             asker,
@@ -501,21 +502,22 @@ impl Core {
     #[inline(always)]
     fn take_request(
         &mut self,
-        asker: Asker,
+        terms: &Terms,
         request: &mut Request<&[u8]>,
         at_once: Option<AtOnce<'_>>,
     ) -> Taker {
-        if let Err(failed) = self.gateway.accept(asker, request) {
-            self.outbox.answer(asker, Answer::Failed(failed));
+        if let Err(failed) = self.gateway.accept(terms.asker, request) {
+            self.outbox.answer(terms.asker, Answer::Failed(failed));
             return Taker::Elsewhere;
         }
         let machines = (&self.gateway, &self.owner);
         let mail = (self.config.core, self.handed_over.1 > 0);
-        if way::goes_to_shard(machines, mail, asker, request, self.now) {
-            return self.serve(&self.terms(asker), request, at_once);
+        if way::goes_to_shard(machines, mail, &terms.asker, request, self.now) {
+            return self.serve(terms, request, at_once);
         }
         let (router, now) = (&mut self.router, self.now);
-        self.gateway.handle_request(asker, *request, router, now);
+        self.gateway
+            .handle_request(terms.asker, *request, router, now);
         Taker::Elsewhere
     }
 
@@ -551,7 +553,7 @@ impl Core {
         request: &mut Request<&[u8]>,
         at_once: Option<AtOnce<'_>>,
     ) -> Taker {
-        if let Some(detour) = way::detour(&mut self.owner, terms.asker, request, self.now) {
+        if let Some(detour) = way::detour(&mut self.owner, &terms.asker, request, self.now) {
             return self.take_detour(detour, *terms, *request);
         }
         let probe = at_once.as_ref().and_then(|it| it.probe);

@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, VecDeque};
 use proto::codec;
 use proto::frame::RELAYED;
 use proto::key::Key;
-use proto::message::{Answer, Message, ReplyTo, Request, RequestId};
+use proto::message::{Answer, Message, ReplyTo, Request, RequestId, Route, Stored};
 use proto::peer::NodeName;
 use proto::slot::Slot;
+use proto::version::Version;
 
 use super::mail::{Mail, Parcel};
 use super::output::Output;
@@ -84,6 +85,24 @@ impl Outbox {
                 parcel.mail.push(Mail::Answer { asker, answer });
             }
         }
+    }
+
+    /// Tells one of this core's own servers that this host has stored writes with these `versions`.
+    /// They have consecutive tickets, from `first` on.
+    #[inline(always)]
+    pub(super) fn answer_stored(&mut self, first: Ticket, versions: impl Iterator<Item = Version>) {
+        let (hosts, route) = (1, Route::default());
+        let stored = |(number, version)| {
+            let answer = Answer::Stored(Stored {
+                version,
+                hosts,
+                route,
+            });
+            (Ticket(first.0 + number as u64), answer)
+        };
+        self.answers()
+            .items
+            .extend(versions.enumerate().map(stored));
     }
 
     /// Answers a peer, on this core's link or through the mailbox of the core that holds it.
@@ -210,16 +229,19 @@ impl Outbox {
         index
     }
 
+    #[inline(always)]
     fn answers(&mut self) -> &mut Answers {
-        let index = self.answers.unwrap_or_else(|| {
-            let index = self.push(Output::Answers(Answers::with_room(self.usual_answers)));
-            self.answers = Some(index);
-            index
-        });
+        let index = self.answers.unwrap_or_else(|| self.begin_answers());
         match &mut self.queue[index - self.popped] {
             Output::Answers(answers) => answers,
             other => unreachable!("an output with answers was expected, not {other:?}"),
         }
+    }
+
+    #[cold]
+    fn begin_answers(&mut self) -> usize {
+        let index = self.push(Output::Answers(Answers::with_room(self.usual_answers)));
+        *self.answers.insert(index)
     }
 
     fn frames(&mut self, index: usize) -> &mut Vec<u8> {
@@ -232,8 +254,6 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
-    use proto::message::Route;
-
     use super::*;
     use crate::engine::request::Ticket;
 

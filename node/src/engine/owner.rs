@@ -17,6 +17,7 @@ mod waits;
 mod writes;
 
 use std::collections::VecDeque;
+use std::iter;
 use std::time::Duration;
 
 use proto::key::Key;
@@ -24,7 +25,7 @@ use proto::message::{Action, Answer, Failed, FailureCode, Request};
 use proto::peer::{NodeName, Peer};
 use proto::slot::Slot;
 use proto::time::Now;
-use proto::version::VersionClock;
+use proto::version::{Version, VersionClock};
 
 pub(super) use self::answers::show;
 use self::answers::{expiry_ms, given_up, refusal};
@@ -36,7 +37,7 @@ use self::writes::Drafts;
 use super::counters::Counters;
 use super::mail::SharedView;
 use super::replica::Replica;
-use super::request::{Asker, Terms, failure};
+use super::request::{Asker, Terms, Ticket, failure};
 use super::shard::{Phase, Shard, ShardConfig, WriteError};
 use super::store::Probe;
 use super::store::record::{Record, RecordRef};
@@ -331,6 +332,29 @@ impl Owner {
         self.conclude(terms, written, held_bytes, now)
     }
 
+    /// The fast path of [`Owner::poll_answer`], for committed writes of this core's own servers
+    /// that have consecutive tickets. Returns the first ticket, and the versions of the writes.
+    #[inline(always)]
+    pub(super) fn poll_stored(
+        &mut self,
+        now: Now,
+    ) -> Option<(Ticket, impl Iterator<Item = Version>)> {
+        let own = self.config.core;
+        let ticket = move |terms: &Terms| match terms.asker {
+            Asker::Front { core, ticket } if core == own && !terms.is_doubtful => Some(ticket),
+            _ => None,
+        };
+        let is_next = self.ended.is_empty();
+        let is_meant = move |terms: &Terms| is_next && ticket(terms).is_some();
+        let (terms, first, others) = self.waits.pop_stored(self.shard.committed(), is_meant)?;
+        let (latency, count) = (
+            now.mono.saturating_sub(terms.since),
+            1 + others.len() as u64,
+        );
+        self.counters.latencies.writes.record_many(latency, count);
+        Some((ticket(&terms)?, iter::once(first).chain(others)))
+    }
+
     /// The next answer that had to wait for the disk, and where it goes.
     pub fn poll_answer(&mut self, now: Now) -> Option<(Asker, Answer<&[u8]>)> {
         loop {
@@ -341,7 +365,7 @@ impl Owner {
             let terms = waiter.terms;
             let is_write = waiter.wanted.is_write();
             let answer = match (result, waiter.wanted) {
-                (Err(failed), _) => Answer::Failed(failed),
+                (Err(failed), _) => terms.settle(Answer::Failed(failed)),
                 (Ok(hosts), Wanted::Written(written)) => written.answer(hosts, &terms),
                 (Ok(_), Wanted::Read(key)) => {
                     if let Some(until) = self.unconfirmed(&key) {
@@ -367,7 +391,7 @@ impl Owner {
             };
             self.counters
                 .count_answer(&terms, is_write, answer.is_failed(), now);
-            return Some((terms.asker, terms.settle(answer)));
+            return Some((terms.asker, answer));
         }
     }
 
@@ -495,7 +519,7 @@ impl Owner {
         show(found)
     }
 
-    #[inline]
+    #[inline(never)]
     fn wait(&mut self, until: Until, terms: Terms, wanted: Wanted, held_bytes: usize) {
         // Expire slightly before the client's own deadline, so that it gets the reason and not a
         // bare timeout.

@@ -76,9 +76,14 @@ impl Answers {
     }
 
     /// Passes each answer to `hand`.
+    #[inline(always)]
     pub fn each(self, mut hand: impl FnMut(Ticket, Answer<&[u8]>)) {
         for (ticket, answer) in self.items {
-            hand(ticket, answer.map(|span| self.values.get(span)));
+            match answer {
+                // A call of its own lets the compiler leave out what concerns other answers.
+                Answer::Stored(stored) => hand(ticket, Answer::Stored(stored)),
+                answer => hand(ticket, answer.map(|span| self.values.get(span))),
+            }
         }
     }
 }

@@ -24,7 +24,7 @@ pub(super) enum Detour {
 pub(super) fn goes_to_shard(
     (gateway, owner): (&Gateway, &Owner),
     (core, has_mail): (u8, bool),
-    asker: Asker,
+    asker: &Asker,
     request: &mut Request<&[u8]>,
     now: Now,
 ) -> bool {
@@ -37,22 +37,22 @@ pub(super) fn goes_to_shard(
         }
         Serving::NotYet => false,
     };
-    is_local && !gateway.must_wait(&asker, &request.key, now)
+    is_local && !gateway.must_wait(asker, &request.key, now)
 }
 
 /// The way of a request that has reached the core with its slot; `None` if the owner serves it.
 #[inline(always)]
 pub(super) fn detour(
     owner: &mut Owner,
-    asker: Asker,
+    asker: &Asker,
     request: &mut Request<&[u8]>,
     now: Now,
 ) -> Option<Detour> {
     if !owner.is_serving(request) {
-        return Some(unserved(owner, asker, request));
+        return Some(unserved(owner, *asker, request));
     }
     if asker.is_client() {
-        return (!is_ready(owner, request, now)).then(|| unserved(owner, asker, request));
+        return (!is_ready(owner, request, now)).then(|| unserved(owner, *asker, request));
     }
     let is_refused = is_late(request, now) || !owner.can_change(request, now);
     is_refused.then_some(Detour::Refuse(FailureCode::Overloaded))

@@ -180,7 +180,13 @@ impl Core {
             self.turn_away(terms, Request::get(key));
             self.drain_gateway();
         }
-        while let Some((asker, answer)) = self.owner.poll_answer(now) {
+        loop {
+            while let Some((first, versions)) = self.owner.poll_stored(now) {
+                self.outbox.answer_stored(first, versions);
+            }
+            let Some((asker, answer)) = self.owner.poll_answer(now) else {
+                break;
+            };
             self.outbox.answer(asker, answer);
         }
         while let Some(output) = self.operators.poll_output(self.ring.as_ref(), now) {

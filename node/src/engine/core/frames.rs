@@ -213,12 +213,12 @@ impl Core {
         match message {
             Message::Ping => self.outbox.reply(reply, &Message::Pong),
             Message::Request(mut request) if role == Role::Client => {
-                self.take_request(Asker::Client(reply), &mut request, None);
+                self.take_request(&self.terms(Asker::Client(reply)), &mut request, None);
             }
             Message::Request(request) if way::is_late(&request, now) => self.refuse_late(reply),
             // The asking node cannot reach the owner.
             Message::Request(mut request) if is_relayed => {
-                self.take_request(Asker::Gateway(reply), &mut request, None);
+                self.take_request(&self.terms(Asker::Gateway(reply)), &mut request, None);
             }
             Message::Request(request) => self.take_owned(reply, from, request),
             Message::Lookup(lookup) if role == Role::Client => {

@@ -2,28 +2,40 @@
 //! have it, and a read until that holds for the last write of its key.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::iter;
 use std::time::Duration;
 
 use proto::key::Key;
 use proto::message::Answer;
 use proto::version::Version;
 
-use crate::engine::request::Terms;
+use crate::engine::request::{Asker, Terms};
+use crate::engine::rewind::pop_and_rewind;
 use crate::engine::wal::names::Lsn;
 
 /// The requests on a shard that wait for its log.
 #[derive(Debug, Default)]
 pub(super) struct Waits {
-    /// Writes that wait for their own records. Both their lsns and their deadlines ascend. A write
+    /// Requests that came in the order of their lsns and of their deadlines, as most do. A request
     /// that was in progress elsewhere before it came here has an earlier deadline, and is in
     /// `others`.
-    writes: VecDeque<Waiter>,
+    ordered: VecDeque<Run>,
+    /// The version and the held bytes of each follower in these runs.
+    followers: VecDeque<(Version, usize)>,
     /// All other requests. The key is the lsn that the request waits for, and the order of arrival.
     others: BTreeMap<(Lsn, u64), Waiter>,
     /// Requests that wait for other hosts as well, with the same key as in `others`.
     copied: BTreeMap<(Lsn, u64), Waiter>,
     arrived: u64,
     held_bytes: usize,
+}
+
+/// A request, and a number of writes that follow it closely: they came in the same turn, and have
+/// the next tickets and the next lsns. A follower needs a sixth of the memory of a request.
+#[derive(Debug)]
+struct Run {
+    first: Waiter,
+    followers: u64,
 }
 
 /// A request that waits.
@@ -86,14 +98,14 @@ impl Wanted {
 impl Waits {
     /// The number of requests that wait.
     pub(super) fn len(&self) -> usize {
-        self.writes.len() + self.others.len() + self.copied.len()
+        self.ordered.len() + self.followers.len() + self.others.len() + self.copied.len()
     }
 
     /// The number of requests that came from clients of this node.
     pub(super) fn clients_len(&self) -> usize {
-        let all = self.writes.iter().chain(self.others.values());
-        let all = all.chain(self.copied.values());
-        all.filter(|waiter| waiter.terms.asker.is_client()).count()
+        let all = self.ordered.iter().map(|run| &run.first);
+        let all = all.chain(self.others.values()).chain(self.copied.values());
+        self.followers.len() + all.filter(|waiter| waiter.terms.asker.is_client()).count()
     }
 
     /// Bytes of values that the requests hold.
@@ -105,35 +117,106 @@ impl Waits {
     pub(super) fn push(&mut self, waiter: Waiter) {
         self.held_bytes += waiter.held_bytes;
         let lsn = waiter.until.lsn();
-        if let Until::Confirmed(_) = waiter.until {
-            self.arrived += 1;
-            self.copied.insert((lsn, self.arrived), waiter);
-            return;
-        }
-        let is_last = self
-            .writes
-            .back()
-            .is_none_or(|last| last.until.lsn() < lsn && last.deadline <= waiter.deadline);
-        if is_last && waiter.wanted.is_write() {
-            return self.writes.push_back(waiter);
-        }
+        let is_before = |run: &Run| run.last_lsn() <= lsn && run.first.deadline <= waiter.deadline;
+        let map = match waiter.until {
+            Until::Committed(_) if self.ordered.back().is_none_or(is_before) => {
+                let (first, followers) = (waiter, 0);
+                return self.ordered.push_back(Run { first, followers });
+            }
+            Until::Committed(_) => &mut self.others,
+            Until::Confirmed(_) => &mut self.copied,
+        };
         self.arrived += 1;
-        self.others.insert((lsn, self.arrived), waiter);
+        map.insert((lsn, self.arrived), waiter);
+    }
+
+    /// Adds a write that was stored with `version`, if it follows the last request closely. Returns
+    /// whether it does.
+    #[inline(always)]
+    pub(super) fn follow(
+        &mut self,
+        lsn: Lsn,
+        terms: &Terms,
+        version: Version,
+        held_bytes: usize,
+    ) -> bool {
+        match self.ordered.back_mut() {
+            Some(run) if run.is_followed_by(lsn, terms) => run.followers += 1,
+            _ => return false,
+        }
+        // The processor would stall if it copied the version as a whole.
+        self.followers.push_back(Default::default());
+        if let Some(last) = self.followers.back_mut() {
+            (last.0.stamp, last.0.source, last.1) = (version.stamp, version.source, held_bytes);
+        }
+        self.held_bytes += held_bytes;
+        true
     }
 
     /// Removes the first request that waits for `upto` or a lower lsn.
     pub(super) fn pop_committed(&mut self, upto: Lsn) -> Option<Waiter> {
-        let write = self.writes.front().map(|waiter| waiter.until.lsn());
-        let other = self.others.first_key_value().map(|((lsn, _), _)| *lsn);
-        let is_write = write.is_some_and(|lsn| lsn <= upto && other.is_none_or(|it| lsn <= it));
-        let waiter = if is_write {
-            self.writes.pop_front()
-        } else {
-            other.filter(|lsn| *lsn <= upto)?;
-            self.others.pop_first().map(|(_, waiter)| waiter)
-        }?;
+        let is_next = |run: &Run| run.first.until.lsn() <= self.ordered_upto(upto);
+        if self.ordered.front().is_some_and(is_next) {
+            return self.pop_ordered();
+        }
+        let first = self.others.first_entry();
+        let waiter = first.filter(|first| first.key().0 <= upto)?.remove();
         self.held_bytes -= waiter.held_bytes;
         Some(waiter)
+    }
+
+    /// Like [`Waits::pop_committed`] for a write with all its followers, if they were stored and
+    /// `is_meant` accepts their terms. Returns the terms and the version of the first one, and
+    /// the versions of the followers.
+    #[inline(always)]
+    pub(super) fn pop_stored(
+        &mut self,
+        upto: Lsn,
+        is_meant: impl FnOnce(&Terms) -> bool,
+    ) -> Option<(Terms, Version, impl ExactSizeIterator<Item = Version>)> {
+        let run = self.ordered.front()?;
+        let Wanted::Written(Written::Stored(version)) = run.first.wanted else {
+            return None;
+        };
+        if run.last_lsn() > self.ordered_upto(upto) || !is_meant(&run.first.terms) {
+            return None;
+        }
+        let Run { first, followers } = pop_and_rewind(&mut self.ordered)?;
+        let followers = ..followers as usize;
+        let held = self.followers.range(followers).map(|(_, bytes)| bytes);
+        self.held_bytes -= first.held_bytes + held.sum::<usize>();
+        let followers = self.followers.drain(followers);
+        Some((first.terms, version, followers.map(|(version, _)| version)))
+    }
+
+    /// The lsn up to which the requests in `ordered` end before all others, at most `upto`.
+    #[inline]
+    fn ordered_upto(&self, upto: Lsn) -> Lsn {
+        let other = self.others.first_key_value();
+        other.map_or(upto, |((lsn, _), _)| upto.min(*lsn))
+    }
+
+    /// Removes the first request in `ordered`. Its first follower takes its place.
+    fn pop_ordered(&mut self) -> Option<Waiter> {
+        let Run { first, followers } = self.ordered.front_mut()?;
+        self.held_bytes -= first.held_bytes;
+        if *followers == 0 {
+            return pop_and_rewind(&mut self.ordered).map(|run| run.first);
+        }
+        *followers -= 1;
+        let (version, held_bytes) = pop_and_rewind(&mut self.followers)?;
+        let mut terms = first.terms;
+        if let Asker::Front { ticket, .. } = &mut terms.asker {
+            ticket.0 += 1;
+        }
+        let follower = Waiter {
+            until: Until::Committed(first.until.lsn().next()),
+            terms,
+            wanted: Wanted::Written(Written::Stored(version)),
+            deadline: first.deadline,
+            held_bytes,
+        };
+        Some(std::mem::replace(first, follower))
     }
 
     /// Removes the requests that wait until enough hosts have the record with this lsn.
@@ -150,41 +233,42 @@ impl Waits {
     /// Removes all requests that wait for `from` or a higher lsn, and returns them in the order of
     /// these lsns.
     pub(super) fn take_dropped(&mut self, from: Lsn) -> Vec<Waiter> {
-        let kept = self
-            .writes
-            .partition_point(|waiter| waiter.until.lsn() < from);
         let mut others = self.others.split_off(&(from, 0));
         others.append(&mut self.copied.split_off(&(from, 0)));
-        let mut dropped: Vec<_> = self
-            .writes
-            .drain(kept..)
-            .chain(others.into_values())
-            .collect();
+        let others: Vec<_> = others.into_values().collect();
+        self.forget(&others);
+        // Take all runs apart. That is slow, but only a full or broken disk causes it.
+        let mut kept: Vec<_> = iter::from_fn(|| self.pop_ordered()).collect();
+        let mut dropped = kept.split_off(kept.partition_point(|it| it.until.lsn() < from));
+        kept.into_iter().for_each(|waiter| self.push(waiter));
+        dropped.extend(others);
         dropped.sort_by_key(|waiter| waiter.until.lsn());
-        self.forget(&dropped);
         dropped
     }
 
     /// Removes all requests whose deadline has come.
     pub(super) fn take_overdue(&mut self, now: Duration) -> Vec<Waiter> {
-        let due = self.writes.partition_point(|waiter| waiter.deadline <= now);
-        let mut overdue: Vec<_> = self.writes.drain(..due).collect();
         let is_due = |waiter: &Waiter| waiter.deadline <= now;
+        let mut overdue = Vec::new();
+        while self.ordered.front().is_some_and(|run| is_due(&run.first)) {
+            overdue.extend(self.pop_ordered());
+        }
+        let ordered = overdue.len();
         for others in [&mut self.others, &mut self.copied] {
             let due = others.iter().filter(|(_, waiter)| is_due(waiter));
             let due: Vec<_> = due.map(|(place, _)| *place).collect();
             overdue.extend(due.iter().filter_map(|place| others.remove(place)));
         }
-        self.forget(&overdue);
+        self.forget(&overdue[ordered..]);
         overdue
     }
 
     /// The earliest deadline.
     pub(super) fn next_due(&self) -> Option<Duration> {
-        let write = self.writes.front().map(|waiter| waiter.deadline);
+        let next = self.ordered.front().map(|run| run.first.deadline);
         let others = self.others.values().chain(self.copied.values());
         let others = others.map(|waiter| waiter.deadline);
-        others.chain(write).min()
+        others.chain(next).min()
     }
 
     fn forget(&mut self, gone: &[Waiter]) {
@@ -192,10 +276,36 @@ impl Waits {
     }
 }
 
+impl Run {
+    fn last_lsn(&self) -> Lsn {
+        Lsn(self.first.until.lsn().0 + self.followers)
+    }
+
+    /// Whether a write that waits for `lsn` would be the next follower.
+    #[inline(always)]
+    fn is_followed_by(&self, lsn: Lsn, terms: &Terms) -> bool {
+        let first = &self.first.terms;
+        let (
+            Asker::Front { core, ticket },
+            Asker::Front {
+                core: its_core,
+                ticket: its_ticket,
+            },
+        ) = (&first.asker, &terms.asker)
+        else {
+            return false;
+        };
+        self.last_lsn().next() == lsn
+            && ticket.0.checked_add(self.followers + 1) == Some(its_ticket.0)
+            && (core, first.is_doubtful) == (its_core, terms.is_doubtful)
+            && (first.since, first.deadline) == (terms.since, terms.deadline)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::request::{Asker, Ticket};
+    use crate::engine::request::Ticket;
 
     fn write(lsn: u64, deadline_s: u64) -> Waiter {
         Waiter {
@@ -278,6 +388,32 @@ mod tests {
         );
         let left = [1, 3].map(|_| waits.pop_committed(Lsn(3)).map(|it| it.until.lsn()));
         assert_eq!(left, [Some(Lsn(1)), Some(Lsn(3))]);
+    }
+
+    #[test]
+    fn followers_end_like_other_requests() {
+        let version = |stamp| Version { stamp, source: 1 };
+        let mut waits = Waits::default();
+        waits.push(write(1, 1));
+        for (lsn, ticket, follows) in [(2, 2, true), (3, 4, false), (4, 3, false), (3, 3, true)] {
+            let terms = write(ticket, 1).terms;
+            assert_eq!(waits.follow(Lsn(lsn), &terms, version(lsn), 7), follows);
+        }
+        assert_eq!(
+            (waits.len(), waits.clients_len(), waits.held_bytes()),
+            (3, 3, 24)
+        );
+        assert_eq!(lsns(&waits.take_dropped(Lsn(3))), [3]);
+        let ended = [0; 2].map(|_| waits.pop_committed(Lsn(2)).expect("it is committed"));
+        assert_eq!(
+            (lsns(&ended), ended[1].terms),
+            (vec![1, 2], write(2, 1).terms)
+        );
+        assert_eq!(
+            ended[1].wanted,
+            Wanted::Written(Written::Stored(version(2)))
+        );
+        assert_eq!((waits.len(), waits.held_bytes()), (0, 0));
     }
 
     #[test]

@@ -126,6 +126,11 @@ impl Owner {
         held_bytes: usize,
         now: Now,
     ) -> Option<Answer<V>> {
+        if let Ok((Written::Stored(version), Some(Until::Committed(lsn)))) = written
+            && self.waits.follow(lsn, terms, version, held_bytes)
+        {
+            return None;
+        }
         if let Ok((written, Some(until))) = written {
             self.wait(until, *terms, Wanted::Written(written), held_bytes);
             return None;
