@@ -167,8 +167,8 @@ pub fn parse(bytes: &[u8]) -> Parse<Request<'_>> {
     }
 }
 
-/// The key and the length of the request at the start of `bytes`, to prefetch its record. They are
-/// right only if [`parse`] accepts the request.
+/// The key and the length of the request at the start of `bytes`. If [`parse`] accepts the request,
+/// they are the same as its own. Otherwise they may be wrong.
 #[inline]
 #[must_use]
 pub fn peek(bytes: &[u8]) -> Option<(Key, usize)> {

@@ -2,45 +2,47 @@
 
 use proto::dht_api::{self, Parse};
 use proto::key::Key;
-use proto::slot::Slot;
 
 use crate::engine::core::Core;
 use crate::engine::owner::Prepared;
 use crate::engine::request::AHEAD_MAX;
-use crate::engine::store::Probe;
+use crate::engine::store::{Probe, WARM_DISTANCE};
 use crate::runtime::limits::REQUESTS_ALLOWANCE;
 
 /// The next requests in a receive buffer. Their records are prefetched while earlier requests are
 /// served: in a large store, a request costs mostly cache misses.
 #[derive(Default)]
 pub(crate) struct Ahead {
-    requests: Vec<Seen>,
+    /// The key and the length of each request, and where the key is.
+    heads: Vec<(Key, usize)>,
+    places: Vec<Prepared>,
     next: usize,
 }
 
 /// A request that was looked at.
-pub(super) struct Seen {
-    pub(super) key: Key,
-    pub(super) prepared: Prepared,
+#[derive(Clone, Copy)]
+pub(super) struct Seen<'a> {
+    pub(super) key: &'a Key,
+    pub(super) prepared: &'a Prepared,
     /// The length of the request.
     pub(super) bytes: usize,
 }
 
-impl Seen {
-    /// The probe of a key, if it is that of this request and this core has it.
+impl Seen<'_> {
+    /// The probe of the key, if this core has it.
     #[inline]
-    pub(super) fn probe(&self, key: &Key) -> Option<Probe> {
-        match self.prepared {
-            Prepared::Here(probe) => (self.key == *key).then_some(probe),
+    pub(super) const fn probe(self) -> Option<Probe> {
+        match *self.prepared {
+            Prepared::Here(probe) => Some(probe),
             Prepared::Near(_) | Prepared::Elsewhere(_) => None,
         }
     }
 }
 
 impl Ahead {
-    /// Prefetches for the next requests in `rest`, if the previous ones are served and `rest` is
-    /// long enough. `read` gets the number of a request and the bytes that begin with it. It
-    /// returns the key and the length of the request.
+    /// Prefetches for the next requests in `rest`, if that is long enough. Call this before each
+    /// request. `read` gets the number of a request and the bytes that begin with it. It returns
+    /// the key and the length of the request.
     #[inline]
     pub(crate) fn look(
         &mut self,
@@ -48,36 +50,43 @@ impl Ahead {
         mut rest: &[u8],
         mut read: impl FnMut(usize, &[u8]) -> Option<(Key, usize)>,
     ) {
-        if self.next < self.requests.len() || rest.len() < AHEAD_BYTES_MIN {
-            return;
+        if self.next >= self.heads.len() && rest.len() >= AHEAD_BYTES_MIN {
+            self.next = 0;
+            self.heads.clear();
+            self.heads.reserve(AHEAD_MAX);
+            // The processor would stall if it hashed a key that it has just stored. So all keys are
+            // read first.
+            for number in 0..AHEAD_MAX {
+                let Some(head) = read(number, rest) else {
+                    break;
+                };
+                rest = rest.get(head.1..).unwrap_or(&[]);
+                self.heads.push(head);
+            }
+            self.places.clear();
+            let places = self.heads.iter().map(|(key, _)| core.prepare(key));
+            self.places.extend(places);
+            let first = self.places.iter_mut().take(WARM_DISTANCE);
+            first.for_each(|place| core.warm(place));
         }
-        self.next = 0;
-        self.requests.clear();
-        self.requests.reserve(AHEAD_MAX);
-        // The processor would stall if it hashed a key that it has just stored. So all keys are
-        // read first, with a placeholder for where they are.
-        for number in 0..AHEAD_MAX {
-            let Some((key, bytes)) = read(number, rest) else {
-                break;
-            };
-            self.requests.push(Seen {
-                key,
-                prepared: Prepared::Near(Slot::new(0)),
-                bytes,
-            });
-            rest = rest.get(bytes..).unwrap_or(&[]);
-        }
-        for seen in &mut self.requests {
-            seen.prepared = core.prepare(&seen.key);
-        }
-        for seen in &mut self.requests {
-            core.warm(&mut seen.prepared);
+        if let Some(place) = self.places.get_mut(self.next + WARM_DISTANCE) {
+            core.warm(place);
         }
     }
 
     /// The current request and its number, if it was looked at.
-    pub(super) fn current(&self) -> Option<(usize, &Seen)> {
-        self.requests.get(self.next).map(|seen| (self.next, seen))
+    #[inline]
+    pub(super) fn current(&self) -> Option<(usize, Seen<'_>)> {
+        let ((key, bytes), prepared) = (self.heads.get(self.next)?, self.places.get(self.next)?);
+        let bytes = *bytes;
+        Some((
+            self.next,
+            Seen {
+                key,
+                prepared,
+                bytes,
+            },
+        ))
     }
 
     /// Goes on to the next request.

@@ -23,6 +23,7 @@ pub(crate) struct Answered(Option<Rc<ApiConnection>>);
 impl ApiConnections {
     /// Passes an answer of the core to its connection. After the last one, call
     /// [`ApiConnections::end_answers`].
+    #[inline(always)]
     pub(crate) fn answer(
         &self,
         ticket: ApiTicket,

@@ -9,7 +9,7 @@ use proto::key::Key;
 use proto::message;
 use proto::time::Now;
 
-use super::ahead::Ahead;
+use super::ahead::{Ahead, Seen};
 use super::connection::{ApiConnection, Served};
 use super::connections::ApiConnections;
 use super::ordered::{ApiQueue, Form, Number, load};
@@ -17,9 +17,34 @@ use super::ticket::{ApiTicket, Front};
 use crate::engine::core::Core;
 use crate::engine::owner::LocalRead;
 use crate::engine::request::AtOnce;
+use crate::engine::store::Probe;
 use crate::runtime::count::bump;
 use crate::runtime::limits::{BYTES_PER_WORK, SLICE_WORK};
 use crate::runtime::receive_buffer::ReceiveBuffer;
+
+/// A PUT of a client, with the probe of its key if that is known already.
+#[derive(Clone, Copy)]
+struct Put<'a> {
+    key: &'a Key,
+    probe: Option<Probe>,
+    ttl_s: u16,
+    value: &'a [u8],
+}
+
+impl<'a> Put<'a> {
+    #[inline(always)]
+    fn new(key: &'a Key, ttl_s: u16, value: &'a [u8], ahead: &'a Ahead) -> Self {
+        let seen = ahead.current().map(|(_, seen)| seen);
+        debug_assert!(seen.is_none_or(|seen| seen.key == key));
+        Self {
+            // The processor would stall if it read the key that was just parsed.
+            key: seen.map_or(key, |seen| seen.key),
+            probe: seen.and_then(Seen::probe),
+            ttl_s,
+            value,
+        }
+    }
+}
 
 impl ApiConnection {
     /// Serves the complete messages in `buffer`, up to a slice of work.
@@ -66,10 +91,13 @@ impl ApiConnection {
                         *work += answered.unwrap_or(0) / BYTES_PER_WORK;
                     })
                 }
-                Request::Put { value, .. } => {
+                Request::Put {
+                    ttl_s, key, value, ..
+                } => {
                     *work += PUT_WORK + value.len() / BYTES_PER_WORK;
                     let room = (&mut room, connections);
-                    let put = self.put(core, &mut queue, &ahead, &request, room, now);
+                    let put = Put::new(&key, ttl_s, value, &ahead);
+                    let put = self.put(core, &mut queue, put, room, now);
                     put.map(|()| puts += 1)
                 }
             };
@@ -94,21 +122,16 @@ impl ApiConnection {
         &self,
         core: &mut Core,
         queue: &mut ApiQueue,
-        ahead: &Ahead,
-        request: &Request<'_>,
+        Put {
+            key,
+            probe,
+            ttl_s,
+            value,
+        }: Put<'_>,
         (room, connections): (&mut usize, &ApiConnections),
         now: Now,
     ) -> Result<(), Served> {
-        let Request::Put {
-            ttl_s,
-            replication: _,
-            key,
-            value,
-        } = *request
-        else {
-            return Ok(());
-        };
-        if queue.must_write_wait(&key) {
+        if queue.must_write_wait(key) {
             return Err(Served::Paused);
         }
         if !core.has_room(value.len()) {
@@ -117,14 +140,14 @@ impl ApiConnection {
         *room = room.checked_sub(load(value.len())).ok_or(Served::Full)?;
         let number = queue.next_write();
         let ttl_s = connections.lifetimes.get().of_put(ttl_s);
-        let mut request = message::Request::put(key, ttl_s, value);
+        let mut request = message::Request::put(*key, ttl_s, value);
         let ticket = self.ticket(Number::Write(number));
         let at_once = AtOnce {
-            probe: ahead.current().and_then(|(_, seen)| seen.probe(&key)),
+            probe,
             on_answer: &mut |answer| connections.counts.note_put(answer),
         };
         let taker = core.handle_or_answer(ticket, &mut request, now, at_once);
-        queue.start_write(number, key, value.len(), taker);
+        queue.start_write(number, *key, value.len(), taker);
         Ok(())
     }
 
@@ -144,7 +167,7 @@ impl ApiConnection {
             return Err(Served::Paused);
         }
         let seen = ahead.current();
-        let prepared = seen.map_or_else(|| core.prepare(&key), |(_, seen)| seen.prepared);
+        let prepared = seen.map_or_else(|| core.prepare(&key), |(_, seen)| *seen.prepared);
         let slot = match core.read_local(prepared, &key, now) {
             LocalRead::Value(found) => {
                 let value = found.value;

@@ -17,6 +17,7 @@ use super::answer_bytes::AnswerBytes;
 use super::group::{Group, Groups};
 use super::resp::reply::Reply;
 use crate::engine::request::Taker;
+use crate::engine::rewind::pop_and_rewind;
 use crate::runtime::limits::{
     API_IN_FLIGHT_BYTES_MAX, API_IN_FLIGHT_MAX, API_OUTPUT_BYTES_PAUSE, BYTES_PER_REQUEST,
     OUTPUT_BYTES_KEPT, REQUESTS_PER_SLICE,
@@ -104,8 +105,9 @@ struct Asked {
 
 struct Write {
     number: u32,
-    key: Key,
-    held_bytes: usize,
+    /// The [`mark`] of its key.
+    mark: u32,
+    held_bytes: u32,
     has_ended: bool,
 }
 
@@ -149,13 +151,13 @@ impl ApiQueue {
     /// wait for a PUT that a shard of this node has, because every later read of the shard sees
     /// that PUT.
     pub(crate) fn must_read_wait(&self, key: &Key) -> bool {
-        self.writes.iter().any(|write| write.key == *key)
+        !self.writes.is_empty() && self.writes.iter().any(|write| write.mark == mark(key))
     }
 
     /// Whether a GET that goes to another node has to wait for a PUT that a shard of this node has.
     /// This happens if the owner of the key has changed in between.
     pub(crate) fn must_leave_wait(&self, key: &Key) -> bool {
-        let is_it = |write: &Write| !write.has_ended && write.key == *key;
+        let is_it = |write: &Write| !write.has_ended && write.mark == mark(key);
         self.shard_writes.iter().any(is_it)
     }
 
@@ -288,11 +290,12 @@ impl ApiQueue {
     }
 
     /// Adds a PUT with a value of `held_bytes`. `taker` has it.
+    #[inline(always)]
     pub(crate) fn start_write(&mut self, number: u32, key: Key, held_bytes: usize, taker: Taker) {
         let write = Write {
             number,
-            key,
-            held_bytes,
+            mark: mark(&key),
+            held_bytes: u32::try_from(held_bytes).unwrap_or(u32::MAX),
             has_ended: false,
         };
         match taker {
@@ -338,14 +341,27 @@ impl ApiQueue {
         }
     }
 
+    #[inline(always)]
     pub(crate) fn end_write(&mut self, number: u32) {
+        match self.shard_writes.front() {
+            // Most PUTs end in their order.
+            Some(first) if first.number == number && self.shard_writes_ended == 0 => {
+                self.write_bytes -= first.held_bytes as usize;
+                pop_and_rewind(&mut self.shard_writes);
+            }
+            _ => self.end_any_write(number),
+        }
+    }
+
+    #[inline(never)]
+    fn end_any_write(&mut self, number: u32) {
         if self.end_shard_write(number) {
             return;
         }
         let Some(index) = self.writes.iter().position(|write| write.number == number) else {
             return;
         };
-        self.write_bytes -= self.writes.swap_remove(index).held_bytes;
+        self.write_bytes -= self.writes.swap_remove(index).held_bytes as usize;
     }
 
     /// Ends a PUT that a shard of this node has. Returns false if there is none with this number.
@@ -353,20 +369,17 @@ impl ApiQueue {
         let first = self.shard_writes.front().map_or(0, |write| write.number);
         let age = |number: u32| number.wrapping_sub(first);
         let writes = &mut self.shard_writes;
-        let index = match age(number) {
-            0 => 0,
-            wanted => writes.partition_point(|write| age(write.number) < wanted),
-        };
+        let index = writes.partition_point(|write| age(write.number) < age(number));
         let Some(write) = writes.get_mut(index).filter(|it| it.number == number) else {
             return false;
         };
         if !write.has_ended {
             write.has_ended = true;
-            self.write_bytes -= write.held_bytes;
+            self.write_bytes -= write.held_bytes as usize;
             self.shard_writes_ended += 1;
         }
         while self.shard_writes.front().is_some_and(|it| it.has_ended) {
-            self.shard_writes.pop_front();
+            pop_and_rewind(&mut self.shard_writes);
             self.shard_writes_ended -= 1;
         }
         true
@@ -444,7 +457,7 @@ impl ApiQueue {
     }
 
     fn pop_asked(&mut self) {
-        self.appended -= self.asked.pop_front().map_or(0, |it| it.appended as usize);
+        self.appended -= pop_and_rewind(&mut self.asked).map_or(0, |it| it.appended as usize);
         self.first_asked = self.first_asked.wrapping_add(1);
     }
 
@@ -468,6 +481,16 @@ impl ApiQueue {
 /// so that a connection that has waited for its turn may start a request of any size.
 pub(crate) fn load(bytes: usize) -> usize {
     (1 + bytes / BYTES_PER_REQUEST).min(REQUESTS_PER_SLICE)
+}
+
+/// A short stand-in for a key. If two keys have the same one, a request waits without need.
+#[inline]
+fn mark(key: &Key) -> u32 {
+    let (words, _) = key.as_bytes().as_chunks();
+    let mix = |mark: u64, word: &[u8; 8]| {
+        (mark.rotate_left(29) ^ u64::from_le_bytes(*word)).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+    };
+    (words.iter().fold(0, mix) >> 32) as u32
 }
 
 /// The key of an answer that waits for earlier ones, and of a group.

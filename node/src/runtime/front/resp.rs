@@ -79,7 +79,7 @@ struct Turn<'a> {
     session: &'a mut Session,
     users: &'a Users,
     /// The second word as a key, and where that key is, if that is known already.
-    first_key: Option<&'a Seen>,
+    first_key: Option<Seen<'a>>,
     /// The words of the command, and the bytes that they lie in.
     words: &'a Words,
     bytes: &'a [u8],
@@ -366,7 +366,7 @@ impl<'a> Turn<'a> {
     #[inline(always)]
     fn key(&self, index: usize) -> Key {
         match self.first_key {
-            Some(seen) if index == 1 => seen.key,
+            Some(seen) if index == 1 => *seen.key,
             _ => Key::from_name(self.word(index)),
         }
     }
@@ -375,7 +375,7 @@ impl<'a> Turn<'a> {
     #[inline(always)]
     fn prepare(&self, index: usize) -> (Key, Prepared) {
         if let Some(first) = self.first_key.filter(|_| index == 1) {
-            return (first.key, first.prepared);
+            return (*first.key, *first.prepared);
         }
         let key = self.key(index);
         (key, self.core.prepare(&key))
@@ -463,7 +463,10 @@ impl<'a> Turn<'a> {
             queue.answer_now(|out| reply.write(answer, wall_ms, out));
         };
         let at_once = AtOnce {
-            probe: self.first_key.and_then(|seen| seen.probe(&request.key)),
+            probe: self
+                .first_key
+                .filter(|seen| *seen.key == request.key)
+                .and_then(Seen::probe),
             on_answer: &mut on_answer,
         };
         let taker = self

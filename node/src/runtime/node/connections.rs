@@ -74,10 +74,13 @@ impl Transport for Connections {
             Output::Close { link, reason } => self.links.refuse(link, &reason),
             Output::Answers(answers) => {
                 let mut answered = Answered::default();
-                answers.each(|ticket, answer| match Front::of(ticket) {
-                    Front::Api(number) => self.api.answer(number, &answer, &mut answered),
-                    Front::Operator(number) => self.pending.answer(number, answer.into_owned()),
-                });
+                answers.each(
+                    #[inline(always)]
+                    |ticket, answer| match Front::of(ticket) {
+                        Front::Api(number) => self.api.answer(number, &answer, &mut answered),
+                        Front::Operator(number) => self.pending.answer(number, answer.into_owned()),
+                    },
+                );
                 self.api.end_answers(&mut answered);
             }
             Output::Later(ticket) => {
