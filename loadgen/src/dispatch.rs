@@ -115,7 +115,9 @@ impl Wait {
     }
 }
 
-const BATCH_MAX: u32 = 256;
+/// Most arrivals before the connections run. That takes up to some hundred microseconds, so a low
+/// bound would limit the rate.
+const BATCH_MAX: u32 = 4096;
 
 /// A pass takes one or two microseconds. Any time beyond this limit was spent off the CPU.
 const PASS_NS_MAX: u64 = 5_000;

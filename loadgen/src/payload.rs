@@ -1,12 +1,13 @@
 //! Values that describe themselves, so that a value can be checked without a table of all writes.
 //!
 //! ```text
-//! 0 u64 xxh3 of all bytes that follow, seeded with the data seed | 8 u64 key index
-//! 16 u64 sequence of the write | 24 filler cut from a fixed block     little-endian
+//! 0 u64 xxh3 of the filler, seeded with the data seed and the next two fields
+//! 8 u64 key index | 16 u64 sequence of the write | 24 filler cut from a fixed block
 //! ```
 //!
-//! Values below 24 bytes have no room for this header. They hold the first bytes of a stream that
-//! is computed from the key index. A wrong value is still noticed, an outdated one is not.
+//! Integers are little-endian. Values below 24 bytes have no room for this header. They hold the
+//! first bytes of a stream that is computed from the key index. A wrong value is still noticed, an
+//! outdated one is not.
 
 use std::fmt;
 use std::str::FromStr;
@@ -42,16 +43,14 @@ impl Payloads {
             out.extend_from_slice(&self.short(key)[..bytes]);
             return;
         }
-        let start = out.len();
         // The top bits of a product are cheap and give neighbouring keys different fillers.
         let spread = (key ^ sequence).wrapping_mul(FILLER_SPREAD);
         let offset = (spread >> (64 - FILLER_OFFSETS.ilog2())) as usize;
-        out.extend_from_slice(&[0; 8]);
-        out.extend_from_slice(&key.to_le_bytes());
-        out.extend_from_slice(&sequence.to_le_bytes());
-        out.extend_from_slice(&self.filler[offset..offset + bytes - HEADER_BYTES]);
-        let checksum = xxh3_64_with_seed(&out[start + 8..], self.data_seed);
-        out[start..start + 8].copy_from_slice(&checksum.to_le_bytes());
+        let filler = &self.filler[offset..offset + bytes - HEADER_BYTES];
+        for word in [self.checksum(key, sequence, filler), key, sequence] {
+            out.extend_from_slice(&word.to_le_bytes());
+        }
+        out.extend_from_slice(filler);
     }
 
     /// Checks that `value` was written to `key`. Returns the sequence number of that write, or 0 if
@@ -66,13 +65,23 @@ impl Payloads {
                 Err(Wrong::Damaged)
             };
         };
-        if xxh3_64_with_seed(&value[8..], self.data_seed) != checksum {
+        if self.checksum(index, sequence, &value[HEADER_BYTES..]) != checksum {
             return Err(Wrong::Damaged);
         }
         if index != key {
             return Err(Wrong::Foreign { index });
         }
         Ok(sequence)
+    }
+
+    /// The header is a part of the seed: the processor would stall if it hashed bytes that it has
+    /// just stored.
+    #[inline]
+    fn checksum(&self, key: u64, sequence: u64, filler: &[u8]) -> u64 {
+        xxh3_64_with_seed(
+            filler,
+            mix(self.data_seed ^ key).wrapping_add(sequence.wrapping_mul(FILLER_SPREAD)),
+        )
     }
 
     fn short(&self, key: u64) -> [u8; HEADER_BYTES] {

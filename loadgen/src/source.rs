@@ -133,6 +133,7 @@ impl Source {
     }
 
     /// The next request for a connection that has room, to the target with this number.
+    #[inline(always)]
     pub(crate) fn take(&mut self, now_ns: u64, target: usize) -> Option<Due> {
         let queue = self.homes.as_ref().map_or(0, |_| target);
         if let Some(due) = self.backlogs[queue].pop_front() {
@@ -179,6 +180,7 @@ impl Source {
 
     /// Draws requests until one belongs to this queue: in a closed loop, each connection asks for
     /// the keys of its own target, which may have none.
+    #[inline(always)]
     fn draw_for(&mut self, queue: usize) -> Option<Request> {
         (0..DRAWS_MAX).find_map(|_| {
             let request = self.workload.draw();
