@@ -48,12 +48,12 @@ const PATHS: [Path; 4] = [
     },
     Path {
         name: "put",
-        bound: 825,
+        bound: 540,
         run: put,
     },
     Path {
         name: "put with a log",
-        bound: 2300,
+        bound: 1630,
         run: put_logged,
     },
 ];
