@@ -42,8 +42,8 @@ use self::wheel::Wheel;
 /// Bytes of memory that an empty store takes: the first record of each slot.
 pub const SLOT_TABLE_BYTES: u64 = SLOTS as u64 * 4;
 
-/// A loop prefetches the record that it needs so many steps later. The processor ignores prefetches
-/// if too many come at once.
+/// A loop prefetches the record that it needs so many steps later. By then the record has arrived,
+/// and few prefetches are in progress at the same time.
 pub(crate) const WARM_DISTANCE: usize = 8;
 
 /// The limits of a store.
@@ -309,7 +309,7 @@ impl Store {
     }
 
     /// Stores a value that is newer than the record at `place`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn put_newest(
         &mut self,
         place: Place,
@@ -317,6 +317,9 @@ impl Store {
         origin: Origin,
         now: Now,
     ) -> Result<PutOutcome, PutError> {
+        if self.renew(place.handle, record, origin, now) {
+            return Ok(PutOutcome::Replaced);
+        }
         let admit = |store: &mut Self, place: &Place| store.admit(place, record).map(|()| *place);
         let place = self.with_room(&record.key, place, admit)?;
         Ok(self.file(&place, record, origin, now))

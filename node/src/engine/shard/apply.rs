@@ -86,7 +86,7 @@ impl Shard {
             let origin = Origin::new(slot, 0);
             if record.value.is_none() {
                 self.store.bury(&record, origin, now);
-            } else if !self.store.renew(probe, &record, origin) {
+            } else {
                 self.store.put_newest(place, &record, origin, now)?;
             }
             self.committed = self.committed.next();
@@ -166,12 +166,8 @@ impl Shard {
                 let origin = Origin::new(write.slot, batch.segment().0);
                 match (&placed.entry, write.promise) {
                     (Entry::Record(record), Some(promise)) => {
-                        if self.store.renew(write.probe, record, origin) {
-                            self.store.release(promise);
-                        } else {
-                            self.store
-                                .put_promised(write.probe, record, promise, origin, now);
-                        }
+                        self.store
+                            .put_promised(write.probe, record, promise, origin, now);
                     }
                     (Entry::Record(record), None) => {
                         self.store.bury(record, origin, now);

@@ -8,7 +8,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::promise::Before;
 use super::record::{
-    HEAD_BYTES, Record, SLOT_LINKS, WHEEL_LINKS, forgotten_at, is_forgotten, renew_record,
+    HEAD_BYTES, Record, SLOT_LINKS, WHEEL_LINKS, forgotten_at, is_forgotten, keeps_bucket,
+    renew_record,
 };
 use super::slab::{Handle, Slab};
 use super::wheel::Wheel;
@@ -81,11 +82,18 @@ impl Store {
     /// The fast path of a put, for a value that is like the one that it replaces: see
     /// [`renew_record`]. Returns whether the record is stored.
     #[inline(always)]
-    pub(crate) fn renew(&mut self, probe: Probe, record: &Record<'_>, origin: Origin) -> bool {
-        let Some(handle) = self.guessed(probe) else {
+    pub(super) fn renew(
+        &mut self,
+        handle: Option<Handle>,
+        record: &Record<'_>,
+        origin: Origin,
+        now: Now,
+    ) -> bool {
+        let Some(handle) = handle else {
             return false;
         };
-        renew_record(self.slab.slot_mut(handle), record, origin.segment as u16)
+        let slot = self.slab.slot_mut(handle);
+        renew_record(slot, record, origin.segment as u16, now.wall_ms)
     }
 
     /// Checks that there is memory for `record` at `place`.
@@ -208,16 +216,13 @@ impl Store {
         let old = self.slab.slot(handle).record();
         let (old_expiry_ms, old_payload) = (old.expiry_ms, payload_bytes(old.value));
         let (was_tombstone, is_tombstone) = (old.value.is_none(), record.value.is_none());
-        // A record whose expiry moves back stays in its bucket of the wheel, and is moved on when
-        // that bucket is due. So overwriting a hot key costs the wheel nothing.
-        let gains_time = record.expiry_ms >= old_expiry_ms && old_expiry_ms != 0;
-        let stays = was_tombstone == is_tombstone && gains_time;
+        let stays = was_tombstone == is_tombstone && keeps_bucket(old_expiry_ms, record.expiry_ms);
         if !stays && old_expiry_ms != 0 {
             self.wheel_mut(was_tombstone).unlink(handle);
         }
         let mut at = handle;
         if !self.slab.overwrite(handle, record) {
-            at = self.relocate(hash, handle, record, stays);
+            at = self.relocate(hash, handle, record, stays && old_expiry_ms != 0);
         }
         if !stays {
             self.schedule(at, record, now);

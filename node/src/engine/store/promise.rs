@@ -105,6 +105,7 @@ impl Store {
     }
 
     /// Stores a record whose memory was promised, unless the key has this version or a newer one.
+    #[inline(always)]
     pub(crate) fn put_promised(
         &mut self,
         probe: Probe,
@@ -114,6 +115,21 @@ impl Store {
         now: Now,
     ) -> PutOutcome {
         self.release(promise);
+        if self.renew(self.guessed(probe), record, origin, now) {
+            return PutOutcome::Replaced;
+        }
+        self.file_promised(probe, record, promise, origin, now)
+    }
+
+    #[inline(never)]
+    fn file_promised(
+        &mut self,
+        probe: Probe,
+        record: &Record<'_>,
+        promise: Promise,
+        origin: Origin,
+        now: Now,
+    ) -> PutOutcome {
         let place = self.place(probe, &record.key);
         if self.has_newer(&place, record, now) {
             return PutOutcome::Stale;

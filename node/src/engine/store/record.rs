@@ -287,38 +287,57 @@ impl<'a> SlabSlot<'a> {
     }
 }
 
-/// Writes `record` over an older value of the same key and length, if `record` expires no earlier.
-/// Nothing else in a store has to change for that. Returns false in any other case.
+/// Writes `record` over an older value of the same key and length, which has not expired at
+/// `wall_ms`, if it keeps its bucket. Nothing else in a store has to change for that. Returns false
+/// in any other case.
 #[inline(always)]
-pub(crate) fn renew_record(slot: &mut [u8], record: &Record<'_>, segment: u16) -> bool {
+pub(crate) fn renew_record(
+    slot: &mut [u8],
+    record: &Record<'_>,
+    segment: u16,
+    wall_ms: u64,
+) -> bool {
     let old = SlabSlot::new(slot);
     let Some(value) = record.value.filter(|it| it.len() < usize::from(UP_TO_END)) else {
         return false;
     };
     // The length, and no flag.
     let is_alike = old.word() % (1 << TIME_SHIFT) == value.len() as u64 && !record.has_end();
-    let gains_time = match old.expiry_ms() {
-        0 => record.expiry_ms == 0,
-        old_ms => (old_ms..=TIME_MS_MAX).contains(&record.expiry_ms),
-    };
+    let old_ms = old.expiry_ms();
+    let stays = keeps_bucket(old_ms, record.expiry_ms) && !is_expired(old_ms, wall_ms);
     let is_newer = old.key() == record.key.as_bytes() && old.version() < record.version;
-    if !(is_alike && gains_time && is_newer) {
+    if !(is_alike && stays && is_newer) {
         return false;
     }
     let (head, rest) = slot.split_at_mut(HEAD_BYTES);
-    write_version(
-        head,
-        record,
-        value.len() as u64 | record.expiry_ms << TIME_SHIFT,
-    );
+    write_version(head, record);
     head[SEGMENT_AT..].copy_from_slice(&segment.to_le_bytes());
     rest[..value.len()].copy_from_slice(value);
     true
 }
 
+/// Whether the timing wheel need not change when the expiry of a record does. A record that expires
+/// later stays in its bucket, and is moved on when that bucket is due. So overwriting a hot key
+/// costs the wheel nothing.
+#[inline(always)]
+pub(super) const fn keeps_bucket(old_ms: u64, new_ms: u64) -> bool {
+    match old_ms {
+        0 => new_ms == 0,
+        _ => old_ms <= new_ms,
+    }
+}
+
 /// Writes the version of a record, and the word with its length, flags and expiry.
 #[inline(always)]
-fn write_version(slot: &mut [u8], record: &Record<'_>, word: u64) {
+fn write_version(slot: &mut [u8], record: &Record<'_>) {
+    let len = u16::try_from(record.value.map_or(0, <[u8]>::len)).unwrap_or(UP_TO_END);
+    let mut word = u64::from(len) | record.expiry_ms.min(TIME_MS_MAX) << TIME_SHIFT;
+    if record.value.is_none() {
+        word |= TOMBSTONE;
+    }
+    if record.has_end() {
+        word |= HAS_END;
+    }
     slot[0..8].copy_from_slice(&record.version.stamp.to_le_bytes());
     slot[8..16].copy_from_slice(&record.version.source.to_le_bytes());
     slot[16..24].copy_from_slice(&word.to_le_bytes());
@@ -329,19 +348,14 @@ fn write_version(slot: &mut [u8], record: &Record<'_>, word: u64) {
 #[inline]
 pub(crate) fn write_record(slot: &mut [u8], record: &Record<'_>) {
     let value = record.value.unwrap_or(&[]);
-    let len = u16::try_from(value.len()).unwrap_or(UP_TO_END);
+    let is_short = value.len() < usize::from(UP_TO_END);
     let is_exact = slot.len() == HEAD_BYTES + record.body_bytes();
-    assert!(len != UP_TO_END || is_exact, "a long record fills its slot");
-    let mut word = u64::from(len) | record.expiry_ms.min(TIME_MS_MAX) << TIME_SHIFT;
-    if record.value.is_none() {
-        word |= TOMBSTONE;
-    }
+    assert!(is_short || is_exact, "a long record fills its slot");
     let value_end = HEAD_BYTES + value.len();
     if record.has_end() {
-        word |= HAS_END;
         slot[value_end..value_end + END_BYTES].copy_from_slice(&record.end_ms.to_le_bytes());
     }
-    write_version(slot, record, word);
+    write_version(slot, record);
     slot[KEY_AT..KEY_AT + KEY_BYTES].copy_from_slice(record.key.as_bytes());
     slot[HEAD_BYTES..value_end].copy_from_slice(value);
 }
