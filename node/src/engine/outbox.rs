@@ -6,10 +6,9 @@ use std::collections::{BTreeMap, VecDeque};
 use proto::codec;
 use proto::frame::RELAYED;
 use proto::key::Key;
-use proto::message::{Answer, Message, ReplyTo, Request, RequestId, Route, Stored};
+use proto::message::{Answer, Message, ReplyTo, Request, RequestId, Stored};
 use proto::peer::NodeName;
 use proto::slot::Slot;
-use proto::version::Version;
 
 use super::mail::{Mail, Parcel};
 use super::output::Output;
@@ -87,22 +86,12 @@ impl Outbox {
         }
     }
 
-    /// Tells one of this core's own servers that this host has stored writes with these `versions`.
-    /// They have consecutive tickets, from `first` on.
+    /// Answers writes of one of this core's own servers. They have consecutive tickets, from `first`
+    /// on.
     #[inline(always)]
-    pub(super) fn answer_stored(&mut self, first: Ticket, versions: impl Iterator<Item = Version>) {
-        let (hosts, route) = (1, Route::default());
-        let stored = |(number, version)| {
-            let answer = Answer::Stored(Stored {
-                version,
-                hosts,
-                route,
-            });
-            (Ticket(first.0 + number as u64), answer)
-        };
-        self.answers()
-            .items
-            .extend(versions.enumerate().map(stored));
+    pub(super) fn answer_stored(&mut self, first: Ticket, stored: impl Iterator<Item = Stored>) {
+        let item = |(number, it)| (Ticket(first.0 + number as u64), Answer::Stored(it));
+        self.answers().items.extend(stored.enumerate().map(item));
     }
 
     /// Answers a peer, on this core's link or through the mailbox of the core that holds it.
@@ -254,6 +243,8 @@ impl Outbox {
 
 #[cfg(test)]
 mod tests {
+    use proto::message::Route;
+
     use super::*;
     use crate::engine::request::Ticket;
 

@@ -21,11 +21,11 @@ use std::iter;
 use std::time::Duration;
 
 use proto::key::Key;
-use proto::message::{Action, Answer, Failed, FailureCode, Request};
+use proto::message::{Action, Answer, Failed, FailureCode, Request, Stored};
 use proto::peer::{NodeName, Peer};
 use proto::slot::Slot;
 use proto::time::Now;
-use proto::version::{Version, VersionClock};
+use proto::version::VersionClock;
 
 pub(super) use self::answers::show;
 use self::answers::{expiry_ms, given_up, refusal};
@@ -333,26 +333,24 @@ impl Owner {
     }
 
     /// The fast path of [`Owner::poll_answer`], for committed writes of this core's own servers
-    /// that have consecutive tickets. Returns the first ticket, and the versions of the writes.
+    /// that have consecutive tickets. Returns the first ticket, and the answers.
     #[inline(always)]
     pub(super) fn poll_stored(
         &mut self,
         now: Now,
-    ) -> Option<(Ticket, impl Iterator<Item = Version>)> {
+    ) -> Option<(Ticket, impl Iterator<Item = Stored>)> {
         let own = self.config.core;
         let ticket = move |terms: &Terms| match terms.asker {
-            Asker::Front { core, ticket } if core == own && !terms.is_doubtful => Some(ticket),
+            Asker::Front { core, ticket } if core == own => Some(ticket),
             _ => None,
         };
         let is_next = self.ended.is_empty();
         let is_meant = move |terms: &Terms| is_next && ticket(terms).is_some();
         let (terms, first, others) = self.waits.pop_stored(self.shard.committed(), is_meant)?;
-        let (latency, count) = (
-            now.mono.saturating_sub(terms.since),
-            1 + others.len() as u64,
-        );
-        self.counters.latencies.writes.record_many(latency, count);
-        Some((ticket(&terms)?, iter::once(first).chain(others)))
+        let count = 1 + others.len() as u64;
+        self.counters.count_stored(&terms, count, now);
+        let stored = move |version| answers::stored(version, 1, &terms);
+        Some((ticket(&terms)?, iter::once(first).chain(others).map(stored)))
     }
 
     /// The next answer that had to wait for the disk, and where it goes.

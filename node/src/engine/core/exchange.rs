@@ -181,8 +181,8 @@ impl Core {
             self.drain_gateway();
         }
         loop {
-            while let Some((first, versions)) = self.owner.poll_stored(now) {
-                self.outbox.answer_stored(first, versions);
+            while let Some((first, stored)) = self.owner.poll_stored(now) {
+                self.outbox.answer_stored(first, stored);
             }
             let Some((asker, answer)) = self.owner.poll_answer(now) else {
                 break;

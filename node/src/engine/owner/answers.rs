@@ -1,6 +1,7 @@
 //! The answers of an owner, and the reasons for its refusals.
 
 use proto::message::{Answer, Failed, FailureCode, Route, Stored, Value};
+use proto::version::Version;
 
 use super::waits::Written;
 use crate::engine::request::Terms;
@@ -13,15 +14,20 @@ impl Written {
     /// The answer to the write, which so many hosts have.
     #[inline(always)]
     pub(super) fn answer<V>(self, hosts: u8, terms: &Terms) -> Answer<V> {
-        let route = terms.route();
         match self {
-            Self::Stored(version) => Answer::Stored(Stored {
-                version,
-                hosts,
-                route,
-            }),
-            Self::Absent => Answer::Absent(route),
+            Self::Stored(version) => Answer::Stored(stored(version, hosts, terms)),
+            Self::Absent => Answer::Absent(terms.route()),
         }
+    }
+}
+
+/// The answer to a write that so many hosts have stored.
+#[inline(always)]
+pub(super) fn stored(version: Version, hosts: u8, terms: &Terms) -> Stored {
+    Stored {
+        version,
+        hosts,
+        route: terms.route(),
     }
 }
 
