@@ -8,6 +8,7 @@
 //! that depends on one still in progress.
 
 use std::cell::{Cell, RefCell};
+use std::fs;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
@@ -35,7 +36,7 @@ pub(crate) struct Disk {
     /// Segments that the ring can use, the most recently used last.
     open: RefCell<Vec<(FileName, Rc<RingFile>)>>,
     /// The newest segment, if it is written through the page cache.
-    cached: RefCell<Option<(FileName, OpenFile)>>,
+    cached: RefCell<Option<(FileName, fs::File, PathBuf)>>,
     /// Until then the ring writes to that segment, because a write was slow.
     slow_until: Cell<Instant>,
     /// Bytes that the worker has written itself in this turn.
@@ -172,7 +173,7 @@ impl Disk {
     /// thread of the kernel. Returns any other job, and all batches after a slow write or beyond
     /// the bytes of a turn.
     fn write_at_once(&self, job: DiskJob) -> Result<DiskDone, DiskJob> {
-        let (cached, start) = (self.cached.borrow(), Instant::now());
+        let cached = self.cached.borrow();
         let (
             DiskOp::Write {
                 file,
@@ -180,21 +181,21 @@ impl Disk {
                 buffer,
                 is_durable: false,
             },
-            Some((name, open)),
+            Some((name, open, path)),
         ) = (&job.op, &*cached)
         else {
             return Err(job);
         };
-        let turn_bytes = self.turn_bytes.get() + buffer.len();
+        let (turn_bytes, start) = (self.turn_bytes.get() + buffer.len(), Instant::now());
         if file != name || turn_bytes > TURN_BYTES_MAX || start < self.slow_until.get() {
             return Err(job);
         }
         self.turn_bytes.set(turn_bytes);
-        let result = open.file.write_at(buffer.as_bytes(), *offset);
+        let result = open.write_at(buffer.as_bytes(), *offset);
         if start.elapsed() > SLOW_WRITE {
             self.slow_until.set(Instant::now() + SLOW_PAUSE);
         }
-        let result = result.map_err(|error| disk_error("write", &open.path, &error));
+        let result = result.map_err(|error| disk_error("write", path, &error));
         Ok(DiskDone {
             id: job.id,
             result: result.map(|bytes| bytes as u64),
@@ -237,42 +238,25 @@ impl Disk {
         let mut open = self.open.borrow_mut();
         open.retain(|(name, _)| !gone.contains(&Some(*name)));
         let mut cached = self.cached.borrow_mut();
-        cached.take_if(|(name, _)| gone.contains(&Some(*name)));
+        cached.take_if(|(name, ..)| gone.contains(&Some(*name)));
     }
 
     fn keep(&self, name: FileName, opened: OpenFile) {
-        let OpenFile {
-            file,
-            path,
-            is_durable,
-        } = opened;
-        let is_newest = self
-            .cached
-            .borrow()
-            .as_ref()
-            .is_none_or(|(last, _)| *last < name);
-        if is_newest
-            && !is_durable
-            && let Ok(file) = file.try_clone()
+        let mut cached = self.cached.borrow_mut();
+        if !opened.is_durable
+            && cached.as_ref().is_none_or(|(last, ..)| *last < name)
+            && let Ok(file) = opened.file.try_clone()
         {
-            let path = path.clone();
-            self.cached.replace(Some((
-                name,
-                OpenFile {
-                    file,
-                    path,
-                    is_durable,
-                },
-            )));
+            *cached = Some((name, file, opened.path.clone()));
         }
         // If the event loop cannot take the file, the disk thread keeps doing its jobs.
-        let Ok(file) = File::from_std(file) else {
+        let Ok(file) = File::from_std(opened.file) else {
             return;
         };
         let file = RingFile {
             file,
-            path,
-            is_durable,
+            path: opened.path,
+            is_durable: opened.is_durable,
         };
         let mut open = self.open.borrow_mut();
         open.retain(|(open, _)| *open != name);
