@@ -151,14 +151,13 @@ impl ApiQueue {
     /// wait for a PUT that a shard of this node has, because every later read of the shard sees
     /// that PUT.
     pub(crate) fn must_read_wait(&self, key: &Key) -> bool {
-        !self.writes.is_empty() && self.writes.iter().any(|write| write.mark == mark(key))
+        !self.writes.is_empty() && has_write(&self.writes, key)
     }
 
     /// Whether a GET that goes to another node has to wait for a PUT that a shard of this node has.
     /// This happens if the owner of the key has changed in between.
     pub(crate) fn must_leave_wait(&self, key: &Key) -> bool {
-        let is_it = |write: &Write| !write.has_ended && write.mark == mark(key);
-        self.shard_writes.iter().any(is_it)
+        !self.shard_writes.is_empty() && has_write(&self.shard_writes, key)
     }
 
     /// Whether a PUT of `key` has to wait for a request in progress. It need not wait for an
@@ -481,6 +480,12 @@ impl ApiQueue {
 /// so that a connection that has waited for its turn may start a request of any size.
 pub(crate) fn load(bytes: usize) -> usize {
     (1 + bytes / BYTES_PER_REQUEST).min(REQUESTS_PER_SLICE)
+}
+
+/// Whether one of these PUTs is in progress and may have this key.
+fn has_write<'a>(writes: impl IntoIterator<Item = &'a Write>, key: &Key) -> bool {
+    let (mut writes, mark) = (writes.into_iter(), mark(key));
+    writes.any(|write| !write.has_ended && write.mark == mark)
 }
 
 /// A short stand-in for a key. If two keys have the same one, a request waits without need.
