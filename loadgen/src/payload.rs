@@ -1,13 +1,13 @@
 //! Values that describe themselves, so that a value can be checked without a table of all writes.
 //!
 //! ```text
-//! 0 u64 xxh3 of the filler, seeded with the data seed and the next two fields
+//! 0 u64 checksum of the data seed, the next two fields and the length
 //! 8 u64 key index | 16 u64 sequence of the write | 24 filler cut from a fixed block
 //! ```
 //!
-//! Integers are little-endian. Values below 24 bytes have no room for this header. They hold the
-//! first bytes of a stream that is computed from the key index. A wrong value is still noticed, an
-//! outdated one is not.
+//! Integers are little-endian. The checksum chooses the filler, so a reader compares all its bytes.
+//! Values below 24 bytes have no room for this header. They hold the first bytes of a stream that is
+//! computed from the key index. A wrong value is still noticed, an outdated one is not.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,7 +16,6 @@ use proto::limits::VALUE_BYTES_MAX;
 use rand::RngExt;
 use rand::rngs::Xoshiro256PlusPlus;
 use thiserror::Error;
-use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::keyspace::mix;
 
@@ -37,24 +36,22 @@ impl Payloads {
     }
 
     /// Appends the value that write `sequence` stores under key `key`, `bytes` long.
+    #[inline]
     pub fn write(&self, out: &mut Vec<u8>, key: u64, sequence: u64, bytes: usize) {
         assert!(bytes <= VALUE_BYTES_MAX);
         if bytes < HEADER_BYTES {
             out.extend_from_slice(&self.short(key)[..bytes]);
             return;
         }
-        // The top bits of a product are cheap and give neighbouring keys different fillers.
-        let spread = (key ^ sequence).wrapping_mul(FILLER_SPREAD);
-        let offset = (spread >> (64 - FILLER_OFFSETS.ilog2())) as usize;
-        let filler = &self.filler[offset..offset + bytes - HEADER_BYTES];
-        for word in [self.checksum(key, sequence, filler), key, sequence] {
-            out.extend_from_slice(&word.to_le_bytes());
-        }
-        out.extend_from_slice(filler);
+        let checksum = self.checksum(key, sequence, bytes);
+        let header = [checksum, key, sequence].map(u64::to_le_bytes);
+        out.extend_from_slice(header.as_flattened());
+        out.extend_from_slice(self.filler(checksum, bytes));
     }
 
     /// Checks that `value` was written to `key`. Returns the sequence number of that write, or 0 if
     /// the value is too short to hold it.
+    #[inline]
     pub fn verify(&self, key: u64, value: &[u8]) -> Result<u64, Wrong> {
         let (Some(checksum), Some(index), Some(sequence)) =
             (word(value, 0), word(value, 8), word(value, 16))
@@ -65,7 +62,10 @@ impl Payloads {
                 Err(Wrong::Damaged)
             };
         };
-        if self.checksum(index, sequence, &value[HEADER_BYTES..]) != checksum {
+        if value.len() > VALUE_BYTES_MAX
+            || checksum != self.checksum(index, sequence, value.len())
+            || value[HEADER_BYTES..] != *self.filler(checksum, value.len())
+        {
             return Err(Wrong::Damaged);
         }
         if index != key {
@@ -74,16 +74,20 @@ impl Payloads {
         Ok(sequence)
     }
 
-    /// The header is a part of the seed: the processor would stall if it hashed bytes that it has
-    /// just stored.
+    /// It changes whenever one of its inputs does, because each step is a bijection.
     #[inline]
-    fn checksum(&self, key: u64, sequence: u64, filler: &[u8]) -> u64 {
-        xxh3_64_with_seed(
-            filler,
-            mix(self.data_seed ^ key).wrapping_add(sequence.wrapping_mul(FILLER_SPREAD)),
-        )
+    fn checksum(&self, key: u64, sequence: u64, bytes: usize) -> u64 {
+        let write = (self.data_seed ^ key).wrapping_mul(SPREAD) ^ sequence;
+        mix(write.wrapping_mul(SPREAD) ^ bytes as u64)
     }
 
+    /// The filler of a value with this checksum and length.
+    #[inline]
+    fn filler(&self, checksum: u64, bytes: usize) -> &[u8] {
+        &self.filler[checksum as usize % FILLER_OFFSETS..][..bytes - HEADER_BYTES]
+    }
+
+    #[inline(never)]
     fn short(&self, key: u64) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         for (number, chunk) in (1u64..).zip(bytes.chunks_exact_mut(8)) {
@@ -191,7 +195,7 @@ const HEADER_BYTES: usize = 24;
 const FILLER_OFFSETS: usize = 4096;
 
 /// 2^64 divided by the golden ratio.
-const FILLER_SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
+const SPREAD: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[cfg(test)]
 mod tests {
