@@ -11,14 +11,12 @@ use std::net::{Shutdown, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio_uring::buf::BoundedBuf;
-use tokio_uring::net::TcpStream;
-
 use crate::dialect::{Dialect, Fault};
 use crate::lane::Lane;
 use crate::plan::Target;
 use crate::recorder::ErrorKind;
 use crate::signal::Signal;
+use crate::socket::Socket;
 use crate::source::Due;
 use crate::window::{Pending, Window};
 use crate::workload::Kind;
@@ -39,7 +37,7 @@ pub(crate) struct Connection<D: Dialect> {
     target: Target,
     status: Cell<Status>,
     wire: RefCell<Option<Wire<D>>>,
-    stream: RefCell<Option<Rc<TcpStream>>>,
+    stream: RefCell<Option<Rc<Socket>>>,
     to_write: Signal,
     /// The writer ends once everything is written.
     ending: Cell<bool>,
@@ -166,12 +164,11 @@ impl<D: Dialect> Connection<D> {
     /// Cuts the connection at once, so that pending operations return.
     pub(crate) fn cut(&self) {
         if let Some(stream) = self.stream.borrow().as_ref() {
-            // An error only means that the socket is already disconnected.
-            let _ = stream.shutdown(Shutdown::Both);
+            stream.shutdown(Shutdown::Both);
         }
     }
 
-    async fn live(self: Rc<Self>, lane: &Rc<Lane<D>>, stream: Rc<TcpStream>) -> Fault {
+    async fn live(self: Rc<Self>, lane: &Rc<Lane<D>>, stream: Rc<Socket>) -> Fault {
         let dialect = match D::open(&lane.setup, &self.target) {
             Ok(dialect) => dialect,
             Err(fault) => return fault,
@@ -209,24 +206,24 @@ impl<D: Dialect> Connection<D> {
         fault
     }
 
-    async fn read(&self, lane: &Lane<D>, stream: &TcpStream) -> Fault {
-        let mut buffer = Vec::with_capacity(READ_BYTES);
+    async fn read(&self, lane: &Lane<D>, stream: &Socket) -> Fault {
+        let (mut buffer, mut filled) = (Vec::new(), 0);
         loop {
-            let filled = buffer.len();
-            if filled == buffer.capacity() {
-                buffer.reserve(READ_BYTES);
+            if filled == buffer.len() {
+                buffer.resize((2 * filled).max(READ_BYTES), 0);
             }
-            let (result, slice) = stream.read(buffer.slice(filled..)).await;
-            buffer = slice.into_inner();
+            let result;
+            (result, buffer) = stream.receive(buffer, filled).await;
             match result {
                 Ok(0) => return Fault::Closed,
-                Ok(_) => {}
+                Ok(count) => filled += count,
                 Err(error) => return Fault::Io(error.to_string()),
             }
-            match self.took(lane, &buffer, lane.clock.now_ns()) {
-                Ok(used) if used == buffer.len() => buffer.clear(),
+            match self.took(lane, &buffer[..filled], lane.clock.now_ns()) {
+                Ok(0) => {}
                 Ok(used) => {
-                    buffer.drain(..used);
+                    buffer.copy_within(used..filled, 0);
+                    filled -= used;
                 }
                 Err(fault) => return fault,
             }
@@ -260,22 +257,22 @@ impl<D: Dialect> Connection<D> {
         Ok(used)
     }
 
-    async fn write(self: Rc<Self>, lane: Rc<Lane<D>>, stream: Rc<TcpStream>) {
+    async fn write(self: Rc<Self>, lane: Rc<Lane<D>>, stream: Rc<Socket>) {
         let mut batch = Vec::new();
         loop {
             self.to_write.wait().await;
             while self.next_batch(&lane, &mut batch) {
-                let (result, written) = stream.write_all(batch).await;
+                let (result, written) = stream.send(batch).await;
                 batch = written;
                 batch.clear();
                 if result.is_err() {
                     // The reader sees the end of the stream and ends the connection.
-                    let _ = stream.shutdown(Shutdown::Both);
+                    stream.shutdown(Shutdown::Both);
                     return;
                 }
             }
             if self.ending.get() {
-                let _ = stream.shutdown(Shutdown::Write);
+                stream.shutdown(Shutdown::Write);
                 return;
             }
         }
@@ -321,7 +318,7 @@ impl<D: Dialect> Wire<D> {
 
 /// Connects without io_uring, because this attempt must be able to time out and an operation of the
 /// ring cannot be cancelled.
-async fn dial(address: SocketAddr) -> Result<TcpStream, Fault> {
+async fn dial(address: SocketAddr) -> Result<Socket, Fault> {
     let connecting = tokio::net::TcpStream::connect(address);
     let stream = tokio::time::timeout(CONNECT_MAX, connecting)
         .await
@@ -329,12 +326,11 @@ async fn dial(address: SocketAddr) -> Result<TcpStream, Fault> {
         .map_err(|error| Fault::Io(error.to_string()))?;
     let blocking = stream.into_std().and_then(|stream| {
         stream.set_nodelay(true)?;
-        // On a non-blocking socket the ring reports EAGAIN instead of waiting.
         stream.set_nonblocking(false)?;
         Ok(stream)
     });
     blocking
-        .map(TcpStream::from_std)
+        .map(Socket)
         .map_err(|error| Fault::Io(error.to_string()))
 }
 

@@ -67,11 +67,13 @@ impl Dataset {
     }
 
     /// Appends the value that write `sequence` stores under key `index`.
+    #[inline]
     pub(crate) fn value(&self, out: &mut Vec<u8>, index: u64, sequence: u64, bytes: u32) {
         self.payloads.write(out, index, sequence, bytes as usize);
     }
 
     /// See [`Payloads::verify`].
+    #[inline]
     pub(crate) fn verify(&self, index: u64, value: &[u8]) -> Result<u64, Wrong> {
         self.payloads.verify(index, value)
     }

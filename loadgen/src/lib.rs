@@ -42,6 +42,7 @@ mod resp;
 pub mod run;
 pub mod schedule;
 mod signal;
+mod socket;
 mod source;
 pub mod stats;
 pub mod table;

@@ -119,9 +119,12 @@ impl Source {
     }
 
     /// The number of the queue for the requests of a key.
+    #[inline(always)]
     fn queue_of(&self, key: u64) -> usize {
-        let homes = self.homes.as_ref();
-        homes.map_or(0, |homes| homes.of(&self.data.key(key)))
+        match &self.homes {
+            None => 0,
+            Some(homes) => homes.of(&self.data.key(key)),
+        }
     }
 
     /// Makes the requests due that were taken back.
@@ -146,7 +149,9 @@ impl Source {
                 let mut span = *span;
                 let measured = span.take(now_ns)?;
                 let request = self.draw_for(queue)?;
-                self.phase = Phase::Closed(span);
+                if span.left.is_some() {
+                    self.phase = Phase::Closed(span);
+                }
                 (request, measured)
             }
         };

@@ -95,6 +95,7 @@ impl Workload {
         }
     }
 
+    #[inline(always)]
     pub(crate) fn draw(&mut self) -> Request {
         self.sequence += 1;
         if let Some(bytes) = self.echo_bytes {

@@ -1,0 +1,81 @@
+//! A TCP socket on the thread's ring.
+//!
+//! The stream of tokio-uring reads and writes a socket like a file, which takes a longer way through
+//! the kernel than receiving and sending.
+
+use std::io;
+use std::net::{Shutdown, TcpStream};
+use std::os::fd::AsRawFd as _;
+
+use io_uring::types::Fd;
+use io_uring::{cqueue, opcode, squeue};
+use rustix::net::SendFlags;
+use tokio_uring::{OneshotOutputTransform, UnsubmittedOneshot};
+
+/// A connected socket. It must be in blocking mode, or the ring reports EAGAIN instead of waiting.
+pub(crate) struct Socket(pub(crate) TcpStream);
+
+impl Socket {
+    /// Receives into `buffer`, behind its first `filled` bytes. Returns how many bytes have arrived.
+    pub(crate) async fn receive(
+        &self,
+        mut buffer: Vec<u8>,
+        filled: usize,
+    ) -> (io::Result<usize>, Vec<u8>) {
+        let free = &mut buffer[filled..];
+        let entry = opcode::Recv::new(self.fd(), free.as_mut_ptr(), length(free));
+        run(entry.build(), buffer).await
+    }
+
+    /// Sends all of `bytes`.
+    pub(crate) async fn send(&self, mut bytes: Vec<u8>) -> (io::Result<()>, Vec<u8>) {
+        let mut sent = 0;
+        while let rest @ [_, ..] = &bytes[sent..] {
+            let entry = opcode::Send::new(self.fd(), rest.as_ptr(), length(rest));
+            let entry = entry.flags(SendFlags::NOSIGNAL.bits() as i32).build();
+            let result;
+            (result, bytes) = run(entry, bytes).await;
+            match result {
+                Ok(0) => return (Err(io::ErrorKind::WriteZero.into()), bytes),
+                Ok(count) => sent += count,
+                Err(error) => return (Err(error), bytes),
+            }
+        }
+        (Ok(()), bytes)
+    }
+
+    /// Ends one direction or both. Operations in progress then return.
+    pub(crate) fn shutdown(&self, how: Shutdown) {
+        // An error only means that the socket is already disconnected.
+        let _ = self.0.shutdown(how);
+    }
+
+    fn fd(&self) -> Fd {
+        Fd(self.0.as_raw_fd())
+    }
+}
+
+/// Runs an operation that points into `buffer`. The runtime owns the buffer until the kernel has
+/// finished, also if the future is dropped, so the pointer stays valid.
+async fn run(entry: squeue::Entry, buffer: Vec<u8>) -> (io::Result<usize>, Vec<u8>) {
+    UnsubmittedOneshot::new(buffer, Counted, entry)
+        .submit()
+        .await
+}
+
+fn length(bytes: &[u8]) -> u32 {
+    u32::try_from(bytes.len()).unwrap_or(u32::MAX)
+}
+
+/// The result of an operation as a count of bytes.
+struct Counted;
+
+impl OneshotOutputTransform for Counted {
+    type Output = (io::Result<usize>, Vec<u8>);
+    type StoredData = Vec<u8>;
+
+    fn transform_oneshot_output(self, buffer: Vec<u8>, done: cqueue::Entry) -> Self::Output {
+        let error = |_| io::Error::from_raw_os_error(-done.result());
+        (usize::try_from(done.result()).map_err(error), buffer)
+    }
+}
