@@ -8,7 +8,7 @@ use sim::nodes::campaign::{Campaign, Totals, run_caught};
 
 /// Seeds that found a bug, with a description of it. After a change of the simulator the same seed
 /// tests something else, so each bug also has a test beside the code that had it.
-const REGRESSIONS: [(u64, &str); 15] = [
+const REGRESSIONS: [(u64, &str); 16] = [
     (
         216,
         "a put whose owner did not answer was refused by the next owner and reported as failed, \
@@ -79,6 +79,11 @@ const REGRESSIONS: [(u64, &str); 15] = [
         3396,
         "a host was reminded to serve a slot while it waited for another answer, and later kept \
          the slot although the ring named another host",
+    ),
+    (
+        18182,
+        "the checker wanted a full owner's refusal, but the node had first tried a former owner, \
+         and rightly said that it could not tell",
     ),
 ];
 

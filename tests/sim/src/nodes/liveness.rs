@@ -379,7 +379,8 @@ impl Run {
 
     /// Sends a request, and retries it after some errors. While a host has no power, a request may
     /// fail: other nodes notice the dead host only by its silence, which can take the whole time of
-    /// a request. A node that is overloaded is asked again later. Any other answer is final.
+    /// a request. A node that is overloaded is asked again later, and so is one that cannot tell
+    /// whether a full owner has refused a write. Any other answer is final.
     fn insist(
         &mut self,
         node: usize,
@@ -396,7 +397,9 @@ impl Run {
                 _ => None,
             };
             let goes_on = match code {
-                Some(FailureCode::NoRoute | FailureCode::Unknown) => is_excused,
+                Some(FailureCode::NoRoute) => is_excused,
+                // A node that has first tried a former owner reports a refusal as unknown.
+                Some(FailureCode::Unknown) => is_excused || self.is_tight(),
                 // Earlier clients may still have requests in progress.
                 Some(FailureCode::Overloaded) => true,
                 _ => false,
