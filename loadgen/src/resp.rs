@@ -4,7 +4,6 @@
 //! The parser is written by hand, because only four kinds of answer occur and the generator's own
 //! CPU time is part of the comparison. Answers arrive in the order of the requests.
 
-use std::io::Write as _;
 use std::sync::Arc;
 
 use crate::dataset::Dataset;
@@ -113,8 +112,9 @@ fn set(out: &mut Vec<u8>, key: &[u8], value: &[u8], ttl_s: u16) {
 }
 
 fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
-    // Writing into memory cannot fail.
-    let _ = write!(out, "${}\r\n", bytes.len());
+    out.push(b'$');
+    out.extend_from_slice(itoa::Buffer::new().format(bytes.len()).as_bytes());
+    out.extend_from_slice(END);
     out.extend_from_slice(bytes);
     out.extend_from_slice(END);
 }
