@@ -117,8 +117,17 @@ impl Words {
 }
 
 /// Reads the command at the start of `bytes` into `words`.
-#[inline]
+#[inline(always)]
 pub fn parse(bytes: &[u8], words: &mut Words) -> Parse {
+    match short_array(bytes, words) {
+        Some(consumed) => Parse::Command { consumed },
+        None => parse_any(bytes, words),
+    }
+}
+
+/// Reads a command of any form, also an incomplete one.
+#[inline(never)]
+fn parse_any(bytes: &[u8], words: &mut Words) -> Parse {
     words.0.clear();
     let read = match bytes.first() {
         None => return Parse::NeedMore { bytes: 1 },
@@ -139,8 +148,48 @@ enum Length {
     AtLeast(usize),
 }
 
+/// The fast path of [`array`], for a complete command that has only short numbers. Returns its
+/// length, or `None` for any other bytes.
+#[inline(always)]
+fn short_array(bytes: &[u8], words: &mut Words) -> Option<usize> {
+    let (count, mut at) = short_number(bytes, 0, b'*')?;
+    words.0.resize(count, (0, 0));
+    for word in &mut words.0 {
+        let (length, start) = short_number(bytes, at, b'$')?;
+        let end = start.wrapping_add(length);
+        at = end.wrapping_add(END.len());
+        if bytes.get(end..at)? != END {
+            return None;
+        }
+        // Such a command has about a million bytes at most.
+        *word = (start as u32, end as u32);
+    }
+    Some(at)
+}
+
+/// Reads the line at `at`, if it has `mark` and a number of up to three digits. Returns the number
+/// and the start of the next line.
+#[inline(always)]
+fn short_number(bytes: &[u8], at: usize, mark: u8) -> Option<(usize, usize)> {
+    let line = u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?);
+    let digit = |place: u32| {
+        let digit = (line.wrapping_shr(place.wrapping_mul(8)) as u8).wrapping_sub(b'0');
+        (digit < 10).then_some(usize::from(digit))
+    };
+    let mut number = digit(1).filter(|_| line as u8 == mark)?;
+    for place in 2..5_u32 {
+        if (line.wrapping_shr(place.wrapping_mul(8)) as u16).to_le_bytes() == END {
+            return Some((
+                number,
+                at.wrapping_add(place as usize).wrapping_add(END.len()),
+            ));
+        }
+        number = number.wrapping_mul(10).wrapping_add(digit(place)?);
+    }
+    None
+}
+
 /// Reads an array of words.
-#[inline]
 fn array(bytes: &[u8], words: &mut Words) -> Result<Length, Violation> {
     let one_more = bytes.len().saturating_add(1);
     let Some((count, mut at)) = number(bytes, 1, Violation::Count)? else {
@@ -179,34 +228,7 @@ fn array(bytes: &[u8], words: &mut Words) -> Result<Length, Violation> {
 
 /// Reads the number at `at` and the end of its line. Returns the number and the start of the next
 /// line, or `None` if the line is incomplete.
-#[inline]
 fn number(
-    bytes: &[u8],
-    at: usize,
-    violation: Violation,
-) -> Result<Option<(usize, usize)>, Violation> {
-    match short_number(bytes, at) {
-        None => any_number(bytes, at, violation),
-        short => Ok(short),
-    }
-}
-
-/// Reads a number of one or two digits, which most are. Returns `None` if there is no such number.
-#[inline]
-fn short_number(bytes: &[u8], at: usize) -> Option<(usize, usize)> {
-    let [a, b, c, d] = *bytes.get(at..)?.first_chunk()?;
-    let digit = |byte: u8| usize::from(byte.wrapping_sub(b'0'));
-    let (first, second) = (digit(a), digit(b));
-    if first < 10 && [b, c] == *END {
-        return Some((first, at.saturating_add(3)));
-    }
-    let is_number = first < 10 && second < 10 && [c, d] == *END;
-    let number = first.wrapping_mul(10).wrapping_add(second);
-    is_number.then_some((number, at.saturating_add(4)))
-}
-
-/// Reads a number of any length, like [`number`].
-fn any_number(
     bytes: &[u8],
     at: usize,
     violation: Violation,
