@@ -114,6 +114,7 @@ impl Waits {
     }
 
     /// Adds a request.
+    #[inline(always)]
     pub(super) fn push(&mut self, waiter: Waiter) {
         self.held_bytes += waiter.held_bytes;
         let lsn = waiter.until.lsn();
@@ -154,6 +155,7 @@ impl Waits {
     }
 
     /// Removes the first request that waits for `upto` or a lower lsn.
+    #[inline(always)]
     pub(super) fn pop_committed(&mut self, upto: Lsn) -> Option<Waiter> {
         let is_next = |run: &Run| run.first.until.lsn() <= self.ordered_upto(upto);
         if self.ordered.front().is_some_and(is_next) {
@@ -181,12 +183,12 @@ impl Waits {
         if run.last_lsn() > self.ordered_upto(upto) || !is_meant(&run.first.terms) {
             return None;
         }
-        let Run { first, followers } = pop_and_rewind(&mut self.ordered)?;
-        let followers = ..followers as usize;
+        let (terms, followers) = (run.first.terms, ..run.followers as usize);
         let held = self.followers.range(followers).map(|(_, bytes)| bytes);
-        self.held_bytes -= first.held_bytes + held.sum::<usize>();
+        self.held_bytes -= run.first.held_bytes + held.sum::<usize>();
+        self.ordered.drain(..1);
         let followers = self.followers.drain(followers);
-        Some((first.terms, version, followers.map(|(version, _)| version)))
+        Some((terms, version, followers.map(|(version, _)| version)))
     }
 
     /// The lsn up to which the requests in `ordered` end before all others, at most `upto`.
@@ -197,6 +199,7 @@ impl Waits {
     }
 
     /// Removes the first request in `ordered`. Its first follower takes its place.
+    #[inline(always)]
     fn pop_ordered(&mut self) -> Option<Waiter> {
         let Run { first, followers } = self.ordered.front_mut()?;
         self.held_bytes -= first.held_bytes;
