@@ -1,5 +1,5 @@
-//! How tasks of one core wait for each other: a flag with a single waiter, a gate with many, and a
-//! race of two futures. None of these works across threads.
+//! How tasks of one core wait for each other: a flag with a single waiter, a list of tasks that go
+//! on together, a gate that opens once, and a race of two futures. None works across threads.
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
@@ -40,6 +40,39 @@ impl Notify {
         };
         self.waiter.set(Some(waiter));
         Poll::Pending
+    }
+}
+
+/// Tasks that go on together. Each leaves a `T` for the task that wakes them.
+pub(crate) struct Waiters<T>(RefCell<Vec<(T, Waker)>>);
+
+impl<T> Waiters<T> {
+    pub(crate) const fn new() -> Self {
+        Self(RefCell::new(Vec::new()))
+    }
+
+    /// Waits for the next call of [`Waiters::wake_all`], or until the task is woken otherwise.
+    pub(crate) fn wait(&self, item: T) -> impl Future<Output = ()> {
+        let mut item = Some(item);
+        poll_fn(move |context| {
+            let Some(item) = item.take() else {
+                return Poll::Ready(());
+            };
+            self.0.borrow_mut().push((item, context.waker().clone()));
+            Poll::Pending
+        })
+    }
+
+    /// Passes the items to `each`, and schedules the tasks after all that are already scheduled.
+    /// Returns whether any was waiting.
+    pub(crate) fn wake_all(&self, mut each: impl FnMut(T)) -> bool {
+        let mut waiting = self.0.borrow_mut();
+        let has_any = !waiting.is_empty();
+        for (item, waker) in waiting.drain(..) {
+            each(item);
+            waker.wake();
+        }
+        has_any
     }
 }
 

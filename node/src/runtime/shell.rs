@@ -11,6 +11,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::key::Key;
 use proto::peer::NodeName;
 use proto::time::Now;
 
@@ -21,7 +22,7 @@ use super::disk::{Disk, DiskNews, Submitted};
 use super::limits::{MAILS_PER_TURN, MEMORY_ALLOWANCE, REQUESTS_ALLOWANCE};
 use super::log_limit::LogLimit;
 use super::mailbox::{MailPort, Undelivered};
-use super::notify::{First, Gate, Notify, race};
+use super::notify::{First, Gate, Notify, Waiters, race};
 use super::rate_limits::RateLimits;
 use super::ready_queue::{LoopWaker, ReadyQueue};
 use super::share::{CoreShares, Share};
@@ -30,6 +31,7 @@ use crate::config::Config;
 use crate::engine::core::Core;
 use crate::engine::mail::Parcel;
 use crate::engine::output::Output;
+use crate::engine::owner::Prepared;
 use crate::engine::wal::disk::{DiskDone, DiskJob};
 use crate::engine::wal::log::AppendError;
 
@@ -53,6 +55,10 @@ pub(crate) struct Shell {
     pub(crate) memory: Rc<Share>,
     /// Connections that wait to be served.
     pub(crate) ready: ReadyQueue,
+    /// Connections that wait until their records are prefetched.
+    warming: Waiters<Prepared>,
+    /// Connections that wait for the end of the turn.
+    resting: Waiters<()>,
     pub(crate) connections_max: ConnectionsMax,
     /// Shared by all cores.
     pub(crate) rate_limits: Arc<RateLimits>,
@@ -133,6 +139,8 @@ impl Shell {
             requests: Share::new(shares.requests, REQUESTS_ALLOWANCE),
             memory: Share::new(shares.memory, MEMORY_ALLOWANCE),
             ready: ReadyQueue::default(),
+            warming: Waiters::new(),
+            resting: Waiters::new(),
             connections_max,
             rate_limits,
             sessions: Tasks::default(),
@@ -227,8 +235,29 @@ impl Shell {
             if self.ending.is_open() {
                 return;
             }
-            self.end_turn();
+            let warm = |mut prepared| self.core.borrow().warm(&mut prepared);
+            if !self.warming.wake_all(warm) {
+                self.end_turn();
+            }
         }
+    }
+
+    /// Prefetches the record of `key` if this core has it. The caller waits until the other
+    /// connections of this turn have named their keys, so that the cache misses of all overlap.
+    pub(crate) async fn warm(&self, key: &Key) {
+        let prepared = self.core.borrow().prepare(key);
+        if matches!(prepared, Prepared::Here(_)) {
+            self.turn.notify();
+            self.warming.wait(prepared).await;
+            // The end of the turn was put off for this connection.
+            self.turn.notify();
+        }
+    }
+
+    /// Waits until this turn has ended and its answers are queued for the kernel.
+    pub(crate) fn turn_ended(&self) -> impl Future<Output = ()> {
+        self.turn.notify();
+        self.resting.wait(())
     }
 
     /// Tells the core when a timeout is due, and ends overdue connections, until the worker ends.
@@ -393,6 +422,7 @@ impl Shell {
             transport.end_turn();
         }
         self.turns.set(self.turns.get() + 1);
+        self.resting.wake_all(drop);
         self.busy.notify();
         self.turned.notify();
     }

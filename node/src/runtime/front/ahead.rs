@@ -6,7 +6,7 @@ use proto::key::Key;
 use crate::engine::core::Core;
 use crate::engine::owner::Prepared;
 use crate::engine::request::AHEAD_MAX;
-use crate::engine::store::{Probe, WARM_DISTANCE};
+use crate::engine::store::{Probe, WARM_DISTANCE, prefetch};
 use crate::runtime::limits::REQUESTS_ALLOWANCE;
 
 /// The next requests in a receive buffer. Their records are prefetched while earlier requests are
@@ -57,6 +57,8 @@ impl Ahead {
             // The processor would stall if it hashed a key that it has just stored. So all keys are
             // read first.
             for number in 0..AHEAD_MAX {
+                let lines = LINES_AHEAD.iter().filter_map(|at| rest.get(*at));
+                lines.for_each(prefetch);
                 let Some(head) = read(number, rest) else {
                     break;
                 };
@@ -96,7 +98,11 @@ impl Ahead {
 }
 
 /// The bytes of requests below which it does not pay to prefetch.
-const AHEAD_BYTES_MIN: usize = 8 * 36;
+pub(super) const AHEAD_BYTES_MIN: usize = 8 * 36;
+
+/// The places of the received bytes that are prefetched, from the request that is being read. The
+/// kernel has filled the buffers of many connections since it has filled this one.
+const LINES_AHEAD: [usize; 2] = [512, 576];
 
 /// Whether a client has sent more requests than it may always have in progress.
 pub(super) fn has_many(mut unread: &[u8]) -> bool {

@@ -4,7 +4,10 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::ahead;
+use proto::dht_api;
+use proto::key::Key;
+
+use super::ahead::{self, AHEAD_BYTES_MIN};
 use super::connections::ApiConnections;
 use super::ordered::ApiQueue;
 use super::resp::{self, Session};
@@ -193,6 +196,16 @@ impl ApiConnection {
         if self.is_paused.replace(false) {
             self.reader.notify();
         }
+    }
+
+    /// The key of the first request in `unread`, if there are too few to prefetch among them.
+    pub(super) fn lone_key(&self, connections: &ApiConnections, unread: &[u8]) -> Option<Key> {
+        let first = match self.protocol {
+            _ if unread.len() >= AHEAD_BYTES_MIN => None,
+            Protocol::Dht => dht_api::peek(unread),
+            Protocol::Resp(_) => resp::first_key(unread, &mut connections.words.borrow_mut()[0]),
+        };
+        first.map(|(key, _)| key)
     }
 
     /// Serves the complete requests in `buffer`, up to a slice of work. `is_called` says that the

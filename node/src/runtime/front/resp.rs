@@ -142,7 +142,7 @@ fn tell(queue: &mut ApiQueue, violation: resp::Violation) -> Served {
 
 /// The first key of the command at the start of `bytes`, and the length of the command.
 #[inline(always)]
-fn first_key(bytes: &[u8], words: &mut Words) -> Option<(Key, usize)> {
+pub(super) fn first_key(bytes: &[u8], words: &mut Words) -> Option<(Key, usize)> {
     let Parse::Command { consumed } = resp::parse(bytes, words) else {
         return None;
     };

@@ -254,6 +254,10 @@ async fn read_requests(
             Err(_) => return End::Broken,
         }
         let received = buffer.unread().len();
+        let lone_key = connection.lone_key(connections, buffer.unread());
+        if let Some(key) = &lone_key {
+            shell.warm(key).await;
+        }
         if shell.ready.is_turn_over() {
             shell.ready.turn(Want::Client, &connection.reader).await;
         }
@@ -287,6 +291,11 @@ async fn read_requests(
         }
         let unread = buffer.unread().len() + usize::from(reader.is_partial());
         watch_frame(shell, connection, unread, received);
+        if lone_key.is_some() {
+            // The client waits for its answer. A receive that the kernel starts after the sends of
+            // this turn often finds the next request, which is cheaper than waiting for it.
+            shell.turn_ended().await;
+        }
     }
 }
 
