@@ -347,10 +347,12 @@ impl Owner {
         let is_next = self.ended.is_empty();
         let is_meant = move |terms: &Terms| is_next && ticket(terms).is_some();
         let (terms, first, others) = self.waits.pop_stored(self.shard.committed(), is_meant)?;
-        let count = 1 + others.len() as u64;
-        self.counters.count_stored(&terms, count, now);
-        let stored = move |version| answers::stored(version, 1, &terms);
-        Some((ticket(&terms)?, iter::once(first).chain(others).map(stored)))
+        let count = 1 + others.len();
+        self.counters.count_stored(&terms, count as u64, now);
+        let mut versions = iter::once(first).chain(others);
+        let stored = move |_| answers::stored(versions.next().unwrap_or(first), 1, &terms);
+        // `extend` trusts the length of a range, and then builds each answer in its place.
+        Some((ticket(&terms)?, (0..count).map(stored)))
     }
 
     /// The next answer that had to wait for the disk, and where it goes.

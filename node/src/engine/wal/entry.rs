@@ -155,7 +155,7 @@ impl<'a> Entry<'a> {
         let (at, length) = (out.len(), self.length());
         let has_end = record.end_ms != record.expiry_ms;
         let flags = if record.value.is_none() { TOMBSTONE } else { 0 } | u8::from(has_end) << 1;
-        out.resize(at + RECORD_BYTES);
+        out.extend(&[0; RECORD_BYTES]);
         let head = out.as_mut_bytes().last_chunk_mut::<RECORD_BYTES>();
         let head = head.expect("the buffer has grown by a head");
         head[..HEAD_BYTES].copy_from_slice(&entry_head([KIND_RECORD, flags], length, lsn));
