@@ -207,10 +207,10 @@ impl<D: Dialect> Connection<D> {
     }
 
     async fn read(&self, lane: &Lane<D>, stream: &Socket) -> Fault {
-        let (mut buffer, mut filled) = (Vec::new(), 0);
+        let (mut buffer, mut filled) = (vec![0; READ_BYTES], 0);
         loop {
             if filled == buffer.len() {
-                buffer.resize((2 * filled).max(READ_BYTES), 0);
+                buffer.resize(2 * filled, 0);
             }
             let result;
             (result, buffer) = stream.receive(buffer, filled).await;

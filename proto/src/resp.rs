@@ -379,6 +379,24 @@ mod tests {
         }
 
         #[test]
+        fn the_fast_path_reads_like_the_general_one(
+            lengths in vec(prop_oneof![0..12usize, 95..105usize, 995..1005usize], 0..12),
+            wrong in select(b"*$0:/\r\nx".to_vec()),
+        ) {
+            let words: Vec<_> = lengths.iter().map(|length| vec![b'x'; *length]).collect();
+            let good = [encode(&words), b"PING\r\n".to_vec()].concat();
+            let (mut fast, mut general) = (Words::default(), Words::default());
+            let is_short = lengths.iter().all(|length| *length < 1000);
+            prop_assert_eq!(short_array(&good, &mut fast).is_some(), is_short);
+            for at in (0..good.len()).filter(|at| good[*at] != b'x') {
+                let mut bytes = good.clone();
+                bytes[at] = wrong;
+                prop_assert_eq!(parse(&bytes, &mut fast), parse_any(&bytes, &mut general));
+                prop_assert_eq!(&fast.0, &general.0);
+            }
+        }
+
+        #[test]
         fn arbitrary_bytes_never_panic(
             bytes in vec(prop_oneof![select(b"*$1\r\n\"".to_vec()), any::<u8>()], 0..60),
         ) {

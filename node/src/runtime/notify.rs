@@ -188,6 +188,20 @@ mod tests {
     }
 
     #[test]
+    fn waiters_go_on_together_and_leave_their_items_in_order() {
+        let waiters = Waiters::new();
+        let mut context = Context::from_waker(Waker::noop());
+        let (mut first, mut second) = (pin!(waiters.wait(1)), pin!(waiters.wait(2)));
+        assert!(first.as_mut().poll(&mut context).is_pending());
+        assert!(second.as_mut().poll(&mut context).is_pending());
+        let mut items = Vec::new();
+        assert!(waiters.wake_all(|item| items.push(item)));
+        assert!(!waiters.wake_all(|item| items.push(item)));
+        assert_eq!(items, [1, 2]);
+        assert!(first.poll(&mut context).is_ready() && second.poll(&mut context).is_ready());
+    }
+
+    #[test]
     fn waiters_of_a_gate_take_one_place_each_and_give_it_back() {
         let gate = Gate::default();
         let mut context = Context::from_waker(Waker::noop());
