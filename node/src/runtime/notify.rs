@@ -44,21 +44,31 @@ impl Notify {
 }
 
 /// Tasks that go on together. Each leaves a `T` for the task that wakes them.
-pub(crate) struct Waiters<T>(RefCell<Vec<(T, Waker)>>);
+pub(crate) struct Waiters<T> {
+    waiting: RefCell<Vec<(T, Waker)>>,
+    /// The number of calls of [`Waiters::wake_all`].
+    round: Cell<u64>,
+}
 
 impl<T> Waiters<T> {
     pub(crate) const fn new() -> Self {
-        Self(RefCell::new(Vec::new()))
+        Self {
+            waiting: RefCell::new(Vec::new()),
+            round: Cell::new(0),
+        }
     }
 
-    /// Waits for the next call of [`Waiters::wake_all`], or until the task is woken otherwise.
+    /// Waits for the next call of [`Waiters::wake_all`].
     pub(crate) fn wait(&self, item: T) -> impl Future<Output = ()> {
-        let mut item = Some(item);
+        let (round, mut item) = (self.round.get(), Some(item));
         poll_fn(move |context| {
-            let Some(item) = item.take() else {
+            if self.round.get() != round {
                 return Poll::Ready(());
-            };
-            self.0.borrow_mut().push((item, context.waker().clone()));
+            }
+            if let Some(item) = item.take() {
+                let waker = context.waker().clone();
+                self.waiting.borrow_mut().push((item, waker));
+            }
             Poll::Pending
         })
     }
@@ -66,7 +76,8 @@ impl<T> Waiters<T> {
     /// Passes the items to `each`, and schedules the tasks after all that are already scheduled.
     /// Returns whether any was waiting.
     pub(crate) fn wake_all(&self, mut each: impl FnMut(T)) -> bool {
-        let mut waiting = self.0.borrow_mut();
+        self.round.set(self.round.get() + 1);
+        let mut waiting = self.waiting.borrow_mut();
         let has_any = !waiting.is_empty();
         for (item, waker) in waiting.drain(..) {
             each(item);
@@ -194,6 +205,7 @@ mod tests {
         let (mut first, mut second) = (pin!(waiters.wait(1)), pin!(waiters.wait(2)));
         assert!(first.as_mut().poll(&mut context).is_pending());
         assert!(second.as_mut().poll(&mut context).is_pending());
+        assert!(first.as_mut().poll(&mut context).is_pending());
         let mut items = Vec::new();
         assert!(waiters.wake_all(|item| items.push(item)));
         assert!(!waiters.wake_all(|item| items.push(item)));

@@ -19,6 +19,7 @@ use super::clock::Clock;
 use super::deadlines::Deadlines;
 use super::descriptors::ConnectionsMax;
 use super::disk::{Disk, DiskNews, Submitted};
+use super::driver::Driver;
 use super::limits::{MAILS_PER_TURN, MEMORY_ALLOWANCE, REQUESTS_ALLOWANCE};
 use super::log_limit::LogLimit;
 use super::mailbox::{MailPort, Undelivered};
@@ -39,6 +40,7 @@ use crate::engine::wal::log::AppendError;
 pub(crate) struct Shell {
     core: RefCell<Core>,
     pub(crate) number: u8,
+    pub(crate) driver: Driver,
     clock: Clock,
     mail: MailPort,
     /// Notified to end the turn.
@@ -99,6 +101,7 @@ pub(crate) trait Transport {
 /// The parts of the node that a shell is connected to.
 pub(crate) struct Ports {
     pub(crate) number: u8,
+    pub(crate) driver: Driver,
     pub(crate) mail: MailPort,
     pub(crate) rate_limits: Arc<RateLimits>,
     /// The disk of the core's log; `None` without a log.
@@ -117,6 +120,7 @@ impl Shell {
     pub(crate) fn new(core: Core, clock: Clock, ports: Ports, config: &Config) -> Rc<Self> {
         let Ports {
             number,
+            driver,
             mail,
             rate_limits,
             disk,
@@ -127,6 +131,7 @@ impl Shell {
             pause_max: core.copies_config().pause_max(),
             core: RefCell::new(core),
             number,
+            driver,
             disk,
             disk_moved: Notify::default(),
             refusal: RefCell::default(),
@@ -228,7 +233,7 @@ impl Shell {
         self.carry_out_all(Core::poll_decided);
     }
 
-    /// Ends turns until the worker ends.
+    /// Ends turns until the worker ends. Connections that wait in [`Shell::warm`] are served first.
     pub(crate) async fn run_turns(self: Rc<Self>) {
         loop {
             self.turn.notified().await;

@@ -100,8 +100,8 @@ impl Ahead {
 /// The bytes of requests below which it does not pay to prefetch.
 pub(super) const AHEAD_BYTES_MIN: usize = 8 * 36;
 
-/// The places of the received bytes that are prefetched, from the request that is being read. The
-/// kernel has filled the buffers of many connections since it has filled this one.
+/// Offsets from the current request at which the receive buffer is prefetched. The receives of
+/// other connections have evicted it from the fastest cache.
 const LINES_AHEAD: [usize; 2] = [512, 576];
 
 /// Whether a client has sent more requests than it may always have in progress.

@@ -12,6 +12,7 @@ use super::connections::ApiConnections;
 use super::ordered::ApiQueue;
 use super::resp::{self, Session};
 use crate::runtime::deadlines::Watchdog;
+use crate::runtime::driver::Driver;
 use crate::runtime::limits::{KERNEL_BYTES, REST_MIN, SILENCE_MIN};
 use crate::runtime::notify::Notify;
 use crate::runtime::rate_limits::Client;
@@ -198,10 +199,15 @@ impl ApiConnection {
         }
     }
 
-    /// The key of the first request in `unread`, if there are too few to prefetch among them.
+    /// The key of the first request, if `unread` is too short for `Ahead`, so that the connection
+    /// should wait for the others of its turn.
     pub(super) fn lone_key(&self, connections: &ApiConnections, unread: &[u8]) -> Option<Key> {
+        // Waiting connections make the event loop ask the kernel in the middle of a turn. Other
+        // drivers then take new requests, and a loop that is never idle fires no timers.
+        if unread.len() >= AHEAD_BYTES_MIN || connections.shell.driver != Driver::Deferred {
+            return None;
+        }
         let first = match self.protocol {
-            _ if unread.len() >= AHEAD_BYTES_MIN => None,
             Protocol::Dht => dht_api::peek(unread),
             Protocol::Resp(_) => resp::first_key(unread, &mut connections.words.borrow_mut()[0]),
         };

@@ -292,8 +292,8 @@ async fn read_requests(
         let unread = buffer.unread().len() + usize::from(reader.is_partial());
         watch_frame(shell, connection, unread, received);
         if lone_key.is_some() {
-            // The client waits for its answer. A receive that the kernel starts after the sends of
-            // this turn often finds the next request, which is cheaper than waiting for it.
+            // Most clients send the next request after this answer. A receive that starts after the
+            // sends of this turn often finds it at once, which costs less than waiting for it.
             shell.turn_ended().await;
         }
     }

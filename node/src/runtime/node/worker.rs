@@ -25,7 +25,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::cluster::Cluster;
 use crate::runtime::descriptors::ConnectionsMax;
 use crate::runtime::disk::Disk;
-use crate::runtime::driver::{self, DriverChoice, DriverError};
+use crate::runtime::driver::{self, Driver, DriverChoice, DriverError};
 use crate::runtime::error::ShardError;
 use crate::runtime::front::resp::question::Question;
 use crate::runtime::front::session::{Clients, Door};
@@ -102,10 +102,10 @@ impl Worker {
             Ok(built) => built,
             Err(error) => return drop(started.send(Err(error))),
         };
-        let is_uring = choice.driver.is_uring();
+        let driver = choice.driver;
         let _ = started.send(Ok(choice));
         let Ok(folder) = go.recv() else { return };
-        let has_ended = runtime.block_on(self.live(folder, is_uring));
+        let has_ended = runtime.block_on(self.live(folder, driver));
         if !has_ended {
             // The kernel may still write into the buffers of operations in flight: leak the event
             // loop and its buffers. The process ends now in any case.
@@ -115,8 +115,8 @@ impl Worker {
 
     /// Reads the log, then serves until told to finish. Returns whether every task has ended by
     /// then.
-    async fn live(self, folder: Go, is_uring: bool) -> bool {
-        let number = self.core.core;
+    async fn live(self, folder: Go, driver: Driver) -> bool {
+        let (number, is_uring) = (self.core.core, driver.is_uring());
         let access = access(self.current.config.fsync);
         let (disk, files) = match folder.map(|path| open_disk(path, access, number, is_uring)) {
             None => (None, Vec::new()),
@@ -133,6 +133,7 @@ impl Worker {
         let core = Core::new(self.core);
         let ports = Ports {
             number,
+            driver,
             mail: self.mail,
             rate_limits: self.rate_limits,
             disk,
