@@ -5,9 +5,9 @@
 //! 8 u64 key index | 16 u64 sequence of the write | 24 filler cut from a fixed block
 //! ```
 //!
-//! Integers are little-endian. The checksum chooses the filler, so a reader compares all its bytes.
-//! Values below 24 bytes have no room for this header. They hold the first bytes of a stream that is
-//! computed from the key index. A wrong value is still noticed, an outdated one is not.
+//! Integers are little-endian. The checksum selects the filler, so the reader can compare every
+//! byte. Values below 24 bytes have no room for this header. They hold the first bytes of a stream
+//! that is computed from the key index. A wrong value is still noticed, an outdated one is not.
 
 use std::fmt;
 use std::str::FromStr;
@@ -74,7 +74,7 @@ impl Payloads {
         Ok(sequence)
     }
 
-    /// It changes whenever one of its inputs does, because each step is a bijection.
+    /// The checksum changes whenever one of its inputs does, because each step is a bijection.
     #[inline]
     fn checksum(&self, key: u64, sequence: u64, bytes: usize) -> u64 {
         let write = (self.data_seed ^ key).wrapping_mul(SPREAD) ^ sequence;
@@ -101,8 +101,8 @@ impl Payloads {
 /// Why a value cannot have been written to the key it was read from.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
 pub enum Wrong {
-    /// The checksum does not match: the value is torn, truncated, mixed or invented.
-    #[error("the value is damaged or has another data seed")]
+    /// The checksum or the filler does not match: the value is torn, truncated, mixed or invented.
+    #[error("the value is damaged, has another data seed, or is of another version of loadgen")]
     Damaged,
     /// An intact value of another key.
     #[error("the value belongs to key {index}")]

@@ -1,7 +1,7 @@
 //! A TCP socket on the thread's ring.
 //!
-//! The stream of tokio-uring reads and writes a socket like a file, which takes a longer way through
-//! the kernel than receiving and sending.
+//! The stream of tokio-uring reads and writes a socket like a file, which takes a longer way
+//! through the kernel than receiving and sending.
 
 use std::io;
 use std::net::{Shutdown, TcpStream};
@@ -16,7 +16,7 @@ use tokio_uring::{OneshotOutputTransform, UnsubmittedOneshot};
 pub(crate) struct Socket(pub(crate) TcpStream);
 
 impl Socket {
-    /// Receives into `buffer`, behind its first `filled` bytes. Returns how many bytes have arrived.
+    /// Receives into `buffer`, behind its first `filled` bytes. Returns the number of new bytes.
     pub(crate) async fn receive(
         &self,
         mut buffer: Vec<u8>,
@@ -56,7 +56,8 @@ impl Socket {
 }
 
 /// Runs an operation that points into `buffer`. The runtime owns the buffer until the kernel has
-/// finished, also if the future is dropped, so the pointer stays valid.
+/// finished, also if the future is dropped, so the pointer stays valid. It does not own the
+/// socket: a connection awaits every operation before it closes that.
 async fn run(entry: squeue::Entry, buffer: Vec<u8>) -> (io::Result<usize>, Vec<u8>) {
     UnsubmittedOneshot::new(buffer, Counted, entry)
         .submit()
