@@ -149,7 +149,8 @@ enum Length {
 }
 
 /// The fast path of [`array`], for a complete command that has only short numbers. Returns its
-/// length, or `None` for any other bytes.
+/// length, or `None` for any other bytes. It reads eight bytes at the start of each line, so it
+/// also gives up if the last word has less than two bytes and nothing follows it.
 #[inline(always)]
 fn short_array(bytes: &[u8], words: &mut Words) -> Option<usize> {
     let (count, mut at) = short_number(bytes, 0, b'*')?;

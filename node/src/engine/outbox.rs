@@ -86,8 +86,8 @@ impl Outbox {
         }
     }
 
-    /// Answers writes of one of this core's own servers. They have consecutive tickets, from `first`
-    /// on.
+    /// Answers writes of one of this core's own servers. They have consecutive tickets, from
+    /// `first` on.
     #[inline(always)]
     pub(super) fn answer_stored(&mut self, first: Ticket, stored: impl Iterator<Item = Stored>) {
         let item = |(number, it)| (Ticket(first.0 + number as u64), Answer::Stored(it));

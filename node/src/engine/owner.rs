@@ -350,7 +350,10 @@ impl Owner {
         let count = 1 + others.len();
         self.counters.count_stored(&terms, count as u64, now);
         let mut versions = iter::once(first).chain(others);
-        let stored = move |_| answers::stored(versions.next().unwrap_or(first), 1, &terms);
+        let stored = move |_| {
+            let version = versions.next().expect("each write has a version");
+            answers::stored(version, 1, &terms)
+        };
         // `extend` trusts the length of a range, and then builds each answer in its place.
         Some((ticket(&terms)?, (0..count).map(stored)))
     }

@@ -36,7 +36,7 @@ pub(crate) struct Disk {
     /// Segments that the ring can use, the most recently used last.
     open: RefCell<Vec<(FileName, Rc<RingFile>)>>,
     /// The newest segment, if it is written through the page cache.
-    cached: RefCell<Option<(FileName, fs::File, PathBuf)>>,
+    cached: RefCell<Option<CachedFile>>,
     /// Until then the ring writes to that segment, because a write was slow.
     slow_until: Cell<Instant>,
     /// Bytes that the worker has written itself in this turn.
@@ -74,6 +74,13 @@ struct RingFile {
     file: File,
     path: PathBuf,
     is_durable: bool,
+}
+
+/// An open file for the worker's own writes.
+struct CachedFile {
+    name: FileName,
+    file: fs::File,
+    path: PathBuf,
 }
 
 /// A message of the disk thread.
@@ -181,21 +188,21 @@ impl Disk {
                 buffer,
                 is_durable: false,
             },
-            Some((name, open, path)),
+            Some(cached),
         ) = (&job.op, &*cached)
         else {
             return Err(job);
         };
         let (turn_bytes, start) = (self.turn_bytes.get() + buffer.len(), Instant::now());
-        if file != name || turn_bytes > TURN_BYTES_MAX || start < self.slow_until.get() {
+        if *file != cached.name || turn_bytes > TURN_BYTES_MAX || start < self.slow_until.get() {
             return Err(job);
         }
         self.turn_bytes.set(turn_bytes);
-        let result = open.write_at(buffer.as_bytes(), *offset);
+        let result = cached.file.write_at(buffer.as_bytes(), *offset);
         if start.elapsed() > SLOW_WRITE {
             self.slow_until.set(Instant::now() + SLOW_PAUSE);
         }
-        let result = result.map_err(|error| disk_error("write", path, &error));
+        let result = result.map_err(|error| disk_error("write", &cached.path, &error));
         Ok(DiskDone {
             id: job.id,
             result: result.map(|bytes| bytes as u64),
@@ -238,16 +245,17 @@ impl Disk {
         let mut open = self.open.borrow_mut();
         open.retain(|(name, _)| !gone.contains(&Some(*name)));
         let mut cached = self.cached.borrow_mut();
-        cached.take_if(|(name, ..)| gone.contains(&Some(*name)));
+        cached.take_if(|cached| gone.contains(&Some(cached.name)));
     }
 
     fn keep(&self, name: FileName, opened: OpenFile) {
         let mut cached = self.cached.borrow_mut();
         if !opened.is_durable
-            && cached.as_ref().is_none_or(|(last, ..)| *last < name)
+            && cached.as_ref().is_none_or(|last| last.name < name)
             && let Ok(file) = opened.file.try_clone()
         {
-            *cached = Some((name, file, opened.path.clone()));
+            let path = opened.path.clone();
+            *cached = Some(CachedFile { name, file, path });
         }
         // If the event loop cannot take the file, the disk thread keeps doing its jobs.
         let Ok(file) = File::from_std(opened.file) else {

@@ -186,6 +186,7 @@ impl Waits {
         let (terms, followers) = (run.first.terms, ..run.followers as usize);
         let held = self.followers.range(followers).map(|(_, bytes)| bytes);
         self.held_bytes -= run.first.held_bytes + held.sum::<usize>();
+        // Unlike `pop_front`, this does not copy the run.
         self.ordered.drain(..1);
         let followers = self.followers.drain(followers);
         Some((terms, version, followers.map(|(version, _)| version)))
