@@ -296,6 +296,7 @@ impl Owner {
 
     /// Carries out a request on a key of this core. Returns `None` if the answer has to wait for
     /// the disk: [`Owner::poll_answer`] returns it later. `probe` is that of the key, if known.
+    #[inline(always)]
     pub fn handle_request(
         &mut self,
         terms: &Terms,

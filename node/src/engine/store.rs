@@ -28,7 +28,8 @@ use proto::version::Version;
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use self::filing::{Place, due_s};
+pub(crate) use self::filing::Place;
+use self::filing::due_s;
 use self::index::Index;
 use self::lists::Lists;
 pub(crate) use self::origin::{Origin, Segments};

@@ -227,6 +227,7 @@ impl Owner {
     /// The result of a write that is in progress already, if this is the same one again. A gateway
     /// repeats a write when an owner does not answer. One that is no longer in progress is applied
     /// again, because perhaps only this host has it.
+    #[inline(always)]
     pub(super) fn repeated(
         &mut self,
         request: &Request<&[u8]>,

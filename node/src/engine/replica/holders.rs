@@ -195,6 +195,7 @@ impl Replica {
 
     /// Whether enough hosts are in reach for a write.
     #[must_use]
+    #[inline(always)]
     pub fn may_write(&self, slot: impl FnOnce() -> Slot) -> bool {
         let needed = self.config.write_quorum_min;
         needed <= 1 || self.holders_in_reach(slot()).len() + 1 >= needed

@@ -10,7 +10,8 @@ use super::in_flight::{InFlight, Write};
 use super::{Applied, Backing, Shard, ShardCounters, WriteError, extended};
 use crate::engine::store::record::{Record, is_expired, is_forgotten};
 use crate::engine::store::{
-    Before, Newest, Origin, Probe, PutError, PutOutcome, Store, WARM_DISTANCE, check_length,
+    Before, Newest, Origin, Place, Probe, Promise, PutError, PutOutcome, Store, WARM_DISTANCE,
+    check_length,
 };
 use crate::engine::wal::disk::DiskDone;
 use crate::engine::wal::entry::Entry;
@@ -30,6 +31,7 @@ impl Shard {
     }
 
     /// Like [`Shard::apply`], for a key that was hashed already.
+    #[inline(always)]
     pub(in crate::engine) fn apply_prepared(
         &mut self,
         probe: Probe,
@@ -38,8 +40,21 @@ impl Shard {
         now: Now,
     ) -> Result<Applied, WriteError> {
         debug_assert_eq!(probe.hash(), self.store.probe(&record.key).hash());
-        let applied = self.take(probe, record, slot, now);
-        applied.inspect_err(|error| self.counters.count_refusal(error))
+        let place = self.store.place(probe, &record.key);
+        let probe = self.store.probe_of(&place);
+        // Most writes renew a value, and need none of the other decisions.
+        let applied = if self.has_log()
+            && let Some(promise) = self.store.renewal(&place, record, now)
+            && !self.in_flight.contains(probe.hash(), &record.key)
+        {
+            self.append(probe, record, slot, Some(promise))
+        } else {
+            self.take(place, record, slot, now)
+        };
+        if let Err(error) = &applied {
+            self.counters.count_refusal(error);
+        }
+        applied
     }
 
     /// Applies a copy of another host's record. It may take a little more memory than a client's
@@ -57,9 +72,11 @@ impl Shard {
         applied
     }
 
+    /// Applies any record. Its key is at `place`.
+    #[inline(never)]
     fn take(
         &mut self,
-        probe: Probe,
+        place: Place,
         record: &Record<'_>,
         slot: Option<Slot>,
         now: Now,
@@ -68,7 +85,6 @@ impl Shard {
             return Err(WriteError::NotOpen);
         }
         check_length(record)?;
-        let place = self.store.place(probe, &record.key);
         let probe = self.store.probe_of(&place);
         let last = self.in_flight.last(probe.hash(), &record.key);
         let newest = last.map(|last| last.newest);
@@ -81,8 +97,8 @@ impl Shard {
                 record = record.replacing(newest.end_ms, self.tombstone_age_ms);
             }
         }
-        self.stamp = self.stamp.max(record.version.stamp);
-        let Backing::Open(log) = &mut self.backing else {
+        if !self.has_log() {
+            self.stamp = self.stamp.max(record.version.stamp);
             let origin = Origin::new(slot, 0);
             if record.value.is_none() {
                 self.store.bury(&record, origin, now);
@@ -91,7 +107,7 @@ impl Shard {
             }
             self.committed = self.committed.next();
             return Ok(Applied::Now);
-        };
+        }
         let mut promise = None;
         if record.value.is_some() {
             let before = last.map_or(Before::Held, |last| last.before);
@@ -100,7 +116,24 @@ impl Shard {
             });
             promise = Some(promised?);
         }
-        let lsn = match log.append(&Entry::Record(record), self.stamp) {
+        self.append(probe, &record, slot, promise)
+    }
+
+    /// Appends the newest record of a key to the log. `promise` is the memory for its value.
+    #[inline(never)]
+    fn append(
+        &mut self,
+        probe: Probe,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        promise: Option<Promise>,
+    ) -> Result<Applied, WriteError> {
+        let log = match &mut self.backing {
+            Backing::Open(log) if log.is_settled() => log,
+            _ => return Err(WriteError::NotOpen),
+        };
+        self.stamp = self.stamp.max(record.version.stamp);
+        let lsn = match log.append(&Entry::Record(*record), self.stamp) {
             Ok(lsn) => lsn,
             Err(error) => {
                 promise.into_iter().for_each(|it| self.store.release(it));
@@ -113,7 +146,7 @@ impl Shard {
             probe,
             key: record.key,
             slot,
-            newest: Newest::of(&record),
+            newest: Newest::of(record),
             promise,
         });
         Ok(Applied::At(lsn))

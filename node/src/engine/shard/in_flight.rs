@@ -88,7 +88,7 @@ impl InFlight {
     }
 
     /// Whether a write of `key` is in flight.
-    #[inline]
+    #[inline(always)]
     pub(super) fn contains(&self, hash: u64, key: &Key) -> bool {
         self.find(hash, key).is_some()
     }

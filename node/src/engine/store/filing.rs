@@ -27,11 +27,11 @@ impl Store {
     /// Finds the place of a key.
     #[inline(always)]
     pub(crate) fn place(&self, probe: Probe, key: &Key) -> Place {
-        let is_it = |handle: &Handle| self.slab.slot(*handle).key() == key.as_bytes();
-        let (hash, mut handle) = (probe.hash, self.guessed(probe).filter(is_it));
-        if handle.is_none() {
-            handle = self.find(hash, key);
-        }
+        let hash = probe.hash;
+        let handle = match self.guessed(probe) {
+            Some(guess) if self.slab.slot(guess).key() == key.as_bytes() => Some(guess),
+            _ => self.find(hash, key),
+        };
         Place { hash, handle }
     }
 

@@ -76,6 +76,16 @@ impl Store {
         Ok(promise)
     }
 
+    /// The promise for a record that renews the value at `place`; `None` for any other record.
+    #[inline(always)]
+    pub(crate) fn renewal(&self, place: &Place, record: &Record<'_>, now: Now) -> Option<Promise> {
+        let old = self.slab.slot(place.handle?);
+        old.is_renewed_by(record, now.wall_ms).then(|| Promise {
+            body_bytes: record.body_bytes() as u32,
+            takes: Takes::Nothing,
+        })
+    }
+
     #[inline(never)]
     fn set_aside(&mut self, place: &Place, promise: Promise) -> Result<(), PutError> {
         let has_number = self.slab.has_number();

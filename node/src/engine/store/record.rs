@@ -269,6 +269,23 @@ impl<'a> SlabSlot<'a> {
         })
     }
 
+    /// Whether `record` is a newer value of the same length that keeps the bucket of this one,
+    /// which has not expired at `wall_ms`. Most writes are of this kind. Such a record needs no
+    /// memory and no end of its own, and changes nothing in a store but this slot.
+    #[inline(always)]
+    pub(super) fn is_renewed_by(&self, record: &Record<'_>, wall_ms: u64) -> bool {
+        let Some(value) = record.value.filter(|it| it.len() < usize::from(UP_TO_END)) else {
+            return false;
+        };
+        // The length, and no flag.
+        let is_alike = self.word() % (1 << TIME_SHIFT) == value.len() as u64 && !record.has_end();
+        let old_ms = self.expiry_ms();
+        is_alike
+            && keeps_bucket(old_ms, record.expiry_ms)
+            && !is_expired(old_ms, wall_ms)
+            && self.version() < record.version
+    }
+
     /// The whole record.
     #[inline]
     pub(crate) fn record(&self) -> Record<'a> {
@@ -287,9 +304,8 @@ impl<'a> SlabSlot<'a> {
     }
 }
 
-/// Writes `record` over an older value of the same key and length, which has not expired at
-/// `wall_ms`, if it keeps its bucket. Nothing else in a store has to change for that. Returns false
-/// in any other case.
+/// Writes `record` over a value of the same key that it renews: see [`SlabSlot::is_renewed_by`].
+/// Returns false in any other case.
 #[inline(always)]
 pub(crate) fn renew_record(
     slot: &mut [u8],
@@ -298,18 +314,10 @@ pub(crate) fn renew_record(
     wall_ms: u64,
 ) -> bool {
     let old = SlabSlot::new(slot);
-    let Some(value) = record.value.filter(|it| it.len() < usize::from(UP_TO_END)) else {
-        return false;
-    };
-    // The length, and no flag.
-    let is_alike = old.word() % (1 << TIME_SHIFT) == value.len() as u64 && !record.has_end();
-    let old_ms = old.expiry_ms();
-    let stays = keeps_bucket(old_ms, record.expiry_ms) && !is_expired(old_ms, wall_ms);
-    let is_newer = old.key() == record.key.as_bytes() && old.version() < record.version;
-    if !(is_alike && stays && is_newer) {
+    if !(old.is_renewed_by(record, wall_ms) && old.key() == record.key.as_bytes()) {
         return false;
     }
-    let (head, rest) = slot.split_at_mut(HEAD_BYTES);
+    let (value, (head, rest)) = (record.value.unwrap_or(&[]), slot.split_at_mut(HEAD_BYTES));
     write_version(head, record);
     head[SEGMENT_AT..].copy_from_slice(&segment.to_le_bytes());
     rest[..value.len()].copy_from_slice(value);

@@ -83,7 +83,7 @@ impl Buffer {
     }
 
     /// Appends `bytes`, which must fit into [`Buffer::room`].
-    #[inline]
+    #[inline(always)]
     pub fn extend(&mut self, bytes: &[u8]) {
         assert!(
             bytes.len() <= self.room(),

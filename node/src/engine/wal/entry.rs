@@ -155,14 +155,13 @@ impl<'a> Entry<'a> {
         let (at, length) = (out.len(), self.length());
         let has_end = record.end_ms != record.expiry_ms;
         let flags = if record.value.is_none() { TOMBSTONE } else { 0 } | u8::from(has_end) << 1;
-        out.extend(&[0; RECORD_BYTES]);
-        let head = out.as_mut_bytes().last_chunk_mut::<RECORD_BYTES>();
-        let head = head.expect("the buffer has grown by a head");
+        let mut head = [0; RECORD_BYTES];
         head[..HEAD_BYTES].copy_from_slice(&entry_head([KIND_RECORD, flags], length, lsn));
         head[24..32].copy_from_slice(&record.version.stamp.to_le_bytes());
         head[32..40].copy_from_slice(&record.version.source.to_le_bytes());
         head[40..48].copy_from_slice(&record.expiry_ms.to_le_bytes());
         head[48..].copy_from_slice(record.key.as_bytes());
+        out.extend(&head);
         if has_end {
             out.extend(&record.end_ms.to_le_bytes());
         }
