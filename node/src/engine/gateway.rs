@@ -30,7 +30,7 @@ use proto::version::WriteId;
 use self::clocks::Clocks;
 pub use self::operation::OPERATIONS_MAX;
 use self::operation::{Operation, Operations, Stage, Task};
-use self::order::{Order, line_of};
+use self::order::Order;
 use self::output::Step;
 pub(super) use self::output::{GatewayOutput, Wanted};
 use self::retries::Lost;
@@ -150,8 +150,8 @@ impl Gateway {
     /// next one has to wait for it.
     #[inline]
     pub(super) fn must_wait(&self, asker: &Asker, key: &Key, now: Now) -> bool {
-        let holds = || line_of(asker, key).is_some_and(|line| self.order.holds(&line));
-        self.may_hold_own(now) && holds()
+        let line = || self.order.line_of(asker, key);
+        self.may_hold_own(now) && line().is_some_and(|line| self.order.holds(line))
     }
 
     /// Whether there may be operations on keys that this node serves.
@@ -413,7 +413,7 @@ impl Gateway {
     /// Adds an operation, unless there are too many or their values take too much memory. Returns
     /// its number if it may begin now.
     #[inline(always)]
-    fn admit(&mut self, operation: Operation) -> Option<RequestId> {
+    fn admit(&mut self, mut operation: Operation) -> Option<RequestId> {
         if !self.has_room(operation.held_bytes()) {
             self.counters.failed_requests += 1;
             let terms = operation.terms;
@@ -422,7 +422,10 @@ impl Gateway {
             return None;
         }
         self.sweep.expect(operation.terms.deadline);
-        let (line, is_write) = (operation.line(), operation.is_write());
+        if let Task::Request(request) = &operation.task {
+            operation.line = self.order.line_of(&operation.terms.asker, &request.key);
+        }
+        let (line, is_write) = (operation.line, operation.is_write());
         let number = self.operations.insert(operation);
         let may_begin = line.is_none_or(|line| self.order.join(line, number, is_write));
         may_begin.then_some(number)
@@ -432,9 +435,9 @@ impl Gateway {
     #[inline(always)]
     fn remove(&mut self, number: RequestId) -> Option<Operation> {
         let operation = self.operations.remove(number)?;
-        if let Some(line) = operation.line() {
+        if let Some(line) = operation.line {
             let begin = |next| self.outputs.push_back(Step::Begin(next));
-            self.order.leave(&line, number, operation.is_write(), begin);
+            self.order.leave(line, number, operation.is_write(), begin);
         }
         Some(operation)
     }

@@ -11,7 +11,7 @@ use proto::planted::{self, Bug};
 use proto::time::Now;
 use proto::version::WriteId;
 
-use super::order::{Line, line_of};
+use super::order::Line;
 use super::output::Step;
 use crate::engine::request::Terms;
 
@@ -63,6 +63,8 @@ pub(super) struct Operation {
     pub(super) terms: Terms,
     pub(super) task: Task,
     pub(super) position: Id,
+    /// The requests that this one has to stay in order with, if there may be any.
+    pub(super) line: Option<Line>,
     pub(super) stage: Stage,
     /// When the operation is relayed to a third node, if it has not ended by then.
     /// [`Duration::MAX`] if it is not relayed, or not again.
@@ -83,6 +85,7 @@ impl Operation {
             terms,
             task,
             position,
+            line: None,
             stage: Stage::Queue,
             relay_at,
             route: Route::default(),
@@ -194,14 +197,6 @@ impl Operation {
             let waited = now.mono.saturating_sub(self.terms.since);
             self.relay_at = self.relay_at.saturating_add(waited);
             self.stage = Stage::Lookup;
-        }
-    }
-
-    /// The requests that this one has to stay in order with, if there may be any.
-    pub(super) fn line(&self) -> Option<Line> {
-        match &self.task {
-            Task::Request(request) => line_of(&self.terms.asker, &request.key),
-            Task::Lookup(_) => None,
         }
     }
 

@@ -13,13 +13,10 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::engine::request::{Asker, Connection};
 
-/// A client's connection and a key. The requests of one line stay in order.
-pub(super) type Line = (Connection, Key);
-
-/// The line of a client's request. The node that relays a request has kept the order already.
-pub(super) fn line_of(asker: &Asker, key: &Key) -> Option<Line> {
-    asker.connection().map(|connection| (connection, *key))
-}
+/// The hash of a client's connection and a key. The requests of one line stay in order. If two
+/// hashes are equal by chance, a request only waits without need.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Line(u64);
 
 /// The lines in which requests are in progress.
 pub(super) struct Order {
@@ -31,7 +28,7 @@ pub(super) struct Order {
 #[derive(Default)]
 struct Requests {
     /// The number of reads under way. While there are any, no write is.
-    reads: usize,
+    reads: u32,
     is_writing: bool,
     /// The requests that have not begun, each with whether it is a write.
     waiting: VecDeque<(RequestId, bool)>,
@@ -43,7 +40,7 @@ impl Requests {
         let may_begin = !self.is_writing && (self.reads == 0 || !is_write);
         if may_begin {
             self.is_writing = is_write;
-            self.reads += usize::from(!is_write);
+            self.reads += u32::from(!is_write);
         }
         may_begin
     }
@@ -56,12 +53,19 @@ impl Order {
         Self { lines, seed }
     }
 
+    /// The line of a client's request. The node that relays a request has kept the order already.
+    #[inline]
+    pub(super) fn line_of(&self, asker: &Asker, key: &Key) -> Option<Line> {
+        let Connection(core, is_link, number) = asker.connection()?;
+        let seed = self.seed ^ number ^ u64::from(core) << 56 ^ u64::from(is_link) << 55;
+        Some(Line(xxh3_64_with_seed(key.as_bytes(), seed)))
+    }
+
     /// Adds a request. Returns whether it may begin now.
     pub(super) fn join(&mut self, line: Line, number: RequestId, is_write: bool) -> bool {
-        let rehash = |(line, _): &(Line, _)| hash(line, self.seed);
         let entry = self
             .lines
-            .entry(hash(&line, self.seed), |it| it.0 == line, rehash);
+            .entry(line.0, |it| it.0 == line, |(line, _)| line.0);
         let (_, requests) = entry
             .or_insert_with(|| (line, Requests::default()))
             .into_mut();
@@ -73,21 +77,19 @@ impl Order {
     }
 
     /// Whether a request of this line is in progress.
-    pub(super) fn holds(&self, line: &Line) -> bool {
-        let found = self.lines.find(hash(line, self.seed), |it| it.0 == *line);
-        found.is_some()
+    pub(super) fn holds(&self, line: Line) -> bool {
+        self.lines.find(line.0, |it| it.0 == line).is_some()
     }
 
     /// Removes a request. Calls `begin` for each one that may begin now.
     pub(super) fn leave(
         &mut self,
-        line: &Line,
+        line: Line,
         number: RequestId,
         is_write: bool,
         mut begin: impl FnMut(RequestId),
     ) {
-        let hash = hash(line, self.seed);
-        let Ok(mut entry) = self.lines.find_entry(hash, |it| it.0 == *line) else {
+        let Ok(mut entry) = self.lines.find_entry(line.0, |it| it.0 == line) else {
             return;
         };
         let (_, requests) = entry.get_mut();
@@ -111,20 +113,16 @@ impl Order {
     }
 }
 
-fn hash((Connection(_, _, number), key): &Line, seed: u64) -> u64 {
-    xxh3_64_with_seed(key.as_bytes(), seed ^ number)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const LINE: Line = (Connection(0, true, 7), Key::from_bytes([1; 32]));
+    const LINE: Line = Line(7);
 
     /// Ends a request, and returns those that begin.
     fn leave(order: &mut Order, number: u64, is_write: bool) -> Vec<u64> {
         let mut begun = Vec::new();
-        order.leave(&LINE, RequestId(number), is_write, |it| begun.push(it.0));
+        order.leave(LINE, RequestId(number), is_write, |it| begun.push(it.0));
         begun
     }
 
@@ -139,9 +137,9 @@ mod tests {
         assert_eq!(leave(&mut order, 2, false), [3]);
         assert_eq!(leave(&mut order, 3, true), [4, 5]);
         assert_eq!(leave(&mut order, 5, false), [0; 0]);
-        assert!(order.holds(&LINE));
+        assert!(order.holds(LINE));
         assert_eq!(leave(&mut order, 4, false), [0; 0]);
-        assert!(!order.holds(&LINE));
+        assert!(!order.holds(LINE));
     }
 
     #[test]
@@ -153,6 +151,6 @@ mod tests {
         assert_eq!(leave(&mut order, 2, true), [3]);
         assert_eq!(leave(&mut order, 3, false), [0; 0]);
         assert_eq!(leave(&mut order, 1, false), [0; 0]);
-        assert!(!order.holds(&LINE));
+        assert!(!order.holds(LINE));
     }
 }
