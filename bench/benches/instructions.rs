@@ -38,12 +38,12 @@ struct Path {
 const PATHS: [Path; 4] = [
     Path {
         name: "read a command",
-        bound: 190,
+        bound: 152,
         run: read,
     },
     Path {
         name: "get",
-        bound: 295,
+        bound: 285,
         run: get,
     },
     Path {
@@ -53,7 +53,7 @@ const PATHS: [Path; 4] = [
     },
     Path {
         name: "put with a log",
-        bound: 1630,
+        bound: 1410,
         run: put_logged,
     },
 ];
