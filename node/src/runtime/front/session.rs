@@ -261,33 +261,8 @@ async fn read_requests(
         if shell.ready.is_turn_over() {
             shell.ready.turn(Want::Client, &connection.reader).await;
         }
-        let mut is_called = false;
-        loop {
-            match connection.serve(connections, buffer, is_called) {
-                Served::All => break,
-                served @ (Served::Slice | Served::Full) => {
-                    connection.watchdog.disarm();
-                    is_called = served == Served::Full;
-                    let want = match served {
-                        Served::Full => Want::Request,
-                        _ => Want::Client,
-                    };
-                    shell.ready.turn(want, &connection.reader).await;
-                }
-                Served::Paused => {
-                    connection.watchdog.disarm();
-                    connection.reader.notified().await;
-                }
-                Served::Limited(wait) => {
-                    connection.watchdog.disarm();
-                    time::sleep(wait).await;
-                }
-                Served::Violation => return End::Violation,
-                Served::Finished => return End::Finished,
-            }
-            if connection.has_ended() {
-                return End::Broken;
-            }
+        if let Some(end) = serve_received(connections, connection, buffer).await {
+            return end;
         }
         let unread = buffer.unread().len() + usize::from(reader.is_partial());
         watch_frame(shell, connection, unread, received);
@@ -295,6 +270,44 @@ async fn read_requests(
             // Most clients send the next request after this answer. A receive that starts after the
             // sends of this turn often finds it at once, which costs less than waiting for it.
             shell.turn_ended().await;
+        }
+    }
+}
+
+/// Serves all complete requests in `buffer`, with the waits that they need. Returns why reading
+/// ends, if it does.
+async fn serve_received(
+    connections: &Rc<ApiConnections>,
+    connection: &ApiConnection,
+    buffer: &mut ReceiveBuffer,
+) -> Option<End> {
+    let shell = &connections.shell;
+    let mut is_called = false;
+    loop {
+        match connection.serve(connections, buffer, is_called) {
+            Served::All => return None,
+            served @ (Served::Slice | Served::Full) => {
+                connection.watchdog.disarm();
+                is_called = served == Served::Full;
+                let want = match served {
+                    Served::Full => Want::Request,
+                    _ => Want::Client,
+                };
+                shell.ready.turn(want, &connection.reader).await;
+            }
+            Served::Paused => {
+                connection.watchdog.disarm();
+                connection.reader.notified().await;
+            }
+            Served::Limited(wait) => {
+                connection.watchdog.disarm();
+                time::sleep(wait).await;
+            }
+            Served::Violation => return Some(End::Violation),
+            Served::Finished => return Some(End::Finished),
+        }
+        if connection.has_ended() {
+            return Some(End::Broken);
         }
     }
 }
