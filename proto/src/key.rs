@@ -82,7 +82,7 @@ impl Key {
         if first == 0 {
             return Slot::new(u16::from_be_bytes([high, low]));
         }
-        if self.has_brace() {
+        if self.has_byte(b'{') & self.has_byte(b'}') {
             Slot::of_name(self.unpadded())
         } else {
             Slot::of_bytes(self.unpadded())
@@ -95,14 +95,17 @@ impl Key {
         self.slot().position()
     }
 
-    /// Whether a byte is `{`. It looks at eight bytes at a time.
-    fn has_brace(&self) -> bool {
+    /// Whether the key contains this byte. It looks at eight bytes at a time.
+    #[inline(always)]
+    fn has_byte(&self, byte: u8) -> bool {
         const ONES: u64 = u64::from_le_bytes([1; 8]);
-        self.0.as_chunks().0.iter().any(|word| {
-            let differences = u64::from_le_bytes(*word) ^ u64::from_le_bytes([b'{'; 8]);
+        let borrows = |word: &[u8; 8]| {
+            let differences = u64::from_le_bytes(*word) ^ u64::from_le_bytes([byte; 8]);
             // Only a zero byte begins a borrow, which sets its highest bit.
-            differences.wrapping_sub(ONES) & !differences & (ONES << 7) != 0
-        })
+            differences.wrapping_sub(ONES) & !differences
+        };
+        let (words, _) = self.0.as_chunks();
+        words.iter().fold(0, |all, word| all | borrows(word)) & (ONES << 7) != 0
     }
 
     /// The bytes before the NULs at the end.

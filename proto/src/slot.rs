@@ -33,7 +33,7 @@ impl Slot {
         Self::of_bytes(hashed_part(name))
     }
 
-    /// The slot of a name without `{`, or of the part between `{` and `}`.
+    /// The slot of a name without a pair of braces, or of the part between `{` and `}`.
     #[inline]
     pub(crate) fn of_bytes(bytes: &[u8]) -> Self {
         Self::new(CHECKSUM.checksum(bytes))
