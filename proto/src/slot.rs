@@ -5,6 +5,7 @@
 //! right slot of a key.
 
 use crc::{CRC_16_XMODEM, Crc, Table};
+use fixedbitset::FixedBitSet;
 
 use crate::id::Id;
 
@@ -65,6 +66,46 @@ impl Slot {
             self.0 % cores
         };
         u8::try_from(core).unwrap_or(0)
+    }
+}
+
+/// A set of slots. It takes a bit for each slot, so it stays in the processor's cache.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct SlotSet(FixedBitSet);
+
+impl SlotSet {
+    /// The slots whose positions have a property. The property may only change right after the
+    /// positions in `bounds`.
+    pub fn with(bounds: impl Iterator<Item = Id>, has: impl Fn(&Id) -> bool) -> Self {
+        let next = |bound: Id| (bound.high() >> (u64::BITS - SLOT_BITS)) as u16 + 1;
+        let mut firsts: Vec<u16> = bounds.map(next).chain([0, SLOTS]).collect();
+        firsts.sort_unstable();
+        let mut set = Self::default();
+        for (first, end) in firsts.iter().zip(&firsts[1..]) {
+            let is_in = has(&Slot::new(*first).position());
+            let part = usize::from(*first)..usize::from(*end);
+            set.0.set_range(part, is_in);
+        }
+        set
+    }
+
+    /// Whether the set has this slot.
+    #[inline]
+    #[must_use]
+    pub fn contains(&self, slot: Slot) -> bool {
+        self.0.contains(usize::from(slot.0))
+    }
+
+    /// Adds or removes a slot.
+    pub fn set(&mut self, slot: Slot, is_in: bool) {
+        self.0.set(usize::from(slot.0), is_in);
+    }
+}
+
+/// The empty set.
+impl Default for SlotSet {
+    fn default() -> Self {
+        Self(FixedBitSet::with_capacity(usize::from(SLOTS)))
     }
 }
 

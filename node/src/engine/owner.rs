@@ -23,7 +23,7 @@ use std::time::Duration;
 use proto::key::Key;
 use proto::message::{Action, Answer, Failed, FailureCode, Request, Stored};
 use proto::peer::{NodeName, Peer};
-use proto::slot::Slot;
+use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
 use proto::version::VersionClock;
 
@@ -78,6 +78,8 @@ pub struct Owner {
     replica: Replica,
     clock: VersionClock,
     view: SharedView,
+    /// The slots for which `view` names this node.
+    named: SlotSet,
     /// When the copies follow the view, and the latest time for that.
     settles: Option<(Duration, Duration)>,
     /// Whether this node is the only one in the ring, and so owns every key.
@@ -145,6 +147,7 @@ impl Owner {
             replica,
             clock: VersionClock::new(config.id_high),
             view: SharedView::default(),
+            named: SlotSet::default(),
             settles: None,
             is_alone: false,
             waits: Waits::default(),
@@ -211,7 +214,7 @@ impl Owner {
 
     /// Whether the ring names this node for a slot.
     fn is_named(&self, slot: Slot) -> bool {
-        self.is_alone || self.view.owner_of(&slot.position()).is_some()
+        self.is_alone || self.named.contains(slot)
     }
 
     /// Whether this core, which has the slot of a request, serves it now. Another host may still

@@ -5,6 +5,7 @@
 
 use crate::id::{Id, IdArc};
 use crate::peer::{NodeName, Peer};
+use crate::slot::SlotSet;
 
 use super::bounds::NEAR_GAPS;
 
@@ -116,6 +117,14 @@ impl RoutingView {
     pub fn owner_of(&self, target: &Id) -> Option<&OwnMember> {
         let member = self.member_after(target)?;
         member.arc()?.contains(target).then_some(member)
+    }
+
+    /// The slots for which [`RoutingView::owner_of`] names a member.
+    #[must_use]
+    pub fn own_slots(&self) -> SlotSet {
+        let members = self.own.iter();
+        let ends = members.flat_map(|own| own.predecessor.iter().chain([&own.me]));
+        SlotSet::with(ends.map(Peer::id), |at| self.owner_of(at).is_some())
     }
 
     /// Whether this node is in a ring with others, and none of its members owns more than in an
@@ -253,6 +262,7 @@ const HOP_LIMIT_MIN: u16 = 8;
 mod tests {
     use super::*;
     use crate::chord::sample::{params, sorted_peers};
+    use crate::slot::Slot;
 
     const RULE: StepRule = StepRule {
         len_max: 2,
@@ -281,6 +291,26 @@ mod tests {
         assert!(view.owner_of(&peers[1].id()).is_none());
         assert!(view.owner_of(&peers[2].id().plus_pow2(0)).is_none());
         assert_eq!(view.hops.len(), 4);
+    }
+
+    /// Arcs may overlap or be unknown while the ring changes.
+    #[test]
+    fn own_slots_are_those_with_an_owner() {
+        let peers = sorted_peers(&params(2), 8);
+        for choice in 0..9 * 9 * 2 {
+            let member = |me: usize, predecessor: usize, serving| OwnMember {
+                me: peers[me].clone(),
+                predecessor: peers.get(predecessor).cloned(),
+                successors: vec![peers[7].clone()],
+                serving,
+            };
+            let first = member(1, choice % 9, true);
+            let second = member(5, choice / 9 % 9, choice < 9 * 9);
+            let view = RoutingView::new(1, vec![first, second], vec![]);
+            let slots = view.own_slots();
+            let is_right = |it: Slot| slots.contains(it) == view.owner_of(&it.position()).is_some();
+            assert!(Slot::all().all(is_right), "{view:?}");
+        }
     }
 
     #[test]

@@ -34,6 +34,9 @@ impl Owner {
         let is_joining = !followed.is_serving();
         let is_new = view.own != self.view.own;
         self.view = Arc::clone(view);
+        if is_new {
+            self.named = view.own_slots();
+        }
         if is_urgent || is_followed {
             return self.follow_view(now);
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use proto::id::Id;
 use proto::message::ReplyTo;
 use proto::peer::NodeName;
-use proto::slot::{SLOTS, Slot};
+use proto::slot::{SLOTS, Slot, SlotSet};
 
 use super::reach::RETRY;
 use super::talk::{Stage, Talk};
@@ -19,9 +19,9 @@ use crate::engine::wal::names::Lsn;
 pub(super) struct Slots {
     slots: Vec<Slot>,
     shares: Vec<Share>,
-    /// Whether this host serves each slot. Every request asks for that, and the shares do not fit
+    /// The slots that this host serves. Every request asks for that, and the shares do not fit
     /// into the CPU's cache.
-    served: Vec<bool>,
+    served: SlotSet,
     /// The slots that may have something to do later, each with a time that is not too late.
     plans: BTreeSet<(Duration, Slot)>,
 }
@@ -31,7 +31,7 @@ impl Slots {
     pub(super) fn new(slots: Vec<Slot>) -> Self {
         let shares = vec![Share::default(); slots.len()];
         Self {
-            served: vec![false; slots.len()],
+            served: SlotSet::default(),
             slots,
             shares,
             plans: BTreeSet::new(),
@@ -93,15 +93,14 @@ impl Slots {
 
     /// Whether this host serves a slot.
     pub(super) fn is_served(&self, slot: Slot) -> bool {
-        self.place(slot).is_some_and(|place| self.served[place])
+        self.served.contains(slot)
     }
 
     /// Changes the role of this host in a slot, which the core must have.
     pub(super) fn set_role(&mut self, slot: Slot, role: Role) {
-        let place = self.place(slot).expect("the core has the slot");
-        let share = &mut self.shares[place];
+        let share = self.get_mut(slot);
         (share.role, share.unlike) = (role, 0);
-        self.served[place] = role == Role::Serving;
+        self.served.set(slot, role == Role::Serving);
     }
 
     /// All slots with this host's part in each.
