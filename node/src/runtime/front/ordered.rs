@@ -31,8 +31,12 @@ pub(crate) struct ApiQueue {
     asked: VecDeque<Asked>,
     /// The number of the first request in `asked`.
     first_asked: u32,
-    /// The sum of [`Asked::appended`].
-    appended: usize,
+    /// Answers that were known at once but wait for an earlier one, in their order. Those before
+    /// `known_start` have left already.
+    known: Vec<u8>,
+    known_start: usize,
+    /// The sum of [`Asked::known`].
+    known_count: usize,
     waiting: usize,
     /// Reads among those that wait.
     reads_waiting: usize,
@@ -48,7 +52,7 @@ pub(crate) struct ApiQueue {
     shard_writes: VecDeque<Write>,
     shard_writes_ended: usize,
     next_write: u32,
-    /// Answers that wait for an earlier one, and some that have left already.
+    /// Answers that came before an earlier one, and some that have left already.
     held: Vec<u8>,
     /// Bytes of the answers in `held` that have left.
     released_bytes: usize,
@@ -99,8 +103,9 @@ struct Asked {
     is_near: bool,
     /// The place of the answer in [`ApiQueue::held`]; `None` while the request is in progress.
     answer: Option<Range<usize>>,
-    /// The number of later answers that are a part of `answer` as well.
-    appended: u32,
+    /// The number of answers in [`ApiQueue::known`] that follow this one, and their bytes.
+    known: u32,
+    known_bytes: usize,
 }
 
 struct Write {
@@ -115,7 +120,7 @@ impl ApiQueue {
     /// Whether the node should stop reading requests of this connection for now.
     pub(crate) fn is_full(&self) -> bool {
         let under_way = self.asked.len() + self.writes.len() + self.shard_writes.len();
-        let under_way = under_way + self.appended + self.groups.parts_waiting();
+        let under_way = under_way + self.known_count + self.groups.parts_waiting();
         under_way >= API_IN_FLIGHT_MAX
             || self.output.len() >= API_OUTPUT_BYTES_PAUSE
             || self.bytes_under_way() >= API_IN_FLIGHT_BYTES_MAX
@@ -123,7 +128,7 @@ impl ApiQueue {
 
     /// The memory of the queue in bytes, including the expected answers to requests in progress.
     pub(crate) fn memory(&self) -> usize {
-        let unused = self.held.capacity() - self.held.len() + self.released_bytes;
+        let unused = self.held.capacity() + self.known.capacity() - self.answers_bytes();
         self.output.capacity() + unused + self.bytes_under_way()
     }
 
@@ -144,7 +149,12 @@ impl ApiQueue {
 
     /// Bytes of the values of PUTs in progress, and of answers that wait for an earlier one.
     fn held_bytes(&self) -> usize {
-        self.write_bytes + self.groups.held_bytes() + self.held.len() - self.released_bytes
+        self.write_bytes + self.groups.held_bytes() + self.answers_bytes()
+    }
+
+    /// Bytes of the answers that wait for an earlier one.
+    fn answers_bytes(&self) -> usize {
+        self.held.len() - self.released_bytes + self.known.len() - self.known_start
     }
 
     /// Whether a GET of `key` has to wait for a PUT that was sent to another node. A GET need not
@@ -175,43 +185,29 @@ impl ApiQueue {
 
     /// Adds an answer that is known at once, after all earlier ones. `encode` writes it.
     pub(crate) fn answer_now(&mut self, encode: impl FnOnce(&mut Vec<u8>)) {
-        if self.asked.is_empty() {
+        let Some(last) = self.asked.back_mut() else {
             return encode(&mut self.output);
-        }
-        let start = self.held.len();
-        encode(&mut self.held);
-        if let Some(last) = self.asked.back_mut()
-            && let Some(place) = last.answer.as_mut().filter(|place| place.end == start)
-        {
-            // Extend the previous answer, so that both leave in one copy.
-            place.end = self.held.len();
-            last.appended += 1;
-            self.appended += 1;
-            return;
-        }
-        self.asked.push_back(Asked {
-            key: NO_KEY,
-            form: Form::Dht,
-            is_read: false,
-            held_bytes: 0,
-            is_near: false,
-            answer: Some(start..self.held.len()),
-            appended: 0,
-        });
+        };
+        let start = self.known.len();
+        encode(&mut self.known);
+        last.known_bytes += self.known.len() - start;
+        last.known += 1;
+        self.known_count += 1;
     }
 
     /// Adds a read that is about to start.
     pub(crate) fn start_read(&mut self, key: Key, form: Form) -> u32 {
-        let number = self.start(key, form, 0);
         self.reads_waiting += 1;
-        if let Some(asked) = self.asked.back_mut() {
-            asked.is_read = true;
-        }
-        number
+        self.push_asked(key, form, true, 0)
     }
 
     /// Adds a request that is about to start. It holds `held_bytes` of a value until it ends.
     pub(crate) fn start(&mut self, key: Key, form: Form, held_bytes: usize) -> u32 {
+        self.push_asked(key, form, false, held_bytes)
+    }
+
+    #[inline(always)]
+    fn push_asked(&mut self, key: Key, form: Form, is_read: bool, held_bytes: usize) -> u32 {
         let number = self.next_asked();
         self.waiting += 1;
         self.values_waiting += usize::from(form.has_value());
@@ -219,11 +215,12 @@ impl ApiQueue {
         self.asked.push_back(Asked {
             key,
             form,
-            is_read: false,
+            is_read,
             held_bytes: u32::try_from(held_bytes).unwrap_or(u32::MAX),
             is_near: false,
             answer: None,
-            appended: 0,
+            known: 0,
+            known_bytes: 0,
         });
         number
     }
@@ -434,7 +431,14 @@ impl ApiQueue {
     }
 
     /// Moves the first answers into the output, up to the first request that is still in progress.
+    #[inline(always)]
     fn release(&mut self) {
+        if self.asked.front().is_some_and(|it| it.answer.is_some()) {
+            self.release_held();
+        }
+    }
+
+    fn release_held(&mut self) {
         while let Some(Asked {
             answer: Some(place),
             ..
@@ -455,9 +459,28 @@ impl ApiQueue {
         }
     }
 
+    /// Removes the first request, whose answer is in the output. The answers that were known at once
+    /// and follow it go there too.
+    #[inline(always)]
     fn pop_asked(&mut self) {
-        self.appended -= pop_and_rewind(&mut self.asked).map_or(0, |it| it.appended as usize);
+        let Some(first) = pop_and_rewind(&mut self.asked) else {
+            return;
+        };
         self.first_asked = self.first_asked.wrapping_add(1);
+        if first.known == 0 {
+            return;
+        }
+        self.known_count -= first.known as usize;
+        let place = self.known_start..self.known_start + first.known_bytes;
+        self.known_start = place.end;
+        if !self.is_broken {
+            self.output.extend_from_slice(&self.known[place]);
+        }
+        if self.known_count == 0 || self.known_start > OUTPUT_BYTES_KEPT.max(self.known.len() / 2) {
+            self.known.drain(..std::mem::take(&mut self.known_start));
+            self.known
+                .shrink_to(OUTPUT_BYTES_KEPT.max(self.known.len() * 2));
+        }
     }
 
     /// Removes the answers that have left from `held`.
@@ -498,7 +521,7 @@ fn mark(key: &Key) -> u32 {
     (words.iter().fold(0, mix) >> 32) as u32
 }
 
-/// The key of an answer that waits for earlier ones, and of a group.
+/// The key of a group.
 const NO_KEY: Key = Key::from_bytes([0; 32]);
 
 /// The next step of a connection's writer.

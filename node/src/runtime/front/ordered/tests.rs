@@ -79,7 +79,7 @@ fn answers_that_have_left_take_no_memory() {
         queue.answer_now(long(byte));
         queue.end(oldest, text(b"-"));
         oldest = next;
-        assert!(queue.held.len() <= OUTPUT_BYTES_KEPT + 2_000 && queue.held_bytes() == 1_000);
+        assert!(queue.known.len() <= OUTPUT_BYTES_KEPT + 2_000 && queue.held_bytes() == 1_000);
     }
     queue.end(oldest, text(b"-"));
     let mut expected = vec![b'-'];
