@@ -11,10 +11,11 @@ use proto::peer::NodeName;
 use proto::slot::Slot;
 
 use super::request::{Asker, Terms, Ticket};
-use super::values::{Answers, Span, Usual, Values};
+use super::store::prefetch_start;
+use super::values::{Answers, Span, Values};
 
 /// All that a core has for another one at the end of a turn.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Parcel {
     /// The sending core.
     pub from: u8,
@@ -30,28 +31,16 @@ pub struct Parcel {
 }
 
 impl Parcel {
-    pub(super) fn with_room(from: u8, usual: Usual<5>) -> Self {
-        let [mail, bytes, reads, answers, answer_bytes] = usual.room();
-        Self {
-            from,
-            mail: Vec::with_capacity(mail),
-            values: Values::with_capacity(bytes),
-            reads: Vec::with_capacity(reads),
-            answers: Answers::with_room(Usual([answers, answer_bytes])),
-        }
-    }
-
-    pub(super) fn lengths(&self) -> [usize; 5] {
-        let [answers, answer_bytes] = self.answers.lengths();
-        let bytes = self.values.bytes();
-        let (mail, reads) = (self.mail.len(), self.reads.len());
-        [mail, bytes, reads, answers, answer_bytes]
+    /// Begins to load the reads and answers from the cache of the sending core.
+    pub fn prefetch(&self) {
+        prefetch_start(&self.reads);
+        self.answers.prefetch();
     }
 
     /// The number of mails, reads and answers.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.mail.len() + self.reads.len() + self.answers.items.len()
+        self.mail.len() + self.reads.len() + self.answers.lengths()[0]
     }
 
     /// Whether there is nothing in it.

@@ -2,6 +2,7 @@
 //! output, so that a turn encrypts and sends only once for each connection.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::{array, iter};
 
 use proto::codec;
 use proto::frame::RELAYED;
@@ -29,9 +30,18 @@ pub(super) struct Outbox {
     mails: [Option<usize>; 256],
     /// The index of the output with the answers for this core's own servers.
     answers: Option<usize>,
-    /// The usual sizes of the mail for a core and of the answers.
-    usual_mail: Usual<5>,
-    usual_answers: Usual<2>,
+    usual: UsualLengths,
+}
+
+/// The usual lengths of the lists in the outputs. A list gets its room with its first item, because
+/// memory that another core frees is expensive.
+#[derive(Debug, Default)]
+struct UsualLengths {
+    frames: Usual,
+    reads: Usual,
+    /// Items, and bytes of their values.
+    mail: [Usual; 2],
+    answers: [Usual; 2],
 }
 
 impl Outbox {
@@ -45,8 +55,7 @@ impl Outbox {
             peers: BTreeMap::new(),
             mails: [None; 256],
             answers: None,
-            usual_mail: Usual::default(),
-            usual_answers: Usual::default(),
+            usual: UsualLengths::default(),
         }
     }
 
@@ -71,15 +80,12 @@ impl Outbox {
     /// goes through that core's mailbox.
     pub(super) fn answer(&mut self, asker: Asker, answer: Answer<&[u8]>) {
         match asker {
-            Asker::Front { core, ticket } if core == self.core => {
-                self.answers().add(ticket, answer);
-            }
-            Asker::Front { core, ticket } => self.parcel(core).answers.add(ticket, answer),
+            Asker::Front { core, ticket } => self.answers_for(core).add(ticket, answer),
             Asker::Client(reply) | Asker::Gateway(reply) if reply.core == self.core => {
                 self.reply(reply, &Message::Answer(answer));
             }
             Asker::Client(reply) | Asker::Gateway(reply) => {
-                let parcel = self.parcel(reply.core);
+                let parcel = self.parcel_for_mail(reply.core);
                 let answer = answer.map(|value| parcel.values.add(value));
                 parcel.mail.push(Mail::Answer { asker, answer });
             }
@@ -90,8 +96,7 @@ impl Outbox {
     /// `first` on.
     #[inline(always)]
     pub(super) fn answer_stored(&mut self, first: Ticket, stored: impl Iterator<Item = Stored>) {
-        let item = |(number, it)| (Ticket(first.0 + number as u64), Answer::Stored(it));
-        self.answers().items.extend(stored.enumerate().map(item));
+        self.answers().add_stored(first, stored);
     }
 
     /// Answers a peer, on this core's link or through the mailbox of the core that holds it.
@@ -131,7 +136,7 @@ impl Outbox {
 
     /// Sends a request to the core that has its key.
     pub(super) fn mail_request(&mut self, to: u8, terms: Terms, request: Request<&[u8]>) {
-        let parcel = self.parcel(to);
+        let parcel = self.parcel_for_mail(to);
         let request = request.map(|value| parcel.values.add(value));
         parcel.mail.push(Mail::Request { terms, request });
     }
@@ -139,7 +144,22 @@ impl Outbox {
     /// Sends a GET of one of this core's own servers to the core that has its key.
     #[inline]
     pub(super) fn mail_read(&mut self, to: u8, ticket: Ticket, key: Key, slot: Slot) {
-        self.parcel(to).reads.push((ticket, key, slot));
+        let usual = self.usual.reads;
+        let reads = &mut self.parcel(to).reads;
+        usual.give_room(reads);
+        reads.push((ticket, key, slot));
+    }
+
+    /// The answers of this turn for the servers of a core.
+    #[inline(always)]
+    pub(super) fn answers_for(&mut self, core: u8) -> &mut Answers {
+        if core == self.core {
+            return self.answers();
+        }
+        let usual = self.usual.answers;
+        let answers = &mut self.parcel(core).answers;
+        answers.give_room(usual);
+        answers
     }
 
     /// Adds an output and returns its index.
@@ -161,15 +181,21 @@ impl Outbox {
         };
         self.popped += 1;
         match &output {
-            Output::Send { to, .. } => drop(self.peers.remove(to)),
-            Output::Reply { link, .. } => drop(self.links.remove(link)),
+            Output::Send { to, frames } => {
+                self.peers.remove(to);
+                self.usual.learn_frames(frames);
+            }
+            Output::Reply { link, frames } => {
+                self.links.remove(link);
+                self.usual.learn_frames(frames);
+            }
             Output::Mail { to, parcel } => {
                 self.mails[usize::from(*to)] = None;
-                self.usual_mail.learn(parcel.lengths());
+                self.usual.learn_parcel(parcel);
             }
             Output::Answers(answers) => {
                 self.answers = None;
-                self.usual_answers.learn(answers.lengths());
+                learn(&mut self.usual.answers, answers.lengths());
             }
             _ => {}
         }
@@ -182,7 +208,7 @@ impl Outbox {
         }
         let index = self.push(Output::Send {
             to: to.clone(),
-            frames: Vec::new(),
+            frames: self.usual.new_frames(),
         });
         self.peers.insert(to.clone(), index);
         index
@@ -194,15 +220,23 @@ impl Outbox {
         }
         let index = self.push(Output::Reply {
             link,
-            frames: Vec::new(),
+            frames: self.usual.new_frames(),
         });
         self.links.insert(link, index);
         index
     }
 
+    fn parcel_for_mail(&mut self, to: u8) -> &mut Parcel {
+        let [items, bytes] = self.usual.mail;
+        let parcel = self.parcel(to);
+        items.give_room(&mut parcel.mail);
+        parcel.values.give_room(bytes);
+        parcel
+    }
+
     /// The mail of this turn for another core.
-    #[inline]
-    pub(super) fn parcel(&mut self, to: u8) -> &mut Parcel {
+    #[inline(always)]
+    fn parcel(&mut self, to: u8) -> &mut Parcel {
         let index = self.mails[usize::from(to)].unwrap_or_else(|| self.begin_parcel(to));
         match &mut self.queue[index - self.popped] {
             Output::Mail { parcel, .. } => parcel,
@@ -212,7 +246,10 @@ impl Outbox {
 
     #[cold]
     fn begin_parcel(&mut self, to: u8) -> usize {
-        let parcel = Parcel::with_room(self.core, self.usual_mail);
+        let parcel = Parcel {
+            from: self.core,
+            ..Parcel::default()
+        };
         let index = self.push(Output::Mail { to, parcel });
         self.mails[usize::from(to)] = Some(index);
         index
@@ -229,7 +266,9 @@ impl Outbox {
 
     #[cold]
     fn begin_answers(&mut self) -> usize {
-        let index = self.push(Output::Answers(Answers::with_room(self.usual_answers)));
+        let mut answers = Answers::default();
+        answers.give_room(self.usual.answers);
+        let index = self.push(Output::Answers(answers));
         *self.answers.insert(index)
     }
 
@@ -241,12 +280,47 @@ impl Outbox {
     }
 }
 
+impl UsualLengths {
+    fn new_frames(&self) -> Vec<u8> {
+        let mut frames = Vec::new();
+        self.frames.give_room(&mut frames);
+        frames
+    }
+
+    fn learn_frames(&mut self, frames: &[u8]) {
+        self.frames.learn(frames.len().min(FRAMES_ROOM_BYTES_MAX));
+    }
+
+    fn learn_parcel(&mut self, parcel: &Parcel) {
+        learn(array::from_mut(&mut self.reads), [parcel.reads.len()]);
+        learn(&mut self.mail, [parcel.mail.len(), parcel.values.bytes()]);
+        learn(&mut self.answers, parcel.answers.lengths());
+    }
+}
+
+/// Learns the lengths of lists that belong together, unless the first one was not used.
+fn learn<const N: usize>(usual: &mut [Usual; N], lengths: [usize; N]) {
+    if lengths[0] > 0 {
+        iter::zip(usual, lengths).for_each(|(usual, length)| usual.learn(length));
+    }
+}
+
+/// The most room for frames that a link gets in advance. One long message must not enlarge the
+/// buffers of a thousand other links.
+const FRAMES_ROOM_BYTES_MAX: usize = 8 * 1024;
+
 #[cfg(test)]
 mod tests {
     use proto::message::Route;
 
     use super::*;
     use crate::engine::request::Ticket;
+
+    fn tickets(answers: &Answers) -> Vec<Ticket> {
+        let mut tickets = Vec::new();
+        answers.each(|ticket, _| tickets.push(ticket));
+        tickets
+    }
 
     #[test]
     fn frames_for_one_destination_leave_together() {
@@ -305,12 +379,12 @@ mod tests {
         let Some(Output::Mail { to: 1, parcel }) = outbox.pop() else {
             panic!("core 1 was asked")
         };
-        assert_eq!(parcel.answers.items[0].0, Ticket(5));
+        assert_eq!(tickets(&parcel.answers), [Ticket(5)]);
         outbox.answer(front(0), answer());
         let Some(Output::Answers(own)) = outbox.pop() else {
             panic!("core 0 was asked")
         };
-        assert_eq!(own.items[0].0, Ticket(5));
+        assert_eq!(tickets(&own), [Ticket(5)]);
     }
 
     #[test]

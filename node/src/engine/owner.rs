@@ -27,8 +27,8 @@ use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
 use proto::version::VersionClock;
 
-pub(super) use self::answers::show;
 use self::answers::{expiry_ms, given_up, refusal};
+pub(super) use self::answers::{show, value_of};
 use self::clocks::PeerClocks;
 use self::commit_times::CommitTimes;
 pub(crate) use self::outcome::whole_number;

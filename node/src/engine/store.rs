@@ -33,7 +33,7 @@ use self::filing::due_s;
 use self::index::Index;
 use self::lists::Lists;
 pub(crate) use self::origin::{Origin, Segments};
-pub(crate) use self::prefetch::prefetch;
+pub(crate) use self::prefetch::{prefetch, prefetch_start};
 pub(crate) use self::promise::{Before, Promise};
 use self::record::{Record, RecordRef, SLOT_LINKS, is_forgotten, later};
 pub(crate) use self::slab::SlabCursor;
@@ -46,6 +46,14 @@ pub const SLOT_TABLE_BYTES: u64 = SLOTS as u64 * 4;
 /// A loop prefetches the record that it needs so many steps later. By then the record has arrived,
 /// and few prefetches are in progress at the same time.
 pub(crate) const WARM_DISTANCE: usize = 8;
+
+/// The items whose records a loop over `items` prefetches before it handles item `at`.
+#[inline(always)]
+pub(crate) fn to_warm<T>(items: &mut [T], at: usize) -> &mut [T] {
+    let start = if at == 0 { 0 } else { at + WARM_DISTANCE };
+    let end = items.len().min(at + WARM_DISTANCE + 1);
+    items.get_mut(start..end).unwrap_or_default()
+}
 
 /// The limits of a store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

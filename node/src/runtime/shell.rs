@@ -293,21 +293,22 @@ impl Shell {
     /// Passes mail of other cores to this one until the worker ends. A turn handles a limited
     /// number of mails. The rest waits until all other tasks have had their turn.
     pub(crate) async fn run_mail(self: Rc<Self>) {
+        let mut parcels = Vec::new();
         loop {
-            let mut mail = match race(self.mail.recv(), self.ending.opened()).await {
-                First::Left(mail) => Some(mail),
-                First::Right(()) => return,
+            let First::Left(first) = race(self.mail.recv(), self.ending.opened()).await else {
+                return;
             };
-            let mut budget = MAILS_PER_TURN;
-            while let Some(parcel) = mail {
+            let (mut next, mut budget) = (Some(first), MAILS_PER_TURN);
+            // All parcels are prefetched first, so that their cache misses overlap.
+            while let Some(parcel) = next {
+                parcel.prefetch();
                 budget = budget.saturating_sub(parcel.len());
-                self.renew_time();
+                parcels.push(parcel);
+                next = (budget > 0).then(|| self.mail.try_recv()).flatten();
+            }
+            self.renew_time();
+            for parcel in parcels.drain(..) {
                 self.input(|core, now| core.handle_mail(parcel, now));
-                mail = if budget > 0 {
-                    self.mail.try_recv()
-                } else {
-                    None
-                };
             }
             self.turned.notified().await;
         }

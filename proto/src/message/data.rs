@@ -234,12 +234,7 @@ impl<V> Answer<V> {
             Self::Changed(changed) => {
                 Answer::Changed(changed.with(None::<()>).with(changed.value.map(form)))
             }
-            Self::Value(value) => Answer::Value(Value {
-                version: value.version,
-                expiry_ms: value.expiry_ms,
-                route: value.route,
-                value: form(value.value),
-            }),
+            Self::Value(found) => Answer::Value(found.with(()).with(form(found.value))),
             Self::Absent(route) => Answer::Absent(route),
             Self::Owner(owner) => Answer::Owner(owner),
             Self::Failed(failed) => Answer::Failed(failed),
@@ -262,12 +257,7 @@ impl Answer<Vec<u8>> {
         match self {
             Self::Stored(stored) => Answer::Stored(*stored),
             Self::Changed(changed) => Answer::Changed(changed.with(changed.value.as_deref())),
-            Self::Value(value) => Answer::Value(Value {
-                version: value.version,
-                expiry_ms: value.expiry_ms,
-                route: value.route,
-                value: &value.value,
-            }),
+            Self::Value(found) => Answer::Value(found.with(&found.value[..])),
             Self::Absent(route) => Answer::Absent(*route),
             Self::Owner(owner) => Answer::Owner(owner.clone()),
             Self::Failed(failed) => Answer::Failed(failed.clone()),
@@ -297,6 +287,19 @@ pub struct Value<V> {
     pub route: Route,
     /// The value.
     pub value: V,
+}
+
+impl<V> Value<V> {
+    /// The same with the value in another form.
+    #[inline(always)]
+    pub const fn with<W>(&self, value: W) -> Value<W> {
+        Value {
+            version: self.version,
+            expiry_ms: self.expiry_ms,
+            route: self.route,
+            value,
+        }
+    }
 }
 
 /// How a gateway reached the owner. In an owner's answer to a gateway, all is zero unless the owner

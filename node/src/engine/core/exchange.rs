@@ -19,9 +19,10 @@ use crate::engine::gateway::{GatewayOutput, Wanted};
 use crate::engine::mail::{Mail, Parcel};
 use crate::engine::operators::OperatorsOutput;
 use crate::engine::output::Output;
-use crate::engine::owner::{LocalRead, show};
+use crate::engine::owner::{LocalRead, show, value_of};
 use crate::engine::replica::ReplicaOutput;
 use crate::engine::request::{AHEAD_MAX, Asker, Taker, Terms, Ticket, failure};
+use crate::engine::store::{Probe, to_warm};
 use crate::engine::values::Values;
 use crate::engine::way::{self, Detour};
 
@@ -35,7 +36,7 @@ impl Core {
         for reads in parcel.reads.chunks(AHEAD_MAX) {
             self.take_reads(parcel.from, reads);
         }
-        let ended = parcel.answers.items.len();
+        let [ended, _] = parcel.answers.lengths();
         if ended > 0 {
             self.handed_over.0 -= ended;
             self.handed_over.1 -= ended;
@@ -72,24 +73,25 @@ impl Core {
     /// Answers GETs of the servers of core `from`. The records are prefetched together, so that
     /// their cache misses overlap.
     fn take_reads(&mut self, from: u8, reads: &[(Ticket, Key, Slot)]) {
-        let mut probes = [None; AHEAD_MAX];
+        let mut probes = [Probe::of(0); AHEAD_MAX];
+        let probes = &mut probes[..reads.len()];
         for (probe, (_, key, _)) in probes.iter_mut().zip(reads) {
-            *probe = Some(self.shard().prepare(key));
+            *probe = self.shard().prepare(key);
         }
-        let found = probes.iter_mut().flatten();
-        found.for_each(|probe| self.shard().warm(probe));
-        let answers = &mut self.outbox.parcel(from).answers;
+        let answers = self.outbox.answers_for(from);
         let mut waiting = Vec::new();
-        let may_wait = self.gateway.may_own(self.now);
-        for (probe, (ticket, key, slot)) in probes.into_iter().flatten().zip(reads) {
+        let may_wait = self.gateway.may_hold_own(self.now);
+        for (at, (ticket, key, slot)) in reads.iter().enumerate() {
+            let shard = self.owner.shard();
+            to_warm(probes, at).iter_mut().for_each(|it| shard.warm(it));
             let mut request = Request::<()>::get(*key);
             request.slot = Some(*slot);
             if may_wait || !self.owner.is_serving(&mut request) {
                 waiting.push((*ticket, *key));
                 continue;
             }
-            match self.owner.read_here(probe, key, self.now) {
-                LocalRead::Value(found) => answers.add(*ticket, show(Some(found))),
+            match self.owner.read_here(probes[at], key, self.now) {
+                LocalRead::Value(found) => answers.add_value(*ticket, &value_of(found)),
                 LocalRead::Absent => answers.add(*ticket, show(None)),
                 _ => waiting.push((*ticket, *key)),
             }

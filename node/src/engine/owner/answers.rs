@@ -33,14 +33,19 @@ pub(super) fn stored(version: Version, hosts: u8, terms: &Terms) -> Stored {
 
 /// The answer to a read.
 pub(in crate::engine) fn show(found: Option<RecordRef<'_>>) -> Answer<&[u8]> {
-    match found {
-        Some(record) => Answer::Value(Value {
-            version: record.version,
-            expiry_ms: record.expiry_ms,
-            route: Route::default(),
-            value: record.value,
-        }),
-        None => Answer::Absent(Route::default()),
+    found.map_or(Answer::Absent(Route::default()), |it| {
+        Answer::Value(value_of(it))
+    })
+}
+
+/// The contents of the answer to a read that has found a record.
+#[inline(always)]
+pub(in crate::engine) fn value_of(record: RecordRef<'_>) -> Value<&[u8]> {
+    Value {
+        version: record.version,
+        expiry_ms: record.expiry_ms,
+        route: Route::default(),
+        value: record.value,
     }
 }
 

@@ -22,3 +22,14 @@ pub(crate) fn prefetch<T>(place: &T) {
     #[cfg(not(target_arch = "x86_64"))]
     let _ = place;
 }
+
+/// Loads the first cache lines of a list. The processor loads later ones by itself when it notices
+/// that the list is read in order.
+#[inline]
+pub(crate) fn prefetch_start<T>(list: &[T]) {
+    let step = (LINE_BYTES / size_of::<T>()).max(1);
+    list.iter().step_by(step).take(LINES_MAX).for_each(prefetch);
+}
+
+const LINE_BYTES: usize = 64;
+const LINES_MAX: usize = 24;

@@ -6,7 +6,7 @@ use proto::key::Key;
 use crate::engine::core::Core;
 use crate::engine::owner::Prepared;
 use crate::engine::request::AHEAD_MAX;
-use crate::engine::store::{Probe, WARM_DISTANCE, prefetch};
+use crate::engine::store::{Probe, prefetch, to_warm};
 use crate::runtime::limits::REQUESTS_ALLOWANCE;
 
 /// The next requests in a receive buffer. Their records are prefetched while earlier requests are
@@ -68,10 +68,8 @@ impl Ahead {
             self.places.clear();
             let places = self.heads.iter().map(|(key, _)| core.prepare(key));
             self.places.extend(places);
-            let first = self.places.iter_mut().take(WARM_DISTANCE);
-            first.for_each(|place| core.warm(place));
         }
-        if let Some(place) = self.places.get_mut(self.next + WARM_DISTANCE) {
+        for place in to_warm(&mut self.places, self.next) {
             core.warm(place);
         }
     }

@@ -111,14 +111,15 @@ impl World {
                 format!("=> {to}: {}", Spoken(&self.setup.params, frames))
             }
             Output::Answers(answers) => {
-                let told = answers.items.iter().map(|(ticket, answer)| match answer {
-                    Answer::Value(found) => {
-                        let bytes = answers.values.get(found.value).len();
-                        format!("client {} hears: {} {bytes} B", ticket.0, found.version)
-                    }
-                    answer => format!("client {} hears: {answer:?}", ticket.0),
+                let mut told = Vec::new();
+                answers.each(|ticket, answer| {
+                    let heard = match answer {
+                        Answer::Value(it) => format!("{} {} B", it.version, it.value.len()),
+                        answer => format!("{answer:?}"),
+                    };
+                    told.push(format!("client {} hears: {heard}", ticket.0));
                 });
-                told.collect::<Vec<_>>().join("; ")
+                told.join("; ")
             }
             Output::Disk(job) => format!("disk begins {}: {}", job.id.0, describe(&job.op)),
             other => shown(&plain(other)).to_owned(),
