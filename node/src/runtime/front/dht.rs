@@ -84,7 +84,7 @@ impl ApiConnection {
             let outcome = match request {
                 Request::Get { key } => {
                     let room = (&mut room, usual_bytes);
-                    let read = self.get(core, &mut queue, &ahead, key, room, now);
+                    let read = self.get(core, &mut queue, &ahead, &key, room, now);
                     read.map(|answered| {
                         gets += 1;
                         hits += u64::from(answered.is_some());
@@ -159,28 +159,30 @@ impl ApiConnection {
         core: &mut Core,
         queue: &mut ApiQueue,
         ahead: &Ahead,
-        key: Key,
+        key: &Key,
         (room, usual_bytes): (&mut usize, usize),
         now: Now,
     ) -> Result<Option<usize>, Served> {
-        if queue.must_read_wait(&key) {
+        let (key, prepared) = match ahead.current() {
+            Some((_, seen)) => (seen.key, *seen.prepared),
+            None => (key, core.prepare(key)),
+        };
+        if queue.must_read_wait(key) {
             return Err(Served::Paused);
         }
-        let seen = ahead.current();
-        let prepared = seen.map_or_else(|| core.prepare(&key), |(_, seen)| *seen.prepared);
-        let slot = match core.read_local(prepared, &key, now) {
+        let slot = match core.read_local(prepared, key, now) {
             LocalRead::Value(found) => {
                 let value = found.value;
-                queue.answer_now(|out| write_value(out, &key, value));
+                queue.answer_now(|out| write_value(out, key, value));
                 return Ok(Some(value.len()));
             }
             LocalRead::Absent => {
-                queue.answer_now(|out| dht_api::encode_failure(out, &key));
+                queue.answer_now(|out| dht_api::encode_failure(out, key));
                 return Ok(None);
             }
             LocalRead::Pending => None,
             LocalRead::Near(slot) => Some(slot),
-            LocalRead::Elsewhere(_) if queue.must_leave_wait(&key) => return Err(Served::Paused),
+            LocalRead::Elsewhere(_) if queue.must_leave_wait(key) => return Err(Served::Paused),
             LocalRead::Elsewhere(slot) => Some(slot),
         };
         if !core.has_room(0) {
@@ -188,10 +190,10 @@ impl ApiConnection {
         }
         let left = room.checked_sub(queue.read_load(usual_bytes));
         *room = left.ok_or(Served::Full)?;
-        let number = Number::Asked(queue.start_read(key, Form::Dht));
+        let number = Number::Asked(queue.start_read(*key, Form::Dht));
         let request = message::Request {
             slot,
-            ..message::Request::get(key)
+            ..message::Request::get(*key)
         };
         let taker = core.handle_request(self.ticket(number), request, now);
         queue.hand(taker);
