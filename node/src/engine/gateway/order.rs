@@ -4,7 +4,7 @@
 //! repeated, and would be applied last. So the next one is only sent when the first one has ended.
 //! Reads need not wait for other reads.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use hashbrown::HashTable;
 use proto::key::Key;
@@ -15,23 +15,24 @@ use crate::engine::request::{Asker, Connection};
 
 /// The hash of a client's connection and a key. The requests of one line stay in order. If two
 /// hashes are equal by chance, a request only waits without need.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Line(u64);
 
 /// The lines in which requests are in progress.
 pub(super) struct Order {
     lines: HashTable<(Line, Requests)>,
+    /// The requests that have not begun, each with whether it is a write. Few lines have any, and a
+    /// small table of lines stays in the processor's cache.
+    waiting: BTreeMap<Line, VecDeque<(RequestId, bool)>>,
     seed: u64,
 }
 
-/// The requests of one line.
+/// The requests of one line that have begun.
 #[derive(Default)]
 struct Requests {
     /// The number of reads under way. While there are any, no write is.
     reads: u32,
     is_writing: bool,
-    /// The requests that have not begun, each with whether it is a write.
-    waiting: VecDeque<(RequestId, bool)>,
 }
 
 impl Requests {
@@ -50,7 +51,11 @@ impl Order {
     /// `seed` is secret, so that clients cannot choose keys whose hashes collide.
     pub(super) const fn new(seed: u64) -> Self {
         let lines = HashTable::new();
-        Self { lines, seed }
+        Self {
+            lines,
+            waiting: BTreeMap::new(),
+            seed,
+        }
     }
 
     /// The line of a client's request. The node that relays a request has kept the order already.
@@ -69,9 +74,10 @@ impl Order {
         let (_, requests) = entry
             .or_insert_with(|| (line, Requests::default()))
             .into_mut();
-        let may_begin = requests.waiting.is_empty() && requests.begin(is_write);
+        let may_begin = !self.waiting.contains_key(&line) && requests.begin(is_write);
         if !may_begin {
-            requests.waiting.push_back((number, is_write));
+            let waiting = self.waiting.entry(line).or_default();
+            waiting.push_back((number, is_write));
         }
         may_begin
     }
@@ -93,7 +99,7 @@ impl Order {
             return;
         };
         let (_, requests) = entry.get_mut();
-        let waiting = &mut requests.waiting;
+        let mut waiting = self.waiting.remove(&line).unwrap_or_default();
         if let Some(at) = waiting.iter().position(|(it, _)| *it == number) {
             waiting.remove(at);
         } else if is_write {
@@ -101,11 +107,14 @@ impl Order {
         } else {
             requests.reads -= 1;
         }
-        while let Some((next, is_write)) = requests.waiting.front().copied()
+        while let Some((next, is_write)) = waiting.front().copied()
             && requests.begin(is_write)
         {
-            requests.waiting.pop_front();
+            waiting.pop_front();
             begin(next);
+        }
+        if !waiting.is_empty() {
+            self.waiting.insert(line, waiting);
         }
         if requests.reads == 0 && !requests.is_writing {
             entry.remove();
