@@ -351,7 +351,8 @@ impl PeerLink {
             None
         };
         if let Some(chunk) = chunk {
-            machine.write_frames(&chunk);
+            // The last call has sent all of the outbox.
+            *machine.outbox() = chunk;
         }
         if self.is_ending() && self.queue.borrow().bytes() == 0 && machine.failure().is_none() {
             machine.close();
