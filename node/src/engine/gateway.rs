@@ -23,7 +23,7 @@ use proto::message::{
     Answer, Failed, FailureCode, LookupAnswer, LookupFailure, LookupMode, Message, Request,
     RequestId, Route,
 };
-use proto::peer::NodeName;
+use proto::peer::{NodeName, Peer};
 use proto::time::Now;
 use proto::version::WriteId;
 
@@ -236,11 +236,12 @@ impl Gateway {
     }
 
     /// Handles the answer of a peer. Returns the answer for the client if it ends the operation.
+    #[inline(always)]
     pub(super) fn handle_answer<'a>(
         &mut self,
         number: RequestId,
         from: &NodeName,
-        message: Message<'a>,
+        message: &Message<'a>,
         router: &mut Router,
         now: Now,
     ) -> Option<End<'a>> {
@@ -249,12 +250,12 @@ impl Gateway {
             return None;
         }
         if let Message::Late { at_ms } = message {
-            self.clocks.note(from.clone(), at_ms, now);
+            self.clocks.note(from.clone(), *at_ms, now);
         }
         if matches!(operation.stage, Stage::Relay { .. }) {
-            return self.relay_answered(number, message, router, now);
+            return self.relay_answered(number, message.clone(), router, now);
         }
-        if operation.is_passed_on(router) && retries::is_refusal(&message) {
+        if operation.is_passed_on(router) && retries::is_refusal(message) {
             // The other node's gateway tries again by itself.
             let failed = failure(FailureCode::NotMember);
             return self.finish(number, Answer::Failed(failed), now);
@@ -268,7 +269,7 @@ impl Gateway {
                 self.back_off(number, now);
                 return None;
             }
-            Message::Answer(answer) => answer,
+            Message::Answer(answer) => answer.clone(),
             _ => return None,
         };
         if let Answer::Failed(failed) = &answer {
@@ -433,13 +434,13 @@ impl Gateway {
 
     /// Removes an operation. The next requests of its client on the key may begin then.
     #[inline(always)]
-    fn remove(&mut self, number: RequestId) -> Option<Operation> {
-        let operation = self.operations.remove(number)?;
-        if let Some(line) = operation.line {
+    fn remove(&mut self, number: RequestId) -> Option<Task> {
+        let (task, line) = self.operations.remove(number)?;
+        if let Some(line) = line {
             let begin = |next| self.outputs.push_back(Step::Begin(next));
-            self.order.leave(line, number, operation.is_write(), begin);
+            self.order.leave(line, number, task.is_write(), begin);
         }
-        Some(operation)
+        Some(task)
     }
 
     /// Begins an operation, or its next attempt.
@@ -449,38 +450,35 @@ impl Gateway {
         };
         operation.end_queue(now);
         self.sweep.expect(operation.due());
-        let is_request = matches!(operation.task, Task::Request(_));
-        if is_request && router.owns(&operation.position) {
+        let is_own = router.owns(&operation.position);
+        if is_own && matches!(operation.task, Task::Request(_)) {
             self.outputs.push_back(Step::Serve(number));
         } else {
-            self.seek(number, router, now);
+            self.seek(number, is_own, router, now);
         }
     }
 
     /// Asks the owner of a key if the arc cache knows it. Otherwise looks the owner up.
-    fn seek(&mut self, number: RequestId, router: &mut Router, now: Now) {
+    fn seek(&mut self, number: RequestId, is_own: bool, router: &Router, now: Now) {
         let Some(operation) = self.operations.get_mut(number) else {
             return;
         };
         let (target, mut deadline) = (operation.position, operation.terms.deadline);
         operation.stage = Stage::Lookup;
         // The arc cache may be older than this node's own arcs.
-        let presumed = (!router.owns(&target))
-            .then(|| router.cached(&target))
-            .flatten()
-            .map(|owner| owner.name().clone());
-        let (mode, via) = match (&operation.task, presumed) {
+        let presumed = router.cached(&target).filter(|_| !is_own);
+        let (mode, via) = match (&operation.task, presumed.map(Peer::name)) {
             (Task::Request(_), Some(name)) => {
                 operation.route.cached = true;
                 operation.route.rpcs = 1;
-                return self.ask_owner(number, &name, router, now);
+                return self.ask_owner(number, name, router, now);
             }
             // The arc may have another owner by now, which the cached one knows.
             (Task::Lookup(LookupMode::Cached), Some(name)) => {
                 operation.route.cached = true;
                 // If the cached owner is dead, another lookup follows: leave time for it.
                 deadline = now.mono + deadline.saturating_sub(now.mono) / 2;
-                (LookupMode::Recursive, Some(name))
+                (LookupMode::Recursive, Some(name.clone()))
             }
             (Task::Lookup(mode), _) => (*mode, None),
             (Task::Request(_), None) => (operation.lookup_mode(), None),
@@ -563,16 +561,17 @@ impl Gateway {
     }
 
     /// Removes an operation, and counts it and its latency.
+    #[inline(always)]
     fn finish<'a>(
         &mut self,
         number: RequestId,
         answer: Answer<&'a [u8]>,
         now: Now,
     ) -> Option<End<'a>> {
-        let operation = self.remove(number)?;
-        let terms = operation.terms;
+        let terms = self.operations.get_mut(number)?.terms;
+        let task = self.remove(number)?;
         let (counters, is_failed) = (&mut self.counters, answer.is_failed());
-        if let Task::Request(request) = operation.task {
+        if let Task::Request(request) = &task {
             counters.count_answer(&terms, request.is_write(), is_failed, now);
         } else {
             counters.count_lookup_answer(&terms, is_failed, now);

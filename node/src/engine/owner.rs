@@ -285,16 +285,29 @@ impl Owner {
         }
     }
 
-    /// Reads a key of this core.
+    /// Reads a key of this core for a client.
     #[inline(always)]
     pub(super) fn read_here(&mut self, probe: Probe, key: &Key, now: Now) -> LocalRead<'_> {
-        if self.shard.last_write(probe, key).is_some() || self.unconfirmed(key).is_some() {
+        if self.is_pending(probe, key) {
             return LocalRead::Pending;
         }
         self.counters.latencies.reads.record_at_once();
+        let found = self.find(probe, key, now);
+        found.map_or(LocalRead::Absent, LocalRead::Value)
+    }
+
+    /// Whether a read has to wait for a write of its key.
+    #[inline(always)]
+    pub(super) fn is_pending(&self, probe: Probe, key: &Key) -> bool {
+        self.shard.last_write(probe, key).is_some() || self.unconfirmed(key).is_some()
+    }
+
+    /// Reads a key that is not pending, and counts the read.
+    #[inline(always)]
+    pub(super) fn find(&mut self, probe: Probe, key: &Key, now: Now) -> Option<RecordRef<'_>> {
         let found = self.shard.read(probe, key, now);
         self.counters.count_get(found.is_some());
-        found.map_or(LocalRead::Absent, LocalRead::Value)
+        found
     }
 
     /// Carries out a request on a key of this core. Returns `None` if the answer has to wait for
@@ -380,7 +393,7 @@ impl Owner {
                         continue;
                     }
                     let probe = self.shard.prepare(&key);
-                    return Some((terms.asker, self.find(terms, probe, &key, now)));
+                    return Some((terms.asker, self.answer_read(terms, probe, &key, now)));
                 }
                 (Ok(hosts), Wanted::Changed(mut answer)) => {
                     if let Answer::Changed(changed) = &mut *answer {
@@ -515,15 +528,13 @@ impl Owner {
             self.show_later(until, terms, key, now);
             return None;
         }
-        Some(self.find(terms, probe, key, now))
+        Some(self.answer_read(terms, probe, key, now))
     }
 
-    /// Reads a key for which no write waits for the disk, and counts the read.
-    fn find(&mut self, terms: Terms, probe: Probe, key: &Key, now: Now) -> Answer<&[u8]> {
+    /// Answers a read whose key is not pending.
+    fn answer_read(&mut self, terms: Terms, probe: Probe, key: &Key, now: Now) -> Answer<&[u8]> {
         self.counters.count_answer(&terms, false, false, now);
-        let found = self.shard.read(probe, key, now);
-        self.counters.count_get(found.is_some());
-        show(found)
+        show(self.find(probe, key, now))
     }
 
     #[inline(never)]

@@ -14,6 +14,7 @@ use proto::message::{
 use proto::slot::Slot;
 use proto::time::Now;
 
+use super::frames::Sender;
 use super::{Core, TAG_COPIES};
 use crate::engine::gateway::{GatewayOutput, Wanted};
 use crate::engine::mail::{Mail, Parcel};
@@ -120,8 +121,8 @@ impl Core {
                 header,
                 body,
             } => {
-                let decoded = codec::decode(&self.config.params, header.kind, &body);
-                self.take_frame(reply, &from, role, &header, decoded);
+                let name = &from;
+                self.take_frame(&Sender { reply, name, role }, &header, &body);
             }
             Mail::Reply { link, frames } => self.outbox.relay(link, &frames),
             Mail::Request { terms, request } => {

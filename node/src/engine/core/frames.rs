@@ -14,9 +14,10 @@ use thiserror::Error;
 
 use super::{Core, TAG_COPIES, TAG_CRAWL, TAG_OPERATION, TAG_RING, TAG_ROUTER};
 use crate::engine::mail::Mail;
+use crate::engine::owner::show;
 use crate::engine::request::Asker;
 use crate::engine::shard::Phase;
-use crate::engine::store::Probe;
+use crate::engine::store::{Probe, to_warm};
 use crate::engine::way;
 
 /// A message that its sender may not send (the peer's fault).
@@ -31,11 +32,27 @@ pub enum BrokenRule {
 }
 
 /// A frame that has arrived on a link of this core.
-enum Arrival<'a> {
-    /// The frame is for this core. The probe prefetches its record.
-    Here(Result<Message<'a>, codec::DecodeError>, Option<Probe>),
-    /// This other core gets the body and decodes it.
-    For(u8, &'a [u8]),
+struct Arrival<'a> {
+    frame: Frame<'a>,
+    /// The request in the frame, if it contains a valid one.
+    request: Option<Request<&'a [u8]>>,
+    /// The probe of the request's key, if this core has the key.
+    probe: Option<Probe>,
+}
+
+/// The sender of a frame, and where the answer goes.
+#[derive(Clone, Copy)]
+pub(super) struct Sender<'a> {
+    pub(super) reply: ReplyTo,
+    pub(super) name: &'a NodeName,
+    pub(super) role: Role,
+}
+
+impl Sender<'_> {
+    /// Whether it is a node that cannot reach the owner.
+    fn relays(&self, header: &Header) -> bool {
+        self.role == Role::Node && header.flags & RELAYED != 0
+    }
 }
 
 impl Core {
@@ -58,7 +75,7 @@ impl Core {
     /// `role` are those in the sender's certificate. The link has checked that this role may send
     /// frames of these kinds.
     ///
-    /// All frames are decoded first. Their records are prefetched, so that cache misses overlap.
+    /// All requests are decoded first. Their records are prefetched, so that cache misses overlap.
     pub fn handle_frames<'a>(
         &mut self,
         link: u64,
@@ -70,51 +87,65 @@ impl Core {
         self.now = now;
         let frames = frames.into_iter();
         let mut arrivals = Vec::with_capacity(frames.size_hint().1.unwrap_or(0));
-        arrivals.extend(frames.map(|frame| (frame.header, self.read_frame(&frame))));
-        for (_, arrival) in &mut arrivals {
-            if let Arrival::Here(_, Some(probe)) = arrival {
-                self.shard().warm(probe);
-            }
-        }
-        let count = arrivals.len();
-        self.counters.frames_in += count as u64;
-        for (header, arrival) in arrivals {
+        arrivals.extend(frames.map(|frame| Arrival {
+            frame,
+            request: None,
+            probe: None,
+        }));
+        arrivals.iter_mut().for_each(|it| self.read_request(it));
+        self.counters.frames_in += arrivals.len() as u64;
+        for at in 0..arrivals.len() {
+            let later = to_warm(&mut arrivals, at).iter_mut();
+            let probes = later.filter_map(|it| it.probe.as_mut());
+            probes.for_each(|probe| self.shard().warm(probe));
+            let Arrival {
+                frame,
+                request,
+                probe,
+            } = &mut arrivals[at];
             let reply = ReplyTo {
                 core: self.config.core,
                 link,
-                request: header.request,
+                request: frame.header.request,
             };
-            match arrival {
-                Arrival::Here(decoded, _) => self.take_frame(reply, from, role, &header, decoded),
-                Arrival::For(home, body) => {
-                    let mail = Mail::Frame {
-                        reply,
-                        from: from.clone(),
-                        role,
-                        header,
-                        body: body.to_vec(),
-                    };
-                    self.outbox.mail(home, mail);
-                }
+            let sender = Sender {
+                reply,
+                name: from,
+                role,
+            };
+            if let Some(request) = request {
+                self.take_sent(&sender, &frame.header, request, *probe);
+            } else if let Some(home) = self.home(&frame.header) {
+                let mail = Mail::Frame {
+                    reply,
+                    from: from.clone(),
+                    role,
+                    header: frame.header,
+                    body: frame.body.to_vec(),
+                };
+                self.outbox.mail(home, mail);
+            } else {
+                self.take_frame(&sender, &frame.header, frame.body);
             }
         }
-        count
+        arrivals.len()
     }
 
-    /// Decodes a frame that concerns this core, and begins to prefetch its record.
+    /// Decodes a frame if it is a request on a key, and begins to prefetch the record.
     #[inline]
-    fn read_frame<'a>(&self, frame: &Frame<'a>) -> Arrival<'a> {
-        if let Some(home) = self.home(&frame.header) {
-            return Arrival::For(home, frame.body);
-        }
-        let mut decoded = codec::decode(&self.config.params, frame.header.kind, frame.body);
-        let mut probe = None;
-        if let Ok(Message::Request(request)) = &mut decoded
-            && self.owner.core_of(request) == self.config.core
+    fn read_request(&self, arrival: &mut Arrival<'_>) {
+        let Frame { header, body, .. } = arrival.frame;
+        if matches!(
+            header.kind,
+            kind::GET | kind::PUT | kind::DELETE | kind::CHANGE
+        ) && let Ok(Message::Request(request)) =
+            codec::decode(&self.config.params, header.kind, body)
         {
-            probe = Some(self.shard().prepare(&request.key));
+            let request = arrival.request.insert(request);
+            if self.owner.core_of(request) == self.config.core {
+                arrival.probe = Some(self.shard().prepare(&request.key));
+            }
         }
-        Arrival::Here(decoded, probe)
     }
 
     /// Handles a frame from the link that this core dialled to `from`. An answer that breaks the
@@ -128,12 +159,23 @@ impl Core {
     ) -> Result<(), BrokenRule> {
         self.now = now;
         self.counters.frames_in += 1;
-        let taken = codec::decode(&self.config.params, frame.header.kind, frame.body)
-            .map_err(BrokenRule::from)
-            .and_then(|message| self.take_answer(frame.header.request, from, message));
+        let request = frame.header.request;
+        let taken = match codec::decode(&self.config.params, frame.header.kind, frame.body) {
+            Ok(ref message) if request.tag() == TAG_OPERATION => {
+                let (gateway, router) = (&mut self.gateway, &mut self.router);
+                let ended = gateway.handle_answer(request, from, message, router, now);
+                if let Some((asker, answer)) = ended {
+                    self.outbox.answer(asker, answer);
+                }
+                return Ok(());
+            }
+            Ok(message) => self.take_answer(request, from, message),
+            Err(error) => Err(error.into()),
+        };
         taken.inspect_err(|_| self.counters.misbehaviours += 1)
     }
 
+    /// Handles an answer that is not for the gateway.
     fn take_answer(
         &mut self,
         request: RequestId,
@@ -142,15 +184,6 @@ impl Core {
     ) -> Result<(), BrokenRule> {
         let now = self.now;
         match request.tag() {
-            TAG_OPERATION => {
-                let router = &mut self.router;
-                let ended = self
-                    .gateway
-                    .handle_answer(request, from, message, router, now);
-                if let Some((asker, answer)) = ended {
-                    self.outbox.answer(asker, answer);
-                }
-            }
             TAG_ROUTER => self.router.handle_answer(request, from, &message, now)?,
             TAG_RING => {
                 if let Some(ring) = &mut self.ring {
@@ -183,48 +216,31 @@ impl Core {
     }
 
     /// Handles a frame that concerns this core.
-    pub(super) fn take_frame(
-        &mut self,
-        reply: ReplyTo,
-        from: &NodeName,
-        role: Role,
-        header: &Header,
-        decoded: Result<Message<'_>, codec::DecodeError>,
-    ) {
-        let is_relayed = role == Role::Node && header.flags & RELAYED != 0;
-        let taken = decoded
+    pub(super) fn take_frame(&mut self, sender: &Sender<'_>, header: &Header, body: &[u8]) {
+        let taken = codec::decode(&self.config.params, header.kind, body)
             .map_err(BrokenRule::from)
-            .and_then(|message| self.take_message(reply, from, (role, is_relayed), message));
+            .and_then(|message| self.take_message(sender, header, message));
         if let Err(broken) = taken {
             self.counters.misbehaviours += 1;
-            self.outbox
-                .close(reply.core, reply.link, broken.to_string());
+            let ReplyTo { core, link, .. } = sender.reply;
+            self.outbox.close(core, link, broken.to_string());
         }
     }
 
     fn take_message(
         &mut self,
-        reply: ReplyTo,
-        from: &NodeName,
-        (role, is_relayed): (Role, bool),
+        sender: &Sender<'_>,
+        header: &Header,
         message: Message<'_>,
     ) -> Result<(), BrokenRule> {
-        let now = self.now;
+        let (reply, from, now) = (sender.reply, sender.name, self.now);
         match message {
             Message::Ping => self.outbox.reply(reply, &Message::Pong),
-            Message::Request(mut request) if role == Role::Client => {
-                self.take_request(&self.terms(Asker::Client(reply)), &mut request, None);
-            }
-            Message::Request(request) if way::is_late(&request, now) => self.refuse_late(reply),
-            // The asking node cannot reach the owner.
-            Message::Request(mut request) if is_relayed => {
-                self.take_request(&self.terms(Asker::Gateway(reply)), &mut request, None);
-            }
-            Message::Request(request) => self.take_owned(reply, from, request),
-            Message::Lookup(lookup) if role == Role::Client => {
+            Message::Request(mut request) => self.take_sent(sender, header, &mut request, None),
+            Message::Lookup(lookup) if sender.role == Role::Client => {
                 self.take_lookup(Asker::Client(reply), lookup.target, lookup.mode);
             }
-            Message::Lookup(lookup) if is_relayed => {
+            Message::Lookup(lookup) if sender.relays(header) => {
                 self.take_lookup(Asker::Gateway(reply), lookup.target, lookup.mode);
             }
             Message::Lookup(_) => {
@@ -307,18 +323,46 @@ impl Core {
         self.outbox.reply(reply, &Message::Done);
     }
 
-    /// Refuses a write that came too late. The gateway learns by how much the clocks differ.
-    fn refuse_late(&mut self, reply: ReplyTo) {
-        let at_ms = self.now.wall_ms;
-        self.outbox.reply(reply, &Message::Late { at_ms });
+    /// Handles a request on a key from a native client or from the gateway of another node.
+    fn take_sent(
+        &mut self,
+        sender: &Sender<'_>,
+        header: &Header,
+        request: &mut Request<&[u8]>,
+        probe: Option<Probe>,
+    ) {
+        let reply = sender.reply;
+        if sender.role == Role::Client {
+            self.take_request(&self.terms(Asker::Client(reply)), request, None);
+        } else if way::is_late(request, self.now) {
+            // The gateway learns by how much the clocks differ.
+            let at_ms = self.now.wall_ms;
+            self.outbox.reply(reply, &Message::Late { at_ms });
+        } else if sender.relays(header) {
+            self.take_request(&self.terms(Asker::Gateway(reply)), request, None);
+        } else {
+            self.take_owned(sender, request, probe);
+        }
     }
 
-    /// Handles a request of another node's gateway.
-    fn take_owned(&mut self, reply: ReplyTo, from: &NodeName, mut request: Request<&[u8]>) {
+    /// Handles a request that the gateway of another node has sent to this one as the owner.
+    fn take_owned(
+        &mut self,
+        sender: &Sender<'_>,
+        request: &mut Request<&[u8]>,
+        probe: Option<Probe>,
+    ) {
         self.counters.owner_requests += 1;
-        if let Some(refusal) = way::refusal(&self.owner, from, &mut request) {
-            return self.outbox.reply(reply, &refusal);
+        if let Some(refusal) = way::refusal(&self.owner, sender.name, request) {
+            return self.outbox.reply(sender.reply, &refusal);
         }
-        self.serve(&self.terms(Asker::Gateway(reply)), &mut request, None);
+        if let Some(probe) = probe.filter(|_| !request.is_write())
+            && self.owner.is_serving(request)
+            && !self.owner.is_pending(probe, &request.key)
+        {
+            let answer = show(self.owner.find(probe, &request.key, self.now));
+            return self.outbox.reply(sender.reply, &Message::Answer(answer));
+        }
+        self.serve(&self.terms(Asker::Gateway(sender.reply)), request, None);
     }
 }

@@ -1,6 +1,7 @@
 //! Operations: requests that wait for another node. Each lies in a numbered slot, and its request
 //! id contains the number, so that an answer finds its operation without a map.
 
+use std::mem;
 use std::time::Duration;
 
 use proto::chord::Router;
@@ -31,6 +32,10 @@ impl Task {
             Self::Request(request) => request.write_id(),
             Self::Lookup(_) => None,
         }
+    }
+
+    pub(super) const fn is_write(&self) -> bool {
+        self.write_id().is_some()
     }
 }
 
@@ -124,10 +129,7 @@ impl Operation {
 
     /// Whether the operation is a write. Its outcome is unknown if the answer is lost.
     pub(super) const fn is_write(&self) -> bool {
-        match &self.task {
-            Task::Request(request) => request.is_write(),
-            Task::Lookup(_) => false,
-        }
+        self.task.is_write()
     }
 
     /// Limits the time in which a peer may apply a write: until this node gives the peer up, at
@@ -310,23 +312,27 @@ impl Operations {
         Some((number, operation))
     }
 
-    /// Removes the operation with this number.
+    /// Removes the operation with this number. Returns only its task and line: an operation is too
+    /// large to be moved for each request.
     #[inline(always)]
-    pub(super) fn remove(&mut self, number: RequestId) -> Option<Operation> {
+    pub(super) fn remove(&mut self, number: RequestId) -> Option<(Task, Option<Line>)> {
         let slot = self.slots.get_mut(slot_index(number))?;
         if slot.generation != number.sequence() {
             return None;
         }
-        let operation = slot.operation.take()?;
+        let operation = slot.operation.as_mut()?;
+        self.held_bytes -= operation.held_bytes();
+        let task = mem::replace(&mut operation.task, Task::Lookup(LookupMode::Cached));
+        let line = operation.line;
+        slot.operation = None;
         if !planted::is(Bug::NumberReused) {
             slot.generation = slot.generation.wrapping_add(1);
         }
-        self.held_bytes -= operation.held_bytes();
         self.free.push(number.instance());
         if self.len() == 0 && self.slots.len() > SLOTS_KEPT {
             self.shrink();
         }
-        Some(operation)
+        Some((task, line))
     }
 
     /// Frees the slots after a flood of operations, because every sweep looks at all slots. New

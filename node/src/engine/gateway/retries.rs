@@ -107,9 +107,9 @@ impl Gateway {
             }
             return None;
         }
-        let operation = self.remove(number)?;
-        match operation.task {
-            Task::Request(request) => Some((operation.terms, request)),
+        let terms = operation.terms;
+        match self.remove(number)? {
+            Task::Request(request) => Some((terms, request)),
             Task::Lookup(_) => None,
         }
     }
@@ -123,7 +123,8 @@ impl Gateway {
         router.forget(&operation.position);
         if operation.failures == 0 {
             operation.failures = 1;
-            self.seek(number, router, now);
+            let is_own = router.owns(&operation.position);
+            self.seek(number, is_own, router, now);
         } else {
             self.back_off(number, now);
         }
