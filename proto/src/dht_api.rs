@@ -313,12 +313,11 @@ fn answer(kind: u16, whole: &[u8]) -> Option<Answer<'_>> {
 
 #[inline]
 fn write_keyed(out: &mut Vec<u8>, kind: u16, key: &Key, value_len: usize) {
-    let mut head = [0; KEYED_BYTES];
-    head[0..2].copy_from_slice(&size_bytes(KEYED_BYTES, value_len));
-    head[2..4].copy_from_slice(&kind.to_be_bytes());
-    head[4..].copy_from_slice(key.as_bytes());
     out.reserve(KEYED_BYTES.saturating_add(value_len));
-    out.extend_from_slice(&head);
+    // The processor would stall if it copied a head that it has just put together.
+    out.extend_from_slice(&size_bytes(KEYED_BYTES, value_len));
+    out.extend_from_slice(&kind.to_be_bytes());
+    out.extend_from_slice(key.as_bytes());
 }
 
 #[inline]
