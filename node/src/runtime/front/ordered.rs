@@ -8,11 +8,14 @@
 //! The DHT API does not answer PUTs. Such a PUT and other requests of its key never overtake each
 //! other: the later one waits, unless a shard of this node keeps their order.
 
+mod known;
+
 use std::collections::VecDeque;
 use std::ops::Range;
 
 use proto::key::Key;
 
+use self::known::{KnownAnswers, Run};
 use super::answer_bytes::AnswerBytes;
 use super::group::{Group, Groups};
 use super::resp::reply::Reply;
@@ -31,12 +34,8 @@ pub(crate) struct ApiQueue {
     asked: VecDeque<Asked>,
     /// The number of the first request in `asked`.
     first_asked: u32,
-    /// Answers that were known at once but wait for an earlier one, in their order. Those before
-    /// `known_start` have left already.
-    known: Vec<u8>,
-    known_start: usize,
-    /// The sum of [`Asked::known`].
-    known_count: usize,
+    /// Answers that were known at once, but wait for an earlier one.
+    known: KnownAnswers,
     waiting: usize,
     /// Reads among those that wait.
     reads_waiting: usize,
@@ -52,7 +51,7 @@ pub(crate) struct ApiQueue {
     shard_writes: VecDeque<Write>,
     shard_writes_ended: usize,
     next_write: u32,
-    /// Answers that came before an earlier one, and some that have left already.
+    /// Answers that have arrived out of order, and some that have left already.
     held: Vec<u8>,
     /// Bytes of the answers in `held` that have left.
     released_bytes: usize,
@@ -103,9 +102,8 @@ struct Asked {
     is_near: bool,
     /// The place of the answer in [`ApiQueue::held`]; `None` while the request is in progress.
     answer: Option<Range<usize>>,
-    /// The number of answers in [`ApiQueue::known`] that follow this one, and their bytes.
-    known: u32,
-    known_bytes: usize,
+    /// The answers in [`ApiQueue::known`] that follow this one.
+    known: Run,
 }
 
 struct Write {
@@ -120,7 +118,7 @@ impl ApiQueue {
     /// Whether the node should stop reading requests of this connection for now.
     pub(crate) fn is_full(&self) -> bool {
         let under_way = self.asked.len() + self.writes.len() + self.shard_writes.len();
-        let under_way = under_way + self.known_count + self.groups.parts_waiting();
+        let under_way = under_way + self.known.len() + self.groups.parts_waiting();
         under_way >= API_IN_FLIGHT_MAX
             || self.output.len() >= API_OUTPUT_BYTES_PAUSE
             || self.bytes_under_way() >= API_IN_FLIGHT_BYTES_MAX
@@ -128,7 +126,7 @@ impl ApiQueue {
 
     /// The memory of the queue in bytes, including the expected answers to requests in progress.
     pub(crate) fn memory(&self) -> usize {
-        let unused = self.held.capacity() + self.known.capacity() - self.answers_bytes();
+        let unused = self.held.capacity() + self.known.memory() - self.answers_bytes();
         self.output.capacity() + unused + self.bytes_under_way()
     }
 
@@ -154,7 +152,7 @@ impl ApiQueue {
 
     /// Bytes of the answers that wait for an earlier one.
     fn answers_bytes(&self) -> usize {
-        self.held.len() - self.released_bytes + self.known.len() - self.known_start
+        self.held.len() - self.released_bytes + self.known.bytes()
     }
 
     /// Whether a GET of `key` has to wait for a PUT that was sent to another node. A GET need not
@@ -185,14 +183,10 @@ impl ApiQueue {
 
     /// Adds an answer that is known at once, after all earlier ones. `encode` writes it.
     pub(crate) fn answer_now(&mut self, encode: impl FnOnce(&mut Vec<u8>)) {
-        let Some(last) = self.asked.back_mut() else {
-            return encode(&mut self.output);
-        };
-        let start = self.known.len();
-        encode(&mut self.known);
-        last.known_bytes += self.known.len() - start;
-        last.known += 1;
-        self.known_count += 1;
+        match self.asked.back_mut() {
+            Some(last) => self.known.add(&mut last.known, encode),
+            None => encode(&mut self.output),
+        }
     }
 
     /// Adds a read that is about to start.
@@ -219,8 +213,7 @@ impl ApiQueue {
             held_bytes: u32::try_from(held_bytes).unwrap_or(u32::MAX),
             is_near: false,
             answer: None,
-            known: 0,
-            known_bytes: 0,
+            known: Run::default(),
         });
         number
     }
@@ -459,28 +452,17 @@ impl ApiQueue {
         }
     }
 
-    /// Removes the first request, whose answer is in the output. The answers that were known at once
-    /// and follow it go there too.
+    /// Removes the first request, whose answer is in the output. The known answers that follow it
+    /// go there too.
     #[inline(always)]
     fn pop_asked(&mut self) {
-        let Some(first) = pop_and_rewind(&mut self.asked) else {
-            return;
-        };
+        let run = pop_and_rewind(&mut self.asked).map_or_else(Run::default, |it| it.known);
         self.first_asked = self.first_asked.wrapping_add(1);
-        if first.known == 0 {
-            return;
-        }
-        self.known_count -= first.known as usize;
-        let place = self.known_start..self.known_start + first.known_bytes;
-        self.known_start = place.end;
-        if !self.is_broken {
-            self.output.extend_from_slice(&self.known[place]);
-        }
-        if self.known_count == 0 || self.known_start > OUTPUT_BYTES_KEPT.max(self.known.len() / 2) {
-            self.known.drain(..std::mem::take(&mut self.known_start));
-            self.known
-                .shrink_to(OUTPUT_BYTES_KEPT.max(self.known.len() * 2));
-        }
+        self.known.release(run, |answers| {
+            if !self.is_broken {
+                self.output.extend_from_slice(answers);
+            }
+        });
     }
 
     /// Removes the answers that have left from `held`.

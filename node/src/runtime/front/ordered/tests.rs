@@ -76,16 +76,21 @@ fn answers_that_have_left_take_no_memory() {
     let long = |byte| move |out: &mut Vec<u8>| out.resize(out.len() + 1_000, byte);
     for byte in 0..100 {
         let next = start_read(&mut queue, byte);
-        queue.answer_now(long(byte));
+        let early = start_read(&mut queue, byte);
+        queue.end(early, |_, _, out| long(byte)(out));
+        queue.answer_now(long(!byte));
         queue.end(oldest, text(b"-"));
         oldest = next;
-        assert!(queue.known.len() <= OUTPUT_BYTES_KEPT + 2_000 && queue.held_bytes() == 1_000);
+        assert_eq!(queue.held_bytes(), 2_000);
+        assert!(queue.held.len() <= OUTPUT_BYTES_KEPT + 2_000);
+        assert!(queue.known.memory() <= 2 * (OUTPUT_BYTES_KEPT + 2_000));
     }
     queue.end(oldest, text(b"-"));
     let mut expected = vec![b'-'];
     (0..100).for_each(|byte| {
         expected.push(b'-');
         long(byte)(&mut expected);
+        long(!byte)(&mut expected);
     });
     assert_eq!(written(&mut queue), expected);
 }
@@ -173,6 +178,7 @@ fn a_finished_connection_ends_after_its_last_answer() {
 fn an_abandoned_connection_drops_answers_and_counts_down() {
     let mut queue = ApiQueue::default();
     let (a, b) = (start_read(&mut queue, 1), start_read(&mut queue, 2));
+    queue.answer_now(|out| out.push(b'c'));
     queue.abandon();
     assert_eq!(queue.take_output(&mut Vec::new()), Next::End);
     queue.end(b, text(b"b"));
