@@ -70,21 +70,26 @@ impl Slot {
 }
 
 /// A set of slots. It takes a bit for each slot, so it stays in the processor's cache.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct SlotSet(FixedBitSet);
 
 impl SlotSet {
-    /// The slots whose positions have a property. The property may only change right after the
-    /// positions in `bounds`.
-    pub fn with(bounds: impl Iterator<Item = Id>, has: impl Fn(&Id) -> bool) -> Self {
+    /// An empty set with room for the slots up to `last`.
+    #[must_use]
+    pub fn up_to(last: Slot) -> Self {
+        Self(FixedBitSet::with_capacity(usize::from(last.0) + 1))
+    }
+
+    /// The slots for whose positions `is_in` returns true. `bounds` cut the ring into arcs, and
+    /// `is_in` has to return the same for all positions of an arc.
+    pub(crate) fn from_arcs(bounds: impl Iterator<Item = Id>, is_in: impl Fn(&Id) -> bool) -> Self {
         let next = |bound: Id| (bound.high() >> (u64::BITS - SLOT_BITS)) as u16 + 1;
         let mut firsts: Vec<u16> = bounds.map(next).chain([0, SLOTS]).collect();
         firsts.sort_unstable();
-        let mut set = Self::default();
+        let mut set = Self::up_to(Slot(SLOTS - 1));
         for (first, end) in firsts.iter().zip(&firsts[1..]) {
-            let is_in = has(&Slot::new(*first).position());
             let part = usize::from(*first)..usize::from(*end);
-            set.0.set_range(part, is_in);
+            set.0.set_range(part, is_in(&Slot::new(*first).position()));
         }
         set
     }
@@ -96,16 +101,9 @@ impl SlotSet {
         self.0.contains(usize::from(slot.0))
     }
 
-    /// Adds or removes a slot.
+    /// Adds or removes a slot, for which the set must have room.
     pub fn set(&mut self, slot: Slot, is_in: bool) {
         self.0.set(usize::from(slot.0), is_in);
-    }
-}
-
-/// The empty set.
-impl Default for SlotSet {
-    fn default() -> Self {
-        Self(FixedBitSet::with_capacity(usize::from(SLOTS)))
     }
 }
 

@@ -124,7 +124,7 @@ impl RoutingView {
     pub fn own_slots(&self) -> SlotSet {
         let members = self.own.iter();
         let ends = members.flat_map(|own| own.predecessor.iter().chain([&own.me]));
-        SlotSet::with(ends.map(Peer::id), |at| self.owner_of(at).is_some())
+        SlotSet::from_arcs(ends.map(Peer::id), |at| self.owner_of(at).is_some())
     }
 
     /// Whether this node is in a ring with others, and none of its members owns more than in an

@@ -31,7 +31,11 @@ impl Slots {
     pub(super) fn new(slots: Vec<Slot>) -> Self {
         let shares = vec![Share::default(); slots.len()];
         Self {
-            served: SlotSet::default(),
+            served: slots
+                .last()
+                .copied()
+                .map(SlotSet::up_to)
+                .unwrap_or_default(),
             slots,
             shares,
             plans: BTreeSet::new(),
