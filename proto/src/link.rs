@@ -154,6 +154,17 @@ impl Link {
         }
     }
 
+    /// Like `write_frames`, for callers that collect many frames themselves. These are encrypted at
+    /// once if possible, which saves a copy.
+    pub fn seal_frames(&mut self, frames: &[u8]) {
+        if self.is_ready() && self.is_open() && self.outbox.is_empty() {
+            // Without a buffer limit writing to memory cannot fail.
+            let _ = self.tls.writer().write_all(frames);
+        } else {
+            self.write_frames(frames);
+        }
+    }
+
     /// Like `write_frames`, for callers that encode directly into the link:
     /// `codec::encode(link.outbox(), …)`.
     #[inline]

@@ -351,8 +351,7 @@ impl PeerLink {
             None
         };
         if let Some(chunk) = chunk {
-            // The last call has sent all of the outbox.
-            *machine.outbox() = chunk;
+            machine.seal_frames(&chunk);
         }
         if self.is_ending() && self.queue.borrow().bytes() == 0 && machine.failure().is_none() {
             machine.close();
