@@ -306,8 +306,8 @@ impl Shell {
                 parcels.push(parcel);
                 next = (budget > 0).then(|| self.mail.try_recv()).flatten();
             }
-            self.renew_time();
             for parcel in parcels.drain(..) {
+                self.renew_time();
                 self.input(|core, now| core.handle_mail(parcel, now));
             }
             self.turned.notified().await;
