@@ -154,7 +154,7 @@ impl Gateway {
         self.may_hold_own(now) && line().is_some_and(|line| self.order.holds(line))
     }
 
-    /// Whether there may be operations on keys that this node serves.
+    /// Whether this node has lately gained or lost keys, or could not serve one of its keys.
     pub(super) fn may_own(&self, now: Now) -> bool {
         now.mono < self.own_until
     }

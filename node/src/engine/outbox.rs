@@ -2,7 +2,7 @@
 //! output, so that a turn encrypts and sends only once for each connection.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::{array, iter};
+use std::iter;
 
 use proto::codec;
 use proto::frame::RELAYED;
@@ -33,8 +33,8 @@ pub(super) struct Outbox {
     usual: UsualLengths,
 }
 
-/// The usual lengths of the lists in the outputs. A list gets its room with its first item, because
-/// memory that another core frees is expensive.
+/// The usual lengths of the lists in the outputs. A list gets its room with its first item. An
+/// unused list allocates nothing, because it is slow to free memory on another core.
 #[derive(Debug, Default)]
 struct UsualLengths {
     frames: Usual,
@@ -292,14 +292,16 @@ impl UsualLengths {
     }
 
     fn learn_parcel(&mut self, parcel: &Parcel) {
-        learn(array::from_mut(&mut self.reads), [parcel.reads.len()]);
+        if !parcel.reads.is_empty() {
+            self.reads.learn(parcel.reads.len());
+        }
         learn(&mut self.mail, [parcel.mail.len(), parcel.values.bytes()]);
         learn(&mut self.answers, parcel.answers.lengths());
     }
 }
 
-/// Learns the lengths of lists that belong together, unless the first one was not used.
-fn learn<const N: usize>(usual: &mut [Usual; N], lengths: [usize; N]) {
+/// Learns a number of items and the bytes of their values, unless there were no items.
+fn learn(usual: &mut [Usual; 2], lengths: [usize; 2]) {
     if lengths[0] > 0 {
         iter::zip(usual, lengths).for_each(|(usual, length)| usual.learn(length));
     }

@@ -96,10 +96,11 @@ impl Answers {
         self.items.push((ticket, item));
     }
 
-    /// The same for the most frequent answer, which is then built in its place.
+    /// Adds the answer to a read that has found a value.
     #[inline(always)]
     pub(super) fn add_value(&mut self, ticket: Ticket, found: &Value<&[u8]>) {
         let len = self.keep(found.value);
+        // Unlike `push`, this builds the item in its place, and the processor does not stall.
         let item = iter::once_with(|| (ticket, Item::Value(found.with(len))));
         self.items.extend(item);
     }

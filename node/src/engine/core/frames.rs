@@ -49,7 +49,7 @@ pub(super) struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    /// Whether it is a node that cannot reach the owner.
+    /// Whether the sender is a node that cannot reach the owner.
     fn relays(&self, header: &Header) -> bool {
         self.role == Role::Node && header.flags & RELAYED != 0
     }
@@ -236,6 +236,7 @@ impl Core {
         let (reply, from, now) = (sender.reply, sender.name, self.now);
         match message {
             Message::Ping => self.outbox.reply(reply, &Message::Pong),
+            // Only for a kind of request that `read_request` does not prefetch.
             Message::Request(mut request) => self.take_sent(sender, header, &mut request, None),
             Message::Lookup(lookup) if sender.role == Role::Client => {
                 self.take_lookup(Asker::Client(reply), lookup.target, lookup.mode);

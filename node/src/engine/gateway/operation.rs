@@ -322,6 +322,7 @@ impl Operations {
         }
         let operation = slot.operation.as_mut()?;
         self.held_bytes -= operation.held_bytes();
+        // Any other task will do: the operation is dropped next.
         let task = mem::replace(&mut operation.task, Task::Lookup(LookupMode::Cached));
         let line = operation.line;
         slot.operation = None;
