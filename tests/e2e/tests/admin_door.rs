@@ -46,7 +46,7 @@ fn a_connection_takes_many_requests_until_another_client_needs_its_place() {
         stream.write_all(sent.as_bytes())?;
         stream.set_read_timeout(Some(secs(5)))?;
         let mut answer = [0; 512];
-        let read = stream.read(&mut answer)?;
+        let read = harness::socket::read(stream, &mut answer)?;
         Ok::<_, std::io::Error>(answer[..read].ends_with(b"\r\n\r\nok\n"))
     };
     let mut kept: Vec<TcpStream> = (0..CONNECTIONS_MAX)

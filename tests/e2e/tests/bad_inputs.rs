@@ -167,7 +167,7 @@ impl Unfinished {
     /// Whether the node has closed the connection. Checks the answer then.
     fn has_ended(&mut self) -> bool {
         let mut bytes = [0; 1024];
-        match self.stream.read(&mut bytes) {
+        match harness::socket::read(&mut self.stream, &mut bytes) {
             Ok(count @ 1..) => self.said += &String::from_utf8_lossy(&bytes[..count]),
             Err(error) if error.kind() == ErrorKind::WouldBlock => {
                 if self.is_slow {

@@ -358,7 +358,7 @@ fn a_refused_peer_does_not_hold_up_others() {
     let mut last = silent.pop().expect("there are fifty");
     last.set_read_timeout(Some(secs(10)))
         .expect("a timeout above 0");
-    let ended = last.read(&mut [0; 256]);
+    let ended = harness::socket::read(&mut last, &mut [0; 256]);
     assert!(!matches!(&ended, Err(error) if error.kind() == std::io::ErrorKind::WouldBlock));
 }
 

@@ -4,7 +4,7 @@
 //! Every wait has a deadline. The client panics if a node does something that docs/DHT_API.md does
 //! not allow.
 
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
@@ -146,7 +146,7 @@ impl Client {
         self.stream
             .set_read_timeout(Some(ANSWER_LIMIT))
             .expect("a timeout above 0");
-        let read = self.stream.read(&mut bytes).expect("an answer");
+        let read = crate::socket::read(&mut self.stream, &mut bytes).expect("an answer");
         bytes.truncate(read);
         bytes
     }
@@ -162,7 +162,7 @@ impl Client {
                 return Err(ErrorKind::TimedOut.into());
             }
             self.stream.set_read_timeout(Some(left))?;
-            match self.stream.read(&mut bytes[filled..]) {
+            match crate::socket::read(&mut self.stream, &mut bytes[filled..]) {
                 Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Ok(read) => filled += read,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
@@ -177,7 +177,7 @@ impl Client {
         self.stream
             .set_read_timeout(Some(limit))
             .expect("a timeout above 0");
-        match self.stream.read(&mut [0; 64]) {
+        match crate::socket::read(&mut self.stream, &mut [0; 64]) {
             Ok(0) => End::Closed,
             Ok(_) => End::Bytes,
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {

@@ -1,7 +1,7 @@
 //! A minimal HTTP/1.1 client for the tests. Each request has its own connection. The body ends
 //! after the length that the server tells, or when the server closes the connection.
 
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
@@ -49,7 +49,7 @@ pub fn ask(addr: SocketAddr, request: &str, limit: Duration) -> io::Result<Reply
             return Err(io::ErrorKind::TimedOut.into());
         }
         stream.set_read_timeout(Some(left))?;
-        match stream.read(&mut buffer)? {
+        match crate::socket::read(&mut stream, &mut buffer)? {
             0 => break,
             read => bytes.extend_from_slice(&buffer[..read]),
         }

@@ -1,7 +1,7 @@
 //! A blocking client of the native API over [`proto::link`]. It sees what any node or client
 //! program would see, errors included.
 
-use std::io::{ErrorKind, Read as _, Write as _};
+use std::io::{ErrorKind, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
@@ -190,7 +190,7 @@ impl Native {
             .set_read_timeout(Some(left))
             .map_err(|error| error.to_string())?;
         let mut buffer = [0; 16 * 1024];
-        let received = match self.stream.read(&mut buffer) {
+        let received = match crate::socket::read(&mut self.stream, &mut buffer) {
             Ok(0) => self
                 .link
                 .receive_end()
