@@ -187,10 +187,14 @@ impl Source {
     /// the keys of its own target, which may have none.
     #[inline(always)]
     fn draw_for(&mut self, queue: usize) -> Option<Request> {
-        (0..DRAWS_MAX).find_map(|_| {
+        // `find_map` would return the request through memory, which stalls the processor.
+        for _ in 0..DRAWS_MAX {
             let request = self.workload.draw();
-            (self.queue_of(request.key) == queue).then_some(request)
-        })
+            if self.queue_of(request.key) == queue {
+                return Some(request);
+            }
+        }
+        None
     }
 
     /// Starts writing the keys of thread `thread`.
