@@ -313,10 +313,10 @@ fn answer(kind: u16, whole: &[u8]) -> Option<Answer<'_>> {
 
 #[inline]
 fn write_keyed(out: &mut Vec<u8>, kind: u16, key: &Key, value_len: usize) {
+    let ([s0, s1], [k0, k1]) = (size_bytes(KEYED_BYTES, value_len), kind.to_be_bytes());
     out.reserve(KEYED_BYTES.saturating_add(value_len));
-    // The processor would stall if it copied a head that it has just put together.
-    out.extend_from_slice(&size_bytes(KEYED_BYTES, value_len));
-    out.extend_from_slice(&kind.to_be_bytes());
+    // The processor would stall if it copied a header and a key that it has just put together.
+    out.extend_from_slice(&[s0, s1, k0, k1]);
     out.extend_from_slice(key.as_bytes());
 }
 

@@ -95,17 +95,10 @@ impl Key {
         self.slot().position()
     }
 
-    /// Whether the key contains this byte. It looks at eight bytes at a time.
+    /// Whether the key contains this byte. Unlike `contains`, this compares all bytes at once.
     #[inline(always)]
     fn has_byte(&self, byte: u8) -> bool {
-        const ONES: u64 = u64::from_le_bytes([1; 8]);
-        let borrows = |word: &[u8; 8]| {
-            let differences = u64::from_le_bytes(*word) ^ u64::from_le_bytes([byte; 8]);
-            // Only a zero byte begins a borrow, which sets its highest bit.
-            differences.wrapping_sub(ONES) & !differences
-        };
-        let (words, _) = self.0.as_chunks();
-        words.iter().fold(0, |all, word| all | borrows(word)) & (ONES << 7) != 0
+        self.0.iter().fold(false, |has, it| has | (*it == byte))
     }
 
     /// The bytes before the NULs at the end.
