@@ -186,6 +186,11 @@ impl Shell {
         self.clock.now()
     }
 
+    /// Whether a turn has begun and not ended.
+    pub(crate) fn is_in_turn(&self) -> bool {
+        self.clock.is_read()
+    }
+
     /// Reads the clock again. Other nodes limit the time in which a write may be applied, so a
     /// write must not get the time of a turn that has begun long before it came.
     pub(crate) fn renew_time(&self) {

@@ -241,6 +241,7 @@ async fn read_requests(
         }
         let result = reader.receive(buffer).await;
         connection.is_receiving.set(false);
+        let is_first = !shell.is_in_turn();
         match result {
             Ok(0) if connection.watchdog.has_expired() => return End::Broken,
             Ok(0) => return End::Finished,
@@ -255,7 +256,8 @@ async fn read_requests(
         }
         let received = buffer.unread().len();
         let lone_key = connection.lone_key(connections, buffer.unread());
-        if let Some(key) = &lone_key {
+        // The first connection of a turn may be the only one, so it does not wait for others.
+        if let Some(key) = lone_key.as_ref().filter(|_| !is_first) {
             shell.warm(key).await;
         }
         if shell.ready.is_turn_over() {
