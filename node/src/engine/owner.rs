@@ -220,7 +220,12 @@ impl Owner {
     /// Whether this core, which has the slot of a request, serves it now. Another host may still
     /// serve it, or may have begun to.
     pub(super) fn is_serving<V>(&self, request: &mut Request<V>) -> bool {
-        self.is_alone || self.replica.is_serving(request.slot())
+        self.serves(|| request.slot())
+    }
+
+    /// The same for a slot, which a node that is alone does not compute.
+    pub(super) fn serves(&self, slot: impl FnOnce() -> Slot) -> bool {
+        self.is_alone || self.replica.is_serving(slot())
     }
 
     /// Whether the ring names this host for a slot. Until it has claimed the slot, it passes
@@ -259,7 +264,7 @@ impl Owner {
             if slot.core(self.config.cores) != self.config.core {
                 return Prepared::Near(slot);
             }
-            if !self.is_alone && !self.replica.is_serving(slot) {
+            if !self.serves(|| slot) {
                 return Prepared::Elsewhere(slot);
             }
         }

@@ -85,9 +85,7 @@ impl Core {
         for (at, (ticket, key, slot)) in reads.iter().enumerate() {
             let shard = self.owner.shard();
             to_warm(probes, at).iter_mut().for_each(|it| shard.warm(it));
-            let mut request = Request::<()>::get(*key);
-            request.slot = Some(*slot);
-            if may_wait || !self.owner.is_serving(&mut request) {
+            if may_wait || !self.owner.serves(|| *slot) {
                 waiting.push((*ticket, *key));
                 continue;
             }

@@ -55,9 +55,8 @@ impl ApiConnections {
                     self.answer_bytes
                         .set(usual - usual / 16 + found.value.len() / 16);
                 }
-                let wall_ms = self.shell.now().wall_ms;
                 let encode = |key: &Key, form, out: &mut Vec<u8>| match (form, answer) {
-                    (Form::Resp(reply), _) => reply.write(answer, wall_ms, out),
+                    (Form::Resp(reply), _) => reply.write(answer, self.shell.now().wall_ms, out),
                     (Form::Dht, Answer::Value(found)) => write_value(out, key, found.value),
                     (Form::Dht, _) => dht_api::encode_failure(out, key),
                 };
