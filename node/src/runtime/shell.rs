@@ -394,7 +394,7 @@ impl Shell {
         self.turns.get()
     }
 
-    /// The monotonic time, read from the clock at each call.
+    /// The monotonic time, read from the clock at each call. This does not begin a turn either.
     pub(crate) fn read_clock(&self) -> Duration {
         self.clock.read().mono
     }

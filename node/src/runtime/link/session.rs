@@ -509,6 +509,10 @@ async fn write_frames(
     let mut out = Vec::new();
     loop {
         link.seal(&mut out);
+        if link.is_of_client() {
+            // Answers that have left need no memory any more.
+            shell.ready.note_room();
+        }
         if out.is_empty() {
             if link.is_ending() {
                 break;
@@ -521,8 +525,7 @@ async fn write_frames(
         }
         bump(&links.counts.bytes_out, out.len() as u64);
         if matches!(link.side, Side::Dialled(_)) {
-            let now = shell.now().mono;
-            link.sent.borrow_mut().add(out.len(), now);
+            link.sent.borrow_mut().add(out.len(), shell.read_clock());
         }
         link.is_sending.set(true);
         let (result, emptied) = writer.send(std::mem::take(&mut out), || {}).await;
@@ -533,7 +536,7 @@ async fn write_frames(
             link.cut();
             break;
         }
-        link.progress.set(shell.now().mono);
+        link.progress.set(shell.read_clock());
     }
     finish(shell, &link);
     written.notify();
