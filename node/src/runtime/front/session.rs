@@ -255,9 +255,10 @@ async fn read_requests(
             Err(_) => return End::Broken,
         }
         let received = buffer.unread().len();
-        let lone_key = connection.lone_key(connections, buffer.unread());
         // The first connection of a turn may be the only one, so it does not wait for others.
-        if let Some(key) = lone_key.as_ref().filter(|_| !is_first) {
+        let lone_key = (!is_first).then(|| connection.lone_key(connections, buffer.unread()));
+        let lone_key = lone_key.flatten();
+        if let Some(key) = &lone_key {
             shell.warm(key).await;
         }
         if shell.ready.is_turn_over() {
