@@ -314,7 +314,8 @@ impl Acceptor for Links {
                 tracing::warn!(%from, left_out, "too many links: closing this one");
             });
         }
-        let (reader, writer, closer) = match socket::open(stream, Purpose::Link) {
+        let (reader, writer, closer) = match socket::open(stream, Purpose::Link, &shell.first_send)
+        {
             Ok(parts) => parts,
             Err(error) => {
                 return shell.warn("link open", |left_out| {

@@ -27,6 +27,7 @@ use super::notify::{First, Gate, Notify, Waiters, race};
 use super::rate_limits::RateLimits;
 use super::ready_queue::{LoopWaker, ReadyQueue};
 use super::share::{CoreShares, Share};
+use super::socket::FirstSend;
 use super::tasks::Tasks;
 use crate::config::Config;
 use crate::engine::core::Core;
@@ -61,6 +62,7 @@ pub(crate) struct Shell {
     warming: Waiters<Prepared>,
     /// Connections that wait for the end of the turn.
     resting: Waiters<()>,
+    pub(crate) first_send: Rc<FirstSend>,
     pub(crate) connections_max: ConnectionsMax,
     /// Shared by all cores.
     pub(crate) rate_limits: Arc<RateLimits>,
@@ -146,6 +148,7 @@ impl Shell {
             ready: ReadyQueue::default(),
             warming: Waiters::new(),
             resting: Waiters::new(),
+            first_send: Rc::default(),
             connections_max,
             rate_limits,
             sessions: Tasks::default(),
@@ -181,6 +184,7 @@ impl Shell {
         if !self.clock.is_read() {
             self.mail.stay_awake();
             self.turn.notify();
+            self.first_send.allow();
             self.notice_pause();
         }
         self.clock.now()

@@ -2,13 +2,17 @@
 //! while its operations are in the kernel. Operations are never cancelled: they end because the
 //! socket is shut down.
 
+use std::cell::Cell;
 use std::io;
 use std::net::{Shutdown, TcpStream as StdStream};
 use std::os::fd::AsRawFd;
+use std::rc::Rc;
 use std::time::Duration;
 
 use monoio::io::{AsyncReadRent, AsyncWriteRent, OwnedReadHalf, OwnedWriteHalf, Splitable};
 use monoio::net::TcpStream;
+use rustix::io::Errno;
+use rustix::net::SendFlags;
 use socket2::{SockRef, TcpKeepalive};
 
 use super::limits::{
@@ -20,10 +24,20 @@ use super::receive_buffer::ReceiveBuffer;
 pub(crate) struct Reader(OwnedReadHalf<TcpStream>);
 
 /// The writing half of a connection.
-pub(crate) struct Writer(OwnedWriteHalf<TcpStream>);
+pub(crate) struct Writer {
+    half: OwnedWriteHalf<TcpStream>,
+    /// The second handle, for sends that do not go through the event loop.
+    socket: Rc<StdStream>,
+    first_send: Rc<FirstSend>,
+}
+
+/// Lets one send of a turn go straight to the kernel. A send through the event loop needs another
+/// pass of that loop for its result, which pays only if several sends share the pass.
+#[derive(Default)]
+pub(crate) struct FirstSend(Cell<bool>);
 
 /// Shuts a connection down, from any task of its core.
-pub(crate) struct Closer(StdStream);
+pub(crate) struct Closer(Rc<StdStream>);
 
 /// The kind of a connection, which decides its socket options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,7 +49,11 @@ pub(crate) enum Purpose {
 }
 
 /// Sets the options of a connected socket and registers it with this thread's event loop.
-pub(crate) fn open(stream: StdStream, purpose: Purpose) -> io::Result<(Reader, Writer, Closer)> {
+pub(crate) fn open(
+    stream: StdStream,
+    purpose: Purpose,
+    first_send: &Rc<FirstSend>,
+) -> io::Result<(Reader, Writer, Closer)> {
     // epoll needs O_NONBLOCK. io_uring waits for the socket itself, but with O_NONBLOCK it would
     // return at once.
     stream.set_nonblocking(monoio::utils::is_legacy())?;
@@ -53,9 +71,21 @@ pub(crate) fn open(stream: StdStream, purpose: Purpose) -> io::Result<(Reader, W
     }
     // Close the connection if the other side neither acknowledges nor reads for this long.
     socket.set_tcp_user_timeout(Some(patience))?;
-    let closer = Closer(stream.try_clone()?);
-    let (reader, writer) = TcpStream::from_std(stream)?.into_split();
-    Ok((Reader(reader), Writer(writer), closer))
+    let closer = Closer::of(stream.try_clone()?);
+    let (reader, half) = TcpStream::from_std(stream)?.into_split();
+    let writer = Writer {
+        half,
+        socket: Rc::clone(&closer.0),
+        first_send: Rc::clone(first_send),
+    };
+    Ok((Reader(reader), writer, closer))
+}
+
+impl FirstSend {
+    /// Call this when a turn begins.
+    pub(crate) fn allow(&self) {
+        self.0.set(true);
+    }
 }
 
 impl Reader {
@@ -81,8 +111,14 @@ impl Writer {
         while sent < length {
             // The kernel copies a whole part before this core can do anything else.
             let end = length.min(sent + SEND_BYTES_MAX);
-            let (result, slice) = self.0.write(bytes.slice(sent..end)).await;
-            bytes = slice.into_inner();
+            let result = match self.send_at_once(&bytes[sent..end]) {
+                Some(result) => result,
+                None => {
+                    let (result, slice) = self.half.write(bytes.slice(sent..end)).await;
+                    bytes = slice.into_inner();
+                    result
+                }
+            };
             match result {
                 Ok(0) => return (Err(io::ErrorKind::WriteZero.into()), Vec::new()),
                 Ok(count) => {
@@ -95,12 +131,24 @@ impl Writer {
         bytes.clear();
         (Ok(()), bytes)
     }
+
+    /// Sends without the event loop, if this is the first send of the turn and the socket has room.
+    fn send_at_once(&self, bytes: &[u8]) -> Option<io::Result<usize>> {
+        if !self.first_send.0.take() {
+            return None;
+        }
+        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+        match rustix::net::send(&*self.socket, bytes, flags) {
+            Err(Errno::AGAIN | Errno::INTR) => None,
+            result => Some(result.map_err(io::Error::from)),
+        }
+    }
 }
 
 impl Closer {
     /// Shuts `stream` down, which is usually a second handle of a socket in use.
-    pub(crate) const fn of(stream: StdStream) -> Self {
-        Self(stream)
+    pub(crate) fn of(stream: StdStream) -> Self {
+        Self(Rc::new(stream))
     }
 
     /// Closes the sending side. The peer still receives what was sent, then the end of the stream.
@@ -131,7 +179,7 @@ impl Closer {
 
     /// Makes the kernel drop unacknowledged data when the connection ends.
     pub(crate) fn discard(&self) {
-        let _ = SockRef::from(&self.0).set_linger(Some(Duration::ZERO));
+        let _ = SockRef::from(&*self.0).set_linger(Some(Duration::ZERO));
     }
 }
 

@@ -99,7 +99,7 @@ impl Acceptor for Door {
                 Protocol::Resp(RefCell::new(session))
             }
         };
-        match socket::open(stream, Purpose::Client) {
+        match socket::open(stream, Purpose::Client, &shell.first_send) {
             Ok((reader, writer, closer)) => {
                 let connection = connections.insert(Watchdog::new(closer), client, protocol);
                 let connections = Rc::clone(connections);
