@@ -27,8 +27,7 @@ use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
 use proto::version::VersionClock;
 
-use self::answers::{expiry_ms, given_up, refusal};
-pub(super) use self::answers::{show, value_of};
+use self::answers::{expiry_ms, given_up, refusal, show};
 use self::clocks::PeerClocks;
 use self::commit_times::CommitTimes;
 pub(crate) use self::outcome::whole_number;
@@ -284,35 +283,30 @@ impl Owner {
     #[inline(always)]
     pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
         match prepared {
-            Prepared::Here(probe) => self.read_here(probe, key, now),
+            Prepared::Here(probe) => self.read_here(probe, key, true, now),
             Prepared::Near(slot) => LocalRead::Near(slot),
             Prepared::Elsewhere(slot) => LocalRead::Elsewhere(slot),
         }
     }
 
-    /// Reads a key of this core for a client.
+    /// Reads a key that this core serves, unless the read has to wait for a write. It counts the
+    /// latency only for a client of this node, as [`Counters::count_answer`] does.
     #[inline(always)]
-    pub(super) fn read_here(&mut self, probe: Probe, key: &Key, now: Now) -> LocalRead<'_> {
-        if self.is_pending(probe, key) {
+    pub(super) fn read_here(
+        &mut self,
+        probe: Probe,
+        key: &Key,
+        is_client: bool,
+        now: Now,
+    ) -> LocalRead<'_> {
+        if self.shard.last_write(probe, key).is_some() || self.unconfirmed(key).is_some() {
             return LocalRead::Pending;
         }
-        self.counters.latencies.reads.record_at_once();
+        if is_client {
+            self.counters.latencies.reads.record_at_once();
+        }
         let found = self.find(probe, key, now);
         found.map_or(LocalRead::Absent, LocalRead::Value)
-    }
-
-    /// Whether a read has to wait for a write of its key.
-    #[inline(always)]
-    pub(super) fn is_pending(&self, probe: Probe, key: &Key) -> bool {
-        self.shard.last_write(probe, key).is_some() || self.unconfirmed(key).is_some()
-    }
-
-    /// Reads a key that is not pending, and counts the read.
-    #[inline(always)]
-    pub(super) fn find(&mut self, probe: Probe, key: &Key, now: Now) -> Option<RecordRef<'_>> {
-        let found = self.shard.read(probe, key, now);
-        self.counters.count_get(found.is_some());
-        found
     }
 
     /// Carries out a request on a key of this core. Returns `None` if the answer has to wait for
@@ -540,6 +534,14 @@ impl Owner {
     fn answer_read(&mut self, terms: Terms, probe: Probe, key: &Key, now: Now) -> Answer<&[u8]> {
         self.counters.count_answer(&terms, false, false, now);
         show(self.find(probe, key, now))
+    }
+
+    /// Reads a key that is not pending, and counts the read.
+    #[inline(always)]
+    fn find(&mut self, probe: Probe, key: &Key, now: Now) -> Option<RecordRef<'_>> {
+        let found = self.shard.read(probe, key, now);
+        self.counters.count_get(found.is_some());
+        found
     }
 
     #[inline(never)]

@@ -84,7 +84,12 @@ impl Answers {
     #[inline(always)]
     pub(super) fn add(&mut self, ticket: Ticket, answer: Answer<&[u8]>) {
         let item = match answer {
-            Answer::Value(found) => return self.add_value(ticket, &found),
+            Answer::Value(found) => {
+                let len = self.keep(found.value);
+                // Unlike `push`, this builds the item in its place, which avoids a stall.
+                let item = iter::once_with(|| (ticket, Item::Value(found.with(len))));
+                return self.items.extend(item);
+            }
             Answer::Absent(route) => Item::Absent(route),
             Answer::Stored(stored) => Item::Stored(stored),
             other => {
@@ -94,15 +99,6 @@ impl Answers {
             }
         };
         self.items.push((ticket, item));
-    }
-
-    /// Adds the answer to a read that has found a value.
-    #[inline(always)]
-    pub(super) fn add_value(&mut self, ticket: Ticket, found: &Value<&[u8]>) {
-        let len = self.keep(found.value);
-        // Unlike `push`, this builds the item in its place, and the processor does not stall.
-        let item = iter::once_with(|| (ticket, Item::Value(found.with(len))));
-        self.items.extend(item);
     }
 
     /// Adds a copy of a value, and returns its length.

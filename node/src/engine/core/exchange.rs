@@ -20,7 +20,6 @@ use crate::engine::gateway::{GatewayOutput, Wanted};
 use crate::engine::mail::{Mail, Parcel};
 use crate::engine::operators::OperatorsOutput;
 use crate::engine::output::Output;
-use crate::engine::owner::{LocalRead, show, value_of};
 use crate::engine::replica::ReplicaOutput;
 use crate::engine::request::{AHEAD_MAX, Asker, Taker, Terms, Ticket, failure};
 use crate::engine::store::{Probe, to_warm};
@@ -89,10 +88,13 @@ impl Core {
                 waiting.push((*ticket, *key));
                 continue;
             }
-            match self.owner.read_here(probes[at], key, self.now) {
-                LocalRead::Value(found) => answers.add_value(*ticket, &value_of(found)),
-                LocalRead::Absent => answers.add(*ticket, show(None)),
-                _ => waiting.push((*ticket, *key)),
+            match self
+                .owner
+                .read_here(probes[at], key, true, self.now)
+                .answer()
+            {
+                Some(answer) => answers.add(*ticket, answer),
+                None => waiting.push((*ticket, *key)),
             }
         }
         for (ticket, key) in waiting {

@@ -14,7 +14,6 @@ use thiserror::Error;
 
 use super::{Core, TAG_COPIES, TAG_CRAWL, TAG_OPERATION, TAG_RING, TAG_ROUTER};
 use crate::engine::mail::Mail;
-use crate::engine::owner::show;
 use crate::engine::request::Asker;
 use crate::engine::shard::Phase;
 use crate::engine::store::{Probe, to_warm};
@@ -359,9 +358,9 @@ impl Core {
         }
         if let Some(probe) = probe.filter(|_| !request.is_write())
             && self.owner.is_serving(request)
-            && !self.owner.is_pending(probe, &request.key)
+            && let read = self.owner.read_here(probe, &request.key, false, self.now)
+            && let Some(answer) = read.answer()
         {
-            let answer = show(self.owner.find(probe, &request.key, self.now));
             return self.outbox.reply(sender.reply, &Message::Answer(answer));
         }
         self.serve(&self.terms(Asker::Gateway(sender.reply)), request, None);

@@ -3,6 +3,7 @@
 use proto::message::{Answer, Failed, FailureCode, Route, Stored, Value};
 use proto::version::Version;
 
+use super::LocalRead;
 use super::waits::Written;
 use crate::engine::request::Terms;
 use crate::engine::shard::WriteError;
@@ -21,6 +22,18 @@ impl Written {
     }
 }
 
+impl<'a> LocalRead<'a> {
+    /// The answer to the read, if it is known.
+    #[inline(always)]
+    pub(in crate::engine) fn answer(self) -> Option<Answer<&'a [u8]>> {
+        match self {
+            Self::Value(found) => Some(show(Some(found))),
+            Self::Absent => Some(show(None)),
+            Self::Pending | Self::Near(_) | Self::Elsewhere(_) => None,
+        }
+    }
+}
+
 /// The answer to a write that so many hosts have stored.
 #[inline(always)]
 pub(super) fn stored(version: Version, hosts: u8, terms: &Terms) -> Stored {
@@ -32,21 +45,17 @@ pub(super) fn stored(version: Version, hosts: u8, terms: &Terms) -> Stored {
 }
 
 /// The answer to a read.
-pub(in crate::engine) fn show(found: Option<RecordRef<'_>>) -> Answer<&[u8]> {
-    found.map_or(Answer::Absent(Route::default()), |it| {
-        Answer::Value(value_of(it))
-    })
-}
-
-/// The contents of the answer to a read that has found a record.
 #[inline(always)]
-pub(in crate::engine) fn value_of(record: RecordRef<'_>) -> Value<&[u8]> {
-    Value {
-        version: record.version,
-        expiry_ms: record.expiry_ms,
-        route: Route::default(),
-        value: record.value,
-    }
+pub(super) fn show(found: Option<RecordRef<'_>>) -> Answer<&[u8]> {
+    let route = Route::default();
+    found.map_or(Answer::Absent(route), |record| {
+        Answer::Value(Value {
+            version: record.version,
+            expiry_ms: record.expiry_ms,
+            route,
+            value: record.value,
+        })
+    })
 }
 
 /// The expiry of a record that is written at `wall_ms` with a lifetime of `ttl_s` seconds. A
