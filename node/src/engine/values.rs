@@ -25,7 +25,7 @@ pub struct Span {
 pub struct Answers {
     items: Vec<(Ticket, Item)>,
     /// The values of the items, in their order.
-    values: Vec<u8>,
+    values: Values,
     /// The answers of the items that are [`Item::Other`], in their order.
     others: Vec<Answer<u32>>,
 }
@@ -45,6 +45,7 @@ pub(super) struct Usual(usize);
 
 impl Values {
     /// Adds a copy of a value.
+    #[inline(always)]
     pub(super) fn add(&mut self, value: &[u8]) -> Span {
         let start = self.0.len();
         self.0.extend_from_slice(value);
@@ -77,7 +78,7 @@ impl Answers {
     pub(super) fn give_room(&mut self, [items, bytes]: [Usual; 2]) {
         if self.items.capacity() == 0 {
             items.give_room(&mut self.items);
-            bytes.give_room(&mut self.values);
+            self.values.give_room(bytes);
         }
     }
 
@@ -104,8 +105,7 @@ impl Answers {
     /// Adds a copy of a value, and returns its length.
     #[inline(always)]
     fn keep(&mut self, value: &[u8]) -> u32 {
-        self.values.extend_from_slice(value);
-        u32::try_from(value.len()).expect("a value is below 4 GiB")
+        u32::try_from(self.values.add(value).len).expect("a value is below 4 GiB")
     }
 
     /// Adds the answers to writes that have consecutive tickets, from `first` on.
@@ -117,19 +117,19 @@ impl Answers {
 
     /// The number of answers, and the bytes of their values.
     pub(super) const fn lengths(&self) -> [usize; 2] {
-        [self.items.len(), self.values.len()]
+        [self.items.len(), self.values.bytes()]
     }
 
     /// Begins to load the first answers into the processor's cache.
     pub(super) fn prefetch(&self) {
         prefetch_start(&self.items);
-        prefetch_start(&self.values);
+        prefetch_start(&self.values.0);
     }
 
     /// Passes each answer to `hand`.
     #[inline(always)]
     pub fn each(&self, mut hand: impl FnMut(Ticket, Answer<&[u8]>)) {
-        let (mut values, mut others) = (&self.values[..], self.others.iter());
+        let (mut values, mut others) = (&self.values.0[..], self.others.iter());
         let mut take = |len: u32| {
             values
                 .split_off(..len as usize)
