@@ -5,7 +5,7 @@ use proto::key::{KEY_BYTES, Key};
 use proto::planted::{self, Bug};
 use proto::version::Version;
 
-use super::prefetch::prefetch;
+use super::prefetch::{LINE_BYTES, prefetch};
 
 /// A value that was read, borrowed from the store.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -390,9 +390,6 @@ pub const TIME_MS_MAX: u64 = (1 << 46) - 1;
 
 /// The time for which a record is kept after its end.
 const FORGET_AFTER_MS: u64 = 1_000;
-
-/// Bytes of a cache line.
-const LINE_BYTES: usize = 64;
 
 const KEY_AT: usize = 32;
 const END_BYTES: usize = 8;
