@@ -181,6 +181,13 @@ pub const fn name(kind: u8) -> &'static str {
     }
 }
 
+/// Whether messages of this kind are requests on a key.
+#[inline]
+#[must_use]
+pub const fn is_on_key(kind: u8) -> bool {
+    matches!(kind, PUT | GET | DELETE | CHANGE)
+}
+
 /// Whether a peer of this role may send this kind of message as a request. Nodes may send
 /// everything, even what a later version may define.
 #[inline]
@@ -188,6 +195,6 @@ pub const fn name(kind: u8) -> &'static str {
 pub const fn allowed(role: Role, kind: u8) -> bool {
     match role {
         Role::Node => true,
-        Role::Client => matches!(kind, PING | PUT | GET | DELETE | CHANGE | LOOKUP),
+        Role::Client => is_on_key(kind) || matches!(kind, PING | LOOKUP),
     }
 }

@@ -134,11 +134,9 @@ impl Core {
     #[inline]
     fn read_request(&self, arrival: &mut Arrival<'_>) {
         let Frame { header, body, .. } = arrival.frame;
-        if matches!(
-            header.kind,
-            kind::GET | kind::PUT | kind::DELETE | kind::CHANGE
-        ) && let Ok(Message::Request(request)) =
-            codec::decode(&self.config.params, header.kind, body)
+        if kind::is_on_key(header.kind)
+            && let Ok(Message::Request(request)) =
+                codec::decode(&self.config.params, header.kind, body)
         {
             let request = arrival.request.insert(request);
             if self.owner.core_of(request) == self.config.core {
