@@ -85,6 +85,24 @@ fn small_frames_of_one_turn_share_a_record() {
 }
 
 #[test]
+fn sealed_frames_wait_for_the_handshake_and_for_queued_frames() {
+    let authority = Authority::new();
+    let a = config(&authority, A, Role::Node);
+    let b = config(&authority, B, Role::Node);
+    let frames = [0, 1, 2, 3].map(|request| frame(request, &Message::Ping));
+    let mut pair = Pair::new(&a, &b, B);
+    pair.dialler.seal_frames(&frames[0]);
+    let mut pair = pair.ready(5000);
+    pair.dialler.seal_frames(&frames[1]);
+    pair.dialler.write_frames(&frames[2]);
+    pair.dialler.seal_frames(&frames[3]);
+    pair.dialler.close();
+    pair.dialler.seal_frames(&frames[0]);
+    assert_eq!(pair.run(5000), (None, None));
+    assert_eq!(polled(&mut pair.acceptor), frames);
+}
+
+#[test]
 fn a_client_may_ask_and_nodes_with_other_parameters_serve_it() {
     let authority = Authority::new();
     let client = "10.9.8.7:1";
