@@ -466,7 +466,7 @@ impl Gateway {
         let (target, mut deadline) = (operation.position, operation.terms.deadline);
         operation.stage = Stage::Lookup;
         // The arc cache may be older than this node's own arcs.
-        let presumed = router.cached(&target).filter(|_| !is_own);
+        let presumed = if is_own { None } else { router.cached(&target) };
         let (mode, via) = match (&operation.task, presumed.map(Peer::name)) {
             (Task::Request(_), Some(name)) => {
                 operation.route.cached = true;
