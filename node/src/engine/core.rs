@@ -8,6 +8,7 @@
 
 mod exchange;
 mod frames;
+mod lazy;
 mod state;
 
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 pub use self::frames::BrokenRule;
+use self::lazy::Lazy;
 use super::counters::Counters;
 pub use super::gateway::OPERATIONS_MAX;
 use super::gateway::{Gateway, GatewayConfig};
@@ -90,10 +92,10 @@ pub struct CoreRenewal {
 /// One core of a node. The module's documentation has the drain rule.
 pub struct Core {
     config: CoreConfig,
-    ring: Option<Ring>,
+    ring: Option<Lazy<Ring>>,
     router: Router,
     gateway: Gateway,
-    owner: Owner,
+    owner: Lazy<Owner>,
     operators: Operators,
     outbox: Outbox,
     view: SharedView,
@@ -152,10 +154,10 @@ impl Core {
         let slots = slots.filter(|slot| slot.core(config.cores) == core);
         let replica = Replica::new(config.copies, &config.params, name, slots.collect());
         Self {
-            ring: (core == 0).then(make_ring),
+            ring: (core == 0).then(make_ring).map(Lazy::new),
             router: Router::new(config.router.clone(), router_ids, seed ^ u64::from(core)),
             gateway: Gateway::new(gateway, core, TAG_OPERATION),
-            owner: Owner::new(owner, replica),
+            owner: Lazy::new(Owner::new(owner, replica)),
             operators: Operators::new(RequestIds::new(core, TAG_CRAWL, 0)),
             outbox: Outbox::new(core),
             view: SharedView::default(),
@@ -220,7 +222,7 @@ impl Core {
             // An earlier write of this client may have to be served first.
             return LocalRead::Pending;
         }
-        self.owner.read_local(prepared, key, now)
+        self.owner.without_effects().read_local(prepared, key, now)
     }
 
     /// Handles a client's request to one of this core's own servers (DHT API or admin), which gets
@@ -259,7 +261,7 @@ impl Core {
     /// Handles an operator's request. Only core 0 knows the ring.
     pub fn handle_admin(&mut self, ticket: Ticket, request: AdminRequest, now: Now) {
         self.now = now;
-        let (ring, router) = (self.ring.as_mut(), &self.router);
+        let (ring, router) = (self.ring.as_deref_mut(), &self.router);
         self.operators
             .handle_request(ticket, request, ring, router, now);
     }
@@ -318,12 +320,13 @@ impl Core {
     /// When [`Core::handle_timeout`] is due, in monotonic time; `None` if nothing is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
+        let ring = self.ring.as_ref();
         let parts = [
-            self.ring.as_ref().and_then(Ring::poll_timeout),
+            ring.and_then(|ring| ring.timeout(Ring::poll_timeout)),
             self.operators.poll_timeout(),
             self.router.poll_timeout(),
             self.gateway.poll_timeout(),
-            self.owner.poll_timeout(),
+            self.owner.timeout(Owner::poll_timeout),
         ];
         parts.into_iter().flatten().min()
     }
@@ -336,12 +339,15 @@ impl Core {
             if decided.is_some() {
                 return decided;
             }
+            if !self.owner.is_changed() {
+                return None;
+            }
             if let Some(job) = self.owner.poll_job(self.now) {
                 return Some(Output::Disk(job));
             }
-            self.settle();
+            self.drain_owner();
             if self.outbox.is_empty() {
-                return None;
+                self.owner.note_drained(Owner::poll_timeout);
             }
         }
     }
@@ -414,7 +420,7 @@ impl Core {
             self.outbox.answer(terms.asker, Answer::Failed(failed));
             return Taker::Elsewhere;
         }
-        let machines = (&self.gateway, &self.owner);
+        let machines = (&self.gateway, &*self.owner);
         let mail = (self.config.core, self.handed_over.1 > 0);
         if way::goes_to_shard(machines, mail, &terms.asker, request, self.now) {
             return self.serve(terms, request, at_once);

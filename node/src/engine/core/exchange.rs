@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use proto::chord::{ChordOutput, RouterOutput};
+use proto::chord::{ChordOutput, Ring, RouterOutput};
 use proto::codec::{self, kind};
 use proto::frame::Frame;
 use proto::key::Key;
@@ -88,11 +88,8 @@ impl Core {
                 waiting.push((*ticket, *key));
                 continue;
             }
-            match self
-                .owner
-                .read_here(probes[at], key, true, self.now)
-                .answer()
-            {
+            let owner = self.owner.without_effects();
+            match owner.read_here(probes[at], key, true, self.now).answer() {
                 Some(answer) => answers.add(*ticket, answer),
                 None => waiting.push((*ticket, *key)),
             }
@@ -176,6 +173,24 @@ impl Core {
     pub(super) fn settle(&mut self) {
         let now = self.now;
         while self.drain_ring() | self.drain_router() | self.drain_gateway() {}
+        if self.owner.is_changed() {
+            self.drain_owner();
+        }
+        while let Some(output) = self.operators.poll_output(self.ring.as_deref(), now) {
+            match output {
+                OperatorsOutput::Ask(to, request, message) => {
+                    self.outbox.send(&to, request, &message);
+                }
+                OperatorsOutput::Answer(ticket, answer) => {
+                    self.outbox.push(Output::Admin { ticket, answer });
+                }
+            }
+        }
+    }
+
+    /// Passes on the owner's messages and answers.
+    pub(super) fn drain_owner(&mut self) {
+        let now = self.now;
         while let Some(message) = self.owner.poll_message(now) {
             self.send_about_copies(message);
         }
@@ -191,16 +206,6 @@ impl Core {
                 break;
             };
             self.outbox.answer(asker, answer);
-        }
-        while let Some(output) = self.operators.poll_output(self.ring.as_ref(), now) {
-            match output {
-                OperatorsOutput::Ask(to, request, message) => {
-                    self.outbox.send(&to, request, &message);
-                }
-                OperatorsOutput::Answer(ticket, answer) => {
-                    self.outbox.push(Output::Admin { ticket, answer });
-                }
-            }
         }
     }
 
@@ -276,7 +281,7 @@ impl Core {
 
     /// Passes on the ring's outputs, and the routing view that core 0 makes for all cores.
     fn drain_ring(&mut self) -> bool {
-        let Some(ring) = &mut self.ring else {
+        let Some(ring) = self.ring.as_mut().filter(|ring| ring.is_changed()) else {
             return false;
         };
         let mut has_moved = false;
@@ -305,7 +310,9 @@ impl Core {
                 }
             }
         }
-        if let Some(view) = ring.poll_view() {
+        let view = ring.poll_view();
+        ring.note_drained(Ring::poll_timeout);
+        if let Some(view) = view {
             for core in 1..self.config.cores {
                 self.outbox.mail(core, Mail::View(Arc::clone(&view)));
             }

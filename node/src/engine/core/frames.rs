@@ -327,8 +327,10 @@ impl Core {
         }
         if let Some(probe) = probe.filter(|_| !request.is_write())
             && self.owner.is_serving(request)
-            && let read = self.owner.read_here(probe, &request.key, false, self.now)
-            && let Some(answer) = read.answer()
+            && let owner = self.owner.without_effects()
+            && let Some(answer) = owner
+                .read_here(probe, &request.key, false, self.now)
+                .answer()
         {
             return self.outbox.reply(sender.reply, &Message::Answer(answer));
         }

@@ -36,7 +36,7 @@ impl Core {
 
     /// The copies of this core's records on other hosts.
     #[must_use]
-    pub const fn replica(&self) -> &Replica {
+    pub fn replica(&self) -> &Replica {
         self.owner.replica()
     }
 
@@ -55,7 +55,7 @@ impl Core {
 
     /// The shard: its records, memory and counters.
     #[must_use]
-    pub const fn shard(&self) -> &Shard {
+    pub fn shard(&self) -> &Shard {
         self.owner.shard()
     }
 
@@ -97,8 +97,8 @@ impl Core {
 
     /// The ring, which only core 0 has.
     #[must_use]
-    pub const fn ring(&self) -> Option<&Ring> {
-        self.ring.as_ref()
+    pub fn ring(&self) -> Option<&Ring> {
+        self.ring.as_deref()
     }
 
     /// The router.
