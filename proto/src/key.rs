@@ -82,7 +82,7 @@ impl Key {
         if first == 0 {
             return Slot::new(u16::from_be_bytes([high, low]));
         }
-        if self.has_byte(b'{') & self.has_byte(b'}') {
+        if self.has_braces() {
             Slot::of_name(self.unpadded())
         } else {
             Slot::of_bytes(self.unpadded())
@@ -95,10 +95,12 @@ impl Key {
         self.slot().position()
     }
 
-    /// Whether the key contains this byte. Unlike `contains`, this compares all bytes at once.
-    #[inline(always)]
-    fn has_byte(&self, byte: u8) -> bool {
-        self.0.iter().fold(false, |has, it| has | (*it == byte))
+    /// Whether the key contains both `{` and `}`. It compares all bytes at once, without a branch.
+    /// If it is inlined, the compiler takes the key apart first.
+    #[inline(never)]
+    fn has_braces(&self) -> bool {
+        let bits = |byte: &u8| u8::from(*byte == b'{') | u8::from(*byte == b'}') << 1;
+        self.0.iter().fold(0, |found, byte| found | bits(byte)) == 0b11
     }
 
     /// The bytes before the NULs at the end.
