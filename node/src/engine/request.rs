@@ -127,6 +127,7 @@ impl Terms {
 }
 
 /// A failure with the standard reason for its code.
+#[cold]
 pub(super) fn failure(code: FailureCode) -> Failed {
     let reason = match code {
         FailureCode::Unknown => "the owner did not answer in time: the write may have been applied",

@@ -83,6 +83,7 @@ pub(super) fn given_up(dropped: &Dropped, was_sent: bool) -> Failed {
     }
 }
 
+#[cold]
 pub(super) fn refusal(error: &WriteError) -> Failed {
     let code = match error {
         WriteError::Store(PutError::Full { .. }) => FailureCode::MemoryFull,

@@ -364,6 +364,7 @@ fn show_full(error: &PutError, memory_max: u64) -> String {
 }
 
 impl ShardCounters {
+    #[cold]
     fn count_refusal(&mut self, error: &WriteError) {
         match error {
             WriteError::Store(PutError::Full { .. }) => self.refused_full += 1,

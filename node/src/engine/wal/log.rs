@@ -18,7 +18,7 @@ use super::batch::{BATCH_BYTES_MAX, Batch, Place};
 use super::buffer::{BLOCK_BYTES, Buffer};
 use super::compaction::{Compaction, Move};
 use super::disk::{DiskDone, DiskJob, JobId};
-use super::entry::{ALIGN_BYTES, Entry, RECORD_BYTES};
+use super::entry::{ALIGN_BYTES, COMMIT_BYTES, Entry, RECORD_BYTES};
 use super::flight::Flight;
 use super::maker::{Maker, Plan};
 use super::names::{FileName, Lsn, SegmentNumber};
@@ -258,21 +258,29 @@ impl Log {
     /// deletes are what frees space.
     #[inline(always)]
     pub fn append(&mut self, entry: &Entry<'_>, stamp: u64) -> Result<Lsn, AppendError> {
-        if !matches!(self.state, State::Open)
-            && let Some(refusal) = self.refusal()
-            && !(entry.is_delete() && self.is_full())
-        {
+        let room = (self.config.segment_bytes as usize).saturating_sub(2 * BLOCK_BYTES);
+        if !matches!(self.state, State::Open) || entry.padded_bytes() + COMMIT_BYTES > room {
+            self.check(entry.padded_bytes(), entry.is_delete())?;
+        }
+        self.stamp = self.stamp.max(stamp);
+        self.push(entry, true)
+    }
+
+    /// Checks an entry of so many bytes if the log is not open, or if the entry nearly fills a
+    /// segment.
+    #[cold]
+    fn check(&self, bytes: usize, is_delete: bool) -> Result<(), AppendError> {
+        if let Some(refusal) = self.refusal().filter(|_| !(is_delete && self.is_full())) {
             return Err(refusal);
         }
-        let (bytes, segment_bytes) = (entry.padded_bytes(), self.config.segment_bytes);
+        let segment_bytes = self.config.segment_bytes;
         if batch_bytes(bytes) + BLOCK_BYTES as u64 > u64::from(segment_bytes) {
             return Err(AppendError::TooLong {
                 bytes,
                 segment_bytes,
             });
         }
-        self.stamp = self.stamp.max(stamp);
-        self.push(entry, true)
+        Ok(())
     }
 
     /// The reason why an append would be refused now; `None` if it would be accepted.

@@ -24,14 +24,8 @@ impl Log {
         if !is_callers && !self.may_move(bytes) {
             return Err(self.refusal().unwrap_or(AppendError::Busy));
         }
-        if self.open.as_ref().is_some_and(|open| !open.has_room(bytes)) {
-            if self.closed.len() >= CLOSED_MAX {
-                return Err(AppendError::Busy);
-            }
-            self.close_batch();
-        }
-        if self.open.is_none() {
-            self.open_batch(bytes)?;
+        if !self.open.as_ref().is_some_and(|open| open.has_room(bytes)) {
+            self.next_batch(bytes)?;
         }
         let open = self.open.as_mut().expect("a batch was opened");
         if is_callers {
@@ -42,6 +36,18 @@ impl Log {
         }
         self.appended = open.push(entry);
         Ok(self.appended)
+    }
+
+    /// Closes the open batch, if there is one, and opens one with room for `bytes`.
+    #[cold]
+    fn next_batch(&mut self, bytes: usize) -> Result<(), AppendError> {
+        if self.open.is_some() {
+            if self.closed.len() >= CLOSED_MAX {
+                return Err(AppendError::Busy);
+            }
+            self.close_batch();
+        }
+        self.open_batch(bytes)
     }
 
     /// Whether a value of this length has to wait until the current segment is ready, because it
@@ -81,7 +87,6 @@ impl Log {
     }
 
     /// Opens a batch with room for `bytes` at the end of the log.
-    #[inline(never)]
     pub(super) fn open_batch(&mut self, bytes: usize) -> Result<(), AppendError> {
         let needed = batch_bytes(bytes);
         let segment_bytes = u64::from(self.config.segment_bytes);
