@@ -263,12 +263,13 @@ impl Store {
         }
     }
 
-    /// Prefetches the entry in the index of a key that was hashed before, unless the place of its
-    /// record is known.
-    #[inline]
-    pub(crate) fn prepare_again(&self, probe: Probe) {
-        if self.guessed(probe).is_none() {
-            prefetch(self.index.home(probe.hash));
+    /// Prefetches the record of a key that was looked up before. If the key had none, or the record
+    /// has moved, it prefetches the entry in the index.
+    #[inline(always)]
+    pub(crate) fn warm_again(&self, probe: Probe) {
+        match self.guessed(probe) {
+            Some(handle) => self.slab.slot(handle).prefetch(),
+            None => prefetch(self.index.home(probe.hash)),
         }
     }
 
@@ -540,7 +541,7 @@ impl Store {
         is_valid.then_some(Handle(probe.guess))
     }
 
-    #[inline]
+    #[inline(never)]
     fn find(&self, hash: u64, key: &Key) -> Option<Handle> {
         let is_it = |handle| self.slab.slot(Handle(handle)).key() == key.as_bytes();
         self.index.find(hash, is_it).map(Handle)

@@ -190,10 +190,10 @@ impl Shard {
             return;
         };
         while let Some(batch) = log.poll_committed() {
-            (0..2 * WARM_DISTANCE).for_each(|at| warm(&self.store, &mut self.in_flight, at));
+            (0..WARM_DISTANCE).for_each(|at| warm(&self.store, &self.in_flight, at));
             for placed in batch.entries() {
-                warm(&self.store, &mut self.in_flight, 2 * WARM_DISTANCE);
-                let write = self.in_flight.front();
+                warm(&self.store, &self.in_flight, WARM_DISTANCE);
+                let write = self.in_flight.get(0);
                 let write = write.expect("a committed write was in flight");
                 assert_eq!(write.lsn, placed.lsn, "writes are committed in order");
                 let origin = Origin::new(write.slot, batch.segment().0);
@@ -278,15 +278,11 @@ impl Shard {
     }
 }
 
-/// Prefetches the entry in the index of the write in flight at position `at`, and the record of an
-/// earlier write.
+/// Prefetches for the write in flight at position `at`.
 #[inline(always)]
-fn warm(store: &Store, in_flight: &mut InFlight, at: usize) {
-    if let Some(probe) = in_flight.probe_mut(at) {
-        store.prepare_again(*probe);
-    }
-    if let Some(probe) = in_flight.probe_mut(at.wrapping_sub(WARM_DISTANCE)) {
-        store.warm(probe);
+fn warm(store: &Store, in_flight: &InFlight, at: usize) {
+    if let Some(write) = in_flight.get(at) {
+        store.warm_again(write.probe);
     }
 }
 

@@ -73,10 +73,10 @@ impl InFlight {
         self.writes.back().map(|(write, _)| write.lsn)
     }
 
-    /// The place in the store of the write at position `at`.
+    /// The write at position `at`; the first one has 0.
     #[inline(always)]
-    pub(super) fn probe_mut(&mut self, at: usize) -> Option<&mut Probe> {
-        self.writes.get_mut(at).map(|(write, _)| &mut write.probe)
+    pub(super) fn get(&self, at: usize) -> Option<&Write> {
+        self.writes.get(at).map(|(write, _)| write)
     }
 
     /// Prefetches the bucket of a key that is about to be read or written.
@@ -156,12 +156,6 @@ impl InFlight {
             slot,
             ..Write::DROP
         });
-    }
-
-    /// The first write.
-    #[inline(always)]
-    pub(super) fn front(&self) -> Option<&Write> {
-        self.writes.front().map(|(write, _)| write)
     }
 
     /// Removes the first write, which the log has committed.

@@ -46,7 +46,7 @@ impl Index {
     }
 
     /// The handle stored under `hash` that `is_it` accepts.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn find(&self, hash: u64, is_it: impl FnMut(u32) -> bool) -> Option<u32> {
         self.segment(hash).find(hash, is_it)
     }

@@ -36,7 +36,7 @@ impl Segment {
     }
 
     /// The handle stored under `hash` that `is_it` accepts.
-    #[inline]
+    #[inline(always)]
     pub(super) fn find(&self, hash: u64, mut is_it: impl FnMut(u32) -> bool) -> Option<u32> {
         let buckets = self.table();
         let tag = tag_of(hash);
