@@ -165,6 +165,12 @@ impl ApiConnection {
         waits && self.memory.is_used_up(self.buffer_bytes() + queue.memory())
     }
 
+    /// Whether the limits of the connection allow so many PUTs with so many bytes of values.
+    pub(super) fn has_room(&self, queue: &ApiQueue, puts: usize, bytes: usize) -> bool {
+        let memory = self.buffer_bytes() + queue.memory() + bytes;
+        !queue.would_be_full(puts, bytes) && !self.memory.is_used_up(memory)
+    }
+
     /// Whether the connection is idle: the node waits for the client, which has neither sent nor
     /// received anything for a while.
     pub(super) fn has_rested(&self, now: Duration) -> bool {

@@ -61,8 +61,10 @@ impl ApiConnection {
         let usual_bytes = connections.answer_bytes.get();
         let unread = buffer.unread();
         let mut ahead = Ahead::default();
+        // One look at the limits is enough as long as only PUTs of small values come.
+        let mut has_room = self.has_room(&queue, PUTS_PER_BATCH, PUTS_PER_BATCH * SMALL_BYTES);
         let served = loop {
-            if queue.is_full() || self.is_scarce(&queue) || puts >= PUTS_PER_BATCH {
+            if !has_room && (queue.is_full() || self.is_scarce(&queue)) || puts >= PUTS_PER_BATCH {
                 break Served::Paused;
             }
             let rest = unread.get(consumed..).unwrap_or(&[]);
@@ -83,6 +85,7 @@ impl ApiConnection {
             }
             let outcome = match request {
                 Request::Get { key } => {
+                    has_room = false;
                     let room = (&mut room, usual_bytes);
                     let read = self.get(core, &mut queue, &ahead, &key, room, now);
                     read.map(|answered| {
@@ -94,6 +97,7 @@ impl ApiConnection {
                 Request::Put {
                     ttl_s, key, value, ..
                 } => {
+                    has_room &= value.len() <= SMALL_BYTES;
                     *work += PUT_WORK + value.len() / BYTES_PER_WORK;
                     let room = (&mut room, connections);
                     let put = Put::new(&key, ttl_s, value, &ahead);
@@ -112,7 +116,7 @@ impl ApiConnection {
         buffer.consume(consumed);
         self.note_load(&queue);
         bump(&connections.counts.gets, gets);
-        bump(&connections.counts.puts, puts);
+        bump(&connections.counts.puts, puts as u64);
         bump(&connections.counts.hits, hits);
         served
     }
@@ -224,4 +228,7 @@ const PUT_WORK: usize = 3;
 
 /// PUTs after which the core's outputs are carried out. This limits the PUTs in progress, all of
 /// which are compared with each later request.
-const PUTS_PER_BATCH: u64 = 32;
+const PUTS_PER_BATCH: usize = 32;
+
+/// The length up to which a value counts as small.
+const SMALL_BYTES: usize = 256;
