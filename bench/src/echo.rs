@@ -21,11 +21,7 @@ use crate::disk::{Batch, Segments};
 /// Serves on `address` until the process is stopped. Prints `echo HOST:PORT` once it listens.
 /// Writes everything to segments in `folder`, if there is one, before it answers.
 pub fn serve(address: SocketAddr, folder: Option<&Path>) -> io::Result<()> {
-    let mut runtime = RuntimeBuilder::<FusionDriver>::new()
-        .with_entries(RING_ENTRIES)
-        .uring_builder(uring())
-        .build()?;
-    runtime.block_on(async {
+    run(async {
         let log = folder.map(start_log).transpose()?;
         let listener = TcpListener::bind(address)?;
         println!("echo {}", listener.local_addr()?);
@@ -35,6 +31,12 @@ pub fn serve(address: SocketAddr, folder: Option<&Path>) -> io::Result<()> {
             monoio::spawn(echo(stream, log.clone()));
         }
     })
+}
+
+/// Runs a server on an event loop like that of a node.
+pub(crate) fn run(server: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+    let builder = RuntimeBuilder::<FusionDriver>::new().with_entries(RING_ENTRIES);
+    builder.uring_builder(uring()).build()?.block_on(server)
 }
 
 /// The io_uring setup that the programs of this crate share.
@@ -113,7 +115,7 @@ async fn write_batches(queue: &flume::Receiver<Waiting>, segments: &Segments) ->
 }
 
 /// Most bytes echoed for one connection in one turn of the loop.
-const TURN_BYTES: usize = 64 * 1024;
+pub(crate) const TURN_BYTES: usize = 64 * 1024;
 
 /// Rings are small because they count against RLIMIT_MEMLOCK.
 pub(crate) const RING_ENTRIES: u32 = 256;

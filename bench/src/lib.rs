@@ -22,6 +22,7 @@ pub mod measure;
 pub mod minimal_client;
 pub mod process;
 pub mod ratio;
+pub mod relay;
 pub mod report;
 pub mod result;
 pub mod ring;

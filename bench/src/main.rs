@@ -1,7 +1,7 @@
 //! The command line of the benchmark harness. Every command is one call into the library.
 
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -11,9 +11,10 @@ use bench::flood::{self, Flood};
 use bench::minimal_client::{self, Work};
 use bench::result::ResultFile;
 use bench::run::{self, RunOptions};
-use bench::{echo, process, report, smoke, story};
+use bench::{echo, process, relay, report, smoke, story};
 use clap::{CommandFactory as _, Parser, Subcommand};
 use harness::binaries::workspace_dir;
+use harness::certs::Pems;
 use loadgen::report::HTML_FILE;
 
 /// Starts real nodes, puts them under load and stores the results.
@@ -91,6 +92,15 @@ enum Part {
         /// Write everything durably to this folder before it is sent back
         #[arg(long)]
         folder: Option<PathBuf>,
+    },
+    /// Run one end of an echo server of two processes, the floor of a request through a gateway
+    Relay {
+        /// Folder with a node's identity, for the TLS between the two ends
+        #[arg(long)]
+        identity: PathBuf,
+        /// Address of the far end; without it, this is the far end
+        #[arg(long)]
+        far: Option<SocketAddr>,
     },
     /// Write batches durably to the disk and do nothing else, to measure the disk's own limit
     Disk {
@@ -220,6 +230,7 @@ fn play(part: Part) -> Result<()> {
             let address = (Ipv4Addr::LOCALHOST, port).into();
             echo::serve(address, folder.as_deref()).context("the echo server failed")?;
         }
+        Part::Relay { identity, far } => run_relay(&identity, far).context("the relay failed")?,
         Part::Disk {
             folder,
             batch_records,
@@ -272,6 +283,13 @@ fn play(part: Part) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn run_relay(identity: &Path, far: Option<SocketAddr>) -> Result<()> {
+    let pems = Pems::try_read(identity)?.for_link();
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+    println!("echo {}", listener.local_addr()?);
+    Ok(relay::serve(&listener, &pems, far)?)
 }
 
 /// The error and its causes in one line, without causes that an error already quotes.

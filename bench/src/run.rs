@@ -261,7 +261,10 @@ impl<'a> Round<'a> {
     fn write_keys(&self, subject: &Subject, running: &Running, load: &Load) -> Result<()> {
         if matches!(
             subject.kind,
-            SubjectKind::Echo | SubjectKind::DurableEcho | SubjectKind::Disk
+            SubjectKind::Echo
+                | SubjectKind::DurableEcho
+                | SubjectKind::RelayedEcho
+                | SubjectKind::Disk
         ) {
             return Ok(());
         }

@@ -15,7 +15,9 @@
 //! name = "node"
 //! kind = "ring"                  # `ring` (chordite dev), `echo` (the floor, bench echo), `disk`
 //!                                # (the disk's own limit, bench disk), `redis` and `memcached`
-//!                                # (left out if they are not installed)
+//!                                # (left out if they are not installed); the floors
+//!                                # `durable_echo` (writes to the disk first) and `relayed_echo`
+//!                                # (two processes, for one connection; bench relay)
 //! settings = { fsync = "never" } # ring: `--set key=value`; redis and memcached: `--key value`
 //! nodes = 1                      # only for a ring, like all following fields
 //! build = "../old/target/release" # folder with another `chordite`; left out: this build
@@ -146,6 +148,9 @@ pub enum SubjectKind {
     /// The same, but it writes everything to the disk before it answers: the floor of durable
     /// writes.
     DurableEcho,
+    /// An echo server of two processes with TLS between them: the floor of a request through a
+    /// gateway. It serves one connection at a time.
+    RelayedEcho,
     /// A ring of nodes.
     Ring,
     /// The disk alone, which shows the limit of durable writes.

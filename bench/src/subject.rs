@@ -16,6 +16,7 @@ use crate::binaries::Binaries;
 use crate::flood;
 use crate::generator::Language;
 use crate::process::{self, Process, Program};
+use crate::relay;
 use crate::ring::{Ring, RingNode, RingOptions};
 use crate::rival::{Brand, Rival};
 use crate::scenario::{Protocol, Subject, SubjectKind, Through};
@@ -30,7 +31,7 @@ pub struct Running {
 #[derive(Debug)]
 enum Server {
     Echo {
-        process: Process,
+        processes: Vec<Process>,
         address: String,
     },
     Ring(Ring),
@@ -51,9 +52,11 @@ fn brand(kind: SubjectKind) -> Option<Brand> {
     match kind {
         SubjectKind::Redis => Some(Brand::Redis),
         SubjectKind::Memcached => Some(Brand::Memcached),
-        SubjectKind::Echo | SubjectKind::DurableEcho | SubjectKind::Ring | SubjectKind::Disk => {
-            None
-        }
+        SubjectKind::Echo
+        | SubjectKind::DurableEcho
+        | SubjectKind::RelayedEcho
+        | SubjectKind::Ring
+        | SubjectKind::Disk => None,
     }
 }
 
@@ -70,6 +73,7 @@ impl Running {
             SubjectKind::Echo | SubjectKind::DurableEcho => {
                 start_echo(binaries, folder, subject.kind, core)?
             }
+            SubjectKind::RelayedEcho => start_relay(binaries, folder, core)?,
             SubjectKind::Ring => match &subject.build {
                 None => Server::Ring(start_ring(binaries, folder, subject, core)?),
                 Some(build) => {
@@ -105,6 +109,9 @@ impl Running {
             Server::Echo { .. } if subject.kind == SubjectKind::DurableEcho => {
                 format!("echo server that writes to the disk first, {}", kept())
             }
+            Server::Echo { .. } if subject.kind == SubjectKind::RelayedEcho => {
+                "echo server of two processes, with mutual TLS between them".to_owned()
+            }
             Server::Echo { .. } => "echo server".to_owned(),
             Server::Disk(_) => format!("bench disk, {}", kept()),
             Server::Rival(rival) => {
@@ -123,7 +130,7 @@ impl Running {
     /// Process ids of its servers.
     fn pids(&self) -> Vec<u32> {
         match &self.server {
-            Server::Echo { process, .. } => vec![process.pid()],
+            Server::Echo { processes, .. } => processes.iter().map(Process::pid).collect(),
             Server::Ring(ring) => ring.pids(),
             Server::Rival(rival) => vec![rival.process.pid()],
             Server::Disk(_) => Vec::new(),
@@ -254,7 +261,8 @@ impl Running {
     /// of another project, whose data is not needed any more.
     pub fn stop(self) -> Result<()> {
         match self.server {
-            Server::Echo { process, .. } | Server::Rival(Rival { process, .. }) => drop(process),
+            Server::Echo { processes, .. } => drop(processes),
+            Server::Rival(Rival { process, .. }) => drop(process),
             Server::Ring(ring) => ring.stop()?,
             Server::Disk(_) => {}
         }
@@ -281,12 +289,29 @@ fn start_echo(
     if kind == SubjectKind::DurableEcho {
         program = program.arg("--folder").arg(folder.join("data"));
     }
-    let mut process = program.on_core(core).spawn(folder, "echo")?;
+    let (process, address) = listening(&program.on_core(core), folder, "echo")?;
+    let processes = vec![process];
+    Ok(Server::Echo { processes, address })
+}
+
+fn start_relay(binaries: &Binaries, folder: &Path, core: Option<usize>) -> Result<Server> {
+    let identity = relay::identity().write(folder);
+    let program = Program::new(&binaries.bench).args(["relay", "--identity"]);
+    let program = program.arg(identity).on_core(core);
+    let (far, address) = listening(&program, folder, "far")?;
+    let (near, address) = listening(&program.arg("--far").arg(address), folder, "near")?;
+    let processes = vec![near, far];
+    Ok(Server::Echo { processes, address })
+}
+
+/// Starts an echo server, and returns it with its address.
+fn listening(program: &Program, folder: &Path, name: &str) -> Result<(Process, String)> {
+    let mut process = program.spawn(folder, name)?;
     let address = process.wait_for("its address", Duration::from_secs(10), |said| {
         let line = said.lines().find_map(|line| line.strip_prefix("echo "));
         line.map(str::to_owned)
     })?;
-    Ok(Server::Echo { process, address })
+    Ok((process, address))
 }
 
 fn start_rival(
@@ -345,7 +370,7 @@ mod tests {
         let program = Program::new("sleep").arg("60");
         let running = Running {
             server: Server::Echo {
-                process: program.spawn(folder.path(), "echo").unwrap(),
+                processes: vec![program.spawn(folder.path(), "echo").unwrap()],
                 address: "127.0.0.1:1".to_owned(),
             },
             about: String::new(),

@@ -48,6 +48,11 @@ pub struct LinkPems {
     pub ca_certs: Vec<Vec<u8>>,
 }
 
+/// The configurations of both sides of a link, for programs that measure its TLS alone.
+pub fn configs(pems: &LinkPems) -> Result<(Arc<ClientConfig>, Arc<ServerConfig>), IdentityError> {
+    TlsSetup::new(pems).map(|setup| (setup.client, setup.server))
+}
+
 /// The client and server configurations, and the identity in our own certificate.
 #[derive(Debug)]
 pub(crate) struct TlsSetup {

@@ -2,9 +2,11 @@
 //! single field wrong.
 
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use proto::link::LinkPems;
 use proto::peer::NodeName;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -123,11 +125,29 @@ impl Pems {
     /// Reads `key.pem`, `cert.pem` and `ca.pem` from `dir`.
     #[must_use]
     pub fn read(dir: &Path) -> Self {
-        let read = |name: &str| fs::read_to_string(dir.join(name)).expect("a PEM file");
-        Self {
-            key: read("key.pem"),
-            cert: read("cert.pem"),
-            ca: read("ca.pem"),
+        Self::try_read(dir).expect("the PEM files")
+    }
+
+    /// The same for a folder that a user has named. The error names the file.
+    pub fn try_read(dir: &Path) -> io::Result<Self> {
+        let read = |name: &str| {
+            let path = dir.join(name);
+            let told = |error| io::Error::other(format!("{}: {error}", path.display()));
+            fs::read_to_string(&path).map_err(told)
+        };
+        Ok(Self {
+            key: read("key.pem")?,
+            cert: read("cert.pem")?,
+            ca: read("ca.pem")?,
+        })
+    }
+
+    #[must_use]
+    pub fn for_link(&self) -> LinkPems {
+        LinkPems {
+            key: self.key.clone().into_bytes(),
+            cert_chain: self.cert.clone().into_bytes(),
+            ca_certs: vec![self.ca.clone().into_bytes()],
         }
     }
 

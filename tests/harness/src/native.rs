@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use proto::codec;
 use proto::copy_rules::CopyRules;
 use proto::frame::Frame;
-use proto::link::{Link, LinkConfig, LinkPems};
+use proto::link::{Link, LinkConfig};
 use proto::message::{Hello, Message, RequestId, Role};
 use proto::peer::{NodeName, RingParams};
 
@@ -63,12 +63,8 @@ impl Own {
     }
 
     pub fn config(&self) -> Arc<LinkConfig> {
-        let pems = LinkPems {
-            key: self.pems.key.clone().into_bytes(),
-            cert_chain: self.pems.cert.clone().into_bytes(),
-            ca_certs: vec![self.pems.ca.clone().into_bytes()],
-        };
-        LinkConfig::new(&pems, self.hello.clone()).expect("an identity that agrees with its Hello")
+        let config = LinkConfig::new(&self.pems.for_link(), self.hello.clone());
+        config.expect("an identity that agrees with its Hello")
     }
 }
 
