@@ -27,7 +27,7 @@ pub(crate) struct Reader(OwnedReadHalf<TcpStream>);
 pub(crate) struct Writer {
     half: OwnedWriteHalf<TcpStream>,
     /// The second handle, for sends that do not go through the event loop.
-    socket: Rc<StdStream>,
+    socket: Closer,
     first_send: Rc<FirstSend>,
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn open(
     let (reader, half) = TcpStream::from_std(stream)?.into_split();
     let writer = Writer {
         half,
-        socket: Rc::clone(&closer.0),
+        socket: Closer(Rc::clone(&closer.0)),
         first_send: Rc::clone(first_send),
     };
     Ok((Reader(reader), writer, closer))
@@ -85,6 +85,19 @@ impl FirstSend {
     /// Call this when a turn begins.
     pub(crate) fn allow(&self) {
         self.0.set(true);
+    }
+
+    /// Sends without the event loop. Returns `None` if this is not the first send of the turn, or
+    /// if the socket has no room.
+    pub(crate) fn send(&self, socket: &Closer, bytes: &[u8]) -> Option<io::Result<usize>> {
+        if !self.0.take() {
+            return None;
+        }
+        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+        match rustix::net::send(&*socket.0, bytes, flags) {
+            Err(Errno::AGAIN | Errno::INTR) => None,
+            result => Some(result.map_err(io::Error::from)),
+        }
     }
 }
 
@@ -111,7 +124,7 @@ impl Writer {
         while sent < length {
             // The kernel copies a whole part before this core can do anything else.
             let end = length.min(sent + SEND_BYTES_MAX);
-            let result = match self.send_at_once(&bytes[sent..end]) {
+            let result = match self.first_send.send(&self.socket, &bytes[sent..end]) {
                 Some(result) => result,
                 None => {
                     let (result, slice) = self.half.write(bytes.slice(sent..end)).await;
@@ -130,18 +143,6 @@ impl Writer {
         }
         bytes.clear();
         (Ok(()), bytes)
-    }
-
-    /// Sends without the event loop, if this is the first send of the turn and the socket has room.
-    fn send_at_once(&self, bytes: &[u8]) -> Option<io::Result<usize>> {
-        if !self.first_send.0.take() {
-            return None;
-        }
-        let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-        match rustix::net::send(&*self.socket, bytes, flags) {
-            Err(Errno::AGAIN | Errno::INTR) => None,
-            result => Some(result.map_err(io::Error::from)),
-        }
     }
 }
 
@@ -195,12 +196,34 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn sent_bytes_count_until_the_other_side_has_them() {
+    fn connected() -> (StdStream, StdStream) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = listener.local_addr().expect("an address");
-        let mut stream = StdStream::connect(address).expect("a connection");
-        let (mut other, _) = listener.accept().expect("the same connection");
+        let stream = StdStream::connect(address).expect("a connection");
+        (stream, listener.accept().expect("the same connection").0)
+    }
+
+    #[test]
+    fn only_the_first_send_of_a_turn_is_made_at_once_and_it_never_waits() {
+        let (stream, _other) = connected();
+        let (socket, first) = (Closer::of(stream), FirstSend::default());
+        first.allow();
+        assert!(matches!(first.send(&socket, b"one"), Some(Ok(3))));
+        assert!(first.send(&socket, b"two").is_none());
+        let in_a_turn = || {
+            first.allow();
+            first.send(&socket, &[0; 65_536])
+        };
+        while let Some(sent) = in_a_turn() {
+            sent.expect("the other side is there");
+        }
+        socket.finish();
+        assert!(matches!(in_a_turn(), Some(Err(_))));
+    }
+
+    #[test]
+    fn sent_bytes_count_until_the_other_side_has_them() {
+        let (mut stream, mut other) = connected();
         stream.set_nonblocking(true).expect("a socket");
         let closer = Closer::of(stream.try_clone().expect("another handle"));
         assert_eq!(closer.unacknowledged(), 0);

@@ -82,9 +82,8 @@ impl ApiConnections {
 
     /// Lets a connection go on after some of its requests were answered.
     pub(super) fn go_on(&self, connection: &ApiConnection) {
-        if connection.queue.borrow().may_send() {
-            connection.writer.notify();
-        }
+        connection.send_at_once(&self.shell);
+        connection.wake_writer();
         connection.account();
         connection.resume();
         self.release(connection);

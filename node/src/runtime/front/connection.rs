@@ -263,12 +263,36 @@ impl ApiConnection {
             shell.settle_decided();
         };
         self.is_paused.set(served == Served::Paused);
-        if self.queue.borrow().may_send() {
-            self.writer.notify();
+        if served == Served::All {
+            self.send_at_once(shell);
         }
+        self.wake_writer();
         self.set_received(buffer.capacity());
         shell.spend(work);
         served
+    }
+
+    /// Sends the answers without the writer, if that is idle and need not encrypt them. This works
+    /// once in a turn: without load, it saves the end of the turn and the writer's own start.
+    pub(super) fn send_at_once(&self, shell: &Shell) {
+        if self.sending_bytes.get() > 0 || self.tls_bytes.get() > 0 {
+            return;
+        }
+        self.queue.borrow_mut().offer_output(|output| {
+            // After an error the writer's send fails as well, and ends the connection.
+            let Some(Ok(sent)) = shell.first_send.send(self.watchdog.closer(), output) else {
+                return 0;
+            };
+            self.moved(shell.last_turn());
+            sent
+        });
+    }
+
+    /// Wakes the writer if it has something to send.
+    pub(super) fn wake_writer(&self) {
+        if self.queue.borrow().may_send() {
+            self.writer.notify();
+        }
     }
 
     /// Counts the next request towards the rate limit of the client's address, once. The error is

@@ -413,6 +413,17 @@ impl ApiQueue {
         self.has_output() && self.near == 0
     }
 
+    /// Offers the output to `send`, if it is short and no further answer is expected. `send`
+    /// returns the number of bytes that it has sent.
+    pub(crate) fn offer_output(&mut self, send: impl FnOnce(&[u8]) -> usize) {
+        let is_short = self.has_output() && self.output.capacity() <= OUTPUT_BYTES_KEPT;
+        // The writer has to see the end of a connection.
+        if is_short && self.in_flight() == 0 && !self.is_finished {
+            let sent = send(&self.output);
+            self.output.drain(..sent);
+        }
+    }
+
     /// Gives the collected answers to the writer in exchange for an emptied buffer.
     pub(crate) fn take_output(&mut self, emptied: &mut Vec<u8>) -> Next {
         if self.is_broken {

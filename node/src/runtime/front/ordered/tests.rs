@@ -115,6 +115,19 @@ fn an_answer_that_takes_a_while_holds_only_later_ones_back() {
 }
 
 #[test]
+fn the_writer_gets_the_rest_of_an_output_that_was_offered() {
+    let mut queue = ApiQueue::default();
+    queue.answer_now(|out| out.extend_from_slice(b"abc"));
+    let number = start_read(&mut queue, 1);
+    queue.offer_output(|_| unreachable!("another answer is expected"));
+    queue.end(number, text(b"d"));
+    queue.offer_output(|output| output.len() / 2);
+    queue.finish();
+    queue.offer_output(|_| unreachable!("the writer ends the connection"));
+    assert_eq!(written(&mut queue), b"cd");
+}
+
+#[test]
 fn a_read_waits_for_a_write_of_its_key_only() {
     let mut queue = ApiQueue::default();
     let write = start_write(&mut queue, 1, 10, Taker::Elsewhere);
