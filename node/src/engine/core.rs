@@ -334,14 +334,7 @@ impl Core {
     /// The next effect. Call this until it returns `None` at the end of a turn: the records that
     /// the turn has appended to the log then become one batch.
     pub fn poll_output(&mut self) -> Option<Output> {
-        loop {
-            let decided = self.poll_decided();
-            if decided.is_some() {
-                return decided;
-            }
-            if !self.owner.is_changed() {
-                return None;
-            }
+        while !self.has_output() && self.owner.is_changed() {
             if let Some(job) = self.owner.poll_job(self.now) {
                 return Some(Output::Disk(job));
             }
@@ -350,17 +343,25 @@ impl Core {
                 self.owner.note_drained(Owner::poll_timeout);
             }
         }
+        self.outbox.pop()
     }
 
     /// The next effect in the middle of a turn: like [`Core::poll_output`], but the log's batch
     /// stays open.
     pub fn poll_decided(&mut self) -> Option<Output> {
-        let decided = self.outbox.pop();
-        if decided.is_some() {
-            return decided;
+        if self.has_output() {
+            self.outbox.pop()
+        } else {
+            None
         }
-        self.settle();
-        self.outbox.pop()
+    }
+
+    /// Whether the outbox has an output, after the machines have filled it.
+    fn has_output(&mut self) -> bool {
+        if self.outbox.is_empty() {
+            self.settle();
+        }
+        !self.outbox.is_empty()
     }
 }
 

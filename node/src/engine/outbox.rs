@@ -21,8 +21,7 @@ use super::values::{Answers, Usual};
 pub(super) struct Outbox {
     core: u8,
     queue: VecDeque<Output>,
-    /// The number of outputs taken out in this turn. The indices in the maps below count from the
-    /// turn's first output.
+    /// The number of outputs taken out so far. The indices in the maps below count these as well.
     popped: usize,
     links: BTreeMap<u64, usize>,
     peers: BTreeMap<NodeName, usize>,
@@ -173,12 +172,9 @@ impl Outbox {
         self.queue.is_empty()
     }
 
-    /// Takes out the next output. The turn ends when there is none.
+    /// Takes out the next output.
     pub(super) fn pop(&mut self) -> Option<Output> {
-        let Some(output) = self.queue.pop_front() else {
-            self.popped = 0;
-            return None;
-        };
+        let output = self.queue.pop_front()?;
         self.popped += 1;
         match &output {
             Output::Send { to, frames } => {
