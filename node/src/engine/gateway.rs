@@ -148,7 +148,7 @@ impl Gateway {
 
     /// Whether an earlier request of the same client on this key is in progress here, so that the
     /// next one has to wait for it.
-    #[inline]
+    #[inline(always)]
     pub(super) fn must_wait(&self, asker: &Asker, key: &Key, now: Now) -> bool {
         let line = || self.order.line_of(asker, key);
         self.may_hold_own(now) && line().is_some_and(|line| self.order.holds(line))
