@@ -338,8 +338,10 @@ impl Core {
             if let Some(job) = self.owner.poll_job(self.now) {
                 return Some(Output::Disk(job));
             }
+            // The log may have dropped records, and the answers to that may append others.
+            let appended = self.shard().appended();
             self.drain_owner();
-            if self.outbox.is_empty() {
+            if self.outbox.is_empty() && self.shard().appended() == appended {
                 self.owner.note_drained(Owner::poll_timeout);
             }
         }
