@@ -18,7 +18,7 @@ use super::batch::{BATCH_BYTES_MAX, Batch, Place};
 use super::buffer::{BLOCK_BYTES, Buffer};
 use super::compaction::{Compaction, Move};
 use super::disk::{DiskDone, DiskJob, JobId};
-use super::entry::{ALIGN_BYTES, COMMIT_BYTES, Entry, RECORD_BYTES};
+use super::entry::{ALIGN_BYTES, Entry, RECORD_BYTES};
 use super::flight::Flight;
 use super::maker::{Maker, Plan};
 use super::names::{FileName, Lsn, SegmentNumber};
@@ -258,29 +258,26 @@ impl Log {
     /// deletes are what frees space.
     #[inline(always)]
     pub fn append(&mut self, entry: &Entry<'_>, stamp: u64) -> Result<Lsn, AppendError> {
-        let room = (self.config.segment_bytes as usize).saturating_sub(2 * BLOCK_BYTES);
-        if !matches!(self.state, State::Open) || entry.padded_bytes() + COMMIT_BYTES > room {
-            self.check(entry.padded_bytes(), entry.is_delete())?;
+        let (bytes, segment_bytes) = (entry.padded_bytes(), self.config.segment_bytes);
+        let is_too_long = batch_bytes(bytes) + BLOCK_BYTES as u64 > u64::from(segment_bytes);
+        if is_too_long || !matches!(self.state, State::Open) {
+            let too_long = AppendError::TooLong {
+                bytes,
+                segment_bytes,
+            };
+            let refusal = self.refusal_of(entry.is_delete());
+            if let Some(error) = refusal.or(is_too_long.then_some(too_long)) {
+                return Err(error);
+            }
         }
         self.stamp = self.stamp.max(stamp);
         self.push(entry, true)
     }
 
-    /// Checks an entry of so many bytes if the log is not open, or if the entry nearly fills a
-    /// segment.
+    /// Like [`Log::refusal`], but a full disk does not refuse a delete.
     #[cold]
-    fn check(&self, bytes: usize, is_delete: bool) -> Result<(), AppendError> {
-        if let Some(refusal) = self.refusal().filter(|_| !(is_delete && self.is_full())) {
-            return Err(refusal);
-        }
-        let segment_bytes = self.config.segment_bytes;
-        if batch_bytes(bytes) + BLOCK_BYTES as u64 > u64::from(segment_bytes) {
-            return Err(AppendError::TooLong {
-                bytes,
-                segment_bytes,
-            });
-        }
-        Ok(())
+    fn refusal_of(&self, is_delete: bool) -> Option<AppendError> {
+        self.refusal().filter(|_| !(is_delete && self.is_full()))
     }
 
     /// The reason why an append would be refused now; `None` if it would be accepted.
