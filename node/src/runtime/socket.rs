@@ -1,6 +1,6 @@
-//! Connected sockets of a core: their options, and a second handle that shuts a connection down
-//! while its operations are in the kernel. Operations are never cancelled: they end because the
-//! socket is shut down.
+//! Connected sockets of a core: their options, and a second handle. That handle makes the first
+//! send of a turn, and shuts a connection down while its operations are in the kernel. Operations
+//! are never cancelled: they end because the socket is shut down.
 
 use std::cell::Cell;
 use std::io;
@@ -33,10 +33,12 @@ pub(crate) struct Writer {
 
 /// Lets one send of a turn go straight to the kernel. A send through the event loop needs another
 /// pass of that loop for its result, which pays only if several sends share the pass.
+///
+/// The permission lasts beyond the end of the turn, because the writers run after that.
 #[derive(Default)]
 pub(crate) struct FirstSend(Cell<bool>);
 
-/// Shuts a connection down, from any task of its core.
+/// The second handle of a connection, which any task of its core may use.
 pub(crate) struct Closer(Rc<StdStream>);
 
 /// The kind of a connection, which decides its socket options.

@@ -41,7 +41,8 @@ pub(crate) struct ApiConnection {
     /// The memory of its buffers, as a part of the core's limit.
     pub(super) memory: Part,
     received_bytes: Cell<usize>,
-    tls_bytes: Cell<usize>,
+    /// `None` if the connection is not encrypted.
+    tls_bytes: Cell<Option<usize>>,
     sending_bytes: Cell<usize>,
     /// When the client last sent or received anything, in monotonic time.
     pub(super) moved: Cell<Duration>,
@@ -129,9 +130,9 @@ impl ApiConnection {
         self.account();
     }
 
-    /// Sets the memory that TLS needs for the connection.
+    /// Notes that the connection is encrypted, and the memory that TLS needs for it.
     pub(super) fn set_tls(&self, bytes: usize) {
-        self.tls_bytes.set(bytes);
+        self.tls_bytes.set(Some(bytes));
         self.account();
     }
 
@@ -195,7 +196,8 @@ impl ApiConnection {
 
     /// Memory of the received requests and of the answers that are being sent.
     fn buffer_bytes(&self) -> usize {
-        self.received_bytes.get() + self.tls_bytes.get() + self.sending_bytes.get()
+        let tls_bytes = self.tls_bytes.get().unwrap_or(0);
+        self.received_bytes.get() + tls_bytes + self.sending_bytes.get()
     }
 
     /// Wakes the reader if it has paused.
@@ -273,9 +275,10 @@ impl ApiConnection {
     }
 
     /// Sends the answers without the writer, if that is idle and need not encrypt them. This works
-    /// once in a turn: without load, it saves the end of the turn and the writer's own start.
+    /// once in a turn. Without load, an answer then waits for no other task.
     pub(super) fn send_at_once(&self, shell: &Shell) {
-        if self.sending_bytes.get() > 0 || self.tls_bytes.get() > 0 {
+        let is_encrypted = self.tls_bytes.get().is_some();
+        if is_encrypted || self.sending_bytes.get() > 0 {
             return;
         }
         self.queue.borrow_mut().offer_output(|output| {
@@ -284,6 +287,7 @@ impl ApiConnection {
                 return 0;
             };
             self.moved(shell.last_turn());
+            shell.ready.note_room();
             sent
         });
     }

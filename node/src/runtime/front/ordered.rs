@@ -413,12 +413,12 @@ impl ApiQueue {
         self.has_output() && self.near == 0
     }
 
-    /// Offers the output to `send`, if it is short and no further answer is expected. `send`
+    /// Offers the output to `send`, if its buffer is small and no further answer is expected. `send`
     /// returns the number of bytes that it has sent.
     pub(crate) fn offer_output(&mut self, send: impl FnOnce(&[u8]) -> usize) {
-        let is_short = self.has_output() && self.output.capacity() <= OUTPUT_BYTES_KEPT;
+        let is_small = self.has_output() && self.output.capacity() <= OUTPUT_BYTES_KEPT;
         // The writer has to see the end of a connection.
-        if is_short && self.in_flight() == 0 && !self.is_finished {
+        if is_small && self.in_flight() == 0 && !self.is_finished {
             let sent = send(&self.output);
             self.output.drain(..sent);
         }
