@@ -61,10 +61,11 @@ impl ApiConnection {
         let usual_bytes = connections.answer_bytes.get();
         let unread = buffer.unread();
         let mut ahead = Ahead::default();
-        // One look at the limits is enough as long as only PUTs of small values come.
+        // One check of the limits is enough as long as only PUTs of small values come.
         let mut has_room = self.has_room(&queue, PUTS_PER_BATCH, PUTS_PER_BATCH * SMALL_BYTES);
         let served = loop {
-            if !has_room && (queue.is_full() || self.is_scarce(&queue)) || puts >= PUTS_PER_BATCH {
+            let is_limited = !has_room && (queue.is_full() || self.is_scarce(&queue));
+            if is_limited || puts >= PUTS_PER_BATCH {
                 break Served::Paused;
             }
             let rest = unread.get(consumed..).unwrap_or(&[]);

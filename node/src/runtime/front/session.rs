@@ -256,8 +256,11 @@ async fn read_requests(
         }
         let received = buffer.unread().len();
         // The first connection of a turn may be the only one, so it does not wait for others.
-        let lone_key = (!is_first).then(|| connection.lone_key(connections, buffer.unread()));
-        let lone_key = lone_key.flatten();
+        let lone_key = if is_first {
+            None
+        } else {
+            connection.lone_key(connections, buffer.unread())
+        };
         if let Some(key) = &lone_key {
             shell.warm(key).await;
         }
