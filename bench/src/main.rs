@@ -11,7 +11,7 @@ use bench::flood::{self, Flood};
 use bench::minimal_client::{self, Work};
 use bench::result::ResultFile;
 use bench::run::{self, RunOptions};
-use bench::{echo, process, relay, report, smoke, story};
+use bench::{echo, gateway_echo, process, report, smoke, story};
 use clap::{CommandFactory as _, Parser, Subcommand};
 use harness::binaries::workspace_dir;
 use harness::certs::Pems;
@@ -94,7 +94,7 @@ enum Part {
         folder: Option<PathBuf>,
     },
     /// Run one end of an echo server of two processes, the floor of a request through a gateway
-    Relay {
+    GatewayEcho {
         /// Folder with a node's identity, for the TLS between the two ends
         #[arg(long)]
         identity: PathBuf,
@@ -230,7 +230,7 @@ fn play(part: Part) -> Result<()> {
             let address = (Ipv4Addr::LOCALHOST, port).into();
             echo::serve(address, folder.as_deref()).context("the echo server failed")?;
         }
-        Part::Relay { identity, far } => run_relay(&identity, far).context("the relay failed")?,
+        Part::GatewayEcho { identity, far } => serve_gateway_echo(&identity, far)?,
         Part::Disk {
             folder,
             batch_records,
@@ -285,11 +285,11 @@ fn play(part: Part) -> Result<()> {
     Ok(())
 }
 
-fn run_relay(identity: &Path, far: Option<SocketAddr>) -> Result<()> {
+fn serve_gateway_echo(identity: &Path, far: Option<SocketAddr>) -> Result<()> {
     let pems = Pems::try_read(identity)?.for_link();
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     println!("echo {}", listener.local_addr()?);
-    Ok(relay::serve(&listener, &pems, far)?)
+    gateway_echo::serve(&listener, &pems, far).context("the echo server failed")
 }
 
 /// The error and its causes in one line, without causes that an error already quotes.

@@ -263,7 +263,7 @@ impl<'a> Round<'a> {
             subject.kind,
             SubjectKind::Echo
                 | SubjectKind::DurableEcho
-                | SubjectKind::RelayedEcho
+                | SubjectKind::GatewayEcho
                 | SubjectKind::Disk
         ) {
             return Ok(());

@@ -16,8 +16,8 @@
 //! kind = "ring"                  # `ring` (chordite dev), `echo` (the floor, bench echo), `disk`
 //!                                # (the disk's own limit, bench disk), `redis` and `memcached`
 //!                                # (left out if they are not installed); the floors
-//!                                # `durable_echo` (writes to the disk first) and `relayed_echo`
-//!                                # (two processes, for one connection; bench relay)
+//!                                # `durable_echo` (writes to the disk first) and `gateway_echo`
+//!                                # (two processes, for one connection)
 //! settings = { fsync = "never" } # ring: `--set key=value`; redis and memcached: `--key value`
 //! nodes = 1                      # only for a ring, like all following fields
 //! build = "../old/target/release" # folder with another `chordite`; left out: this build
@@ -150,7 +150,7 @@ pub enum SubjectKind {
     DurableEcho,
     /// An echo server of two processes with TLS between them: the floor of a request through a
     /// gateway. It serves one connection at a time.
-    RelayedEcho,
+    GatewayEcho,
     /// A ring of nodes.
     Ring,
     /// The disk alone, which shows the limit of durable writes.
@@ -296,6 +296,7 @@ impl Scenario {
                 (LoadKind::Churn | LoadKind::Replace | LoadKind::Overload, kind) => {
                     kind == SubjectKind::Ring && subject.nodes > 1 && !subject.apart
                 }
+                (_, SubjectKind::GatewayEcho) => load.connections == 1,
                 (_, kind) => kind != SubjectKind::Disk,
             };
             // The DHT API does not tell which host serves a key, and each ring has its own clients

@@ -14,9 +14,9 @@ use harness::usage::{self, Cpu, resident_bytes};
 
 use crate::binaries::Binaries;
 use crate::flood;
+use crate::gateway_echo;
 use crate::generator::Language;
 use crate::process::{self, Process, Program};
-use crate::relay;
 use crate::ring::{Ring, RingNode, RingOptions};
 use crate::rival::{Brand, Rival};
 use crate::scenario::{Protocol, Subject, SubjectKind, Through};
@@ -54,7 +54,7 @@ fn brand(kind: SubjectKind) -> Option<Brand> {
         SubjectKind::Memcached => Some(Brand::Memcached),
         SubjectKind::Echo
         | SubjectKind::DurableEcho
-        | SubjectKind::RelayedEcho
+        | SubjectKind::GatewayEcho
         | SubjectKind::Ring
         | SubjectKind::Disk => None,
     }
@@ -73,7 +73,7 @@ impl Running {
             SubjectKind::Echo | SubjectKind::DurableEcho => {
                 start_echo(binaries, folder, subject.kind, core)?
             }
-            SubjectKind::RelayedEcho => start_relay(binaries, folder, core)?,
+            SubjectKind::GatewayEcho => start_gateway_echo(binaries, folder, core)?,
             SubjectKind::Ring => match &subject.build {
                 None => Server::Ring(start_ring(binaries, folder, subject, core)?),
                 Some(build) => {
@@ -109,7 +109,7 @@ impl Running {
             Server::Echo { .. } if subject.kind == SubjectKind::DurableEcho => {
                 format!("echo server that writes to the disk first, {}", kept())
             }
-            Server::Echo { .. } if subject.kind == SubjectKind::RelayedEcho => {
+            Server::Echo { .. } if subject.kind == SubjectKind::GatewayEcho => {
                 "echo server of two processes, with mutual TLS between them".to_owned()
             }
             Server::Echo { .. } => "echo server".to_owned(),
@@ -294,9 +294,9 @@ fn start_echo(
     Ok(Server::Echo { processes, address })
 }
 
-fn start_relay(binaries: &Binaries, folder: &Path, core: Option<usize>) -> Result<Server> {
-    let identity = relay::identity().write(folder);
-    let program = Program::new(&binaries.bench).args(["relay", "--identity"]);
+fn start_gateway_echo(binaries: &Binaries, folder: &Path, core: Option<usize>) -> Result<Server> {
+    let identity = gateway_echo::identity().write(folder);
+    let program = Program::new(&binaries.bench).args(["gateway-echo", "--identity"]);
     let program = program.arg(identity).on_core(core);
     let (far, address) = listening(&program, folder, "far")?;
     let (near, address) = listening(&program.arg("--far").arg(address), folder, "near")?;

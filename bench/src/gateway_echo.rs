@@ -7,6 +7,7 @@
 //! It serves one connection at a time, whose next bytes wait until the last ones are back. So it is
 //! a floor of latency, not of throughput.
 
+use std::convert::Infallible;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream as StdStream};
 
@@ -26,8 +27,7 @@ pub fn serve(listener: &TcpListener, pems: &LinkPems, far: Option<SocketAddr>) -
     echo::run(async {
         loop {
             let socket = Socket::new(listener.accept()?.0)?;
-            // Either of them returns when one of its connections ends.
-            let _ = match far {
+            let Err(end) = match far {
                 Some(far) => {
                     let tls = ClientConnection::new(client.clone(), far.ip().into());
                     let far = Socket::new(StdStream::connect(far)?)?;
@@ -35,6 +35,9 @@ pub fn serve(listener: &TcpListener, pems: &LinkPems, far: Option<SocketAddr>) -
                 }
                 None => send_back(Link::new(socket, ServerConnection::new(server.clone()))?).await,
             };
+            if end.kind() != io::ErrorKind::UnexpectedEof {
+                eprintln!("a connection of the echo server has failed: {end}");
+            }
         }
     })
 }
@@ -43,11 +46,11 @@ pub fn serve(listener: &TcpListener, pems: &LinkPems, far: Option<SocketAddr>) -
 #[must_use]
 pub fn identity() -> Pems {
     let name = NodeName::parse("127.0.0.1:1").expect("a valid name");
-    Authority::create("relay").issue(&Subject::node("relay", &name))
+    Authority::create("echo").issue(&Subject::node("echo", &name))
 }
 
-/// The near end.
-async fn pass_on(mut client: Socket, mut link: Link) -> io::Result<()> {
+/// The near end. It runs until one of its connections ends.
+async fn pass_on(mut client: Socket, mut link: Link) -> io::Result<Infallible> {
     let mut answer = Vec::new();
     loop {
         let request = client.receive().await?;
@@ -61,7 +64,7 @@ async fn pass_on(mut client: Socket, mut link: Link) -> io::Result<()> {
 }
 
 /// The far end.
-async fn send_back(mut link: Link) -> io::Result<()> {
+async fn send_back(mut link: Link) -> io::Result<Infallible> {
     let mut request = Vec::new();
     loop {
         link.receive(&mut request).await?;
