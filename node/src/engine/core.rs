@@ -9,9 +9,7 @@
 mod exchange;
 mod frames;
 mod lazy;
-mod state;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use proto::chord::{ChordConfig, Ring, Router, RouterConfig};
@@ -33,9 +31,9 @@ use super::operators::{AdminRequest, Operators};
 use super::outbox::Outbox;
 use super::output::Output;
 use super::owner::{LocalRead, Owner, OwnerConfig, Prepared};
-use super::replica::{Replica, ReplicaConfig};
+use super::replica::{CopiesReport, Replica, ReplicaConfig};
 use super::request::{Asker, AtOnce, Taker, Terms, Ticket};
-use super::shard::ShardConfig;
+use super::shard::{Shard, ShardConfig};
 use super::wal::disk::DiskDone;
 use super::wal::recovery::FoundFile;
 use super::wal::settings::LogConfig;
@@ -388,11 +386,108 @@ impl Core {
         self.owner.compare_copies(now);
     }
 
+    /// The state of the copies, for reports.
+    #[must_use]
+    pub fn copies_report(&self) -> CopiesReport {
+        self.owner.copies_report()
+    }
+
+    /// The settings of the copies on other hosts.
+    #[must_use]
+    pub const fn copies_config(&self) -> &ReplicaConfig {
+        &self.config.copies
+    }
+
+    /// The greatest difference between the clocks of this host and another one, in milliseconds.
+    #[must_use]
+    pub fn clock_skew_ms(&self) -> u64 {
+        self.owner.clock_skew_ms(self.now)
+    }
+
+    /// Whether this core serves a key now.
+    #[must_use]
+    pub fn serves(&self, key: &Key) -> bool {
+        self.owner.is_serving(&mut Request::<()>::get(*key))
+    }
+
+    /// The copies of this core's records on other hosts.
+    #[must_use]
+    pub fn replica(&self) -> &Replica {
+        self.owner.replica()
+    }
+
     /// Makes all writes durable at once from now on. The node may end once [`Core::is_log_at_rest`]
     /// is true.
     pub fn close_log(&mut self, now: Now) {
         self.now = now;
         self.owner.close_log();
+    }
+
+    /// Whether the disk has no more work for this core.
+    #[must_use]
+    pub fn is_log_at_rest(&self) -> bool {
+        self.shard().is_log_at_rest()
+    }
+
+    /// The counts since this core started.
+    #[must_use]
+    pub fn counters(&self) -> Counters {
+        let machines = self.gateway.counters().plus(self.owner.counters());
+        self.counters.plus(&machines)
+    }
+
+    /// The shard: its records, memory and counters.
+    #[must_use]
+    pub fn shard(&self) -> &Shard {
+        self.owner.shard()
+    }
+
+    /// Whether the core may take another request that holds `bytes` of a value.
+    #[must_use]
+    pub fn has_room(&self, bytes: usize) -> bool {
+        self.gateway.has_room(bytes)
+            && self.owner.has_room(bytes)
+            && self.handed_over.1 < self.config.operations_max
+    }
+
+    /// The number of clients' requests in progress.
+    #[must_use]
+    pub fn client_operations_len(&self) -> usize {
+        self.gateway.operations_len().0 + self.owner.waits_len().0 + self.handed_over.0
+    }
+
+    /// The number of all requests in progress, including those that wait for the disk.
+    #[must_use]
+    pub fn operations_len(&self) -> usize {
+        self.gateway.operations_len().1 + self.owner.waits_len().1 + self.handed_over.1
+    }
+
+    /// The number of other nodes' members in the routing view; 0 on all cores but core 0.
+    #[must_use]
+    pub fn members_known(&self) -> usize {
+        if self.config.core == 0 {
+            self.view.hops.len()
+        } else {
+            0
+        }
+    }
+
+    /// Whether every virtual node of this node is a member of the ring and serves.
+    #[must_use]
+    pub fn is_member(&self) -> bool {
+        !self.view.own.is_empty() && self.view.own.iter().all(|member| member.serving)
+    }
+
+    /// The ring, which only core 0 has.
+    #[must_use]
+    pub fn ring(&self) -> Option<&Ring> {
+        self.ring.as_deref()
+    }
+
+    /// The router.
+    #[must_use]
+    pub const fn router(&self) -> &Router {
+        &self.router
     }
 
     const fn front(&self, ticket: Ticket) -> Asker {
@@ -481,20 +576,6 @@ impl Core {
             (None, _) => self.tell_later(terms.asker, request),
         }
         Taker::Shard
-    }
-
-    /// Takes over a new routing view, unless it is older than the present one.
-    fn take_view(&mut self, view: &SharedView) {
-        if view.epoch >= self.view.epoch {
-            self.router.set_view(Arc::clone(view));
-            // The pointers to distant members change often, and no key moves with them.
-            if view.own != self.view.own {
-                self.gateway.handle_view(self.now);
-                self.ring_changed_at = self.now.mono;
-            }
-            self.owner.handle_view(view, self.now);
-            self.view = Arc::clone(view);
-        }
     }
 }
 

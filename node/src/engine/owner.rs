@@ -2,10 +2,9 @@
 //! version, and holds answers back until enough disks have the write.
 //!
 //! Each core has one owner, which holds the core's shard and looks after its copies on other hosts.
-//! After any call that takes `&mut self`, call [`Owner::poll_message`] and [`Owner::poll_answer`]
-//! until they return `None`. At the end of a turn, also call [`Owner::poll_job`] and
-//! [`Owner::poll_timeout`]. The exceptions are [`Owner::read_local`] and `read_here`: they only
-//! count, and must never make an output or change the timeout.
+//! After any call that takes `&mut self`, except the fast reads, which only count, call
+//! [`Owner::poll_message`] and [`Owner::poll_answer`] until they return `None`. At the end of a
+//! turn, also call [`Owner::poll_job`] and [`Owner::poll_timeout`].
 
 mod answers;
 mod clocks;

@@ -17,7 +17,7 @@ use proto::time::Now;
 use super::frames::Sender;
 use super::{Core, TAG_COPIES};
 use crate::engine::gateway::{GatewayOutput, Wanted};
-use crate::engine::mail::{Mail, Parcel};
+use crate::engine::mail::{Mail, Parcel, SharedView};
 use crate::engine::operators::OperatorsOutput;
 use crate::engine::output::Output;
 use crate::engine::replica::ReplicaOutput;
@@ -319,6 +319,20 @@ impl Core {
             self.take_view(&view);
         }
         has_moved
+    }
+
+    /// Takes over a new routing view, unless it is older than the present one.
+    fn take_view(&mut self, view: &SharedView) {
+        if view.epoch >= self.view.epoch {
+            self.router.set_view(Arc::clone(view));
+            // The pointers to distant members change often, and no key moves with them.
+            if view.own != self.view.own {
+                self.gateway.handle_view(self.now);
+                self.ring_changed_at = self.now.mono;
+            }
+            self.owner.handle_view(view, self.now);
+            self.view = Arc::clone(view);
+        }
     }
 
     fn drain_router(&mut self) -> bool {

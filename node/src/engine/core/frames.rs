@@ -4,7 +4,9 @@
 use proto::chord::Misbehaviour;
 use proto::codec::{self, kind};
 use proto::frame::{Frame, Header, RELAYED};
-use proto::message::{Answer, Failed, FailureCode, Message, ReplyTo, Request, RequestId, Role};
+use proto::message::{
+    Answer, Failed, FailureCode, Message, ReplyTo, Request, RequestId, Role, Summary,
+};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
@@ -13,6 +15,7 @@ use thiserror::Error;
 use super::{Core, TAG_COPIES, TAG_CRAWL, TAG_OPERATION, TAG_RING, TAG_ROUTER};
 use crate::engine::mail::Mail;
 use crate::engine::request::Asker;
+use crate::engine::shard::Phase;
 use crate::engine::store::{Probe, to_warm};
 use crate::engine::way;
 
@@ -281,6 +284,32 @@ impl Core {
             }
         }
         Ok(())
+    }
+
+    /// The state and the load of this core: its part in the summary of the node.
+    #[must_use]
+    pub fn summary(&self) -> Summary {
+        let (copies, counters) = (self.copies_report(), self.counters());
+        let memory = self.shard().memory();
+        let refuses_writes = match self.shard().phase() {
+            Phase::Open(log) => log.lasting_refusal().is_some(),
+            Phase::Memory => false,
+            Phase::Recovering(_) | Phase::Failed(_) => true,
+        };
+        Summary {
+            cores: self.config.cores,
+            zone: self.config.copies.zone,
+            refuses_writes,
+            slots_served: copies.served,
+            slots_unserved: copies.unserved,
+            slots_lacking: copies.incomplete(),
+            records: memory.records,
+            store_bytes: memory.bytes_used,
+            records_sent: counters.copied_records,
+            bytes_sent: counters.copied_bytes,
+            clock_skew_ms: self.clock_skew_ms(),
+            requests: counters.latencies.requests().counts(),
+        }
     }
 
     /// Tells all cores that a host is about to leave the ring.
