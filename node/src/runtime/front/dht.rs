@@ -4,7 +4,7 @@
 //! connection's output. All other requests go through the core, which returns the answer with the
 //! request's ticket.
 
-use proto::dht_api::{self, Parse, Request};
+use proto::dht_api::{self, Parse, Request, Violation};
 use proto::key::Key;
 use proto::message;
 use proto::time::Now;
@@ -72,10 +72,7 @@ impl ApiConnection {
             ahead.look(core, rest, |_, bytes| dht_api::peek(bytes));
             let (request, length) = match dht_api::parse(rest) {
                 Parse::NeedMore => break Served::All,
-                Parse::Violation(reason) => {
-                    tracing::debug!(%reason, "a DHT API client broke the protocol");
-                    break Served::Violation;
-                }
+                Parse::Violation(reason) => break violated(reason),
                 Parse::Message { message, consumed } => (message, consumed),
             };
             if *work >= SLICE_WORK {
@@ -212,6 +209,12 @@ impl ApiConnection {
         })
         .ticket()
     }
+}
+
+#[cold]
+fn violated(reason: Violation) -> Served {
+    tracing::debug!(%reason, "a DHT API client broke the protocol");
+    Served::Violation
 }
 
 /// Writes the answer to a GET that has found a value. The DHT API has no messages for empty values

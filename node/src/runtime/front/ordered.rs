@@ -413,8 +413,8 @@ impl ApiQueue {
         self.has_output() && self.near == 0
     }
 
-    /// Offers the output to `send`, if its buffer is small and no further answer is expected. `send`
-    /// returns the number of bytes that it has sent.
+    /// Offers the output to `send`, if its buffer is small and no further answer is expected.
+    /// `send` returns the number of bytes that it has sent.
     pub(crate) fn offer_output(&mut self, send: impl FnOnce(&[u8]) -> usize) {
         let is_small = self.has_output() && self.output.capacity() <= OUTPUT_BYTES_KEPT;
         // The writer has to see the end of a connection.
