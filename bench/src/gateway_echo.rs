@@ -11,19 +11,17 @@ use std::convert::Infallible;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream as StdStream};
 
-use harness::certs::{Authority, Pems, Subject};
+use harness::certs::Pems;
 use monoio::io::AsyncReadRent as _;
 use monoio::net::TcpStream;
-use proto::link::LinkPems;
-use proto::peer::NodeName;
 use rustls::{ClientConnection, Connection, ServerConnection};
 
 use crate::echo::{self, TURN_BYTES};
 
 /// Serves the connections of `listener`, one after another, until the process is stopped. With
 /// `far` it is the near end and connects to that address, otherwise it is the far end.
-pub fn serve(listener: &TcpListener, pems: &LinkPems, far: Option<SocketAddr>) -> io::Result<()> {
-    let (client, server) = proto::tls::configs(pems).map_err(io::Error::other)?;
+pub fn serve(listener: &TcpListener, pems: &Pems, far: Option<SocketAddr>) -> io::Result<()> {
+    let (client, server) = pems.tls()?;
     echo::run(async {
         loop {
             let socket = Socket::new(listener.accept()?.0)?;
@@ -40,13 +38,6 @@ pub fn serve(listener: &TcpListener, pems: &LinkPems, far: Option<SocketAddr>) -
             }
         }
     })
-}
-
-/// Makes an identity for both ends, with an authority of its own.
-#[must_use]
-pub fn identity() -> Pems {
-    let name = NodeName::parse("127.0.0.1:1").expect("a valid name");
-    Authority::create("echo").issue(&Subject::node("echo", &name))
 }
 
 /// The near end. It runs until one of its connections ends.
@@ -155,7 +146,7 @@ mod tests {
 
     use super::*;
 
-    fn start(pems: &LinkPems, far: Option<SocketAddr>) -> SocketAddr {
+    fn start(pems: &Pems, far: Option<SocketAddr>) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let (address, pems) = (listener.local_addr().unwrap(), pems.clone());
         thread::spawn(move || serve(&listener, &pems, far));
@@ -163,7 +154,7 @@ mod tests {
     }
 
     /// Sends bytes through a near and a far end, and returns those that come back.
-    fn echoed(near: &LinkPems, far: &LinkPems, bytes: &[u8]) -> Vec<u8> {
+    fn echoed(near: &Pems, far: &Pems, bytes: &[u8]) -> Vec<u8> {
         let mut client = StdStream::connect(start(near, Some(start(far, None)))).unwrap();
         client
             .set_read_timeout(Some(Duration::from_secs(30)))
@@ -179,7 +170,7 @@ mod tests {
 
     #[test]
     fn bytes_come_back_only_from_a_far_end_with_the_same_authority() {
-        let [own, other] = [(); 2].map(|()| identity().for_link());
+        let [own, other] = [(); 2].map(|()| Pems::of_lone_node());
         let bytes: Vec<u8> = (0..20_000).map(|number| (number % 251) as u8).collect();
         assert_eq!(echoed(&own, &own, &bytes), bytes);
         assert_eq!(echoed(&own, &other, b"hello"), b"");

@@ -286,7 +286,7 @@ fn play(part: Part) -> Result<()> {
 }
 
 fn serve_gateway_echo(identity: &Path, far: Option<SocketAddr>) -> Result<()> {
-    let pems = Pems::try_read(identity)?.for_link();
+    let pems = Pems::try_read(identity)?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     println!("echo {}", listener.local_addr()?);
     gateway_echo::serve(&listener, &pems, far).context("the echo server failed")

@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use harness::certs::Pems;
 use harness::machine;
 use harness::usage::{self, Cpu, resident_bytes};
 
 use crate::binaries::Binaries;
 use crate::flood;
-use crate::gateway_echo;
 use crate::generator::Language;
 use crate::process::{self, Process, Program};
 use crate::ring::{Ring, RingNode, RingOptions};
@@ -295,7 +295,7 @@ fn start_echo(
 }
 
 fn start_gateway_echo(binaries: &Binaries, folder: &Path, core: Option<usize>) -> Result<Server> {
-    let identity = gateway_echo::identity().write(folder);
+    let identity = Pems::of_lone_node().write(folder);
     let program = Program::new(&binaries.bench).args(["gateway-echo", "--identity"]);
     let program = program.arg(identity).on_core(core);
     let (far, address) = listening(&program, folder, "far")?;

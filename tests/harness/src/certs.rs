@@ -4,6 +4,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use proto::link::LinkPems;
@@ -12,6 +13,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair, KeyUsagePurpose, SanType, date_time_ymd,
 };
+use rustls::{ClientConfig, ServerConfig};
 
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -142,8 +144,19 @@ impl Pems {
         })
     }
 
+    /// The identity of a node on this host, with an authority of its own.
     #[must_use]
-    pub fn for_link(&self) -> LinkPems {
+    pub fn of_lone_node() -> Self {
+        let name = NodeName::parse("127.0.0.1:1").expect("a valid name");
+        Authority::create("lone").issue(&Subject::node("lone", &name))
+    }
+
+    /// The TLS of both sides of a link.
+    pub fn tls(&self) -> io::Result<(Arc<ClientConfig>, Arc<ServerConfig>)> {
+        proto::tls::configs(&self.for_link()).map_err(io::Error::other)
+    }
+
+    pub(crate) fn for_link(&self) -> LinkPems {
         LinkPems {
             key: self.key.clone().into_bytes(),
             cert_chain: self.cert.clone().into_bytes(),
