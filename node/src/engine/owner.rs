@@ -27,6 +27,7 @@ use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
 use proto::version::VersionClock;
 
+pub use self::answers::LocalRead;
 use self::answers::{expiry_ms, given_up, refusal, show};
 use self::clocks::PeerClocks;
 use self::commit_times::CommitTimes;
@@ -119,21 +120,6 @@ pub enum Prepared {
     /// On another core of this node, which has the key's slot.
     Near(Slot),
     /// On another node, or this one cannot tell.
-    Elsewhere(Slot),
-}
-
-/// The result of a read that was tried on this core only.
-#[derive(Debug)]
-pub enum LocalRead<'a> {
-    /// The value.
-    Value(RecordRef<'a>),
-    /// This core has the key's slot and no value.
-    Absent,
-    /// This core has the key's slot, and a write of the key waits for the disk.
-    Pending,
-    /// Another core of this node has the key's slot.
-    Near(Slot),
-    /// Another node has the key's slot, or this one cannot tell.
     Elsewhere(Slot),
 }
 

@@ -1,15 +1,30 @@
 //! The answers of an owner, and the reasons for its refusals.
 
 use proto::message::{Answer, Failed, FailureCode, Route, Stored, Value};
+use proto::slot::Slot;
 use proto::version::Version;
 
-use super::LocalRead;
 use super::waits::Written;
 use crate::engine::request::Terms;
 use crate::engine::shard::WriteError;
 use crate::engine::store::PutError;
 use crate::engine::store::record::{RecordRef, TIME_MS_MAX};
 use crate::engine::wal::log::{AppendError, Dropped};
+
+/// The result of a read that was tried on this core only.
+#[derive(Debug)]
+pub enum LocalRead<'a> {
+    /// The value.
+    Value(RecordRef<'a>),
+    /// This core has the key's slot and no value.
+    Absent,
+    /// This core has the key's slot, and a write of the key waits for the disk.
+    Pending,
+    /// Another core of this node has the key's slot.
+    Near(Slot),
+    /// Another node has the key's slot, or this one cannot tell.
+    Elsewhere(Slot),
+}
 
 impl Written {
     /// The answer to the write, which so many hosts have.
