@@ -33,10 +33,10 @@ pub fn serve(address: SocketAddr, folder: Option<&Path>) -> io::Result<()> {
     })
 }
 
-/// Runs a server on an event loop like that of a node.
-pub(crate) fn run(server: impl Future<Output = io::Result<()>>) -> io::Result<()> {
+/// Runs `work` on an event loop like that of a node, but without timers.
+pub(crate) fn run<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let builder = RuntimeBuilder::<FusionDriver>::new().with_entries(RING_ENTRIES);
-    builder.uring_builder(uring()).build()?.block_on(server)
+    builder.uring_builder(uring()).build()?.block_on(work)
 }
 
 /// The io_uring setup that the programs of this crate share.

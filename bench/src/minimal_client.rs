@@ -13,10 +13,9 @@ use std::time::{Duration, Instant};
 use harness::usage::Cpu;
 use monoio::io::{AsyncReadRent, AsyncWriteRentExt};
 use monoio::net::TcpStream;
-use monoio::{FusionDriver, RuntimeBuilder};
 use serde::{Deserialize, Serialize};
 
-use crate::echo::{RING_ENTRIES, uring};
+use crate::echo;
 
 /// The options of one run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,11 +40,7 @@ pub struct Outcome {
 }
 
 pub fn run(work: Work) -> io::Result<Outcome> {
-    let mut runtime = RuntimeBuilder::<FusionDriver>::new()
-        .with_entries(RING_ENTRIES)
-        .uring_builder(uring())
-        .build()?;
-    runtime.block_on(async {
+    echo::run(async {
         let mut streams = Vec::new();
         for _ in 0..work.connections {
             let stream = TcpStream::connect_addr(work.target).await?;
