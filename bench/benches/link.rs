@@ -8,11 +8,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput};
-use node::ca::{self, CA_CERT_FILE, CERT_FILE, KEY_FILE, Subject};
+use harness::certs::Pems;
+use node::ca::{self, Subject};
 use proto::codec;
 use proto::copy_rules::CopyRules;
 use proto::key::Key;
-use proto::link::{Link, LinkConfig, LinkPems};
+use proto::link::{Link, LinkConfig};
 use proto::message::{Hello, Message, Request, RequestId, Role};
 use proto::peer::{NodeName, RingParams};
 
@@ -107,12 +108,7 @@ fn config(folder: &Path, name: &str) -> Arc<LinkConfig> {
         expires: ca::in_days(1),
     };
     ca::issue(&folder.join("ca"), &subject, &own).unwrap();
-    let read = |file: &str| std::fs::read(own.join(file)).unwrap();
-    let pems = LinkPems {
-        key: read(KEY_FILE),
-        cert_chain: read(CERT_FILE),
-        ca_certs: vec![read(CA_CERT_FILE)],
-    };
+    let pems = Pems::read(&own).for_link();
     let params = RingParams {
         ring: "bench".into(),
         successors: 16,

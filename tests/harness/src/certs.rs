@@ -156,7 +156,8 @@ impl Pems {
         proto::tls::configs(&self.for_link()).map_err(io::Error::other)
     }
 
-    pub(crate) fn for_link(&self) -> LinkPems {
+    #[must_use]
+    pub fn for_link(&self) -> LinkPems {
         LinkPems {
             key: self.key.clone().into_bytes(),
             cert_chain: self.cert.clone().into_bytes(),
