@@ -69,21 +69,21 @@ async fn echo(mut stream: TcpStream, log: Option<Log>) {
 }
 
 /// Bytes that wait for the disk. They are sent back when they are durable.
-struct Waiting {
+pub(crate) struct Waiting {
     bytes: Vec<u8>,
     done: flume::Sender<Vec<u8>>,
 }
 
-type Log = flume::Sender<Waiting>;
+pub(crate) type Log = flume::Sender<Waiting>;
 
 /// Waits until `bytes` are durable, and returns them; `None` if the disk has failed.
-async fn keep(log: &Log, bytes: Vec<u8>) -> Option<Vec<u8>> {
+pub(crate) async fn keep(log: &Log, bytes: Vec<u8>) -> Option<Vec<u8>> {
     let (done, kept) = flume::bounded(1);
     log.send(Waiting { bytes, done }).ok()?;
     kept.recv_async().await.ok()
 }
 
-fn start_log(folder: &Path) -> io::Result<Log> {
+pub(crate) fn start_log(folder: &Path) -> io::Result<Log> {
     let (log, queue) = flume::unbounded();
     let segments = Rc::new(Segments::open(folder)?);
     for _ in 0..IN_FLIGHT {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use bench::disk::{self, DiskWork};
 use bench::flood::{self, Flood};
+use bench::gateway_echo::End;
 use bench::minimal_client::{self, Work};
 use bench::result::ResultFile;
 use bench::run::{self, RunOptions};
@@ -93,14 +94,20 @@ enum Part {
         #[arg(long)]
         folder: Option<PathBuf>,
     },
-    /// Run one end of an echo server of two processes, the floor of a request through a gateway
+    /// Run one process of an echo server of several, the floor of a request through a gateway
     GatewayEcho {
-        /// Folder with a node's identity, for the TLS between the two ends
+        /// Folder with a node's identity, for the TLS between the processes
         #[arg(long)]
         identity: PathBuf,
-        /// Address of the far end; without it, this is the far end
-        #[arg(long)]
+        /// Address of the far end; without it, this is a far end
+        #[arg(long, conflicts_with_all = ["folder", "follower"])]
         far: Option<SocketAddr>,
+        /// Write everything durably to this folder before it is sent back
+        #[arg(long)]
+        folder: Option<PathBuf>,
+        /// Address of another far end that gets a copy; one of these has to send it back first
+        #[arg(long)]
+        follower: Vec<SocketAddr>,
     },
     /// Write batches durably to the disk and do nothing else, to measure the disk's own limit
     Disk {
@@ -230,7 +237,15 @@ fn play(part: Part) -> Result<()> {
             let address = (Ipv4Addr::LOCALHOST, port).into();
             echo::serve(address, folder.as_deref()).context("the echo server failed")?;
         }
-        Part::GatewayEcho { identity, far } => serve_gateway_echo(&identity, far)?,
+        Part::GatewayEcho {
+            identity,
+            far,
+            folder,
+            follower: followers,
+        } => {
+            let end = far.map_or(End::Far { folder, followers }, |far| End::Near { far });
+            serve_gateway_echo(&identity, &end)?;
+        }
         Part::Disk {
             folder,
             batch_records,
@@ -285,11 +300,11 @@ fn play(part: Part) -> Result<()> {
     Ok(())
 }
 
-fn serve_gateway_echo(identity: &Path, far: Option<SocketAddr>) -> Result<()> {
+fn serve_gateway_echo(identity: &Path, end: &End) -> Result<()> {
     let pems = Pems::try_read(identity)?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     println!("echo {}", listener.local_addr()?);
-    gateway_echo::serve(&listener, &pems, far).context("the echo server failed")
+    gateway_echo::serve(&listener, &pems, end).context("the echo server failed")
 }
 
 /// The error and its causes in one line, without causes that an error already quotes.

@@ -18,6 +18,8 @@
 //!                                # (left out if they are not installed); the floors
 //!                                # `durable_echo` (writes to the disk first) and `gateway_echo`
 //!                                # (two processes, for one connection)
+//! copies = 0                     # gateway_echo: so many processes write to the disk; each but the
+//!                                # first is one more process
 //! settings = { fsync = "never" } # ring: `--set key=value`; redis and memcached: `--key value`
 //! nodes = 1                      # only for a ring, like all following fields
 //! build = "../old/target/release" # folder with another `chordite`; left out: this build
@@ -115,6 +117,9 @@ pub struct Scenario {
 pub struct Subject {
     pub name: String,
     pub kind: SubjectKind,
+    /// For a gateway echo: the number of its processes that write to the disk.
+    #[serde(default)]
+    pub copies: u8,
     /// For a ring: folder with the programs of another build.
     pub build: Option<PathBuf>,
     /// Number of nodes of a ring.
@@ -148,7 +153,7 @@ pub enum SubjectKind {
     /// The same, but it writes everything to the disk before it answers: the floor of durable
     /// writes.
     DurableEcho,
-    /// An echo server of two processes with TLS between them: the floor of a request through a
+    /// An echo server of several processes with TLS between them: the floor of a request through a
     /// gateway. It serves one connection at a time.
     GatewayEcho,
     /// A ring of nodes.

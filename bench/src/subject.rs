@@ -73,7 +73,7 @@ impl Running {
             SubjectKind::Echo | SubjectKind::DurableEcho => {
                 start_echo(binaries, folder, subject.kind, core)?
             }
-            SubjectKind::GatewayEcho => start_gateway_echo(binaries, folder, core)?,
+            SubjectKind::GatewayEcho => start_gateway_echo(binaries, folder, subject.copies, core)?,
             SubjectKind::Ring => match &subject.build {
                 None => Server::Ring(start_ring(binaries, folder, subject, core)?),
                 Some(build) => {
@@ -110,7 +110,11 @@ impl Running {
                 format!("echo server that writes to the disk first, {}", kept())
             }
             Server::Echo { .. } if subject.kind == SubjectKind::GatewayEcho => {
-                "echo server of two processes, with mutual TLS between them".to_owned()
+                let about = "echo server behind a gateway, with mutual TLS between them";
+                match subject.copies {
+                    0 => about.to_owned(),
+                    copies => format!("{about}, copies {copies}, {}", kept()),
+                }
             }
             Server::Echo { .. } => "echo server".to_owned(),
             Server::Disk(_) => format!("bench disk, {}", kept()),
@@ -294,13 +298,33 @@ fn start_echo(
     Ok(Server::Echo { processes, address })
 }
 
-fn start_gateway_echo(binaries: &Binaries, folder: &Path, core: Option<usize>) -> Result<Server> {
+fn start_gateway_echo(
+    binaries: &Binaries,
+    folder: &Path,
+    copies: u8,
+    core: Option<usize>,
+) -> Result<Server> {
     let identity = Pems::of_lone_node().write(folder);
-    let program = Program::new(&binaries.bench).args(["gateway-echo", "--identity"]);
-    let program = program.arg(identity).on_core(core);
-    let (far, address) = listening(&program, folder, "far")?;
-    let (near, address) = listening(&program.arg("--far").arg(address), folder, "near")?;
-    let processes = vec![near, far];
+    let program = || {
+        let program = Program::new(&binaries.bench).args(["gateway-echo", "--identity"]);
+        program.arg(&identity).on_core(core)
+    };
+    let writer = |name: &str| program().arg("--folder").arg(folder.join(name));
+    let mut far = if copies == 0 {
+        program()
+    } else {
+        writer("far")
+    };
+    let mut processes = Vec::new();
+    for number in 1..copies {
+        let name = format!("follower-{number}");
+        let (follower, address) = listening(&writer(&name), folder, &name)?;
+        processes.push(follower);
+        far = far.arg("--follower").arg(address);
+    }
+    let (far, address) = listening(&far, folder, "far")?;
+    let (near, address) = listening(&program().arg("--far").arg(address), folder, "near")?;
+    processes.extend([near, far]);
     Ok(Server::Echo { processes, address })
 }
 
