@@ -52,6 +52,10 @@ enum Command {
         /// Length of a turn in seconds, instead of the scenario's own
         #[arg(long)]
         seconds: Option<f64>,
+        /// Measure the `chordite` in this folder, such as `target/tuned`, instead of the one beside
+        /// bench
+        #[arg(long, value_name = "DIR")]
+        build: Option<PathBuf>,
         /// Compare with another build: the folder of its `chordite`, such as `target/release` of
         /// another checkout
         ///
@@ -192,6 +196,7 @@ fn carry_out(command: Command) -> Result<()> {
             raw,
             rounds,
             seconds,
+            build,
             beside,
         } => {
             let options = RunOptions {
@@ -199,6 +204,7 @@ fn carry_out(command: Command) -> Result<()> {
                 raw,
                 rounds,
                 seconds,
+                build,
                 beside,
                 command: own_command(),
             };

@@ -36,6 +36,8 @@ pub struct RunOptions {
     pub rounds: Option<u32>,
     /// Replaces the scenario's length of a turn.
     pub seconds: Option<f64>,
+    /// Folder of the `chordite` that rings run unless they name their own; `None`: this build.
+    pub build: Option<PathBuf>,
     /// Folder of another build that every ring is compared with.
     pub beside: Option<PathBuf>,
     /// The command line, copied into the result.
@@ -50,6 +52,9 @@ pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf
     scenario.seconds = options.seconds.unwrap_or(scenario.seconds);
     if let Some(build) = &options.beside {
         scenario.put_beside(build);
+    }
+    for subject in &mut scenario.subject {
+        subject.build = subject.build.take().or_else(|| options.build.clone());
     }
     let binaries = Binaries::ready()?;
     let revision = Revision::of(workspace_dir());

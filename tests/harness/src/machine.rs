@@ -107,17 +107,17 @@ impl Revision {
     }
 }
 
-/// Describes another build: its folder and, if cargo built it there, the revision of the sources
-/// around the folder.
+/// Describes another build: its folder and, if that is in cargo's `target`, the revision of the
+/// sources around it.
 #[must_use]
 pub fn origin(build: &Path) -> String {
-    let build = fs::canonicalize(build).unwrap_or_else(|_| build.to_owned());
-    match build.parent() {
-        Some(target) if target.ends_with("target") && build.ends_with("release") => {
+    let whole = fs::canonicalize(build).unwrap_or_else(|_| build.to_owned());
+    match whole.parent().filter(|target| target.ends_with("target")) {
+        Some(target) => {
             let revision = Revision::of(target.parent().unwrap_or(target));
             format!("{} in {}", revision.line(), build.display())
         }
-        _ => build.display().to_string(),
+        None => build.display().to_string(),
     }
 }
 
