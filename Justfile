@@ -72,6 +72,14 @@ fuzz target="recovery" seconds="600":
 bench scenario="default":
     cargo run --release --bin bench -- run {{scenario}}
 
+# The fastest chordite, into target/tuned (needs llvm-profdata)
+tuned:
+    deploy/build-tuned
+
+# The same as `just bench`, with that program (--rounds, --seconds)
+bench-tuned scenario="default" *options: tuned
+    cargo run --release --bin bench -- run {{scenario}} --build target/tuned {{options}}
+
 # Compare with another build, the folder of its `chordite`, in alternating turns
 bench-beside build scenario="floor":
     cargo run --release --bin bench -- run {{scenario}} --beside {{build}}

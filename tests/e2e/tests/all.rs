@@ -64,4 +64,5 @@ mod source;
 mod targets;
 mod tidy;
 mod top;
+mod tuned_build;
 mod wal_tools;
