@@ -209,6 +209,7 @@ mod tests {
                 commit: "0123456789".to_owned(),
                 modified: true,
             },
+            build: None,
             machine: Machine::here(),
             measurements: rounds.measurements(),
             goals: vec![rounds.judge(&goal)],

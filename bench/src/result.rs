@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use harness::machine::{Machine, Revision};
 use serde::{Deserialize, Serialize};
@@ -31,6 +31,9 @@ pub struct ResultFile {
     pub started: String,
     /// Revision of the sources.
     pub revision: Revision,
+    /// Folder of the measured `chordite`; `None` for the plain build of that revision.
+    #[serde(default)]
+    pub build: Option<PathBuf>,
     pub machine: Machine,
     /// Every measure of every cell.
     pub measurements: Vec<Measurement>,
@@ -322,6 +325,7 @@ mod tests {
             command: "bench run floor".to_owned(),
             started: "2026-01-02T00:00:00Z".to_owned(),
             revision,
+            build: None,
             machine: Machine::here(),
             measurements: rounds().measurements(),
             goals: vec![

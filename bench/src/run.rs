@@ -85,6 +85,7 @@ pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf
         command: options.command.clone(),
         started: started.format(&Rfc3339)?,
         revision,
+        build: options.build.clone(),
         machine: Machine::here(),
         measurements: rounds.measurements(),
         goals: rounds.outcomes(&scenario),

@@ -49,6 +49,7 @@ pub fn run(out: Option<&Path>, command: String) -> Result<PathBuf> {
         command,
         started: started.format(&Rfc3339)?,
         revision,
+        build: None,
         machine: Machine::here(),
         measurements: rounds.measurements(),
         goals: Vec::new(),

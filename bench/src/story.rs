@@ -28,6 +28,7 @@ struct Told {
     unit: String,
     /// The folder of the run that measured it.
     folder: String,
+    build: String,
 }
 
 /// Writes the page and its plot into `results`, the folder of all results.
@@ -67,6 +68,7 @@ fn read(results: &Path) -> Result<Vec<Tale>> {
     let mut runs: Vec<_> = runs.collect();
     runs.sort_by(|(_, a), (_, b)| a.started.cmp(&b.started));
     for (folder, result) in runs {
+        let build = result.build.unwrap_or_else(|| "plain".into());
         for GoalOutcome {
             name,
             of,
@@ -81,6 +83,7 @@ fn read(results: &Path) -> Result<Vec<Tale>> {
                     median: value.median,
                     unit,
                     folder: folder.clone(),
+                    build: build.display().to_string(),
                 });
             }
         }
@@ -121,7 +124,7 @@ impl Tale {
 
 fn page(tales: &[Tale]) -> String {
     let mut table = Table::new(&[
-        "goal", "scenario", "wanted", "latest", "verdict", "trend", "run",
+        "goal", "scenario", "wanted", "latest", "verdict", "trend", "build", "run",
     ]);
     for tale in tales {
         let latest = tale.latest();
@@ -132,6 +135,7 @@ fn page(tales: &[Tale]) -> String {
             format!("{} {}", figure(latest.median), latest.unit),
             tale.verdict().to_string(),
             tale.trend(),
+            latest.build.clone(),
             format!("[{0}]({0}/README.md)", latest.folder),
         ]);
     }
@@ -171,6 +175,7 @@ mod tests {
             median: *median,
             unit: "×".into(),
             folder: "run".into(),
+            build: "plain".into(),
         };
         Tale {
             scenario: "floor".into(),

@@ -107,17 +107,17 @@ impl Revision {
     }
 }
 
-/// Describes another build: its folder and, if that is in cargo's `target`, the revision of the
-/// sources around it.
+/// Describes another build: its folder and, if cargo built it there, the revision of the sources
+/// around the folder.
 #[must_use]
 pub fn origin(build: &Path) -> String {
     let whole = fs::canonicalize(build).unwrap_or_else(|_| build.to_owned());
-    match whole.parent().filter(|target| target.ends_with("target")) {
-        Some(target) => {
+    match whole.parent() {
+        Some(target) if target.ends_with("target") && whole.ends_with("release") => {
             let revision = Revision::of(target.parent().unwrap_or(target));
             format!("{} in {}", revision.line(), build.display())
         }
-        None => build.display().to_string(),
+        _ => build.display().to_string(),
     }
 }
 
