@@ -17,12 +17,12 @@
 //!                                # (the disk's own limit, bench disk), `redis` and `memcached`
 //!                                # (left out if they are not installed); the floors
 //!                                # `durable_echo` (writes to the disk first) and `gateway_echo`
-//!                                # (two processes, for one connection)
-//! copies = 0                     # gateway_echo: so many processes write to the disk; each but the
-//!                                # first is one more process
+//!                                # (several processes, for one connection)
+//! copies = 0                     # gateway_echo: its far end and `copies` − 1 followers write to
+//!                                # the disk; 0: nothing is written
 //! settings = { fsync = "never" } # ring: `--set key=value`; redis and memcached: `--key value`
 //! nodes = 1                      # only for a ring, like all following fields
-//! build = "../old/target/release" # folder with another `chordite`; left out: this build
+//! build = "../old/target/release" # folder with another `chordite` than the run's
 //! shards = 1                     # 0: the node's own default
 //! apart = false                  # true: each node is alone in a ring of its own
 //! fresh = false                  # true: a new ring for every turn instead of one for all rounds
@@ -264,6 +264,10 @@ impl Scenario {
     fn check(&self) -> Result<(), ScenarioError> {
         let subjects = distinct("subject", self.subject.iter().map(|subject| &subject.name))?;
         let loads = distinct("load", self.load.iter().map(|load| &load.name))?;
+        let is_misplaced = |it: &&Subject| it.copies > 0 && it.kind != SubjectKind::GatewayEcho;
+        if let Some(subject) = self.subject.iter().find(is_misplaced) {
+            return Err(ScenarioError::Copies(subject.name.clone()));
+        }
         for load in &self.load {
             for subject in &load.subjects {
                 known("subject", subject, &subjects)?;
@@ -341,6 +345,8 @@ pub enum ScenarioError {
     },
     #[error("`{subject}` cannot take a turn at `{load}`")]
     Misfit { subject: String, load: String },
+    #[error("`{0}` has copies, but is no gateway_echo; a ring takes the setting replication")]
+    Copies(String),
     #[error("goal `{0}` has both at_most and at_least")]
     TwoBounds(String),
 }
@@ -441,6 +447,16 @@ mod tests {
             let error = disk(wrong).unwrap_err().to_string();
             assert_eq!(error, "`disk` cannot take a turn at `raw`", "{wrong}");
         }
+    }
+
+    #[test]
+    fn only_a_gateway_echo_has_copies() {
+        let with = |kind: &str| {
+            let subject = format!("[[subject]]\nname = \"x\"\nkind = \"{kind}\"\ncopies = 3");
+            Scenario::parse(&format!("{}\n{subject}", node_only()))
+        };
+        assert!(with("gateway_echo").is_ok());
+        assert!(matches!(with("ring"), Err(ScenarioError::Copies(_))));
     }
 
     fn node_only() -> String {
