@@ -69,7 +69,7 @@ impl SmallProject {
         project.write("src/bin/chordite.rs", CHORDITE);
         project.write("src/bin/bench.rs", BENCH);
         project.write(TRAINING, "1");
-        project.write(SCRIPT, "");
+        fs::create_dir(project.0.join("deploy")).expect("the work folder is writable");
         fs::copy(workspace_dir().join(SCRIPT), project.0.join(SCRIPT)).expect(SCRIPT);
         project
     }
