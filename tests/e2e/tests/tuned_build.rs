@@ -1,5 +1,5 @@
-//! `deploy/build-tuned` in two halves, because all of it takes a quarter of an hour. The script
-//! runs with the real compiler and tools on a small program, and the training runs on real nodes.
+//! `deploy/build-tuned` in two halves, because all of it takes 15 to 30 minutes. The script runs
+//! with the real compiler and tools on a small program, and the training runs on real nodes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
