@@ -55,7 +55,8 @@ fn the_training_runs_on_the_build_that_it_is_given() {
     fs::copy(binaries::chordite(), build.join("chordite")).expect("the work folder is writable");
     let trained = train();
     assert_eq!(trained.code, Some(0), "{}", trained.stderr);
-    assert!(trained.stdout.contains(&format!("build {folder}")));
+    // The comma tells the description of a ring from the command line, which is printed too.
+    assert!(trained.stdout.contains(&format!(", build {folder}")));
 }
 
 /// A package with the script, and with two tiny programs called `chordite` and `bench`.
