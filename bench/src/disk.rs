@@ -18,7 +18,6 @@ use harness::usage::Cpu;
 use loadgen::stats;
 use monoio::buf::IoBuf;
 use monoio::{FusionDriver, RuntimeBuilder};
-use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 
 use crate::echo::{RING_ENTRIES, uring};
@@ -215,15 +214,16 @@ fn files(folder: &Path) -> io::Result<(Vec<File>, bool)> {
             }
         }
         file.sync_all()?;
-        let durable = |flags: OFlags| {
-            let flags = i32::try_from(flags.bits()).unwrap_or_default();
+        // The flag DSYNC of rustix 1.1 is O_SYNC.
+        let durable = |flags: i32| {
             let mut options = OpenOptions::new();
-            options.write(true).custom_flags(flags).open(&path)
+            options.write(true).custom_flags(flags | libc::O_DSYNC);
+            options.open(&path)
         };
-        files.push(match durable(OFlags::DIRECT | OFlags::DSYNC) {
+        files.push(match durable(libc::O_DIRECT) {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
                 is_direct = false;
-                durable(OFlags::DSYNC)?
+                durable(0)?
             }
             opened => opened?,
         });

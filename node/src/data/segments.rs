@@ -276,7 +276,7 @@ impl DiskFolder {
     fn open_file(&mut self, name: FileName, opening: Opening) -> io::Result<File> {
         let mut flags = OFlags::NOFOLLOW;
         if self.is_durable(name) {
-            flags |= OFlags::DSYNC;
+            flags |= DSYNC;
         }
         self.open_path(&self.path_of(Some(name)), opening, flags)
     }
@@ -369,6 +369,10 @@ fn write_zeros(file: &File, zeros: &[u8], offset: u64, bytes: u64) -> io::Result
     }
     Ok(())
 }
+
+/// O_DSYNC. The flag of that name in rustix 1.1 is O_SYNC, with which a write also waits until the
+/// file's timestamps are durable.
+pub const DSYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
 
 /// Files kept open: the segment being written, the next ones being made, and some being read.
 const OPEN_FILES_MAX: usize = 16;
@@ -520,9 +524,7 @@ mod tests {
         // Files in /proc refuse O_DIRECT. This one holds the thread's name and can be written.
         let path = Path::new("/proc/thread-self/comm");
         let mut folder = DiskFolder::new("/proc/thread-self".into(), Access::Durable);
-        folder
-            .open_path(path, Opening::Existing, OFlags::DSYNC)
-            .unwrap();
+        folder.open_path(path, Opening::Existing, DSYNC).unwrap();
         assert!(folder.is_direct_refused());
         let dir = tempfile::tempdir().unwrap();
         folder.path = dir.path().into();
@@ -542,9 +544,18 @@ mod tests {
             run(&mut folder, DiskOp::Create { file }).result.unwrap();
             let open = folder.hand_out(file).unwrap();
             let flags = rustix::fs::fcntl_getfl(&open.file).unwrap();
-            assert_eq!(flags.contains(OFlags::DSYNC), is_durable, "{flags:?}");
+            assert_eq!(flags.contains(DSYNC), is_durable, "{flags:?}");
             assert_eq!(open.is_durable, is_durable);
         }
+    }
+
+    #[test]
+    fn a_durable_write_does_not_wait_for_the_timestamps_of_the_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut folder = DiskFolder::new(dir.path().into(), Access::Durable);
+        let file = folder.file(SEGMENT, Opening::Empty).unwrap();
+        let flags = rustix::fs::fcntl_getfl(file).unwrap().bits().cast_signed();
+        assert_eq!(flags & libc::O_SYNC, libc::O_DSYNC);
     }
 
     #[test]

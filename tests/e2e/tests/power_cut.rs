@@ -21,6 +21,7 @@ use harness::random::Dice;
 use harness::rounds;
 use harness::test_slots::Permit;
 use harness::writer::{Mix, Writer};
+use node::data::segments::DSYNC;
 use rustix::fs::{Mode, OFlags};
 
 #[test]
@@ -153,7 +154,7 @@ fn the_disk_with_a_cache_forgets_what_was_not_flushed() {
         let mut stack = Stack::create(cache);
         let file = stack.path().join("file");
         write(&file, 0, &[1; 2 * BLOCK], OFlags::empty());
-        write(&file, 0, &[2; BLOCK], OFlags::DIRECT | OFlags::DSYNC);
+        write(&file, 0, &[2; BLOCK], OFlags::DIRECT | DSYNC);
         write(&file, BLOCK, &[2; BLOCK], OFlags::DIRECT);
         stack.cut();
         stack.mend();
