@@ -86,10 +86,16 @@ impl<'a> Entry<'a> {
     #[inline]
     #[must_use]
     pub fn decode(bytes: &'a [u8], salt: u64) -> Option<Placed<'a>> {
+        Self::decode_with(bytes, &mut Checksums::new(salt))
+    }
+
+    /// Like [`Entry::decode`], for one of many entries with the same salt.
+    #[inline]
+    pub(super) fn decode_with(bytes: &'a [u8], checksums: &mut Checksums) -> Option<Placed<'a>> {
         let length = length_at(bytes)?;
         let record = bytes.get(..length)?;
         let checksum = u64::from_le_bytes(*record.first_chunk()?);
-        if xxh3_64_with_seed(checked(record)?, salt) != checksum {
+        if checksums.of(checked(record)?) != checksum {
             return None;
         }
         Self::decode_checked(bytes, length)
@@ -222,18 +228,36 @@ fn entry_head([kind, flags]: [u8; 2], length: usize, lsn: Lsn) -> [u8; HEAD_BYTE
 /// Writes the checksums of the entries in `bytes`, whose other fields are complete. That is faster
 /// for many at once: the processor stalls when it hashes bytes that it has just stored.
 pub(super) fn seal_all(mut bytes: &mut [u8], salt: u64) {
-    let mut secret = None;
+    let mut checksums = Checksums::new(salt);
     while let Some(length) = length_at(bytes) {
         let (entry, rest) = bytes.split_at_mut(length.next_multiple_of(ALIGN_BYTES));
         let covered = checked(&entry[..length]).expect("an entry has a head");
-        let checksum = if covered.len() <= SEEDED_BYTES_MAX {
-            xxh3_64_with_seed(covered, salt)
-        } else {
-            let secret = secret.get_or_insert_with(|| const_custom_default_secret(salt));
-            xxh3_64_with_secret(covered, secret)
-        };
+        let checksum = checksums.of(covered);
         entry[..8].copy_from_slice(&checksum.to_le_bytes());
         bytes = rest;
+    }
+}
+
+/// Computes the checksums of entries with the same salt. It derives the secret for long entries
+/// only once.
+#[derive(Clone, Debug)]
+pub(super) struct Checksums {
+    salt: u64,
+    secret: Option<[u8; SECRET_BYTES]>,
+}
+
+impl Checksums {
+    pub(super) const fn new(salt: u64) -> Self {
+        Self { salt, secret: None }
+    }
+
+    #[inline(always)]
+    fn of(&mut self, covered: &[u8]) -> u64 {
+        if covered.len() <= SEEDED_BYTES_MAX {
+            return xxh3_64_with_seed(covered, self.salt);
+        }
+        let derive = || const_custom_default_secret(self.salt);
+        xxh3_64_with_secret(covered, self.secret.get_or_insert_with(derive))
     }
 }
 
@@ -318,6 +342,9 @@ const HEAD_BYTES: usize = 24;
 
 /// XXH3 derives a secret from its seed for each input that is longer than this.
 const SEEDED_BYTES_MAX: usize = 240;
+
+/// The length of the secret that XXH3 derives from a seed.
+const SECRET_BYTES: usize = 192;
 
 const _: () = assert!(RECORD_BYTES == 80 && COMMIT_BYTES == 48);
 

@@ -8,8 +8,8 @@ use proto::planted::{self, Bug};
 
 use super::buffer::BLOCK_BYTES;
 use super::entry::{
-    ALIGN_BYTES, COMMIT_BYTES, DROPPED_SLOT_BYTES, ENTRY_BYTES_MAX, Entry, FLAGS_MAX, KIND_COMMIT,
-    KIND_DROPPED_SLOT, KIND_RECORD, Placed, RECORD_BYTES,
+    ALIGN_BYTES, COMMIT_BYTES, Checksums, DROPPED_SLOT_BYTES, ENTRY_BYTES_MAX, Entry, FLAGS_MAX,
+    KIND_COMMIT, KIND_DROPPED_SLOT, KIND_RECORD, Placed, RECORD_BYTES,
 };
 use super::names::Lsn;
 
@@ -19,7 +19,7 @@ use super::names::Lsn;
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     bytes: &'a [u8],
-    salt: u64,
+    checksums: Checksums,
     at: usize,
     /// The end of the current batch; `None` between batches, and in a batch whose commit record is
     /// damaged.
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
     pub fn new(bytes: &'a [u8], salt: u64) -> Self {
         Self {
             bytes,
-            salt,
+            checksums: Checksums::new(salt),
             at: BLOCK_BYTES.min(bytes.len()),
             batch_end: None,
             last: Lsn(0),
@@ -98,7 +98,7 @@ impl<'a> Reader<'a> {
     fn take(&mut self) -> Option<Piece<'a>> {
         let until = self.batch_end.unwrap_or(self.bytes.len());
         let rest = self.bytes.get(self.at..until)?;
-        let placed = Entry::decode(rest, self.salt)?;
+        let placed = Entry::decode_with(rest, &mut self.checksums)?;
         let next = self.at.checked_add(placed.bytes)?;
         if let Entry::Commit(commit) = placed.entry {
             if self.batch_end.is_some() {
@@ -162,7 +162,11 @@ impl<'a> Reader<'a> {
     fn end(&mut self) -> Piece<'a> {
         self.is_done = true;
         let rest = self.bytes.get(self.at..).unwrap_or(&[]);
-        let filled = rest.iter().rposition(|byte| *byte != 0);
+        // Most of the rest is zeros, and whole blocks of them are skipped much faster than bytes.
+        let zeros = rest.rchunks(BLOCK_BYTES).take_while(|block| is_zero(block));
+        let zero_bytes: usize = zeros.map(<[u8]>::len).sum();
+        let mut before = rest.iter().take(rest.len().saturating_sub(zero_bytes));
+        let filled = before.rposition(|byte| *byte != 0);
         let filled = filled.map_or(0, |last| last.saturating_add(1));
         Piece::End(End {
             offset: as_offset(self.at),
@@ -217,8 +221,8 @@ impl<'a> Reader<'a> {
         fits && lsn > self.last.0
     }
 
-    fn is_record(&self, at: usize, rest: &[u8]) -> bool {
-        match Entry::decode(rest, self.salt).map(|placed| placed.entry) {
+    fn is_record(&mut self, at: usize, rest: &[u8]) -> bool {
+        match Entry::decode_with(rest, &mut self.checksums).map(|placed| placed.entry) {
             Some(Entry::Commit(commit)) => batch_end(at, commit.batch_bytes).is_some(),
             Some(_) => true,
             None => false,
