@@ -81,6 +81,8 @@ pub struct Store {
     payload_bytes: u64,
     /// Entries of the index that are reserved for writes in flight.
     promised_entries: u64,
+    /// The records that the index was sized for in advance; 0 once it fits those that it has.
+    expected: u64,
     /// How often a record has left its place in the slab. Each time, older handles may be wrong.
     moves: u32,
 }
@@ -226,6 +228,7 @@ impl Store {
             dropped_tombstones: 0,
             payload_bytes: 0,
             promised_entries: 0,
+            expected: 0,
             moves: 0,
         }
     }
@@ -308,6 +311,11 @@ impl Store {
         origin: Origin,
         now: Now,
     ) -> Result<PutOutcome, PutError> {
+        // Near the cap, an index that is too large must not take the memory of a record.
+        let bytes_after = || self.bytes_used() + record.body_bytes() as u64;
+        if self.expected > 0 && bytes_after() > self.memory_max / 8 * 7 {
+            self.shrink_to_fit();
+        }
         if record.value.is_none() {
             return Ok(self.bury(record, origin, now));
         }

@@ -245,6 +245,9 @@ impl Shard {
             return;
         };
         let (store, stamp, memory_max) = (&mut self.store, &mut self.stamp, reading.memory_max);
+        if let Some(records) = reading.recovery.poll_estimate() {
+            store.expect_records(records);
+        }
         reading
             .recovery
             .handle_disk_grouped(done, |segment, entries| {
@@ -263,6 +266,7 @@ impl Shard {
             return;
         };
         self.recovered = Some(reading.recovery.report().clone());
+        self.store.shrink_to_fit();
         self.store.set_memory_max(reading.memory_max);
         self.backing = match outcome {
             Ok(start) => {

@@ -218,6 +218,33 @@ fn a_restart_brings_back_values_and_tombstones() {
 }
 
 #[test]
+fn a_recovery_prepares_for_all_records_of_the_log_and_frees_what_they_do_not_need() {
+    let (mut disk, now) = (MemoryDisk::default(), Now::at_ms(1_000));
+    let (mut config, mut log) = (CONFIG, LOG);
+    (config.memory_max, log.space_percent) = (64 << 20, u32::MAX);
+    let mut writer = Shard::with_log(config, log, &[]);
+    for write in 0..20_000 {
+        if write % 100 == 0 {
+            run(&mut writer, &mut disk, now);
+        }
+        let record = value(write as u8, version(1_000, write), 0);
+        writer.apply(&record, None, now).unwrap();
+    }
+    run(&mut writer, &mut disk, now);
+    let (mut shard, mut most) = (Shard::with_log(config, log, &disk.files()), 0);
+    while let Some(job) = shard.poll_job(now) {
+        shard.handle_disk(disk.carry_out(job), now);
+        most = most.max(shard.store.bytes_used());
+    }
+    let (used, needed) = (shard.store.bytes_used(), writer.store.bytes_used());
+    assert!(most > needed + 100_000, "{most} {needed}");
+    assert_eq!(used, needed);
+    for tag in 0..=u8::MAX {
+        assert_eq!(read(&shard, tag, 1_000), read(&writer, tag, 1_000));
+    }
+}
+
+#[test]
 fn a_dropped_slot_takes_the_records_before_it_away_and_none_after_it() {
     let in_slot = |slot: u8, tag: u8| {
         let mut bytes = [tag; 32];

@@ -6,12 +6,13 @@ use proto::slot::Slot;
 use proto::time::Now;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::index::Index;
 use super::promise::Before;
 use super::record::{
     HEAD_BYTES, Record, SLOT_LINKS, WHEEL_LINKS, forgotten_at, is_forgotten, keeps_bucket,
     renew_record,
 };
-use super::slab::{Handle, Slab};
+use super::slab::{Handle, Slab, SlabCursor};
 use super::wheel::Wheel;
 use super::{Newest, Origin, Probe, PutError, PutOutcome, Store, check_length};
 
@@ -24,6 +25,28 @@ pub(crate) struct Place {
 }
 
 impl Store {
+    /// Sizes the index of an empty store for about `records`, so that it need not hash their keys
+    /// again while it grows. Call [`Store::shrink_to_fit`] after the last one.
+    pub(crate) fn expect_records(&mut self, records: u64) {
+        assert_eq!(self.values + self.tombstones, 0, "the store is empty");
+        self.expected = records.min(self.memory_max / CAP_BYTES_PER_EXPECTED);
+        self.index = Index::with_capacity(self.expected);
+    }
+
+    /// Builds a smaller index if far fewer records have come than were expected.
+    pub(crate) fn shrink_to_fit(&mut self) {
+        let records = self.values + self.tombstones;
+        if Index::depth_for(std::mem::take(&mut self.expected)) <= Index::depth_for(records) {
+            return;
+        }
+        self.index = Index::with_capacity(records);
+        let hash_of = hash_of(&self.slab, self.seed);
+        let (mut cursor, mut looks) = (SlabCursor::default(), u64::MAX);
+        while let Some(Handle(handle)) = self.slab.seek(&mut cursor, &mut looks, |_| true) {
+            self.index.insert(hash_of(handle), handle, &hash_of);
+        }
+    }
+
     /// Finds the place of a key.
     #[inline(always)]
     pub(crate) fn place(&self, probe: Probe, key: &Key) -> Place {
@@ -394,6 +417,10 @@ fn hash_of(slab: &Slab, seed: u64) -> impl Fn(u32) -> u64 {
 fn payload_bytes(value: Option<&[u8]>) -> u64 {
     (KEY_BYTES + value.map_or(0, <[u8]>::len)) as u64
 }
+
+/// A store expects at most one record for this many bytes of its cap. An index for these takes less
+/// than a tenth of the cap.
+const CAP_BYTES_PER_EXPECTED: u64 = 128;
 
 /// Memory of a tombstone: its head and its part of the index.
 const TOMBSTONE_BYTES: u64 = HEAD_BYTES as u64 + 16;

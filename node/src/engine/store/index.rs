@@ -31,18 +31,30 @@ pub(crate) struct Index {
 
 impl Index {
     pub(crate) fn new() -> Self {
+        Self::with_capacity(0)
+    }
+
+    /// An index that takes about `entries` with few splits. It is no larger than one that has grown
+    /// to that number.
+    pub(crate) fn with_capacity(entries: u64) -> Self {
+        let depth = Self::depth_for(entries);
         let mut at_depth = [0; DEPTH_MAX as usize + 1];
-        at_depth[DEPTH_MIN as usize] = 1 << DEPTH_MIN;
-        let segment = || Segment::new(DEPTH_MIN);
+        at_depth[depth as usize] = 1 << depth;
         Self {
-            directory: (0..1 << DEPTH_MIN).collect(),
-            depth: DEPTH_MIN,
-            segments: (0..1 << DEPTH_MIN).map(|_| segment()).collect(),
+            directory: (0..1 << depth).collect(),
+            depth,
+            segments: (0..1 << depth).map(|_| Segment::new(depth)).collect(),
             vacant: NONE,
-            live: 1 << DEPTH_MIN,
+            live: 1 << depth,
             at_depth,
             moving: Vec::with_capacity(SEGMENT_ENTRIES),
         }
+    }
+
+    /// The bits of the hash that an index with this capacity uses.
+    pub(crate) fn depth_for(entries: u64) -> u32 {
+        let segments = entries.div_ceil(ALL_SPLIT_AT).next_power_of_two();
+        segments.ilog2().clamp(DEPTH_MIN, DEPTH_MAX)
     }
 
     /// The handle stored under `hash` that `is_it` accepts.
@@ -271,6 +283,10 @@ const NONE: u32 = u32::MAX;
 /// bytes a record.
 const SPLIT_AT: u16 = 640;
 
+/// When the segments of a growing index have had this many entries on average, nearly all of them
+/// are split.
+const ALL_SPLIT_AT: u64 = 730;
+
 /// Fewest insertions between two splits of a segment. A split leaves half of the 640 entries if the
 /// hashes are evenly spread, so that about 320 insertions are needed; this is less, to be safe.
 const SPLIT_AGAIN_AFTER: u64 = 250;
@@ -349,6 +365,18 @@ mod tests {
         let tables = index.segments.capacity() * size_of::<Segment>();
         assert!(full > 400_000 && index.heap_bytes() <= empty + tables as u64);
         assert_eq!(index.depth, DEPTH_MIN);
+    }
+
+    #[test]
+    fn an_index_with_a_capacity_is_no_larger_than_one_that_has_grown() {
+        for count in (0..25_000).step_by(1_111) {
+            let sized = Index::with_capacity(count.into());
+            assert!(sized.heap_bytes() <= filled(count).heap_bytes(), "{count}");
+        }
+        let mut index = Index::with_capacity(30_000);
+        for handle in 0..30_000 {
+            index.insert(hash_of(handle), handle, |_| panic!("a segment is split"));
+        }
     }
 
     #[test]

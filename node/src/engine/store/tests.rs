@@ -41,6 +41,18 @@ fn keys_of(store: &Store, slot: Slot, wall_ms: u64) -> Vec<Key> {
 }
 
 #[test]
+fn records_that_are_expected_in_vain_take_no_room_from_others() {
+    for len in [100, 5_000] {
+        let (mut plain, mut expecting) = (store(4 << 20), store(4 << 20));
+        expecting.expect_records(u64::MAX);
+        assert!(expecting.bytes_used() > plain.bytes_used() + 200_000);
+        let count = fill(&mut expecting, len);
+        assert_eq!(count, fill(&mut plain, len));
+        assert!((0..count).all(|number| expecting.get(&key(number), 0).is_some()));
+    }
+}
+
+#[test]
 fn a_warmed_probe_is_right_after_records_have_moved() {
     let mut store = store(u64::MAX);
     for number in 0..3 {

@@ -20,9 +20,9 @@ use thiserror::Error;
 use self::head::Head;
 use self::intake::Intake;
 use self::walk::{Sink, Walk};
-use super::buffer::BLOCK_BYTES;
+use super::buffer::{BLOCK_BYTES, Buffer};
 use super::disk::{DiskDone, DiskError, DiskJob};
-use super::entry::Entry;
+use super::entry::{Entry, RECORD_BYTES};
 use super::log::LogStart;
 use super::names::{FileName, Lsn, SegmentNumber};
 
@@ -47,6 +47,7 @@ pub struct Recovery {
     next: usize,
     /// Whether each file is read in this stage.
     is_read: Vec<bool>,
+    estimate: Option<u64>,
     outcome: Option<Result<LogStart, RecoveryError>>,
 }
 
@@ -184,6 +185,7 @@ impl Recovery {
             stage: Stage::Heads,
             next: 0,
             is_read: Vec::new(),
+            estimate: None,
             outcome: None,
         };
         match recovery.check_files() {
@@ -228,6 +230,12 @@ impl Recovery {
             }
         }
         self.advance(&mut sink);
+    }
+
+    /// An estimate of the number of records, returned once. A caller that asks before it passes on
+    /// each result has it before the first record.
+    pub fn poll_estimate(&mut self) -> Option<u64> {
+        self.estimate.take()
     }
 
     /// The progress, and at the end the findings.
@@ -301,15 +309,15 @@ impl Recovery {
                 self.turn();
                 continue;
             };
-            let mut bytes = Vec::new();
+            let mut bytes = Buffer::none();
             if is_read {
                 match self.intake.poll_file() {
-                    Some((_, read)) => bytes = read,
+                    Some(read) => bytes = read,
                     None => return,
                 }
             }
             self.next += 1;
-            let result = self.take(index, is_read, &bytes, sink);
+            let result = self.take(index, is_read, bytes.as_bytes(), sink);
             self.intake.recycle(bytes);
             if let Err(error) = result {
                 self.end(Err(error));
@@ -354,6 +362,8 @@ impl Recovery {
                 } else {
                     Stage::Walk
                 });
+                let records_max = self.walk.report.bytes_total / RECORD_BYTES as u64;
+                self.estimate = Some(self.walk.lsn_span().min(records_max));
             }
             Stage::Survey => self.begin(Stage::Walk),
             Stage::Walk => {

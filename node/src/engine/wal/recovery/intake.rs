@@ -1,5 +1,9 @@
-//! Reads files, or their beginnings, in order and several pieces at a time. It does not interpret
-//! the contents, and keeps only a limited number of files in memory.
+//! Reads files, or their beginnings, in order. It does not interpret the contents, and keeps only a
+//! limited number of files in memory.
+//!
+//! One job reads a whole file. So the disk reads all of the next file while the caller uses this
+//! one, and nothing is copied. Only after a short or a failed read is a file put together from
+//! pieces.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -21,8 +25,8 @@ pub(super) struct Intake {
     again: VecDeque<Piece>,
     jobs: BTreeMap<JobId, Piece>,
     next_job: u64,
+    /// The memory of files that the caller has used.
     buffers: Vec<Buffer>,
-    memory: Vec<Vec<u8>>,
     /// Whether unreadable blocks are replaced by zeros.
     is_lenient: bool,
     bytes_read: u64,
@@ -33,8 +37,9 @@ pub(super) struct Intake {
 #[derive(Debug)]
 struct Loading {
     index: usize,
-    bytes: Vec<u8>,
-    asked: usize,
+    length: usize,
+    /// Empty until a read has returned data.
+    bytes: Buffer,
     missing: usize,
 }
 
@@ -58,7 +63,6 @@ impl Intake {
             jobs: BTreeMap::new(),
             next_job: 0,
             buffers: Vec::new(),
-            memory: Vec::new(),
             is_lenient,
             bytes_read: 0,
             unreadable: Vec::new(),
@@ -70,6 +74,7 @@ impl Intake {
     pub(super) fn start(&mut self, files: VecDeque<(usize, usize)>, loading_max: usize) {
         self.waiting = files;
         self.loading_max = loading_max;
+        self.buffers.clear();
     }
 
     /// Stops reading.
@@ -95,16 +100,16 @@ impl Intake {
     }
 
     /// The next file, once all of it was read.
-    pub(super) fn poll_file(&mut self) -> Option<(usize, Vec<u8>)> {
-        let is_whole = self.loading.front()?.is_whole();
-        let loading = is_whole.then(|| self.loading.pop_front()).flatten()?;
-        Some((loading.index, loading.bytes))
+    pub(super) fn poll_file(&mut self) -> Option<Buffer> {
+        let is_whole = self.loading.front()?.missing == 0;
+        let loading = is_whole.then(|| self.loading.pop_front())?;
+        loading.map(|loading| loading.bytes)
     }
 
     /// Takes back the memory of a file.
-    pub(super) fn recycle(&mut self, bytes: Vec<u8>) {
-        if self.memory.len() < self.loading_max {
-            self.memory.push(bytes);
+    pub(super) fn recycle(&mut self, bytes: Buffer) {
+        if !bytes.is_empty() {
+            self.buffers.push(bytes);
         }
     }
 
@@ -112,12 +117,12 @@ impl Intake {
         if self.jobs.len() >= READS_MAX {
             return None;
         }
-        let piece = self.again.pop_front().or_else(|| self.next_piece())?;
+        let piece = self.again.pop_front().or_else(|| self.next_file())?;
         let file = self.files.get(piece.index)?.name;
         let wanted = piece.bytes.next_multiple_of(BLOCK_BYTES);
         let kept = self.buffers.pop();
         let mut buffer = kept
-            .filter(|buffer| buffer.len() + buffer.room() >= wanted)
+            .filter(|buffer| buffer.capacity() >= wanted)
             .unwrap_or_else(|| Buffer::with_capacity(wanted));
         buffer.resize(wanted);
         let id = JobId(self.next_job);
@@ -133,72 +138,63 @@ impl Intake {
         })
     }
 
-    fn next_piece(&mut self) -> Option<Piece> {
-        let is_asked = |loading: &Loading| loading.asked == loading.bytes.len();
-        if self.loading.iter().all(is_asked) && self.loading.len() < self.loading_max {
-            let (index, length) = self.waiting.pop_front()?;
-            let mut bytes = self.memory.pop().unwrap_or_default();
-            // Old contents of the memory need no clearing: the new file overwrites all of them.
-            bytes.resize(length, 0);
-            self.loading.push_back(Loading {
-                index,
-                bytes,
-                asked: 0,
-                missing: length,
-            });
+    fn next_file(&mut self) -> Option<Piece> {
+        if self.loading.len() >= self.loading_max {
+            return None;
         }
-        let mut begun = self.loading.iter_mut();
-        let loading = begun.find(|loading| !is_asked(loading))?;
-        let bytes = READ_BYTES.min(loading.bytes.len() - loading.asked);
-        let piece = Piece {
-            index: loading.index,
-            offset: loading.asked,
-            bytes,
+        let (index, length) = self.waiting.pop_front()?;
+        self.loading.push_back(Loading {
+            index,
+            length,
+            bytes: Buffer::none(),
+            missing: length,
+        });
+        Some(Piece {
+            index,
+            offset: 0,
+            bytes: length,
             attempts: 0,
-        };
-        loading.asked += bytes;
-        Some(piece)
+        })
     }
 
     /// Handles the end of a job.
     pub(super) fn handle_disk(&mut self, done: DiskDone) -> Result<(), RecoveryError> {
-        let Some(piece) = self.jobs.remove(&done.id) else {
+        // After a stop, no file is in progress and nothing is read again.
+        let piece = self.jobs.remove(&done.id);
+        let Some(piece) = piece.filter(|_| !self.loading.is_empty()) else {
             return Ok(());
         };
-        let outcome = match (&done.result, &done.buffer) {
-            (Ok(bytes), Some(buffer)) => {
-                let bytes = usize::try_from(*bytes).unwrap_or(usize::MAX);
-                let read = buffer.as_bytes().get(..bytes.min(piece.bytes));
-                self.fill(piece, read.unwrap_or(&[]))
+        let outcome = match (done.result, done.buffer) {
+            (Ok(bytes), Some(mut buffer)) => {
+                let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+                buffer.resize(bytes.min(piece.bytes).min(buffer.len()));
+                self.fill(piece, buffer)
             }
             (Ok(_), None) => Err(broken("the disk did not return the buffer")),
-            (Err(error), _) => Err(error.clone()),
+            (Err(error), _) => Err(error),
         };
-        self.buffers.extend(done.buffer);
         outcome.or_else(|error| self.fail(piece, error))
     }
 
     /// Stores the data that was read of a piece, and requests the rest if the read was short.
-    fn fill(&mut self, piece: Piece, read: &[u8]) -> Result<(), DiskError> {
+    fn fill(&mut self, piece: Piece, mut read: Buffer) -> Result<(), DiskError> {
         self.bytes_read += read.len() as u64;
-        let is_short = read.len() < piece.bytes;
-        // The next read must start on a block boundary.
-        let taken = if is_short {
-            read.len() / BLOCK_BYTES * BLOCK_BYTES
-        } else {
-            read.len()
-        };
-        self.place(piece, read.get(..taken).unwrap_or(&[]));
-        if !is_short {
+        if read.len() == piece.bytes {
+            self.place(piece, read);
             return Ok(());
         }
+        // The next read must start on a block boundary.
+        let taken = read.len() / BLOCK_BYTES * BLOCK_BYTES;
         if taken == 0 {
             let at = piece.offset.saturating_add(read.len());
             return Err(broken(&format!("the file ends at byte {at}")));
         }
+        read.resize(taken);
+        self.place(piece, read);
         self.again.push_back(Piece {
             offset: piece.offset + taken,
             bytes: piece.bytes - taken,
+            attempts: 0,
             ..piece
         });
         Ok(())
@@ -218,37 +214,36 @@ impl Intake {
                 Err(RecoveryError::Unreadable { file, error })
             });
         }
-        if piece.bytes > BLOCK_BYTES {
-            let blocks = (0..piece.bytes).step_by(BLOCK_BYTES).map(|at| Piece {
+        if let Some(part) = PART_BYTES.into_iter().find(|part| piece.bytes > *part) {
+            let parts = (0..piece.bytes).step_by(part).map(|at| Piece {
                 offset: piece.offset + at,
-                bytes: BLOCK_BYTES.min(piece.bytes - at),
+                bytes: part.min(piece.bytes - at),
                 attempts: 0,
                 ..piece
             });
-            self.again.extend(blocks);
+            self.again.extend(parts);
         } else {
-            self.place(piece, &[0; BLOCK_BYTES][..piece.bytes]);
+            self.place(piece, Buffer::zeroed(piece.bytes));
             self.unreadable.push((piece.index, piece.offset));
         }
         Ok(())
     }
 
-    fn place(&mut self, piece: Piece, read: &[u8]) {
+    fn place(&mut self, piece: Piece, read: Buffer) {
         let mut begun = self.loading.iter_mut();
         let Some(loading) = begun.find(|loading| loading.index == piece.index) else {
             return;
         };
-        let end = piece.offset.saturating_add(read.len());
-        if let Some(place) = loading.bytes.get_mut(piece.offset..end) {
-            place.copy_from_slice(read);
-            loading.missing -= read.len();
+        loading.missing -= read.len();
+        if read.len() == loading.length {
+            loading.bytes = read;
+            return;
         }
-    }
-}
-
-impl Loading {
-    fn is_whole(&self) -> bool {
-        self.asked == self.bytes.len() && self.missing == 0
+        if loading.bytes.is_empty() {
+            loading.bytes = Buffer::zeroed(loading.length);
+        }
+        let place = &mut loading.bytes.as_mut_bytes()[piece.offset..];
+        place[..read.len()].copy_from_slice(read.as_bytes());
     }
 }
 
@@ -259,13 +254,11 @@ fn broken(reason: &str) -> DiskError {
     }
 }
 
-/// Bytes of a read.
-const READ_BYTES: usize = 1 << 20;
+/// The lengths of the parts in which an unreadable piece is read again, to find its bad blocks.
+const PART_BYTES: [usize; 2] = [256 * BLOCK_BYTES, BLOCK_BYTES];
 
 /// Most reads in progress.
 const READS_MAX: usize = 8;
 
 /// How often an interrupted read is repeated.
 const ATTEMPTS_MAX: u32 = 3;
-
-const _: () = assert!(READ_BYTES.is_multiple_of(BLOCK_BYTES));

@@ -90,6 +90,13 @@ impl Walk {
         readable.map(|(index, segment)| (index, segment.head.file_bytes))
     }
 
+    /// The number of lsns from the start of the first segment to that of the last one.
+    pub(super) fn lsn_span(&self) -> u64 {
+        let firsts = self.segments.iter().filter_map(|it| it.head.first);
+        let (least, most) = (firsts.clone().min(), firsts.max());
+        most.unwrap_or_default().0 - least.unwrap_or_default().0
+    }
+
     /// Collects what the commit records in a segment attest. A salvage has to know that before it
     /// hands on records after a hole.
     pub(super) fn survey(&mut self, index: usize, bytes: &[u8]) {

@@ -27,9 +27,12 @@ fn large() -> BTreeMap<FileName, Vec<u8>> {
 }
 
 #[test]
-fn large_segments_are_read_piece_by_piece() {
+fn a_segment_is_read_by_one_job() {
     let files = large();
-    let outcome = recover_files(&files, config(false), |_, _| None);
+    let outcome = recover_files(&files, config(false), |_, range| {
+        assert_eq!(range.start, 0);
+        None
+    });
     assert_eq!(outcome.puts.len(), 2 * 20 * 100);
     let bytes: usize = files.values().map(Vec::len).sum();
     assert_eq!(outcome.report.bytes_read, (bytes + 4 * BLOCK) as u64);
@@ -42,8 +45,8 @@ fn short_and_interrupted_reads_are_gone_on_with() {
     let files = large();
     let whole = recover_files(&files, config(false), |_, _| None);
     let outcome = recover_files(&files, config(false), |job, range| match job % 3 {
-        0 if range.start != 0 => Some(Ok(3 * BLOCK as u64 + 7)),
-        1 if range.start == 0 => Some(Err(error(DiskErrorKind::Interrupted))),
+        0 | 2 if range.end - range.start > 3 * BLOCK as u64 => Some(Ok(3 * BLOCK as u64 + 7)),
+        1 => Some(Err(error(DiskErrorKind::Interrupted))),
         _ => None,
     });
     assert_eq!((outcome.start, outcome.puts), (whole.start, whole.puts));
@@ -54,7 +57,7 @@ fn a_read_that_fails_ends_the_recovery() {
     let files = large();
     for kind in [DiskErrorKind::Broken, DiskErrorKind::Interrupted] {
         let outcome = recover_files(&files, config(false), |_, range| {
-            (range.start == 2 << 20).then(|| Err(error(kind)))
+            range.contains(&(2 << 20)).then(|| Err(error(kind)))
         });
         let told = outcome.start.unwrap_err();
         assert!(
@@ -63,10 +66,35 @@ fn a_read_that_fails_ends_the_recovery() {
         );
     }
     let outcome = recover_files(&files, config(false), |_, range| {
-        (range.start > 0).then_some(Ok(0))
+        range.contains(&(2 << 20)).then_some(Ok(0))
     });
     let error = outcome.start.unwrap_err().to_string();
     assert!(error.contains("the file ends at byte "), "{error}");
+}
+
+#[test]
+fn a_short_read_is_not_continued_after_another_one_has_failed() {
+    // The jobs 2 and 3 read the whole segments, and 3 ends first.
+    let outcome = recover_files(&large(), config(false), |job, _| match job {
+        2 => Some(Ok(BLOCK as u64)),
+        3 => Some(Err(error(DiskErrorKind::Broken))),
+        _ => None,
+    });
+    assert!(outcome.start.is_err());
+}
+
+#[test]
+fn a_salvage_finds_the_bad_block_of_a_large_segment_with_few_reads() {
+    let (bad, mut reads) = (300 * BLOCK as u64, 0);
+    let outcome = recover_files(&large(), config(true), |_, range| {
+        reads += 1;
+        range
+            .contains(&bad)
+            .then(|| Err(error(DiskErrorKind::Broken)))
+    });
+    // A block touches at most five records. Both segments are read twice.
+    assert!((3_990..4_000).contains(&outcome.puts.len()));
+    assert_eq!(reads, 2 + 4 * (1 + 3 + 256));
 }
 
 #[test]
