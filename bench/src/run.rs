@@ -222,11 +222,7 @@ impl<'a> Round<'a> {
             (Err(error), Some(_)) => found.limits.push(format!("{error:#}")),
             (stopped, _) => stopped?,
         }
-        if remove_if_disk_is_low(&self.folder_of(subject), ROOM_BYTES_MIN)? {
-            let note = "the disk is nearly full, so the files of this turn were removed; that may \
-                        have slowed the next turn";
-            found.limits.push(note.to_owned());
-        }
+        self.clear(subject)?;
         Ok(found)
     }
 
@@ -243,6 +239,11 @@ impl<'a> Round<'a> {
     /// The folder of the subject's last start.
     fn folder_of(&self, subject: &Subject) -> PathBuf {
         self.work.join(format!("{}-{}", subject.name, self.starts))
+    }
+
+    /// Removes the files of a stopped subject, because the logs of many turns would fill the disk.
+    fn clear(&self, subject: &Subject) -> Result<()> {
+        Ok(fs::remove_dir_all(self.folder_of(subject))?)
     }
 
     /// Writes the keys that the loads of `subject` read, each set of keys once.
@@ -278,18 +279,6 @@ impl<'a> Round<'a> {
             .preload(running, load, &self.work.join(folder))
             .with_context(|| format!("preload of {}", subject.name))
     }
-}
-
-/// Removes the folder of a stopped subject if the disk has less room than `room_bytes_min`.
-/// Otherwise it stays until the run ends: a disk may stall for 50 ms some seconds after large files
-/// were removed, and that would count against the subject of the next turn.
-fn remove_if_disk_is_low(folder: &Path, room_bytes_min: u64) -> Result<bool> {
-    let disk = rustix::fs::statvfs(folder)?;
-    let is_low = disk.f_bavail.saturating_mul(disk.f_frsize) < room_bytes_min;
-    if is_low {
-        fs::remove_dir_all(folder)?;
-    }
-    Ok(is_low)
 }
 
 /// The rate of an open loop: fixed, or from the rate that another load reached in this round.
@@ -385,9 +374,6 @@ pub(crate) fn kept(work: tempfile::TempDir) -> String {
     format!("logs of all processes are in {}", work.keep().display())
 }
 
-/// The files of stopped subjects stay as long as the disk has this much room.
-const ROOM_BYTES_MIN: u64 = 8 << 30;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -402,15 +388,6 @@ mod tests {
         let found = BTreeMap::from([(cell("node/max"), at(9_000.0)), (cell("echo/max"), at(1.0))]);
         let rate = rate_of(&cell("node/tail"), &load, &found).unwrap();
         assert_eq!(rate, Some(4_500.0));
-    }
-
-    #[test]
-    fn files_are_removed_between_turns_only_from_a_disk_that_is_short_of_room() {
-        let folder = tempfile::tempdir().unwrap();
-        for (room_bytes_min, stays) in [(1, true), (u64::MAX, false)] {
-            let is_removed = remove_if_disk_is_low(folder.path(), room_bytes_min).unwrap();
-            assert_eq!((folder.path().exists(), is_removed), (stays, !stays));
-        }
     }
 
     #[test]
