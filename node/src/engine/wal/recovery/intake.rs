@@ -117,7 +117,9 @@ impl Intake {
         if self.jobs.len() >= READS_MAX {
             return None;
         }
-        let piece = self.again.pop_front().or_else(|| self.next_file())?;
+        // After a stop, no file is in progress and nothing is read again.
+        let again = self.again.pop_front().filter(|_| !self.loading.is_empty());
+        let piece = again.or_else(|| self.next_file())?;
         let file = self.files.get(piece.index)?.name;
         let wanted = piece.bytes.next_multiple_of(BLOCK_BYTES);
         let kept = self.buffers.pop();
@@ -159,9 +161,7 @@ impl Intake {
 
     /// Handles the end of a job.
     pub(super) fn handle_disk(&mut self, done: DiskDone) -> Result<(), RecoveryError> {
-        // After a stop, no file is in progress and nothing is read again.
-        let piece = self.jobs.remove(&done.id);
-        let Some(piece) = piece.filter(|_| !self.loading.is_empty()) else {
+        let Some(piece) = self.jobs.remove(&done.id) else {
             return Ok(());
         };
         let outcome = match (done.result, done.buffer) {
