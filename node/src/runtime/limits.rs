@@ -131,6 +131,9 @@ pub(crate) const LINK_FRAMES_PER_BATCH: usize = 64;
 /// Bytes of frames that are encrypted and sent at once.
 pub(crate) const LINK_CHUNK_BYTES: usize = 128 * 1024;
 
+/// So many sends of a turn go straight to the kernel. A write with three copies needs two.
+pub(crate) const FIRST_SENDS: u8 = 2;
+
 /// Unacknowledged data for this long ends a connection between nodes.
 pub(crate) const LINK_USER_TIMEOUT: Duration = Duration::from_secs(8);
 

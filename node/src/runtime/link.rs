@@ -42,6 +42,8 @@ pub(crate) struct Links {
     /// removed when it comes to the front.
     strangers: RefCell<VecDeque<(u64, Duration)>>,
     dialled: RefCell<HashMap<NodeName, Dialled>>,
+    /// Links whose empty queues have got frames in this turn.
+    filled: RefCell<Vec<Rc<PeerLink>>>,
     /// Notified when an accepted link has ended.
     gone: Notify,
     unreachable: RefCell<Vec<NodeName>>,
@@ -92,6 +94,7 @@ impl Links {
             config: RefCell::new(config),
             accepted: RefCell::default(),
             strangers: RefCell::default(),
+            filled: RefCell::default(),
             gone: Notify::default(),
             dialled: RefCell::default(),
             unreachable: RefCell::default(),
@@ -117,7 +120,7 @@ impl Links {
                 } else {
                     LINK_DIALLING_BYTES_MAX
                 };
-                return link.send(frames, limit, now);
+                return link.send(self, frames, limit);
             }
             Some(Dialled::Down { until, .. }) if now < *until => {
                 return self.unreachable.borrow_mut().push(to);
@@ -140,7 +143,7 @@ impl Links {
             }
         };
         let link = Rc::new(PeerLink::new(shell, Side::Dialled(to.clone()), machine));
-        link.send(frames, LINK_DIALLING_BYTES_MAX, now);
+        link.send(self, frames, LINK_DIALLING_BYTES_MAX);
         bump(&self.counts.dialled, 1);
         dialled.insert(to.clone(), Dialled::Link(Rc::clone(&link)));
         shell.spawn(dial::live(Rc::clone(self), to, link, pause));
@@ -187,7 +190,14 @@ impl Links {
     /// Sends answers on an accepted link, if it still exists.
     pub(crate) fn reply(&self, number: u64, frames: Vec<u8>) {
         if let Some(link) = self.accepted.borrow().get(number) {
-            link.answer(frames, self.shell.now().mono);
+            link.answer(self, frames);
+        }
+    }
+
+    /// Sends the frames of this turn. Call this at its end.
+    pub(crate) fn flush(&self) {
+        for link in self.filled.borrow_mut().drain(..) {
+            link.begin_sending(self);
         }
     }
 
@@ -314,7 +324,7 @@ impl Acceptor for Links {
                 tracing::warn!(%from, left_out, "too many links: closing this one");
             });
         }
-        let (reader, writer, closer) = match socket::open(stream, Purpose::Link, &shell.first_send)
+        let (reader, writer, closer) = match socket::open(stream, Purpose::Link, &shell.first_sends)
         {
             Ok(parts) => parts,
             Err(error) => {

@@ -27,7 +27,7 @@ use super::notify::{First, Gate, Notify, Waiters, race};
 use super::rate_limits::RateLimits;
 use super::ready_queue::{LoopWaker, ReadyQueue};
 use super::share::{CoreShares, Share};
-use super::socket::FirstSend;
+use super::socket::FirstSends;
 use super::tasks::Tasks;
 use crate::config::Config;
 use crate::engine::core::Core;
@@ -62,7 +62,7 @@ pub(crate) struct Shell {
     warming: Waiters<Prepared>,
     /// Connections that wait for the end of the turn.
     resting: Waiters<()>,
-    pub(crate) first_send: Rc<FirstSend>,
+    pub(crate) first_sends: Rc<FirstSends>,
     pub(crate) connections_max: ConnectionsMax,
     /// Shared by all cores.
     pub(crate) rate_limits: Arc<RateLimits>,
@@ -95,6 +95,9 @@ pub(crate) trait Transport {
 
     /// Peers that a send found unreachable since the last call.
     fn take_unreachable(&self) -> Vec<NodeName>;
+
+    /// Sends the messages of a turn, as soon as there are no more.
+    fn flush(&self);
 
     /// Called at the end of every turn.
     fn end_turn(&self);
@@ -148,7 +151,7 @@ impl Shell {
             ready: ReadyQueue::default(),
             warming: Waiters::new(),
             resting: Waiters::new(),
-            first_send: Rc::default(),
+            first_sends: Rc::default(),
             connections_max,
             rate_limits,
             sessions: Tasks::default(),
@@ -184,7 +187,7 @@ impl Shell {
         if !self.clock.is_read() {
             self.mail.stay_awake();
             self.turn.notify();
-            self.first_send.allow();
+            self.first_sends.allow();
             self.notice_pause();
         }
         self.clock.now()
@@ -427,6 +430,7 @@ impl Shell {
             self.settle();
         }
         self.mail.flush();
+        transport.iter().for_each(|transport| transport.flush());
         self.disk.iter().for_each(Disk::end_turn);
         self.set_alarm();
         self.clock.end_turn();

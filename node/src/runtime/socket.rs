@@ -1,5 +1,5 @@
 //! Connected sockets of a core: their options, and a second handle. That handle makes the first
-//! send of a turn, and shuts a connection down while its operations are in the kernel. Operations
+//! sends of a turn, and shuts a connection down while its operations are in the kernel. Operations
 //! are never cancelled: they end because the socket is shut down.
 
 use std::cell::Cell;
@@ -16,7 +16,8 @@ use rustix::net::SendFlags;
 use socket2::{SockRef, TcpKeepalive};
 
 use super::limits::{
-    API_KEEPALIVE, API_UNSENT_BYTES_MAX, API_USER_TIMEOUT, LINK_KEEPALIVE, LINK_USER_TIMEOUT,
+    API_KEEPALIVE, API_UNSENT_BYTES_MAX, API_USER_TIMEOUT, FIRST_SENDS, LINK_KEEPALIVE,
+    LINK_USER_TIMEOUT,
 };
 use super::receive_buffer::ReceiveBuffer;
 
@@ -28,15 +29,15 @@ pub(crate) struct Writer {
     half: OwnedWriteHalf<TcpStream>,
     /// The second handle, for sends that do not go through the event loop.
     socket: Closer,
-    first_send: Rc<FirstSend>,
+    first_sends: Rc<FirstSends>,
 }
 
-/// Lets one send of a turn go straight to the kernel. A send through the event loop needs another
-/// pass of that loop for its result, which pays only if several sends share the pass.
+/// Lets the first sends of a turn go straight to the kernel. A send through the event loop needs
+/// another pass of that loop for its result, which pays only if several sends share the pass.
 ///
 /// The permission lasts beyond the end of the turn, because the writers run after that.
 #[derive(Default)]
-pub(crate) struct FirstSend(Cell<bool>);
+pub(crate) struct FirstSends(Cell<u8>);
 
 /// The second handle of a connection, which any task of its core may use.
 pub(crate) struct Closer(Rc<StdStream>);
@@ -54,7 +55,7 @@ pub(crate) enum Purpose {
 pub(crate) fn open(
     stream: StdStream,
     purpose: Purpose,
-    first_send: &Rc<FirstSend>,
+    first_sends: &Rc<FirstSends>,
 ) -> io::Result<(Reader, Writer, Closer)> {
     // epoll needs O_NONBLOCK. io_uring waits for the socket itself, but with O_NONBLOCK it would
     // return at once.
@@ -78,23 +79,27 @@ pub(crate) fn open(
     let writer = Writer {
         half,
         socket: Closer(Rc::clone(&closer.0)),
-        first_send: Rc::clone(first_send),
+        first_sends: Rc::clone(first_sends),
     };
     Ok((Reader(reader), writer, closer))
 }
 
-impl FirstSend {
+impl FirstSends {
     /// Call this when a turn begins.
     pub(crate) fn allow(&self) {
-        self.0.set(true);
+        self.0.set(FIRST_SENDS);
     }
 
-    /// Sends without the event loop. Returns `None` if this is not the first send of the turn, or
-    /// if the socket has no room.
+    /// Whether this turn allows another send.
+    pub(crate) fn is_any_left(&self) -> bool {
+        self.0.get() > 0
+    }
+
+    /// Sends the first part of `bytes` without the event loop. Returns `None` if the turn allows no
+    /// more sends, or if the socket has no room.
     pub(crate) fn send(&self, socket: &Closer, bytes: &[u8]) -> Option<io::Result<usize>> {
-        if !self.0.take() {
-            return None;
-        }
+        self.0.set(self.0.get().checked_sub(1)?);
+        let bytes = &bytes[..bytes.len().min(SEND_BYTES_MAX)];
         let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
         match rustix::net::send(&*socket.0, bytes, flags) {
             Err(Errno::AGAIN | Errno::INTR) => None,
@@ -126,7 +131,7 @@ impl Writer {
         while sent < length {
             // The kernel copies a whole part before this core can do anything else.
             let end = length.min(sent + SEND_BYTES_MAX);
-            let result = match self.first_send.send(&self.socket, &bytes[sent..end]) {
+            let result = match self.first_sends.send(&self.socket, &bytes[sent..end]) {
                 Some(result) => result,
                 None => {
                     let (result, slice) = self.half.write(bytes.slice(sent..end)).await;
@@ -206,12 +211,13 @@ mod tests {
     }
 
     #[test]
-    fn only_the_first_send_of_a_turn_is_made_at_once_and_it_never_waits() {
+    fn only_the_first_sends_of_a_turn_are_made_at_once_and_they_never_wait() {
         let (stream, _other) = connected();
-        let (socket, first) = (Closer::of(stream), FirstSend::default());
+        let (socket, first) = (Closer::of(stream), FirstSends::default());
         first.allow();
         assert!(matches!(first.send(&socket, b"one"), Some(Ok(3))));
-        assert!(first.send(&socket, b"two").is_none());
+        assert!(matches!(first.send(&socket, b"two"), Some(Ok(3))));
+        assert!(first.send(&socket, b"three").is_none());
         let in_a_turn = || {
             first.allow();
             first.send(&socket, &[0; 65_536])

@@ -275,7 +275,7 @@ impl ApiConnection {
     }
 
     /// Sends the answers without the writer, if that is idle and need not encrypt them. This works
-    /// once in a turn. Without load, an answer then waits for no other task.
+    /// for the first sends of a turn. Without load, an answer then waits for no other task.
     pub(super) fn send_at_once(&self, shell: &Shell) {
         let is_encrypted = self.tls_bytes.get().is_some();
         if is_encrypted || self.sending_bytes.get() > 0 {
@@ -283,7 +283,7 @@ impl ApiConnection {
         }
         self.queue.borrow_mut().offer_output(|output| {
             // After an error the writer's send fails as well, and ends the connection.
-            let Some(Ok(sent)) = shell.first_send.send(self.watchdog.closer(), output) else {
+            let Some(Ok(sent)) = shell.first_sends.send(self.watchdog.closer(), output) else {
                 return 0;
             };
             self.moved(shell.last_turn());

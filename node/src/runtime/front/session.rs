@@ -99,7 +99,7 @@ impl Acceptor for Door {
                 Protocol::Resp(RefCell::new(session))
             }
         };
-        match socket::open(stream, Purpose::Client, &shell.first_send) {
+        match socket::open(stream, Purpose::Client, &shell.first_sends) {
             Ok((reader, writer, closer)) => {
                 let connection = connections.insert(Watchdog::new(closer), client, protocol);
                 let connections = Rc::clone(connections);

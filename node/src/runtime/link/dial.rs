@@ -34,7 +34,7 @@ pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>, p
 }
 
 async fn session(links: &Rc<Links>, link: &Rc<PeerLink>, stream: TcpStream) -> LinkEnd {
-    match socket::open(stream, Purpose::Link, &links.shell.first_send) {
+    match socket::open(stream, Purpose::Link, &links.shell.first_sends) {
         Ok((reader, writer, closer)) => {
             let watchdog = Watchdog::new(closer);
             let shell = &links.shell;

@@ -1,5 +1,7 @@
 //! One link from its connection to its end. The reader task decrypts received bytes and passes
-//! whole frames to the core; the writer task encrypts queued frames and sends them.
+//! whole frames to the core. `sending` has the other direction.
+
+mod sending;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt;
@@ -8,11 +10,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use monoio::time;
-use proto::codec;
 use proto::link::{Link, LinkError};
 use proto::message::Role;
 use proto::peer::NodeName;
 
+use self::sending::write_frames;
 use super::Links;
 use super::end::{LinkEnd, report};
 use super::send_queue::SendQueue;
@@ -21,8 +23,8 @@ use crate::engine::request::AHEAD_MAX;
 use crate::runtime::count::bump;
 use crate::runtime::deadlines::Watchdog;
 use crate::runtime::limits::{
-    BYTES_PER_WORK, LINGER_DEADLINE, LINK_FRAMES_PER_BATCH, LINK_OUTPUT_BYTES_MAX,
-    LINK_OUTPUT_BYTES_PAUSE, LINK_USER_TIMEOUT, REQUESTS_ALLOWANCE, WORK_PER_LOOK,
+    BYTES_PER_WORK, LINK_FRAMES_PER_BATCH, LINK_OUTPUT_BYTES_PAUSE, REQUESTS_ALLOWANCE,
+    WORK_PER_LOOK,
 };
 use crate::runtime::notify::{Notify, race};
 use crate::runtime::rate_limits::{Client, Refused, Service};
@@ -41,6 +43,9 @@ pub(crate) struct PeerLink {
     writer: Notify,
     reader: Rc<Notify>,
     is_paused: Cell<bool>,
+    /// Encrypted bytes that wait for the writer.
+    sealed: Cell<Vec<u8>>,
+    /// Whether the kernel has not taken all encrypted bytes yet.
     is_sending: Cell<bool>,
     watchdog: RefCell<Option<Rc<Watchdog>>>,
     /// The rate limits of a native client's address, set after the handshake. `None` if no limit is
@@ -86,6 +91,7 @@ impl PeerLink {
             writer: Notify::default(),
             reader: Rc::default(),
             is_paused: Cell::new(false),
+            sealed: Cell::default(),
             is_sending: Cell::new(false),
             watchdog: RefCell::default(),
             ending: RefCell::default(),
@@ -107,36 +113,6 @@ impl PeerLink {
     /// Whether all queued frames are sent, or will never be because the link is ending.
     pub(crate) fn is_flushed(&self) -> bool {
         self.is_ending() || self.queue.borrow().bytes() == 0 && !self.is_sending.get()
-    }
-
-    /// Queues whole frames. If more than `limit` bytes are queued, the link has to make progress:
-    /// if no send was finished lately, the peer counts as stuck and the link ends. A link that is
-    /// not up yet drops the frames instead.
-    pub(crate) fn send(&self, frames: Vec<u8>, limit: usize, now: Duration) {
-        let mut queue = self.queue.borrow_mut();
-        if queue.bytes() == 0 {
-            self.progress.set(now);
-        }
-        let moves = self.is_up() && now.saturating_sub(self.progress.get()) <= LINK_USER_TIMEOUT;
-        if moves || queue.bytes() + frames.len() <= limit {
-            queue.push(frames);
-            return self.writer.notify();
-        }
-        drop(queue);
-        if self.is_up() {
-            self.set_end(LinkEnd::Stuck);
-            self.cut();
-        }
-    }
-
-    /// Sends answers, one frame for each request.
-    pub(crate) fn answer(&self, frames: Vec<u8>, now: Duration) {
-        if self.is_of_client() {
-            let answered = codec::frames(&frames).count();
-            let requests = self.requests.held().saturating_sub(answered * FRAME_LOAD);
-            self.requests.set(requests);
-        }
-        self.send(frames, LINK_OUTPUT_BYTES_MAX, now);
     }
 
     /// Tells the peer the reason, then ends the link.
@@ -341,28 +317,6 @@ impl PeerLink {
         }
     }
 
-    /// Encrypts the next chunk, if the link is up, and appends the bytes that are to be sent to
-    /// `out`.
-    fn seal(&self, out: &mut Vec<u8>) {
-        let mut machine = self.machine.borrow_mut();
-        let chunk = if self.is_up() {
-            self.queue.borrow_mut().pop()
-        } else {
-            None
-        };
-        if let Some(chunk) = chunk {
-            machine.seal_frames(&chunk);
-        }
-        if self.is_ending() && self.queue.borrow().bytes() == 0 && machine.failure().is_none() {
-            machine.close();
-        }
-        machine.transmit(out);
-        if self.is_of_client() {
-            let bytes = self.queue.borrow().bytes() + out.capacity();
-            self.memory.set(bytes);
-        }
-    }
-
     /// Whether the peer has too many unread answers.
     fn is_flooded(&self) -> bool {
         let is_memory_left = !self.is_of_client() || self.memory.room() > 0;
@@ -496,59 +450,6 @@ async fn read_frames(
         if let Err(error) = outcome {
             return LinkEnd::Failed(error);
         }
-    }
-}
-
-async fn write_frames(
-    links: Rc<Links>,
-    link: Rc<PeerLink>,
-    mut writer: Writer,
-    written: Rc<Notify>,
-) {
-    let shell = &links.shell;
-    let mut out = Vec::new();
-    loop {
-        link.seal(&mut out);
-        if link.is_of_client() {
-            // Answers that have left need no memory any more.
-            shell.ready.note_room();
-        }
-        if out.is_empty() {
-            if link.is_ending() {
-                break;
-            }
-            link.writer.notified().await;
-            continue;
-        }
-        if link.is_paused.replace(false) {
-            link.reader.notify();
-        }
-        bump(&links.counts.bytes_out, out.len() as u64);
-        if matches!(link.side, Side::Dialled(_)) {
-            link.sent.borrow_mut().add(out.len(), shell.read_clock());
-        }
-        link.is_sending.set(true);
-        let (result, emptied) = writer.send(std::mem::take(&mut out), || {}).await;
-        link.is_sending.set(false);
-        out = emptied;
-        if let Err(error) = result {
-            link.set_end(LinkEnd::Broken(error.to_string()));
-            link.cut();
-            break;
-        }
-        link.progress.set(shell.read_clock());
-    }
-    finish(shell, &link);
-    written.notify();
-}
-
-/// Closes the sending side, and gives the peer a moment to read the reason.
-fn finish(shell: &Shell, link: &PeerLink) {
-    if let Some(watchdog) = &*link.watchdog.borrow() {
-        watchdog.closer().finish();
-        shell
-            .deadlines
-            .arm(watchdog, shell.now().mono + LINGER_DEADLINE);
     }
 }
 

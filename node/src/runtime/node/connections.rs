@@ -103,6 +103,10 @@ impl Transport for Connections {
         unreachable
     }
 
+    fn flush(&self) {
+        self.links.flush();
+    }
+
     fn end_turn(&self) {
         self.shell.look(|core| {
             if let Some(ring) = core.ring() {
