@@ -55,8 +55,6 @@ pub struct Replica {
     claims: Claims,
     /// Slots in which something waits for this host's disk.
     waiting: BTreeSet<Slot>,
-    /// The number of writes that too few hosts have confirmed.
-    unanswered: usize,
     queue: Queue,
     reach: Reach,
     /// Hosts that have left the ring and may still hand over records.
@@ -101,7 +99,6 @@ impl Replica {
             unserved: 0,
             claims: Claims::default(),
             waiting: BTreeSet::new(),
-            unanswered: 0,
             queue: Queue::default(),
             reach: Reach::default(),
             left: BTreeSet::new(),
@@ -347,7 +344,6 @@ impl Replica {
             let share = self.slots.get_mut(slot);
             let writes = &mut share.writes.unanswered;
             let lost = writes.extract_if(.., |write| write.lsn >= from).count();
-            self.unanswered -= lost;
             if lost > 0 {
                 // The holders may have these writes, and the tombstones among them end some day.
                 share.level.clear();
@@ -360,6 +356,7 @@ impl Replica {
             for owed in share.owed.split_off(dropped) {
                 self.reply(owed.to.0, Reply::Failed);
             }
+            self.slots.note_writes(slot);
             if has_lost {
                 // This host lacks the records of others again, so it has to ask for them again.
                 self.slots.get_mut(slot).taken = None;
@@ -386,7 +383,7 @@ impl Replica {
         self.next_look = None;
         self.try_away_again(copies, now);
         self.replace_lost(copies, now);
-        let due = self.slots.take_due(now.mono);
+        let due = self.slots.take_due(self.config.reach_timeout, now.mono);
         let silent = self.silent(&due, now);
         for host in self.reach.still_silent(silent) {
             self.give_up(&host, copies, now);
@@ -407,7 +404,7 @@ impl Replica {
         }
         self.start_queued(copies, now);
         let next = [
-            self.slots.next_due(),
+            self.slots.next_due(self.config.reach_timeout),
             self.reach.retry_at(),
             self.places.next_given_up(),
             self.queue.next_due(now.mono),
@@ -437,6 +434,11 @@ impl Replica {
     #[must_use]
     pub fn share(&self, slot: Slot) -> Option<&Share> {
         self.slots.get(slot)
+    }
+
+    /// Begins to load this host's part in a slot into the processor's cache.
+    pub fn prefetch(&self, slot: Slot) {
+        self.slots.prefetch(slot);
     }
 
     /// The place of this host in the ring.

@@ -33,7 +33,7 @@ use self::filing::due_s;
 use self::index::Index;
 use self::lists::Lists;
 pub(crate) use self::origin::{Origin, Segments};
-pub(crate) use self::prefetch::{prefetch, prefetch_start};
+pub(crate) use self::prefetch::{prefetch, prefetch_start, prefetch_whole};
 pub(crate) use self::promise::{Before, Promise};
 use self::record::{Record, RecordRef, SLOT_LINKS, is_forgotten, later};
 pub(crate) use self::slab::SlabCursor;

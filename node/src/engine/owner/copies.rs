@@ -55,6 +55,13 @@ impl Owner {
             self.peer_clocks.note(from, at_ms, now);
         }
         let (slot, shard) = (slot_of(to.request), &mut self.shard);
+        self.replica.prefetch(slot);
+        if let Ask::Store { records, .. } = &ask
+            && let [copied] = &records[..]
+        {
+            // The cache misses of the slot and of the key overlap.
+            let _ = shard.prepare(&copied.entry.key);
+        }
         self.replica.handle_ask(from, to, slot, ask, shard, now);
         self.look_around();
     }
@@ -153,11 +160,12 @@ impl Owner {
             match self.replica.poll_output()? {
                 ReplicaOutput::Stored { lsn, hosts } => {
                     let hosts = u8::try_from(hosts).unwrap_or(u8::MAX);
-                    let waiters = self.waits.take_confirmed(lsn).into_iter();
-                    self.ended.extend(waiters.map(|waiter| (waiter, Ok(hosts))));
+                    while let Some(waiter) = self.waits.pop_confirmed(lsn) {
+                        self.ended.push_back((waiter, Ok(hosts)));
+                    }
                 }
                 ReplicaOutput::Unknown { lsn } => {
-                    for waiter in self.waits.take_confirmed(lsn) {
+                    while let Some(waiter) = self.waits.pop_confirmed(lsn) {
                         self.displace(waiter);
                     }
                 }
@@ -213,6 +221,7 @@ impl Owner {
         if !self.replica.is_serving(slot) || self.replica.is_single(slot) {
             return None;
         }
+        self.replica.prefetch(slot);
         // The shard has computed how long the record is needed.
         let age_ms = self.config.shard.tombstone_age_ms;
         let record = match self.shard.newest(&record.key, now) {

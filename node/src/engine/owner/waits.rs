@@ -223,15 +223,12 @@ impl Waits {
         Some(std::mem::replace(first, follower))
     }
 
-    /// Removes the requests that wait until enough hosts have the record with this lsn.
-    pub(super) fn take_confirmed(&mut self, lsn: Lsn) -> Vec<Waiter> {
-        let range = (lsn, 0)..=(lsn, u64::MAX);
-        let places = self.copied.range(range).map(|(place, _)| *place);
-        let places: Vec<_> = places.collect();
-        let ended = places.iter().filter_map(|place| self.copied.remove(place));
-        let ended: Vec<_> = ended.collect();
-        self.forget(&ended);
-        ended
+    /// Removes the first request that waits until enough hosts have the record with this lsn.
+    pub(super) fn pop_confirmed(&mut self, lsn: Lsn) -> Option<Waiter> {
+        let (&place, _) = self.copied.range((lsn, 0)..=(lsn, u64::MAX)).next()?;
+        let waiter = self.copied.remove(&place)?;
+        self.held_bytes -= waiter.held_bytes;
+        Some(waiter)
     }
 
     /// Removes all requests that wait for `from` or a higher lsn, and returns them in the order of

@@ -280,7 +280,7 @@ impl Replica {
         share.outdone.clear();
         share.rest_until = None;
         let unknown = std::mem::take(&mut share.writes).unanswered;
-        self.unanswered -= unknown.len();
+        self.slots.note_writes(slot);
         let unknown = unknown.into_iter().map(|write| write.lsn);
         self.outputs
             .extend(unknown.map(|lsn| ReplicaOutput::Unknown { lsn }));

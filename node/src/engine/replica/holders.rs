@@ -59,9 +59,9 @@ impl Replica {
             asked: hosts,
             confirmed: Vec::new(),
         });
-        self.unanswered += 1;
+        self.slots.note_writes(slot);
         self.waiting.insert(slot);
-        self.plan(slot, now.mono + self.config.reach_timeout);
+        self.expect(now.mono + self.config.reach_timeout);
         self.answer_writes(slot, copies);
     }
 
@@ -113,13 +113,13 @@ impl Replica {
     /// Whether no other host should have a copy of a slot now.
     #[must_use]
     pub fn is_single(&self, slot: Slot) -> bool {
-        self.config.copies < 2 || self.places.hosts_after(slot).next().is_none()
+        self.config.copies < 2 || self.places.holders(slot).is_empty()
     }
 
     /// Whether no write waits for other hosts.
     #[must_use]
-    pub const fn is_quiet(&self) -> bool {
-        self.unanswered == 0
+    pub fn is_quiet(&self) -> bool {
+        self.slots.is_quiet()
     }
 
     /// The last write of a key, up to `upto`, that not enough hosts have confirmed.
@@ -140,7 +140,6 @@ impl Replica {
         let needed = self.config.write_quorum.min(1 + holders.clone().count());
         let least = self.config.write_quorum_min;
         let committed = copies.committed();
-        let (outputs, unanswered) = (&mut self.outputs, &mut self.unanswered);
         self.slots.get_mut(slot).writes.answer(|write| {
             let others = holders.clone().filter(|it| write.confirmed.contains(it));
             let hosts = 1 + match planted::is(Bug::SurplusCounted) {
@@ -150,8 +149,7 @@ impl Replica {
             let is_stored = write.lsn <= committed && hosts >= needed;
             let lsn = write.lsn;
             if is_stored {
-                *unanswered -= 1;
-                outputs.push_back(if hosts < least {
+                self.outputs.push_back(if hosts < least {
                     ReplicaOutput::Unknown { lsn }
                 } else {
                     ReplicaOutput::Stored { lsn, hosts }
@@ -159,6 +157,7 @@ impl Replica {
             }
             is_stored
         });
+        self.slots.note_writes(slot);
     }
 
     /// The hosts that have not answered in one of these slots for too long.

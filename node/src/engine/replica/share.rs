@@ -12,6 +12,7 @@ use proto::slot::{SLOTS, Slot, SlotSet};
 use super::reach::RETRY;
 use super::talk::{Stage, Talk};
 use super::writes::Writes;
+use crate::engine::store::prefetch_whole;
 use crate::engine::wal::names::Lsn;
 
 /// The slots of a core, in ascending order, with this host's part in each.
@@ -24,6 +25,9 @@ pub(super) struct Slots {
     served: SlotSet,
     /// The slots that may have something to do later, each with a time that is not too late.
     plans: BTreeSet<(Duration, Slot)>,
+    /// The slots with unanswered writes. Their timeouts are not in `plans`, because it is slow to
+    /// change such a large set for each write.
+    writing: BTreeSet<Slot>,
 }
 
 impl Slots {
@@ -39,6 +43,7 @@ impl Slots {
             slots,
             shares,
             plans: BTreeSet::new(),
+            writing: BTreeSet::new(),
         }
     }
 
@@ -53,8 +58,26 @@ impl Slots {
         }
     }
 
+    /// Call this when a slot may have got its first unanswered write, or lost its last one.
+    pub(super) fn note_writes(&mut self, slot: Slot) {
+        if self.get_mut(slot).writes.is_empty() {
+            self.writing.remove(&slot);
+        } else {
+            self.writing.insert(slot);
+        }
+    }
+
+    /// Whether all writes are answered.
+    pub(super) fn is_quiet(&self) -> bool {
+        self.writing.is_empty()
+    }
+
     /// The slots that may have something to do by now. They have to be planned again.
-    pub(super) fn take_due(&mut self, now: Duration) -> Vec<Slot> {
+    pub(super) fn take_due(&mut self, reach_timeout: Duration, now: Duration) -> Vec<Slot> {
+        let timeouts = self.write_timeouts(reach_timeout);
+        let late: Vec<_> = timeouts.filter(|(at, _)| *at <= now).collect();
+        // By way of the plans, each slot is taken only once.
+        late.into_iter().for_each(|(at, slot)| self.plan(slot, at));
         let mut due = Vec::new();
         while let Some((_, slot)) = self.plans.first().copied().filter(|(at, _)| *at <= now) {
             self.plans.pop_first();
@@ -65,8 +88,23 @@ impl Slots {
     }
 
     /// When a slot may have something to do next.
-    pub(super) fn next_due(&self) -> Option<Duration> {
-        self.plans.first().map(|(at, _)| *at)
+    pub(super) fn next_due(&self, reach_timeout: Duration) -> Option<Duration> {
+        let timeouts = self.write_timeouts(reach_timeout);
+        let next = timeouts.chain(self.plans.first().copied());
+        next.map(|(at, _)| at).min()
+    }
+
+    /// For each slot with unanswered writes, when the oldest of them has waited too long.
+    fn write_timeouts(&self, reach_timeout: Duration) -> impl Iterator<Item = (Duration, Slot)> {
+        self.writing.iter().filter_map(move |&slot| {
+            let writes = self.get(slot)?.writes.unanswered.iter();
+            Some((writes.map(|it| it.since).min()? + reach_timeout, slot))
+        })
+    }
+
+    /// Begins to load the share of a slot into the processor's cache.
+    pub(super) fn prefetch(&self, slot: Slot) {
+        self.get(slot).into_iter().for_each(prefetch_whole);
     }
 
     /// The place of a slot in the table. If the slots are evenly spread, as those of a core are,
@@ -296,17 +334,13 @@ impl Share {
             || self.owed.iter().any(|owed| owed.host == *host)
     }
 
-    /// When there is something to do next, if no message comes before.
+    /// When there is something to do next, if no message comes before. [`Slots`] knows the timeouts
+    /// of writes.
     pub(super) fn next_due(&self, reach_timeout: Duration) -> Option<Duration> {
-        let writes = self.writes.unanswered.iter();
-        let writes = writes.map(|write| write.since + reach_timeout);
         let talks = self.talks.values();
         let talks = talks.filter_map(|talk| talk.until(reach_timeout));
         let others = [self.due, self.compare_at, self.rest_until];
-        writes
-            .chain(talks)
-            .chain(others.into_iter().flatten())
-            .min()
+        talks.chain(others.into_iter().flatten()).min()
     }
 
     /// Begins an exchange with a host, in place of an earlier one.

@@ -5,22 +5,37 @@
 //! hold up the instructions after them, and 96 ns without either. Among eight million records these
 //! are 69, 147 and 164 ns.
 
-/// Loads the cache line of `place`. On processors other than x86_64 it does nothing.
+/// Loads the cache line of `place`.
+#[inline]
+pub(crate) fn prefetch<T>(place: &T) {
+    prefetch_line(std::ptr::from_ref(place).cast());
+}
+
+/// Loads all cache lines of `value`, which may begin anywhere in the first one.
+#[inline]
+pub(crate) fn prefetch_whole<T>(value: &T) {
+    let start: *const i8 = std::ptr::from_ref(value).cast();
+    for at in (0..size_of::<T>() + LINE_BYTES - 1).step_by(LINE_BYTES) {
+        prefetch_line(start.wrapping_add(at));
+    }
+}
+
+/// On processors other than x86_64 this does nothing.
 #[inline]
 #[allow(
     unsafe_code,
     reason = "a prefetch is an intrinsic; what it saves is measured above"
 )]
-pub(crate) fn prefetch<T>(place: &T) {
+fn prefetch_line(address: *const i8) {
     #[cfg(target_arch = "x86_64")]
-    // SAFETY: prefetching is a hint which neither reads nor writes memory nor faults, and the
-    // address is that of a live reference anyway. SSE is part of x86_64.
+    // SAFETY: prefetching is a hint which neither reads nor writes memory nor faults, whatever the
+    // address is. SSE is part of x86_64.
     unsafe {
         use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        _mm_prefetch::<_MM_HINT_T0>(std::ptr::from_ref(place).cast());
+        _mm_prefetch::<_MM_HINT_T0>(address);
     }
     #[cfg(not(target_arch = "x86_64"))]
-    let _ = place;
+    let _ = address;
 }
 
 /// Loads the first cache lines of a list. The processor loads later ones by itself when it notices
