@@ -1,5 +1,8 @@
 //! Passes each frame of a peer or native client to the core and the state machine that it concerns.
 //! If a peer breaks the rules, its link is closed with the reason.
+//!
+//! Some functions are never inlined. Otherwise the tuned build makes one function of a megabyte out
+//! of all this, and needs up to half an hour to compile it.
 
 use proto::chord::Misbehaviour;
 use proto::codec::{self, kind};
@@ -173,6 +176,7 @@ impl Core {
     }
 
     /// Handles an answer that is not for the gateway.
+    #[inline(never)]
     fn take_answer(
         &mut self,
         request: RequestId,
@@ -213,6 +217,7 @@ impl Core {
     }
 
     /// Handles a frame that concerns this core.
+    #[inline(never)]
     pub(super) fn take_frame(&mut self, sender: &Sender<'_>, header: &Header, body: &[u8]) {
         let taken = codec::decode(&self.config.params, header.kind, body)
             .map_err(BrokenRule::from)
@@ -322,6 +327,7 @@ impl Core {
     }
 
     /// Handles a request on a key from a native client or from the gateway of another node.
+    #[inline(never)]
     fn take_sent(
         &mut self,
         sender: &Sender<'_>,
