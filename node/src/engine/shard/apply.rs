@@ -266,10 +266,10 @@ impl Shard {
             return;
         };
         self.recovered = Some(reading.recovery.report().clone());
-        self.store.shrink_to_fit();
         self.store.set_memory_max(reading.memory_max);
         self.backing = match outcome {
             Ok(start) => {
+                self.store.shrink_to_fit();
                 self.stamp = match planted::is(Bug::ClockForgotten) {
                     true => 0,
                     false => self.stamp.max(start.stamp),

@@ -81,7 +81,6 @@ impl Intake {
     pub(super) fn stop(&mut self) {
         self.waiting.clear();
         self.loading.clear();
-        self.again.clear();
     }
 
     /// Whether no job is in progress.
