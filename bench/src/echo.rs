@@ -5,22 +5,30 @@
 //! does not even parse frames, so all other work of a server shows as cost over this floor.
 //!
 //! It can also write to the disk before it answers. Then it is the floor of durable writes: all
-//! bytes that wait are one batch, and several batches are in flight, as in a node's log.
+//! bytes that wait are one batch, and several batches are in flight, as in a node's log. With TLS
+//! as well, it is the floor of durable writes over the native API.
 
-use std::io;
+use std::io::{self, BufRead as _, Write as _};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use monoio::io::{AsyncReadRent, AsyncWriteRentExt};
 use monoio::net::{TcpListener, TcpStream};
 use monoio::{FusionDriver, RuntimeBuilder};
+use rustls::{Connection, ServerConfig, ServerConnection};
 
 use crate::disk::{Batch, Segments};
 
 /// Serves on `address` until the process is stopped. Prints `echo HOST:PORT` once it listens.
-/// Writes everything to segments in `folder`, if there is one, before it answers.
-pub fn serve(address: SocketAddr, folder: Option<&Path>) -> io::Result<()> {
+/// Writes everything to segments in `folder`, if there is one, before it answers. `tls` is used
+/// only together with a folder.
+pub fn serve(
+    address: SocketAddr,
+    folder: Option<&Path>,
+    tls: Option<&Arc<ServerConfig>>,
+) -> io::Result<()> {
     run(async {
         let log = folder.map(start_log).transpose()?;
         let listener = TcpListener::bind(address)?;
@@ -28,7 +36,12 @@ pub fn serve(address: SocketAddr, folder: Option<&Path>) -> io::Result<()> {
         loop {
             let (stream, _) = listener.accept().await?;
             stream.set_nodelay(true)?;
-            monoio::spawn(echo(stream, log.clone()));
+            if let (Some(log), Some(tls)) = (&log, tls) {
+                let tls = ServerConnection::new(Arc::clone(tls)).map_err(io::Error::other)?;
+                monoio::spawn(echo_in_tls(stream, log.clone(), tls.into()));
+            } else {
+                monoio::spawn(echo(stream, log.clone()));
+            }
         }
     })
 }
@@ -66,6 +79,61 @@ async fn echo(mut stream: TcpStream, log: Option<Log>) {
         drained.clear();
         buffer = drained;
     }
+}
+
+/// Serves one connection until it ends or fails.
+async fn echo_in_tls(mut stream: TcpStream, log: Log, mut tls: Connection) -> Option<()> {
+    tls.set_buffer_limit(None);
+    // The plaintext may include a record that began earlier, and must stay below `TURN_BYTES`.
+    let mut received = Vec::with_capacity(TURN_BYTES / 2);
+    let (mut plaintext, mut out) = (Vec::new(), Vec::new());
+    loop {
+        let count;
+        (count, received) = stream.read(received).await;
+        count.ok().filter(|count| *count > 0)?;
+        decrypt(&mut tls, &received, &mut plaintext).ok()?;
+        if !plaintext.is_empty() {
+            plaintext = keep(&log, plaintext).await?;
+        }
+        encrypt(&mut tls, &plaintext, &mut out).ok()?;
+        let sent;
+        (sent, out) = stream.write_all(out).await;
+        sent.ok()?;
+        plaintext.clear();
+        out.clear();
+    }
+}
+
+/// Appends all that can be decrypted with the `received` bytes to `plaintext`.
+pub(crate) fn decrypt(
+    tls: &mut Connection,
+    mut received: &[u8],
+    plaintext: &mut Vec<u8>,
+) -> io::Result<()> {
+    while !received.is_empty() && tls.read_tls(&mut received)? > 0 {
+        tls.process_new_packets().map_err(io::Error::other)?;
+        let mut reader = tls.reader();
+        while let Ok(chunk @ [_, ..]) = reader.fill_buf() {
+            let length = chunk.len();
+            plaintext.extend_from_slice(chunk);
+            reader.consume(length);
+        }
+    }
+    Ok(())
+}
+
+/// Encrypts `plaintext`, or keeps it until the handshake is finished. Writes all that is to be sent
+/// to `out`.
+pub(crate) fn encrypt(
+    tls: &mut Connection,
+    plaintext: &[u8],
+    out: &mut impl io::Write,
+) -> io::Result<()> {
+    tls.writer().write_all(plaintext)?;
+    while tls.wants_write() {
+        tls.write_tls(out)?;
+    }
+    Ok(())
 }
 
 /// Bytes that wait for the disk. They are sent back when they are durable.
@@ -128,6 +196,11 @@ const BATCH_TURNS: usize = 16;
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
+
+    use harness::certs::Pems;
+    use rustls::{ClientConnection, StreamOwned};
+
     use super::*;
 
     #[test]
@@ -144,5 +217,30 @@ mod tests {
                 assert!(block.starts_with(text), "each batch has a block of its own");
             }
         });
+    }
+
+    #[test]
+    fn with_tls_the_disk_gets_the_plaintext() {
+        let (pems, folder) = (Pems::of_lone_node(), tempfile::tempdir().unwrap());
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, (client, server)) = (listener.local_addr().unwrap(), pems.tls().unwrap());
+        let asker = std::thread::spawn(move || {
+            let tls = ClientConnection::new(client, address.ip().into()).unwrap();
+            let socket = std::net::TcpStream::connect(address).unwrap();
+            let (mut stream, mut back) = (StreamOwned::new(tls, socket), [0; 5]);
+            stream.write_all(b"hello").unwrap();
+            stream.read_exact(&mut back).unwrap();
+            back
+        });
+        let served = run(async {
+            let stream = listener.accept()?.0;
+            stream.set_nonblocking(monoio::utils::is_legacy())?;
+            let tls = ServerConnection::new(server).unwrap().into();
+            Ok(echo_in_tls(TcpStream::from_std(stream)?, start_log(folder.path())?, tls).await)
+        });
+        served.unwrap();
+        assert_eq!(&asker.join().unwrap(), b"hello");
+        let segment = std::fs::read(folder.path().join("0.segment")).unwrap();
+        assert!(segment[4096..].starts_with(b"hello"));
     }
 }

@@ -12,7 +12,7 @@
 //! a floor of latency, not of throughput.
 
 use std::convert::Infallible;
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream as StdStream};
 use std::path::PathBuf;
 
@@ -220,23 +220,13 @@ impl Link {
 
     /// Sends `plaintext`, or keeps it until the handshake is finished.
     fn send(&mut self, plaintext: &[u8]) -> io::Result<()> {
-        self.tls.writer().write_all(plaintext)?;
-        while self.tls.wants_write() {
-            self.tls.write_tls(&mut self.socket.writer)?;
-        }
-        Ok(())
+        echo::encrypt(&mut self.tls, plaintext, &mut self.socket.writer)
     }
 
     /// Receives once, and appends what it can decrypt to `plaintext`.
     async fn receive(&mut self, plaintext: &mut Vec<u8>) -> io::Result<()> {
         let is_handshaking = self.tls.is_handshaking();
-        let mut received = self.socket.receive().await?;
-        while !received.is_empty() && self.tls.read_tls(&mut received)? > 0 {
-            let state = self.tls.process_new_packets().map_err(io::Error::other)?;
-            let start = plaintext.len();
-            plaintext.resize(start + state.plaintext_bytes_to_read(), 0);
-            self.tls.reader().read_exact(&mut plaintext[start..])?;
-        }
+        echo::decrypt(&mut self.tls, self.socket.receive().await?, plaintext)?;
         if is_handshaking {
             self.send(&[])
         } else {
@@ -247,6 +237,7 @@ impl Link {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
     use std::thread;
     use std::time::Duration;
 

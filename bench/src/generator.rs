@@ -57,6 +57,8 @@ pub struct Run {
 pub enum Language {
     /// Frames that the server returns unchanged.
     Echo,
+    /// The same inside TLS. The file has the authority of the server's certificate.
+    EchoTls(PathBuf),
     Dht,
     /// The native API, with the client identity in this folder.
     Native(PathBuf),
@@ -113,7 +115,7 @@ impl Run {
             flags.extend([flag.into(), target.into()]);
         }
         match &self.language {
-            Language::Echo => {
+            Language::Echo | Language::EchoTls(_) => {
                 let frame_bytes = self.value_bytes.to_string();
                 flags.extend(["--protocol".into(), "echo".into()]);
                 flags.extend(["--frame-bytes".into(), frame_bytes.into()]);
@@ -125,15 +127,16 @@ impl Run {
                 };
                 flags.extend(["--confirm".into(), confirm.into()]);
             }
-            Language::Resp => flags.extend(["--protocol".into(), "resp".into()]),
-            Language::RespTls(authority) => {
+            Language::Resp | Language::RespTls(_) => {
                 flags.extend(["--protocol".into(), "resp".into()]);
-                flags.extend(["--tls-ca".into(), authority.into()]);
             }
             Language::Memcached => flags.extend(["--protocol".into(), "memcached".into()]),
             Language::Native(identity) => {
                 flags.extend(["--identity".into(), identity.into()]);
             }
+        }
+        if let Language::EchoTls(authority) | Language::RespTls(authority) = &self.language {
+            flags.extend(["--tls-ca".into(), authority.into()]);
         }
         flags
     }

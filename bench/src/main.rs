@@ -97,6 +97,9 @@ enum Part {
         /// Write everything durably to this folder before it is sent back
         #[arg(long)]
         folder: Option<PathBuf>,
+        /// Speak TLS with the certificate in this folder, which has a node's identity
+        #[arg(long, requires = "folder")]
+        identity: Option<PathBuf>,
     },
     /// Run one process of an echo server of several, the floor of a request through a gateway
     GatewayEcho {
@@ -239,10 +242,11 @@ fn carry_out(command: Command) -> Result<()> {
 fn play(part: Part) -> Result<()> {
     match part {
         Part::Clean { folder } => process::clean(&folder),
-        Part::Echo { port, folder } => {
-            let address = (Ipv4Addr::LOCALHOST, port).into();
-            echo::serve(address, folder.as_deref()).context("the echo server failed")?;
-        }
+        Part::Echo {
+            port,
+            folder,
+            identity,
+        } => serve_echo(port, folder.as_deref(), identity.as_deref())?,
         Part::GatewayEcho {
             identity,
             far,
@@ -304,6 +308,12 @@ fn play(part: Part) -> Result<()> {
         }
     }
     Ok(())
+}
+
+fn serve_echo(port: u16, folder: Option<&Path>, identity: Option<&Path>) -> Result<()> {
+    let tls = identity.map(|identity| Pems::try_read(identity)?.tls_for_any_client());
+    let address = (Ipv4Addr::LOCALHOST, port).into();
+    echo::serve(address, folder, tls.transpose()?.as_ref()).context("the echo server failed")
 }
 
 fn serve_gateway_echo(identity: &Path, end: &End) -> Result<()> {

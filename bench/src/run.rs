@@ -269,6 +269,7 @@ impl<'a> Round<'a> {
             subject.kind,
             SubjectKind::Echo
                 | SubjectKind::DurableEcho
+                | SubjectKind::DurableTlsEcho
                 | SubjectKind::GatewayEcho
                 | SubjectKind::Disk
         ) {

@@ -16,8 +16,9 @@
 //! kind = "ring"                  # `ring` (chordite dev), `echo` (the floor, bench echo), `disk`
 //!                                # (the disk's own limit, bench disk), `redis` and `memcached`
 //!                                # (left out if they are not installed); the floors
-//!                                # `durable_echo` (writes to the disk first) and `gateway_echo`
-//!                                # (several processes, for one connection)
+//!                                # `durable_echo` (writes to the disk first), `durable_tls_echo`
+//!                                # (the same inside TLS) and `gateway_echo` (several processes, for
+//!                                # one connection)
 //! copies = 0                     # gateway_echo: its far end and `copies` − 1 followers write to
 //!                                # the disk; 0: nothing is written
 //! settings = { fsync = "never" } # ring: `--set key=value`; redis and memcached: `--key value`
@@ -153,6 +154,8 @@ pub enum SubjectKind {
     /// The same, but it writes everything to the disk before it answers: the floor of durable
     /// writes.
     DurableEcho,
+    /// The same inside TLS, as the native API has it.
+    DurableTlsEcho,
     /// An echo server of several processes with TLS between them: the floor of a request through a
     /// gateway. It serves one connection at a time.
     GatewayEcho,

@@ -33,6 +33,7 @@ enum Server {
     Echo {
         processes: Vec<Process>,
         address: String,
+        language: Language,
     },
     Ring(Ring),
     Rival(Rival),
@@ -54,6 +55,7 @@ fn brand(kind: SubjectKind) -> Option<Brand> {
         SubjectKind::Memcached => Some(Brand::Memcached),
         SubjectKind::Echo
         | SubjectKind::DurableEcho
+        | SubjectKind::DurableTlsEcho
         | SubjectKind::GatewayEcho
         | SubjectKind::Ring
         | SubjectKind::Disk => None,
@@ -70,7 +72,7 @@ impl Running {
         core: Option<usize>,
     ) -> Result<Self> {
         let server = match subject.kind {
-            SubjectKind::Echo | SubjectKind::DurableEcho => {
+            SubjectKind::Echo | SubjectKind::DurableEcho | SubjectKind::DurableTlsEcho => {
                 start_echo(binaries, folder, subject.kind, core)?
             }
             SubjectKind::GatewayEcho => start_gateway_echo(binaries, folder, subject.copies, core)?,
@@ -108,6 +110,12 @@ impl Running {
             },
             Server::Echo { .. } if subject.kind == SubjectKind::DurableEcho => {
                 format!("echo server that writes to the disk first, {}", kept())
+            }
+            Server::Echo { .. } if subject.kind == SubjectKind::DurableTlsEcho => {
+                format!(
+                    "echo server with TLS that writes to the disk first, {}",
+                    kept()
+                )
             }
             Server::Echo { .. } if subject.kind == SubjectKind::GatewayEcho => {
                 let about = "echo server behind a gateway, with mutual TLS between them";
@@ -232,7 +240,9 @@ impl Running {
     /// The addresses that receive requests, and the protocol to use.
     pub fn targets(&self, protocol: Protocol, through: Through) -> Result<(Vec<String>, Language)> {
         let ring = match &self.server {
-            Server::Echo { address, .. } => return Ok((vec![address.clone()], Language::Echo)),
+            Server::Echo {
+                address, language, ..
+            } => return Ok((vec![address.clone()], language.clone())),
             Server::Rival(rival) => {
                 return Ok((vec![rival.address.clone()], rival.brand.language()));
             }
@@ -290,12 +300,22 @@ fn start_echo(
 ) -> Result<Server> {
     std::fs::create_dir_all(folder)?;
     let mut program = Program::new(&binaries.bench).args(["echo", "--port", "0"]);
-    if kind == SubjectKind::DurableEcho {
+    if kind != SubjectKind::Echo {
         program = program.arg("--folder").arg(folder.join("data"));
+    }
+    let mut language = Language::Echo;
+    if kind == SubjectKind::DurableTlsEcho {
+        let identity = Pems::of_lone_node().write(folder);
+        language = Language::EchoTls(identity.join("ca.pem"));
+        program = program.arg("--identity").arg(identity);
     }
     let (process, address) = listening(&program.on_core(core), folder, "echo")?;
     let processes = vec![process];
-    Ok(Server::Echo { processes, address })
+    Ok(Server::Echo {
+        processes,
+        address,
+        language,
+    })
 }
 
 fn start_gateway_echo(
@@ -325,7 +345,11 @@ fn start_gateway_echo(
     let (far, address) = listening(&far, folder, "far")?;
     let (near, address) = listening(&program().arg("--far").arg(address), folder, "near")?;
     processes.extend([near, far]);
-    Ok(Server::Echo { processes, address })
+    Ok(Server::Echo {
+        processes,
+        address,
+        language: Language::Echo,
+    })
 }
 
 /// Starts an echo server, and returns it with its address.
@@ -396,6 +420,7 @@ mod tests {
             server: Server::Echo {
                 processes: vec![program.spawn(folder.path(), "echo").unwrap()],
                 address: "127.0.0.1:1".to_owned(),
+                language: Language::Echo,
             },
             about: String::new(),
         };

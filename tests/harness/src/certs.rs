@@ -156,6 +156,16 @@ impl Pems {
         proto::tls::configs(&self.for_link()).map_err(io::Error::other)
     }
 
+    /// The TLS of a server whose clients need no certificate. It chooses the cipher of links.
+    pub fn tls_for_any_client(&self) -> io::Result<Arc<ServerConfig>> {
+        let mut pems = self.for_link();
+        pems.ca_certs.clear();
+        let tls = proto::server_tls::ServerTls::new(&pems).map_err(io::Error::other)?;
+        let mut config = Arc::unwrap_or_clone(tls.config());
+        config.ignore_client_order = true;
+        Ok(Arc::new(config))
+    }
+
     #[must_use]
     pub fn for_link(&self) -> LinkPems {
         LinkPems {
