@@ -1,4 +1,4 @@
-//! `deploy/build-tuned` in two halves, because all of it takes 15 to 40 minutes. The script runs
+//! `deploy/build-tuned` in two halves, because all of it takes about 20 minutes. The script runs
 //! with the real compiler and tools on a small program, and the training runs on real nodes.
 
 use std::fs;
