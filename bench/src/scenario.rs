@@ -17,8 +17,8 @@
 //!                                # (the disk's own limit, bench disk), `redis` and `memcached`
 //!                                # (left out if they are not installed); the floors
 //!                                # `durable_echo` (writes to the disk first), `durable_tls_echo`
-//!                                # (the same inside TLS) and `gateway_echo` (several processes, for
-//!                                # one connection)
+//!                                # (the same inside TLS) and `gateway_echo` (several processes,
+//!                                # for one connection)
 //! copies = 0                     # gateway_echo: its far end and `copies` − 1 followers write to
 //!                                # the disk; 0: nothing is written
 //! settings = { fsync = "never" } # ring: `--set key=value`; redis and memcached: `--key value`
