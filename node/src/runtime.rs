@@ -36,6 +36,7 @@ mod shell;
 mod slots;
 mod socket;
 mod tasks;
+mod timer;
 
 pub use admin::kv::stored_line;
 pub use admin::own_hosts::OwnHosts;

@@ -68,7 +68,7 @@ impl ConnectionsMax {
 /// folder's lock and what libraries keep open.
 const FILES_OF_PROCESS: usize = 2 * ADMIN_CONNECTIONS_MAX + 64;
 
-/// A core's ring or epoll instance, wakers, listeners, and connections that are being closed.
+/// A core's ring or epoll instance, wakers, timers, listeners, and connections that are closing.
 const FILES_OF_CORE: usize = 48;
 
 /// Links to peers that a core may have in any case.

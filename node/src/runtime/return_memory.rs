@@ -2,17 +2,20 @@
 //! keeps what a thread has freed until that thread allocates again, which may be never.
 
 use std::rc::Rc;
-use std::time::Duration;
-
-use monoio::time;
+use std::time::{Duration, Instant};
 
 use super::notify::{First, race};
 use super::shell::Shell;
+use super::timer::Timer;
 
 /// Watches the memory of a core's connections until the worker ends.
 pub(crate) async fn run(shell: Rc<Shell>) {
-    let mut most = 0;
-    while let First::Left(()) = race(time::sleep(INTERVAL), shell.ending.opened()).await {
+    let (mut timer, mut most) = (Timer::new(), 0);
+    loop {
+        let pause = timer.sleep_until(Instant::now() + INTERVAL);
+        let First::Left(()) = race(pause, shell.ending.opened()).await else {
+            return;
+        };
         let held = shell.memory.taken();
         most = most.max(held);
         // Return memory only if connections need much less than before: memory that is soon needed

@@ -29,6 +29,7 @@ use super::ready_queue::{LoopWaker, ReadyQueue};
 use super::share::{CoreShares, Share};
 use super::socket::FirstSends;
 use super::tasks::Tasks;
+use super::timer::Timer;
 use crate::config::Config;
 use crate::engine::core::Core;
 use crate::engine::mail::Parcel;
@@ -279,13 +280,14 @@ impl Shell {
 
     /// Tells the core when a timeout is due, and ends overdue connections, until the worker ends.
     pub(crate) async fn run_alarm(self: Rc<Self>) {
+        let mut timer = Timer::new();
         while !self.ending.is_open() {
             let changed = self.alarm.changed.notified();
             let Some(at) = self.alarm.at.get() else {
                 changed.await;
                 continue;
             };
-            let sleep = monoio::time::sleep_until(self.clock.instant_of(at).into());
+            let sleep = timer.sleep_until(self.clock.instant_of(at));
             if let First::Left(()) = race(sleep, changed).await {
                 self.ring_alarm();
             }
