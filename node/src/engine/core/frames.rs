@@ -13,11 +13,12 @@ use proto::message::{
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
+use smallvec::SmallVec;
 use thiserror::Error;
 
 use super::{Core, TAG_COPIES, TAG_CRAWL, TAG_OPERATION, TAG_RING, TAG_ROUTER};
 use crate::engine::mail::Mail;
-use crate::engine::request::Asker;
+use crate::engine::request::{AHEAD_MAX, Asker};
 use crate::engine::shard::Phase;
 use crate::engine::store::{Probe, to_warm};
 use crate::engine::way;
@@ -87,17 +88,17 @@ impl Core {
         now: Now,
     ) -> usize {
         self.now = now;
-        let frames = frames.into_iter();
-        let mut arrivals = Vec::with_capacity(frames.size_hint().1.unwrap_or(0));
-        arrivals.extend(frames.map(|frame| Arrival {
+        let mut arrivals = SmallVec::<[_; AHEAD_MAX]>::new();
+        arrivals.extend(frames.into_iter().map(|frame| Arrival {
             frame,
             request: None,
             probe: None,
         }));
+        let arrivals = arrivals.as_mut_slice();
         arrivals.iter_mut().for_each(|it| self.read_request(it));
         self.counters.frames_in += arrivals.len() as u64;
         for at in 0..arrivals.len() {
-            let later = to_warm(&mut arrivals, at).iter_mut();
+            let later = to_warm(arrivals, at).iter_mut();
             let probes = later.filter_map(|it| it.probe.as_mut());
             probes.for_each(|probe| self.shard().warm(probe));
             let Arrival {
