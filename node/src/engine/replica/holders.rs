@@ -59,7 +59,6 @@ impl Replica {
             asked: hosts,
             confirmed: Vec::new(),
         });
-        self.slots.note_writes(slot);
         self.waiting.insert(slot);
         self.expect(now.mono + self.config.reach_timeout);
         self.answer_writes(slot, copies);
@@ -130,7 +129,7 @@ impl Replica {
         meant.next().map(|write| write.lsn)
     }
 
-    /// Answers the writes that enough hosts have.
+    /// Answers the writes that enough hosts have, and notes whether the slot has others left.
     pub(super) fn answer_writes(&mut self, slot: Slot, copies: &impl Copies) {
         if self.slots.get(slot).is_none_or(|it| it.writes.is_empty()) {
             return;
