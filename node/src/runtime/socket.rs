@@ -129,11 +129,10 @@ impl Writer {
         let length = bytes.len();
         let (mut sent, mut bytes) = (0, bytes);
         while sent < length {
-            // The kernel copies a whole part before this core can do anything else.
-            let end = length.min(sent + SEND_BYTES_MAX);
-            let result = match self.first_sends.send(&self.socket, &bytes[sent..end]) {
+            let result = match self.first_sends.send(&self.socket, &bytes[sent..]) {
                 Some(result) => result,
                 None => {
+                    let end = length.min(sent + SEND_BYTES_MAX);
                     let (result, slice) = self.half.write(bytes.slice(sent..end)).await;
                     bytes = slice.into_inner();
                     result
@@ -191,7 +190,8 @@ impl Closer {
     }
 }
 
-/// The kernel takes some tens of microseconds to copy so many bytes.
+/// The most bytes in one send. The kernel takes some tens of microseconds to copy them, and the
+/// core can do nothing else meanwhile.
 const SEND_BYTES_MAX: usize = 64 * 1024;
 
 #[cfg(test)]
