@@ -72,7 +72,6 @@ mod tests {
     use super::*;
     use crate::config::IoDriver;
     use crate::runtime::driver;
-    use crate::runtime::notify::{First, race};
 
     /// Runs `test` with a new timer on each driver.
     fn on_both_drivers(test: impl AsyncFn(Timer)) {
@@ -80,21 +79,21 @@ mod tests {
             let choice = driver::choose(setting).expect("a driver");
             let (mut runtime, _) = driver::build(&choice, setting).expect("an event loop");
             runtime.block_on(async {
-                let timer = Timer::new();
-                assert!(timer.0.is_some());
-                let ended = race(test(timer), time::sleep(Duration::from_secs(20))).await;
-                assert!(matches!(ended, First::Left(())), "a sleep does not end");
+                let ended = time::timeout(Duration::from_secs(20), test(Timer::new())).await;
+                ended.expect("the timer fires");
             });
         }
     }
 
     #[test]
-    fn a_timerfd_can_be_used_again_and_never_ends_early() {
-        on_both_drivers(async |timer| {
+    fn long_waits_use_the_timerfd_and_never_end_early() {
+        on_both_drivers(async |mut timer| {
             for _ in 0..3 {
-                let (file, start) = (timer.0.as_ref().expect("a timerfd"), Instant::now());
-                file.sleep(WAIT_MIN).await.expect("a sleep");
-                assert!(start.elapsed() >= WAIT_MIN);
+                let at = Instant::now() + 100 * WAIT_MIN;
+                timer.sleep_until(at).await;
+                assert!(Instant::now() >= at);
+                let file = timer.0.as_ref().expect("a timerfd");
+                file.waiter.readable(false).await.expect("it has expired");
             }
         });
     }
@@ -103,7 +102,7 @@ mod tests {
     fn a_sleep_replaces_a_longer_one_that_was_given_up() {
         on_both_drivers(async |mut timer| {
             let long = timer.sleep_until(Instant::now() + Duration::from_secs(3600));
-            let _ = race(long, time::sleep(WAIT_MIN)).await;
+            assert!(time::timeout(WAIT_MIN, long).await.is_err());
             let at = Instant::now() + 2 * WAIT_MIN;
             timer.sleep_until(at).await;
             assert!(Instant::now() >= at);
