@@ -3,45 +3,25 @@
 //! It sends back what it receives, with one receive and one send for each connection and turn of
 //! the loop. Its io_uring setup is the same as the node's (DEFER_TASKRUN and SINGLE_ISSUER). It
 //! does not even parse frames, so all other work of a server shows as cost over this floor.
-//!
-//! It can also write to the disk before it answers. Then it is the floor of durable writes: all
-//! bytes that wait are one batch, and several batches are in flight, as in a node's log. With TLS
-//! as well, it is the floor of durable writes over the native API.
 
+use std::convert::Infallible;
 use std::io::{self, BufRead as _, Write as _};
 use std::net::SocketAddr;
-use std::path::Path;
-use std::rc::Rc;
-use std::sync::Arc;
 
 use monoio::io::{AsyncReadRent, AsyncWriteRentExt};
 use monoio::net::{TcpListener, TcpStream};
 use monoio::{FusionDriver, RuntimeBuilder};
-use rustls::{Connection, ServerConfig, ServerConnection};
-
-use crate::disk::{Batch, Segments};
+use rustls::Connection;
 
 /// Serves on `address` until the process is stopped. Prints `echo HOST:PORT` once it listens.
-/// Writes everything to segments in `folder`, if there is one, before it answers. `tls` is used
-/// only together with a folder.
-pub fn serve(
-    address: SocketAddr,
-    folder: Option<&Path>,
-    tls: Option<&Arc<ServerConfig>>,
-) -> io::Result<()> {
+pub fn serve(address: SocketAddr) -> io::Result<()> {
     run(async {
-        let log = folder.map(start_log).transpose()?;
         let listener = TcpListener::bind(address)?;
         println!("echo {}", listener.local_addr()?);
         loop {
             let (stream, _) = listener.accept().await?;
             stream.set_nodelay(true)?;
-            if let (Some(log), Some(tls)) = (&log, tls) {
-                let tls = ServerConnection::new(Arc::clone(tls)).map_err(io::Error::other)?;
-                monoio::spawn(echo_in_tls(stream, log.clone(), tls.into()));
-            } else {
-                monoio::spawn(echo(stream, log.clone()));
-            }
+            monoio::spawn(echo(stream));
         }
     })
 }
@@ -59,18 +39,12 @@ pub(crate) fn uring() -> io_uring::Builder {
     uring
 }
 
-async fn echo(mut stream: TcpStream, log: Option<Log>) {
+async fn echo(mut stream: TcpStream) {
     let mut buffer = Vec::with_capacity(TURN_BYTES);
     loop {
-        let (received, mut filled) = stream.read(buffer).await;
+        let (received, filled) = stream.read(buffer).await;
         if !matches!(received, Ok(bytes) if bytes > 0) {
             return;
-        }
-        if let Some(log) = &log {
-            match keep(log, filled).await {
-                Some(kept) => filled = kept,
-                None => return,
-            }
         }
         let (sent, mut drained) = stream.write_all(filled).await;
         if sent.is_err() {
@@ -81,26 +55,10 @@ async fn echo(mut stream: TcpStream, log: Option<Log>) {
     }
 }
 
-/// Serves one connection until it ends or fails.
-async fn echo_in_tls(mut stream: TcpStream, log: Log, mut tls: Connection) -> Option<()> {
-    tls.set_buffer_limit(None);
-    // The plaintext may include a record that began earlier, and must stay below `TURN_BYTES`.
-    let mut received = Vec::with_capacity(TURN_BYTES / 2);
-    let (mut plaintext, mut out) = (Vec::new(), Vec::new());
-    loop {
-        let count;
-        (count, received) = stream.read(received).await;
-        count.ok().filter(|count| *count > 0)?;
-        decrypt(&mut tls, &received, &mut plaintext).ok()?;
-        if !plaintext.is_empty() {
-            plaintext = keep(&log, plaintext).await?;
-        }
-        encrypt(&mut tls, &plaintext, &mut out).ok()?;
-        let sent;
-        (sent, out) = stream.write_all(out).await;
-        sent.ok()?;
-        plaintext.clear();
-        out.clear();
+/// Prints why a connection has ended, unless it was closed.
+pub(crate) fn tell_failure(Err(end): io::Result<Infallible>) {
+    if end.kind() != io::ErrorKind::UnexpectedEof {
+        eprintln!("a connection of the floor program has failed: {end}");
     }
 }
 
@@ -136,111 +94,8 @@ pub(crate) fn encrypt(
     Ok(())
 }
 
-/// Bytes that wait for the disk. They are sent back when they are durable.
-pub(crate) struct Waiting {
-    bytes: Vec<u8>,
-    done: flume::Sender<Vec<u8>>,
-}
-
-pub(crate) type Log = flume::Sender<Waiting>;
-
-/// Waits until `bytes` are durable, and returns them; `None` if the disk has failed.
-pub(crate) async fn keep(log: &Log, bytes: Vec<u8>) -> Option<Vec<u8>> {
-    let (done, kept) = flume::bounded(1);
-    log.send(Waiting { bytes, done }).ok()?;
-    kept.recv_async().await.ok()
-}
-
-pub(crate) fn start_log(folder: &Path) -> io::Result<Log> {
-    let (log, queue) = flume::unbounded();
-    let segments = Rc::new(Segments::open(folder)?);
-    for _ in 0..IN_FLIGHT {
-        let (queue, segments) = (queue.clone(), Rc::clone(&segments));
-        monoio::spawn(async move {
-            if let Err(error) = write_batches(&queue, &segments).await {
-                eprintln!("the echo server cannot write: {error}");
-            }
-        });
-    }
-    Ok(log)
-}
-
-/// Writes all bytes that wait as one batch, again and again.
-async fn write_batches(queue: &flume::Receiver<Waiting>, segments: &Segments) -> io::Result<()> {
-    let mut batch = Batch::with_capacity((BATCH_TURNS * TURN_BYTES) as u64);
-    while let Ok(first) = queue.recv_async().await {
-        let others = queue.try_iter().take(BATCH_TURNS - 1);
-        let taken: Vec<Waiting> = std::iter::once(first).chain(others).collect();
-        batch.clear();
-        taken.iter().for_each(|waiting| batch.push(&waiting.bytes));
-        batch = segments.write(batch).await?;
-        for Waiting { bytes, done } in taken {
-            // The connection may have ended.
-            let _ = done.send(bytes);
-        }
-    }
-    Ok(())
-}
-
 /// Most bytes echoed for one connection in one turn of the loop.
 pub(crate) const TURN_BYTES: usize = 64 * 1024;
 
 /// Rings are small because they count against RLIMIT_MEMLOCK.
 pub(crate) const RING_ENTRIES: u32 = 256;
-
-/// Batches in flight, as many as in a node's log.
-const IN_FLIGHT: usize = 4;
-
-/// Most turns of connections in a batch.
-const BATCH_TURNS: usize = 16;
-
-#[cfg(test)]
-mod tests {
-    use std::io::Read as _;
-
-    use harness::certs::Pems;
-    use rustls::{ClientConnection, StreamOwned};
-
-    use super::*;
-
-    #[test]
-    fn bytes_are_on_the_disk_before_they_are_sent_back() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path();
-        let mut runtime = RuntimeBuilder::<FusionDriver>::new().build().unwrap();
-        runtime.block_on(async {
-            let log = start_log(path).unwrap();
-            for (number, text) in [b"one", b"two"].into_iter().enumerate() {
-                assert_eq!(keep(&log, text.to_vec()).await.unwrap(), text);
-                let segment = std::fs::read(path.join("0.segment")).unwrap();
-                let block = &segment[4096 * (number + 1)..];
-                assert!(block.starts_with(text), "each batch has a block of its own");
-            }
-        });
-    }
-
-    #[test]
-    fn with_tls_the_disk_gets_the_plaintext() {
-        let (pems, folder) = (Pems::of_lone_node(), tempfile::tempdir().unwrap());
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let (address, (client, server)) = (listener.local_addr().unwrap(), pems.tls().unwrap());
-        let asker = std::thread::spawn(move || {
-            let tls = ClientConnection::new(client, address.ip().into()).unwrap();
-            let socket = std::net::TcpStream::connect(address).unwrap();
-            let (mut stream, mut back) = (StreamOwned::new(tls, socket), [0; 5]);
-            stream.write_all(b"hello").unwrap();
-            stream.read_exact(&mut back).unwrap();
-            back
-        });
-        let served = run(async {
-            let stream = listener.accept()?.0;
-            stream.set_nonblocking(monoio::utils::is_legacy())?;
-            let tls = ServerConnection::new(server).unwrap().into();
-            Ok(echo_in_tls(TcpStream::from_std(stream)?, start_log(folder.path())?, tls).await)
-        });
-        served.unwrap();
-        assert_eq!(&asker.join().unwrap(), b"hello");
-        let segment = std::fs::read(folder.path().join("0.segment")).unwrap();
-        assert!(segment[4096..].starts_with(b"hello"));
-    }
-}

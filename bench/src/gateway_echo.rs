@@ -21,7 +21,8 @@ use monoio::io::AsyncReadRent as _;
 use monoio::net::TcpStream;
 use rustls::{ClientConnection, Connection, ServerConnection};
 
-use crate::echo::{self, Log, TURN_BYTES};
+use crate::echo::{self, TURN_BYTES, tell_failure};
+use crate::floor_log::FloorLog;
 
 /// The task of one process.
 #[derive(Debug)]
@@ -46,7 +47,10 @@ pub fn serve(listener: &TcpListener, pems: &Pems, end: &End) -> io::Result<()> {
     echo::run(async {
         let log = match end {
             End::Near { .. } => None,
-            End::Far { folder, .. } => folder.as_deref().map(echo::start_log).transpose()?,
+            End::Far { folder, .. } => {
+                let start = |folder| FloorLog::start(folder, None);
+                folder.as_deref().map(start).transpose()?
+            }
         };
         loop {
             let socket = Socket::new(listener.accept()?.0)?;
@@ -62,13 +66,6 @@ pub fn serve(listener: &TcpListener, pems: &Pems, end: &End) -> io::Result<()> {
     })
 }
 
-/// Prints why a connection has ended, unless it was closed.
-fn tell_failure(Err(end): io::Result<Infallible>) {
-    if end.kind() != io::ErrorKind::UnexpectedEof {
-        eprintln!("a connection of the echo server has failed: {end}");
-    }
-}
-
 /// The near end. It runs until one of its connections ends.
 async fn pass_on(mut client: Socket, mut link: Link) -> io::Result<Infallible> {
     let mut answer = Vec::new();
@@ -81,7 +78,7 @@ async fn pass_on(mut client: Socket, mut link: Link) -> io::Result<Infallible> {
 /// A far end.
 async fn send_back(
     mut link: Link,
-    log: Option<&Log>,
+    log: Option<&FloorLog>,
     mut followers: Followers,
 ) -> io::Result<Infallible> {
     let mut request = Vec::new();
@@ -91,8 +88,7 @@ async fn send_back(
         }
         followers.send(&request);
         if let Some(log) = log {
-            let kept = echo::keep(log, request).await;
-            request = kept.ok_or_else(|| io::Error::other("its disk has failed"))?;
+            request = log.keep(request, 1).await?;
         }
         followers.confirmation().await?;
         link.send(&request)?;

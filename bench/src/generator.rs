@@ -57,8 +57,6 @@ pub struct Run {
 pub enum Language {
     /// Frames that the server returns unchanged.
     Echo,
-    /// The same inside TLS. The file has the authority of the server's certificate.
-    EchoTls(PathBuf),
     Dht,
     /// The native API, with the client identity in this folder.
     Native(PathBuf),
@@ -115,7 +113,7 @@ impl Run {
             flags.extend([flag.into(), target.into()]);
         }
         match &self.language {
-            Language::Echo | Language::EchoTls(_) => {
+            Language::Echo => {
                 let frame_bytes = self.value_bytes.to_string();
                 flags.extend(["--protocol".into(), "echo".into()]);
                 flags.extend(["--frame-bytes".into(), frame_bytes.into()]);
@@ -135,7 +133,7 @@ impl Run {
                 flags.extend(["--identity".into(), identity.into()]);
             }
         }
-        if let Language::EchoTls(authority) | Language::RespTls(authority) = &self.language {
+        if let Language::RespTls(authority) = &self.language {
             flags.extend(["--tls-ca".into(), authority.into()]);
         }
         flags

@@ -8,6 +8,7 @@ use std::io;
 use std::net::SocketAddr;
 
 use crate::admin;
+use crate::floor_log::Totals;
 use crate::measure::{Figures, Measure};
 use crate::watch::Watch;
 
@@ -38,6 +39,18 @@ impl LogCounters {
             sums.moved_bytes += of("moved_bytes");
         }
         Ok(sums)
+    }
+
+    /// The metrics of a floor's log, as [`LogCounters::read`] expects them. It would skip a log
+    /// without segments.
+    pub(crate) fn text(Totals { batches, records }: Totals) -> String {
+        let line = |(name, figure)| format!("{PREFIX}{name} {figure}\n");
+        let figures = [
+            ("segments", 1),
+            ("batches_total", batches),
+            ("records_total", records),
+        ];
+        figures.map(line).concat()
     }
 
     /// The figures of a turn that began at `before` and lasted `seconds`.

@@ -12,7 +12,7 @@ use bench::gateway_echo::End;
 use bench::minimal_client::{self, Work};
 use bench::result::ResultFile;
 use bench::run::{self, RunOptions};
-use bench::{echo, gateway_echo, process, report, smoke, story};
+use bench::{durable_floor, echo, gateway_echo, process, report, smoke, story};
 use clap::{CommandFactory as _, Parser, Subcommand};
 use harness::binaries::workspace_dir;
 use harness::certs::Pems;
@@ -94,11 +94,21 @@ enum Part {
         /// Port; 0 lets the kernel choose
         #[arg(long, default_value_t = 0)]
         port: u16,
-        /// Write everything durably to this folder before it is sent back
+    },
+    /// Run a server that only writes requests to the disk and answers, the floor of durable writes
+    ///
+    /// It understands PUTs of the DHT API, each followed by a GET of its key.
+    DurableFloor {
+        /// Folder for the segments
         #[arg(long)]
-        folder: Option<PathBuf>,
-        /// Speak TLS with the certificate in this folder, which has a node's identity
-        #[arg(long, requires = "folder")]
+        folder: PathBuf,
+        /// Records that a batch waits for, unless the disk has nothing to do [default: a batch
+        /// takes all that wait, and four are in flight, as in a node]
+        #[arg(long)]
+        batch: Option<u64>,
+        /// Understand SETs of the Redis protocol inside TLS instead, with the certificate in this
+        /// folder, which has a node's identity
+        #[arg(long)]
         identity: Option<PathBuf>,
     },
     /// Run one process of an echo server of several, the floor of a request through a gateway
@@ -242,11 +252,16 @@ fn carry_out(command: Command) -> Result<()> {
 fn play(part: Part) -> Result<()> {
     match part {
         Part::Clean { folder } => process::clean(&folder),
-        Part::Echo {
-            port,
+        Part::Echo { port } => {
+            echo::serve((Ipv4Addr::LOCALHOST, port).into()).context("the echo server failed")?;
+        }
+        Part::DurableFloor {
             folder,
+            batch,
             identity,
-        } => serve_echo(port, folder.as_deref(), identity.as_deref())?,
+        } => {
+            serve_durable_floor(&folder, batch, identity.as_deref())?;
+        }
         Part::GatewayEcho {
             identity,
             far,
@@ -310,10 +325,11 @@ fn play(part: Part) -> Result<()> {
     Ok(())
 }
 
-fn serve_echo(port: u16, folder: Option<&Path>, identity: Option<&Path>) -> Result<()> {
+fn serve_durable_floor(folder: &Path, batch: Option<u64>, identity: Option<&Path>) -> Result<()> {
     let tls = identity.map(|identity| Pems::try_read(identity)?.tls_for_any_client());
-    let address = (Ipv4Addr::LOCALHOST, port).into();
-    echo::serve(address, folder, tls.transpose()?.as_ref()).context("the echo server failed")
+    let ready = |clients, metrics| println!("clients {clients}\nmetrics {metrics}");
+    durable_floor::serve(folder, batch, tls.transpose()?.as_ref(), ready)
+        .context("the floor program failed")
 }
 
 fn serve_gateway_echo(identity: &Path, end: &End) -> Result<()> {

@@ -19,7 +19,7 @@ use crate::measure::{Figures, Measure};
 use crate::process;
 use crate::report;
 use crate::result::{ResultFile, Rounds, SCHEMA};
-use crate::scenario::{Cell, Load, Scenario, Subject, SubjectKind};
+use crate::scenario::{Cell, Load, Scenario, Subject};
 use crate::steps::Steps;
 use crate::subject::{self, Running};
 use crate::turn::{Findings, Given, Turns};
@@ -265,14 +265,7 @@ impl<'a> Round<'a> {
     }
 
     fn write_keys(&self, subject: &Subject, running: &Running, load: &Load) -> Result<()> {
-        if matches!(
-            subject.kind,
-            SubjectKind::Echo
-                | SubjectKind::DurableEcho
-                | SubjectKind::DurableTlsEcho
-                | SubjectKind::GatewayEcho
-                | SubjectKind::Disk
-        ) {
+        if !subject.kind.has_store() {
             return Ok(());
         }
         let folder = format!("preload-{}-{}", subject.name, load.name);

@@ -16,12 +16,12 @@
 //! kind = "ring"                  # `ring` (chordite dev), `echo` (the floor, bench echo), `disk`
 //!                                # (the disk's own limit, bench disk), `redis` and `memcached`
 //!                                # (left out if they are not installed); the floors
-//!                                # `durable_echo` (writes to the disk first), `durable_tls_echo`
-//!                                # (the same inside TLS) and `gateway_echo` (several processes,
-//!                                # for one connection)
+//!                                # `durable_floor` (bench durable-floor; only writes, each
+//!                                # confirmed), `durable_tls_floor` (only SETs, inside TLS) and
+//!                                # `gateway_echo` (several processes, for one connection)
 //! copies = 0                     # gateway_echo: its far end and `copies` − 1 followers write to
 //!                                # the disk; 0: nothing is written
-//! settings = { fsync = "never" } # ring: `--set key=value`; redis and memcached: `--key value`
+//! settings = { fsync = "never" } # ring: `--set key=value`; other programs: `--key value`
 //! nodes = 1                      # only for a ring, like all following fields
 //! build = "../old/target/release" # folder with another `chordite` than the run's
 //! shards = 1                     # 0: the node's own default
@@ -81,6 +81,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use crate::durable_floor::VALUE_BYTES_MAX;
 use crate::measure::Measure;
 use crate::verdict::Bound;
 
@@ -131,7 +132,7 @@ pub struct Subject {
     pub shards: u8,
     /// Limit of open descriptors for each node.
     pub descriptors: Option<u32>,
-    /// Configuration of each node, or options of a redis or memcached server.
+    /// Configuration of each node, or options of redis, memcached or a durable floor.
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
     /// Each node is alone in a ring of its own.
@@ -151,11 +152,11 @@ pub struct Subject {
 pub enum SubjectKind {
     /// A bare echo server, the floor that nodes are compared with.
     Echo,
-    /// The same, but it writes everything to the disk before it answers: the floor of durable
-    /// writes.
-    DurableEcho,
-    /// The same inside TLS, as the native API has it.
-    DurableTlsEcho,
+    /// A server that only writes PUTs of the DHT API to the disk and answers their GETs: the floor
+    /// of durable writes.
+    DurableFloor,
+    /// The same for SETs of the Redis protocol inside TLS.
+    DurableTlsFloor,
     /// An echo server of several processes with TLS between them: the floor of a request through a
     /// gateway. It serves one connection at a time.
     GatewayEcho,
@@ -167,6 +168,14 @@ pub enum SubjectKind {
     Redis,
     /// `memcached` from `PATH`.
     Memcached,
+}
+
+impl SubjectKind {
+    /// Whether the subject keeps values for later reads.
+    #[must_use]
+    pub const fn has_store(self) -> bool {
+        matches!(self, Self::Ring | Self::Redis | Self::Memcached)
+    }
 }
 
 /// A bound on a figure, or on the ratio of two.
@@ -299,6 +308,7 @@ impl Scenario {
     /// Checks that each load suits its subjects: a disk only takes batches, and only a single node
     /// can be restarted.
     fn check_kinds(&self, load: &Load) -> Result<(), ScenarioError> {
+        let is_short_write = load.puts >= 1.0 && load.value_bytes <= VALUE_BYTES_MAX;
         for subject in self.subjects_of(load) {
             let fits = match (load.kind, subject.kind) {
                 (LoadKind::Disk, kind) => {
@@ -309,6 +319,8 @@ impl Scenario {
                     kind == SubjectKind::Ring && subject.nodes > 1 && !subject.apart
                 }
                 (_, SubjectKind::GatewayEcho) => load.connections == 1,
+                (_, SubjectKind::DurableFloor) => is_short_write && load.confirm == Confirm::Each,
+                (_, SubjectKind::DurableTlsFloor) => is_short_write,
                 (_, kind) => kind != SubjectKind::Disk,
             };
             // The DHT API does not tell which host serves a key, and each ring has its own clients
@@ -460,6 +472,18 @@ mod tests {
         };
         assert!(with("gateway_echo").is_ok());
         assert!(matches!(with("ring"), Err(ScenarioError::Copies(_))));
+    }
+
+    #[test]
+    fn a_durable_floor_takes_only_short_writes_that_are_each_confirmed() {
+        let fits = |load: &str| {
+            let subject = "[[subject]]\nname = \"x\"\nkind = \"durable_floor\"";
+            let head = "[[load]]\nname = \"put\"\nsubjects = [\"x\"]";
+            Scenario::parse(&format!("{}\n{subject}\n{head}\n{load}", node_only())).is_ok()
+        };
+        assert!(fits("puts = 1.0\nconfirm = \"each\""));
+        assert!(!fits("puts = 0.5\nconfirm = \"each\"") && !fits("puts = 1.0"));
+        assert!(!fits("puts = 1.0\nconfirm = \"each\"\nvalue_bytes = 9000"));
     }
 
     fn node_only() -> String {

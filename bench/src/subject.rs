@@ -30,15 +30,29 @@ pub struct Running {
 
 #[derive(Debug)]
 enum Server {
-    Echo {
+    /// A floor program of this crate.
+    Floor {
         processes: Vec<Process>,
         address: String,
         language: Language,
+        /// The address of its metrics, if it has any.
+        metrics: Option<SocketAddr>,
     },
     Ring(Ring),
     Rival(Rival),
     /// No process runs between the turns. The folder holds the segments of the disk program.
     Disk(PathBuf),
+}
+
+impl Server {
+    const fn echo(processes: Vec<Process>, address: String) -> Self {
+        Self::Floor {
+            processes,
+            address,
+            language: Language::Echo,
+            metrics: None,
+        }
+    }
 }
 
 /// Why a subject cannot run on this machine; `None` if it can.
@@ -54,8 +68,8 @@ fn brand(kind: SubjectKind) -> Option<Brand> {
         SubjectKind::Redis => Some(Brand::Redis),
         SubjectKind::Memcached => Some(Brand::Memcached),
         SubjectKind::Echo
-        | SubjectKind::DurableEcho
-        | SubjectKind::DurableTlsEcho
+        | SubjectKind::DurableFloor
+        | SubjectKind::DurableTlsFloor
         | SubjectKind::GatewayEcho
         | SubjectKind::Ring
         | SubjectKind::Disk => None,
@@ -72,8 +86,9 @@ impl Running {
         core: Option<usize>,
     ) -> Result<Self> {
         let server = match subject.kind {
-            SubjectKind::Echo | SubjectKind::DurableEcho | SubjectKind::DurableTlsEcho => {
-                start_echo(binaries, folder, subject.kind, core)?
+            SubjectKind::Echo => start_echo(binaries, folder, core)?,
+            SubjectKind::DurableFloor | SubjectKind::DurableTlsFloor => {
+                start_durable_floor(binaries, folder, subject, core)?
             }
             SubjectKind::GatewayEcho => start_gateway_echo(binaries, folder, subject.copies, core)?,
             SubjectKind::Ring => match &subject.build {
@@ -103,38 +118,40 @@ impl Running {
 
     fn describe(&self, subject: &Subject, folder: &Path) -> Result<String> {
         let kept = || format!("data on {}", machine::file_system(folder));
+        let setting = |(key, value)| format!(", {key} {value}");
+        let settings = subject
+            .settings
+            .iter()
+            .map(setting)
+            .collect::<Vec<_>>()
+            .concat();
         let about = match &self.server {
             Server::Ring(ring) => match &subject.build {
                 None => ring.about()?,
                 Some(build) => format!("{}, build {}", ring.about()?, machine::origin(build)),
             },
-            Server::Echo { .. } if subject.kind == SubjectKind::DurableEcho => {
-                format!("echo server that writes to the disk first, {}", kept())
+            Server::Floor { .. } if subject.kind == SubjectKind::DurableFloor => {
+                format!("bench durable-floor{settings}, DHT API, {}", kept())
             }
-            Server::Echo { .. } if subject.kind == SubjectKind::DurableTlsEcho => {
+            Server::Floor { .. } if subject.kind == SubjectKind::DurableTlsFloor => {
                 format!(
-                    "echo server with TLS that writes to the disk first, {}",
+                    "bench durable-floor{settings}, Redis protocol with TLS, {}",
                     kept()
                 )
             }
-            Server::Echo { .. } if subject.kind == SubjectKind::GatewayEcho => {
+            Server::Floor { .. } if subject.kind == SubjectKind::GatewayEcho => {
                 let about = "echo server behind a gateway, with mutual TLS between them";
                 match subject.copies {
                     0 => about.to_owned(),
                     copies => format!("{about}, copies {copies}, {}", kept()),
                 }
             }
-            Server::Echo { .. } => "echo server".to_owned(),
+            Server::Floor { .. } => "echo server".to_owned(),
             Server::Disk(_) => format!("bench disk, {}", kept()),
-            Server::Rival(rival) => {
-                let mut parts = vec![rival.brand.program().to_owned()];
-                let settings = subject.settings.iter();
-                parts.extend(settings.map(|(key, value)| format!("{key} {value}")));
-                if rival.brand == Brand::Redis {
-                    parts.push(kept());
-                }
-                parts.join(", ")
+            Server::Rival(rival) if rival.brand == Brand::Redis => {
+                format!("{}{settings}, {}", rival.brand.program(), kept())
             }
+            Server::Rival(rival) => format!("{}{settings}", rival.brand.program()),
         };
         Ok(format!("{}: {about}", subject.name))
     }
@@ -142,19 +159,20 @@ impl Running {
     /// Process ids of its servers.
     fn pids(&self) -> Vec<u32> {
         match &self.server {
-            Server::Echo { processes, .. } => processes.iter().map(Process::pid).collect(),
+            Server::Floor { processes, .. } => processes.iter().map(Process::pid).collect(),
             Server::Ring(ring) => ring.pids(),
             Server::Rival(rival) => vec![rival.process.pid()],
             Server::Disk(_) => Vec::new(),
         }
     }
 
-    /// Admin addresses of its nodes; only a ring has any.
+    /// The addresses at which its servers show their metrics.
     #[must_use]
     pub fn admins(&self) -> Vec<SocketAddr> {
         match &self.server {
             Server::Ring(ring) => ring.admins(),
-            Server::Echo { .. } | Server::Rival(_) | Server::Disk(_) => Vec::new(),
+            Server::Floor { metrics, .. } => metrics.iter().copied().collect(),
+            Server::Rival(_) | Server::Disk(_) => Vec::new(),
         }
     }
 
@@ -163,7 +181,7 @@ impl Running {
     pub const fn ring(&self) -> Option<&Ring> {
         match &self.server {
             Server::Ring(ring) => Some(ring),
-            Server::Echo { .. } | Server::Rival(_) | Server::Disk(_) => None,
+            Server::Floor { .. } | Server::Rival(_) | Server::Disk(_) => None,
         }
     }
 
@@ -172,7 +190,7 @@ impl Running {
     pub const fn ring_mut(&mut self) -> Option<&mut Ring> {
         match &mut self.server {
             Server::Ring(ring) => Some(ring),
-            Server::Echo { .. } | Server::Rival(_) | Server::Disk(_) => None,
+            Server::Floor { .. } | Server::Rival(_) | Server::Disk(_) => None,
         }
     }
 
@@ -181,7 +199,7 @@ impl Running {
     pub fn segments(&self) -> Option<&Path> {
         match &self.server {
             Server::Disk(folder) => Some(folder),
-            Server::Echo { .. } | Server::Ring(_) | Server::Rival(_) => None,
+            Server::Floor { .. } | Server::Ring(_) | Server::Rival(_) => None,
         }
     }
 
@@ -190,7 +208,7 @@ impl Running {
     pub fn restart(&mut self) -> Result<Duration> {
         match &mut self.server {
             Server::Ring(ring) => Ok(ring.restart()?),
-            Server::Echo { .. } | Server::Rival(_) | Server::Disk(_) => {
+            Server::Floor { .. } | Server::Rival(_) | Server::Disk(_) => {
                 bail!("only a node can be restarted")
             }
         }
@@ -221,7 +239,7 @@ impl Running {
     pub fn metric(&self, name: &str) -> Result<Option<f64>> {
         match &self.server {
             Server::Ring(ring) => Ok(ring.metric(name)?),
-            Server::Echo { .. } | Server::Rival(_) | Server::Disk(_) => Ok(None),
+            Server::Floor { .. } | Server::Rival(_) | Server::Disk(_) => Ok(None),
         }
     }
 
@@ -240,7 +258,7 @@ impl Running {
     /// The addresses that receive requests, and the protocol to use.
     pub fn targets(&self, protocol: Protocol, through: Through) -> Result<(Vec<String>, Language)> {
         let ring = match &self.server {
-            Server::Echo {
+            Server::Floor {
                 address, language, ..
             } => return Ok((vec![address.clone()], language.clone())),
             Server::Rival(rival) => {
@@ -271,11 +289,11 @@ impl Running {
         })
     }
 
-    /// Stops a ring gracefully. Kills the echo server, which has no other way to end, and a server
+    /// Stops a ring gracefully. Kills a floor program, which has no other way to end, and a server
     /// of another project, whose data is not needed any more.
     pub fn stop(self) -> Result<()> {
         match self.server {
-            Server::Echo { processes, .. } => drop(processes),
+            Server::Floor { processes, .. } => drop(processes),
             Server::Rival(Rival { process, .. }) => drop(process),
             Server::Ring(ring) => ring.stop()?,
             Server::Disk(_) => {}
@@ -292,28 +310,35 @@ fn asked(ring: &Ring, through: Through) -> Result<&[RingNode]> {
     })
 }
 
-fn start_echo(
+fn start_echo(binaries: &Binaries, folder: &Path, core: Option<usize>) -> Result<Server> {
+    std::fs::create_dir_all(folder)?;
+    let program = Program::new(&binaries.bench).args(["echo", "--port", "0"]);
+    let (process, address) = listening(&program.on_core(core), folder, "echo")?;
+    Ok(Server::echo(vec![process], address))
+}
+
+fn start_durable_floor(
     binaries: &Binaries,
     folder: &Path,
-    kind: SubjectKind,
+    subject: &Subject,
     core: Option<usize>,
 ) -> Result<Server> {
     std::fs::create_dir_all(folder)?;
-    let mut program = Program::new(&binaries.bench).args(["echo", "--port", "0"]);
-    if kind != SubjectKind::Echo {
-        program = program.arg("--folder").arg(folder.join("data"));
+    let program = Program::new(&binaries.bench).args(["durable-floor", "--folder"]);
+    let (mut program, mut language) = (program.arg(folder.join("data")), Language::Dht);
+    for (key, value) in &subject.settings {
+        program = program.arg(format!("--{key}")).arg(value);
     }
-    let mut language = Language::Echo;
-    if kind == SubjectKind::DurableTlsEcho {
+    if subject.kind == SubjectKind::DurableTlsFloor {
         let identity = Pems::of_lone_node().write(folder);
-        language = Language::EchoTls(identity.join("ca.pem"));
+        language = Language::RespTls(identity.join("ca.pem"));
         program = program.arg("--identity").arg(identity);
     }
-    let (process, address) = listening(&program.on_core(core), folder, "echo")?;
-    let processes = vec![process];
-    Ok(Server::Echo {
-        processes,
-        address,
+    let mut process = program.on_core(core).spawn(folder, "floor")?;
+    Ok(Server::Floor {
+        address: printed_address(&mut process, "clients ")?,
+        metrics: Some(printed_address(&mut process, "metrics ")?.parse()?),
+        processes: vec![process],
         language,
     })
 }
@@ -345,21 +370,23 @@ fn start_gateway_echo(
     let (far, address) = listening(&far, folder, "far")?;
     let (near, address) = listening(&program().arg("--far").arg(address), folder, "near")?;
     processes.extend([near, far]);
-    Ok(Server::Echo {
-        processes,
-        address,
-        language: Language::Echo,
-    })
+    Ok(Server::echo(processes, address))
 }
 
 /// Starts an echo server, and returns it with its address.
 fn listening(program: &Program, folder: &Path, name: &str) -> Result<(Process, String)> {
     let mut process = program.spawn(folder, name)?;
-    let address = process.wait_for("its address", Duration::from_secs(10), |said| {
-        let line = said.lines().find_map(|line| line.strip_prefix("echo "));
-        line.map(str::to_owned)
-    })?;
+    let address = printed_address(&mut process, "echo ")?;
     Ok((process, address))
+}
+
+/// Waits until a process prints a line that begins with `label`, and returns the rest of that line.
+fn printed_address(process: &mut Process, label: &str) -> Result<String> {
+    let address = process.wait_for("its address", Duration::from_secs(10), |said| {
+        let line = said.lines().find_map(|line| line.strip_prefix(label));
+        line.map(str::to_owned)
+    });
+    Ok(address?)
 }
 
 fn start_rival(
@@ -416,12 +443,9 @@ mod tests {
     fn an_echo_subject_is_asked_to_echo_whatever_the_load_says() {
         let folder = tempfile::tempdir().unwrap();
         let program = Program::new("sleep").arg("60");
+        let process = program.spawn(folder.path(), "echo").unwrap();
         let running = Running {
-            server: Server::Echo {
-                processes: vec![program.spawn(folder.path(), "echo").unwrap()],
-                address: "127.0.0.1:1".to_owned(),
-                language: Language::Echo,
-            },
+            server: Server::echo(vec![process], "127.0.0.1:1".to_owned()),
             about: String::new(),
         };
         let (targets, language) = running.targets(Protocol::Native, Through::Gateway).unwrap();

@@ -207,30 +207,21 @@ fn a_generator_without_a_target_says_so() {
 }
 
 #[test]
+fn the_durable_floors_answer_the_generator_and_report_their_batches() {
+    let dir = workdir::create("durable-floors");
+    let scenario = include_str!("../../../bench/scenarios/durable_batches.toml");
+    let written = run_scenario(&dir, scenario, &["--rounds", "1", "--seconds", "0.2"]);
+    let text = fs::read_to_string(written.join("result.json")).expect("a file");
+    let result: Value = serde_json::from_str(&text).expect("JSON");
+    let goals = result["goals"].as_array().expect("a list of goals");
+    let has_figure = |goal: &Value| goal["value"]["median"].as_f64() > Some(0.0);
+    assert!(!goals.is_empty() && goals.iter().all(has_figure), "{text}");
+}
+
+#[test]
 fn bench_carries_out_a_scenario_and_keeps_its_result() {
     let dir = workdir::create("scenario");
-    let scenario = dir.join("tiny.toml");
-    fs::write(&scenario, SCENARIO).expect("the work folder is writable");
-    let (scenario, out) = (scenario.display().to_string(), dir.display().to_string());
-    let args = [
-        "run",
-        &scenario,
-        "--out",
-        &out,
-        "--rounds",
-        "2",
-        "--seconds",
-        "1",
-    ];
-    let finished = Process::finish(&binaries::bench(), &args, secs(120));
-    assert_eq!(
-        finished.code,
-        Some(0),
-        "{}{}",
-        finished.stdout,
-        finished.stderr
-    );
-    let written = folder_with(&dir, "result.json").expect("a folder with the result");
+    let written = run_scenario(&dir, SCENARIO, &["--rounds", "2", "--seconds", "1"]);
     assert!(written.join("report.html").is_file());
     let text = fs::read_to_string(written.join("result.json")).expect("a file");
     let result: Value = serde_json::from_str(&text).expect("JSON");
@@ -306,6 +297,18 @@ fn count(summary: &Value, kind: &str) -> u64 {
     summary["counts"][kind]
         .as_u64()
         .unwrap_or_else(|| panic!("no count of {kind}"))
+}
+
+/// Lets bench run the scenario `text`, and returns the folder of the result.
+fn run_scenario(dir: &Path, text: &str, options: &[&str]) -> std::path::PathBuf {
+    let scenario = dir.join("tiny.toml");
+    fs::write(&scenario, text).expect("the work folder is writable");
+    let (scenario, out) = (scenario.display().to_string(), dir.display().to_string());
+    let args = [&["run", &scenario, "--out", &out], options].concat();
+    let finished = Process::finish(&binaries::bench(), &args, secs(120));
+    let said = [finished.stdout, finished.stderr].concat();
+    assert_eq!(finished.code, Some(0), "{said}");
+    folder_with(dir, "result.json").expect("a folder with the result")
 }
 
 /// The folder below `dir` that has a file called `name`.
