@@ -168,8 +168,8 @@ pub struct RunArgs {
     /// Protocol spoken to --target
     #[arg(long, value_enum, default_value_t = TargetProtocol::Dht)]
     protocol: TargetProtocol,
-    /// Use TLS with --protocol resp or echo. The file has the certificates of the authorities that
-    /// the targets' certificates may come from
+    /// Use TLS with --protocol resp. The file has the certificates of the authorities that the
+    /// targets' certificates may come from
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
     /// Send each request straight to the host that serves its key. One target is enough: it tells
@@ -355,9 +355,9 @@ impl RunArgs {
             let why = "no target: give --target HOST:PORT or --native HOST:P2P";
             return Err(SetupError(why.to_owned()));
         }
-        if self.tls_ca.is_some() && !matches!(protocol, Protocol::Resp | Protocol::Echo { .. }) {
-            let why = "--tls-ca is only for --protocol resp or echo: --native always uses TLS, and \
-                       the other protocols never do";
+        if self.tls_ca.is_some() && protocol != Protocol::Resp {
+            let why = "--tls-ca is only for --protocol resp: --native always uses TLS, and the \
+                       other protocols never do";
             return Err(SetupError(why.to_owned()));
         }
         let has_hosts = is_native || protocol == Protocol::Resp && self.tls_ca.is_none();

@@ -95,9 +95,6 @@ pub(crate) fn run_on(
         }
         Protocol::Resp => run_with::<Resp>(&plan, data, interrupt, begin),
         Protocol::Memcached => run_with::<Memcached>(&plan, data, interrupt, begin),
-        Protocol::Echo { .. } if plan.tls_ca.is_some() => {
-            run_with::<Tls<Echo>>(&plan, data, interrupt, begin)
-        }
         Protocol::Echo { .. } => run_with::<Echo>(&plan, data, interrupt, begin),
     }
 }
