@@ -13,7 +13,7 @@ use bench::minimal_client::{self, Work};
 use bench::result::ResultFile;
 use bench::run::{self, RunOptions};
 use bench::{durable_floor, echo, gateway_echo, process, report, smoke, story};
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use harness::binaries::workspace_dir;
 use harness::certs::Pems;
 use loadgen::report::HTML_FILE;
@@ -98,19 +98,7 @@ enum Part {
     /// Run a server that only writes requests to the disk and answers, the floor of durable writes
     ///
     /// It understands PUTs of the DHT API, each followed by a GET of its key.
-    DurableFloor {
-        /// Folder for the segments
-        #[arg(long)]
-        folder: PathBuf,
-        /// Records that a batch waits for, unless the disk has nothing to do [default: a batch
-        /// takes all that wait, and four are in flight, as in a node]
-        #[arg(long)]
-        batch: Option<u64>,
-        /// Understand SETs of the Redis protocol inside TLS instead, with the certificate in this
-        /// folder, which has a node's identity
-        #[arg(long)]
-        identity: Option<PathBuf>,
-    },
+    DurableFloor(DurableFloorOptions),
     /// Run one process of an echo server of several, the floor of a request through a gateway
     GatewayEcho {
         /// Folder with a node's identity, for the TLS between the processes
@@ -187,6 +175,21 @@ enum Part {
     Clean { folder: PathBuf },
 }
 
+#[derive(Args)]
+struct DurableFloorOptions {
+    /// Folder for the segments
+    #[arg(long)]
+    folder: PathBuf,
+    /// Records that a batch waits for, unless the disk has nothing to do [default: a batch
+    /// takes all that wait, and four are in flight, as in a node]
+    #[arg(long)]
+    batch: Option<u64>,
+    /// Understand SETs of the Redis protocol inside TLS instead, with the certificate in this
+    /// folder, which has a node's identity
+    #[arg(long)]
+    identity: Option<PathBuf>,
+}
+
 fn main() -> ExitCode {
     match carry_out(Arguments::parse().command) {
         Ok(()) => ExitCode::SUCCESS,
@@ -255,13 +258,7 @@ fn play(part: Part) -> Result<()> {
         Part::Echo { port } => {
             echo::serve((Ipv4Addr::LOCALHOST, port).into()).context("the echo server failed")?;
         }
-        Part::DurableFloor {
-            folder,
-            batch,
-            identity,
-        } => {
-            serve_durable_floor(&folder, batch, identity.as_deref())?;
-        }
+        Part::DurableFloor(options) => serve_durable_floor(&options)?,
         Part::GatewayEcho {
             identity,
             far,
@@ -325,10 +322,11 @@ fn play(part: Part) -> Result<()> {
     Ok(())
 }
 
-fn serve_durable_floor(folder: &Path, batch: Option<u64>, identity: Option<&Path>) -> Result<()> {
-    let tls = identity.map(|identity| Pems::try_read(identity)?.tls_for_any_client());
+fn serve_durable_floor(options: &DurableFloorOptions) -> Result<()> {
+    let read_tls = |identity| Pems::try_read(identity)?.tls_for_any_client();
+    let tls = options.identity.as_deref().map(read_tls).transpose()?;
     let ready = |clients, metrics| println!("clients {clients}\nmetrics {metrics}");
-    durable_floor::serve(folder, batch, tls.transpose()?.as_ref(), ready)
+    durable_floor::serve(&options.folder, options.batch, tls.as_ref(), ready)
         .context("the floor program failed")
 }
 
