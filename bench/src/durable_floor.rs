@@ -12,8 +12,10 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use monoio::fs::File;
 use monoio::io::{AsyncReadRent as _, AsyncWriteRentExt as _};
 use monoio::net::{TcpListener, TcpStream};
 use rustls::{Connection, ServerConfig, ServerConnection};
@@ -22,29 +24,56 @@ use crate::echo::{self, TURN_BYTES};
 use crate::floor_log::FloorLog;
 use crate::log_watch::LogCounters;
 
-/// Serves until the process is stopped. The segments of its log are in `folder`. With
-/// `batch_records`, a batch waits for so many records. `ready` gets the address for clients and the
-/// address of the metrics.
+/// Choices that a node does not make by default. They trade processor time, and the latency of few
+/// clients, for the latency of many.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, clap::Args)]
+pub struct Tuning {
+    /// Records that a batch waits for, unless the disk has nothing to do
+    #[arg(long, default_value_t = 0)]
+    pub batch_min: u64,
+    /// Never sleep while a client is connected
+    #[arg(long, default_value_t = false, action = clap::ArgAction::Set)]
+    pub busy_poll: bool,
+}
+
+/// Serves until the process is stopped. The segments of its log are in `folder`. `ready` gets the
+/// address for clients and the address of the metrics.
 pub fn serve(
     folder: &Path,
-    batch_records: Option<u64>,
+    tuning: Tuning,
     tls: Option<&Arc<ServerConfig>>,
     ready: impl FnOnce(SocketAddr, SocketAddr),
 ) -> io::Result<()> {
     echo::run(async {
-        let log = FloorLog::start(folder, batch_records)?;
+        let log = FloorLog::start(folder, tuning.batch_min)?;
         let (clients, metrics) = (TcpListener::bind(ANY_PORT)?, TcpListener::bind(ANY_PORT)?);
         ready(clients.local_addr()?, metrics.local_addr()?);
         monoio::spawn(report(metrics, log.clone()));
+        // This loop and each connection hold a reference, so that their number can be read.
+        let users = Rc::new(());
         loop {
             let (stream, _) = clients.accept().await?;
+            let user = Rc::clone(&users);
+            if tuning.busy_poll && Rc::strong_count(&users) == 2 {
+                let nothing = File::open("/dev/null").await?;
+                monoio::spawn(stay_awake(nothing, Rc::downgrade(&users)));
+            }
             stream.set_nodelay(true)?;
             let tls = tls.map(|tls| ServerConnection::new(Arc::clone(tls)));
             let tls = tls.transpose().map_err(io::Error::other)?.map(Into::into);
             let log = log.clone();
-            monoio::spawn(async move { echo::tell_failure(talk(stream, tls, &log).await) });
+            monoio::spawn(async move {
+                echo::tell_failure(talk(stream, tls, &log).await);
+                drop(user);
+            });
         }
     })
+}
+
+/// Keeps the event loop awake while a client is connected, as `busy_poll_us` does in a node. A
+/// read of zero bytes ends at once, and the loop handles all other events in the same pass.
+async fn stay_awake(nothing: File, users: Weak<()>) {
+    while users.strong_count() > 1 && nothing.read_at(Vec::new(), 0).await.0.is_ok() {}
 }
 
 /// Answers every HTTP request with the metrics.
@@ -220,7 +249,7 @@ mod tests {
     fn start(folder: &Path, tls: Option<Arc<ServerConfig>>) -> (TcpStream, SocketAddr) {
         let ((tell, told), folder) = (flume::bounded(1), folder.to_owned());
         let ready = move |clients, metrics| tell.send((clients, metrics)).unwrap();
-        std::thread::spawn(move || serve(&folder, None, tls.as_ref(), ready).unwrap());
+        std::thread::spawn(move || serve(&folder, Tuning::default(), tls.as_ref(), ready).unwrap());
         let (clients, metrics) = told.recv().unwrap();
         let stream = TcpStream::connect(clients).unwrap();
         let patience = Some(Duration::from_secs(30));

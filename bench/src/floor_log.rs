@@ -38,14 +38,14 @@ struct Waiting {
 }
 
 impl FloorLog {
-    /// Starts a log with segments in `folder`. See [`next_batch`] for `batch_records`.
-    pub(crate) fn start(folder: &Path, batch_records: Option<u64>) -> io::Result<Self> {
+    /// Starts a log with segments in `folder`. See [`next_batch`] for `records_min`.
+    pub(crate) fn start(folder: &Path, records_min: u64) -> io::Result<Self> {
         let (events, queue) = flume::unbounded();
         let (segments, totals) = (Rc::new(Segments::open(folder)?), Rc::default());
         let log = Self { events, totals };
         let writer = log.clone();
         monoio::spawn(async move {
-            if let Err(error) = writer.write_batches(queue, segments, batch_records).await {
+            if let Err(error) = writer.write_batches(queue, segments, records_min).await {
                 eprintln!("the floor program cannot write: {error}");
             }
         });
@@ -79,7 +79,7 @@ impl FloorLog {
         &self,
         queue: flume::Receiver<Event>,
         segments: Rc<Segments>,
-        batch_records: Option<u64>,
+        records_min: u64,
     ) -> io::Result<()> {
         let (mut waiting, mut spare, mut in_flight) = (Vec::new(), Vec::new(), 0);
         while let Ok(first) = queue.recv_async().await {
@@ -92,7 +92,7 @@ impl FloorLog {
                     }
                 }
             }
-            while let count @ 1.. = next_batch(&waiting, in_flight, batch_records) {
+            while let count @ 1.. = next_batch(&waiting, in_flight, records_min) {
                 let new = || Batch::with_capacity((BATCH_TURNS * TURN_BYTES) as u64);
                 let batch = spare.pop().unwrap_or_else(new);
                 self.start_write(&segments, batch, waiting.drain(..count).collect());
@@ -126,22 +126,16 @@ impl FloorLog {
 
 /// How many of the `waiting` entries are written now as one batch.
 ///
-/// Without `batch_records`, these are all that wait, if there is a place in flight. A node's log
-/// does that. With it, a batch waits for so many records, unless the disk has nothing to do.
-fn next_batch(waiting: &[Waiting], in_flight: usize, batch_records: Option<u64>) -> usize {
+/// These are all that wait, if there is a place in flight. A node's log does that. While the disk
+/// has something to do, they also have to be at least `records_min` records, or a full batch.
+fn next_batch(waiting: &[Waiting], in_flight: usize, records_min: u64) -> usize {
     let all = waiting.len().min(BATCH_TURNS);
-    let Some(wanted) = batch_records else {
-        return if in_flight < IN_FLIGHT { all } else { 0 };
-    };
-    let mut records = 0;
-    let fills = |waiting: &Waiting| {
-        records += waiting.records;
-        records >= wanted
-    };
-    match waiting[..all].iter().position(fills) {
-        Some(last) => last + 1,
-        None if in_flight == 0 || all == BATCH_TURNS => all,
-        None => 0,
+    let records: u64 = waiting.iter().map(|waiting| waiting.records).sum();
+    let is_due = in_flight == 0 || records >= records_min || all == BATCH_TURNS;
+    if is_due && in_flight < IN_FLIGHT {
+        all
+    } else {
+        0
     }
 }
 
@@ -159,7 +153,7 @@ mod tests {
     fn bytes_are_on_the_disk_before_they_are_returned() {
         let folder = tempfile::tempdir().unwrap();
         let totals = crate::echo::run(async {
-            let log = FloorLog::start(folder.path(), None)?;
+            let log = FloorLog::start(folder.path(), 0)?;
             for (number, text) in [b"one", b"two"].into_iter().enumerate() {
                 assert_eq!(log.keep(text.to_vec(), 3).await?, text);
                 let segment = std::fs::read(folder.path().join("0.segment"))?;
@@ -175,18 +169,18 @@ mod tests {
 
     #[test]
     fn a_batch_waits_for_a_place_in_flight_or_for_its_records() {
-        let next = |turns: usize, in_flight, batch_records| {
+        let next = |turns: usize, in_flight, records_min| {
             let turn = |_| Waiting {
                 bytes: Vec::new(),
                 records: 16,
                 done: flume::bounded(1).0,
             };
             let waiting: Vec<_> = (0..turns).map(turn).collect();
-            next_batch(&waiting, in_flight, batch_records)
+            next_batch(&waiting, in_flight, records_min)
         };
-        assert_eq!([next(5, 3, None), next(5, 4, None)], [5, 0]);
-        assert_eq!([next(5, 4, Some(64)), next(3, 1, Some(64))], [4, 0]);
-        assert_eq!(next(3, 0, Some(64)), 3, "an idle disk does not wait");
-        assert_eq!([next(20, 1, None), next(20, 1, Some(999))], [16, 16]);
+        assert_eq!([next(5, 3, 0), next(5, 4, 0)], [5, 0]);
+        assert_eq!([next(5, 1, 64), next(4, 1, 64), next(3, 1, 64)], [5, 4, 0]);
+        assert_eq!(next(3, 0, 64), 3, "an idle disk does not wait");
+        assert_eq!([next(20, 1, 0), next(20, 1, 999)], [16, 16]);
     }
 }

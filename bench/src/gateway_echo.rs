@@ -48,7 +48,7 @@ pub fn serve(listener: &TcpListener, pems: &Pems, end: &End) -> io::Result<()> {
         let log = match end {
             End::Near { .. } => None,
             End::Far { folder, .. } => {
-                let start = |folder| FloorLog::start(folder, None);
+                let start = |folder| FloorLog::start(folder, 0);
                 folder.as_deref().map(start).transpose()?
             }
         };

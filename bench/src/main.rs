@@ -180,10 +180,8 @@ struct DurableFloorOptions {
     /// Folder for the segments
     #[arg(long)]
     folder: PathBuf,
-    /// Records that a batch waits for, unless the disk has nothing to do [default: a batch
-    /// takes all that wait, and four are in flight, as in a node]
-    #[arg(long)]
-    batch: Option<u64>,
+    #[command(flatten)]
+    tuning: durable_floor::Tuning,
     /// Understand SETs of the Redis protocol inside TLS instead, with the certificate in this
     /// folder, which has a node's identity
     #[arg(long)]
@@ -326,7 +324,7 @@ fn serve_durable_floor(options: &DurableFloorOptions) -> Result<()> {
     let read_tls = |identity| Pems::try_read(identity)?.tls_for_any_client();
     let tls = options.identity.as_deref().map(read_tls).transpose()?;
     let ready = |clients, metrics| println!("clients {clients}\nmetrics {metrics}");
-    durable_floor::serve(&options.folder, options.batch, tls.as_ref(), ready)
+    durable_floor::serve(&options.folder, options.tuning, tls.as_ref(), ready)
         .context("the floor program failed")
 }
 
