@@ -7,36 +7,22 @@
 
 #![forbid(unsafe_code)]
 
-pub mod admin;
 pub mod binaries;
 pub mod deadline;
-pub mod disk;
-pub mod durable_floor;
-pub mod echo;
 pub mod flood;
-mod floor_log;
-pub mod forecast;
-pub mod gateway_echo;
+pub mod floors;
 pub mod generator;
-pub mod goal_bars;
-pub mod html;
-pub mod log_watch;
 pub mod measure;
-pub mod minimal_client;
 pub mod process;
 pub mod ratio;
 pub mod report;
-pub mod result;
-pub mod ring;
-pub mod rival;
 pub mod run;
 pub mod scenario;
-pub mod smoke;
-pub mod stall;
-pub mod steps;
-pub mod story;
-pub mod subject;
-pub mod table;
-pub mod turn;
+pub mod subjects;
 pub mod verdict;
-pub mod watch;
+
+// The released paths of these modules.
+pub use floors::{disk, durable_floor, echo, gateway_echo, minimal_client};
+pub use report::{goal_bars, html, result, story, table};
+pub use run::{forecast, log_watch, smoke, stall, steps, turn, watch};
+pub use subjects::{admin, ring, rival, subject};

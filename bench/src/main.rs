@@ -6,11 +6,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use bench::disk::{self, DiskWork};
 use bench::flood::{self, Flood};
-use bench::gateway_echo::End;
-use bench::minimal_client::{self, Work};
-use bench::result::ResultFile;
+use bench::floors::disk::{self, DiskWork};
+use bench::floors::gateway_echo::End;
+use bench::floors::minimal_client::{self, Work};
+use bench::report::result::ResultFile;
 use bench::run::{self, RunOptions};
 use bench::{durable_floor, echo, gateway_echo, process, report, smoke, story};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};

@@ -9,7 +9,7 @@ use std::time::Duration;
 use loadgen::report::{Percentiles, Summary};
 use serde::{Deserialize, Serialize};
 
-use crate::disk::DiskOutcome;
+use crate::floors::disk::DiskOutcome;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -1,18 +1,23 @@
 //! Renders one result, or two side by side, as Markdown that also lines up in a terminal, and
 //! writes the files of a result.
 
+pub mod goal_bars;
+pub mod html;
+pub mod result;
+pub mod story;
+pub mod table;
+
 use std::fmt::Write;
 use std::fs;
 use std::path::Path;
 
 use anyhow::Result;
 use loadgen::report::HTML_FILE;
-use loadgen::stats::Spread;
+use loadgen::report::stats::Spread;
 
-use crate::html;
 use crate::measure::Measure;
-use crate::result::{GoalOutcome, Measurement, ResultFile};
-use crate::table::{Table, figure};
+use crate::report::result::{GoalOutcome, Measurement, ResultFile};
+use crate::report::table::{Table, figure};
 
 /// Writes the files of a result: the figures, the page in Markdown and the page for browsers.
 ///
@@ -189,7 +194,7 @@ fn range(value: Spread) -> String {
 mod tests {
     use super::*;
     use crate::measure::Figures;
-    use crate::result::{Note, Rounds, SCHEMA};
+    use crate::report::result::{Note, Rounds, SCHEMA};
     use crate::scenario::{Cell, Goal};
     use harness::machine::{Machine, Revision};
 

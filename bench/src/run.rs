@@ -4,6 +4,14 @@
 //! are measured seconds apart. Every second round goes through the subjects backwards, so that none
 //! is always first.
 
+pub mod forecast;
+pub mod log_watch;
+pub mod smoke;
+pub mod stall;
+pub mod steps;
+pub mod turn;
+pub mod watch;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -18,11 +26,11 @@ use crate::binaries::Binaries;
 use crate::measure::{Figures, Measure};
 use crate::process;
 use crate::report;
-use crate::result::{ResultFile, Rounds, SCHEMA};
+use crate::report::result::{ResultFile, Rounds, SCHEMA};
+use crate::run::steps::Steps;
+use crate::run::turn::{Findings, Given, Turns};
 use crate::scenario::{Cell, Load, Scenario, Subject};
-use crate::steps::Steps;
-use crate::subject::{self, Running};
-use crate::turn::{Findings, Given, Turns};
+use crate::subjects::subject::{self, Running};
 
 /// Changes to a scenario from the command line.
 #[derive(Clone, PartialEq, Debug, Default)]

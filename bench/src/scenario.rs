@@ -81,7 +81,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::durable_floor::VALUE_BYTES_MAX;
+use crate::floors::durable_floor::VALUE_BYTES_MAX;
 use crate::measure::Measure;
 use crate::verdict::Bound;
 

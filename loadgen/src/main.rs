@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::{CommandFactory as _, Parser as _};
-use loadgen::churn;
-use loadgen::cli::{Cli, Command, CompareArgs, LoadArgs};
-use loadgen::find_max::{Found, find};
-use loadgen::folder::renew_page;
-use loadgen::merge::merge;
+use loadgen::commands::churn;
+use loadgen::commands::cli::{Cli, Command, CompareArgs, LoadArgs};
+use loadgen::commands::find_max::{Found, find};
+use loadgen::commands::merge::merge;
+use loadgen::driver::run::{Outcome, RunError, run};
 use loadgen::report::Summary;
-use loadgen::run::{Outcome, RunError, run};
+use loadgen::report::folder::renew_page;
 use loadgen::{compare, table};
 use tokio::signal::unix::{SignalKind, signal};
 

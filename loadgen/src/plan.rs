@@ -8,12 +8,12 @@ use std::time::Duration;
 use proto::message::LookupMode;
 use proto::peer::NodeName;
 
-use crate::churn::owners::Owners;
-use crate::homes::Homes;
-use crate::keyspace::Popularity;
-use crate::payload::ValueSizes;
-use crate::schedule::Arrivals;
-use crate::ycsb::Ycsb;
+use crate::commands::churn::owners::Owners;
+use crate::protocol::homes::Homes;
+use crate::workload::keyspace::Popularity;
+use crate::workload::payload::ValueSizes;
+use crate::workload::schedule::Arrivals;
+use crate::workload::ycsb::Ycsb;
 
 #[derive(Clone, Debug)]
 pub struct Plan {

@@ -4,6 +4,17 @@
 //! as name, unit and value, for programs that read many results. The schema number grows when a
 //! field changes its meaning or is removed, but not when a field is added.
 
+pub mod bottleneck;
+pub mod chord_paper;
+pub(crate) mod conditions;
+pub mod folder;
+pub mod hgrm;
+pub mod hlog;
+pub mod html;
+pub mod plot;
+pub mod stats;
+pub mod table;
+
 use std::fs;
 use std::io;
 use std::path::Path;

@@ -2,17 +2,24 @@
 //!
 //! Each thread has its own random generator and its own range of write numbers.
 
+pub(crate) mod dataset;
+pub(crate) mod inserts;
+pub mod keyspace;
+pub mod payload;
+pub mod schedule;
+pub mod ycsb;
+
 use std::sync::Arc;
 
 use proto::message::LookupMode;
 use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 
-use crate::dataset::Dataset;
-use crate::keyspace::{KeyPicker, happens};
-use crate::payload::ValueSizes;
 use crate::plan::{Mix, Plan, Protocol};
-use crate::ycsb::{Writes, Ycsb};
+use crate::workload::dataset::Dataset;
+use crate::workload::keyspace::{KeyPicker, happens};
+use crate::workload::payload::ValueSizes;
+use crate::workload::ycsb::{Writes, Ycsb};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Kind {
@@ -155,7 +162,7 @@ const THREAD_SHIFT: u32 = 48;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::{Cli, Command};
+    use crate::commands::cli::{Cli, Command};
     use clap::Parser as _;
 
     /// Draws 100,000 requests of a mix, of which each has been answered before the next one.

@@ -3,7 +3,7 @@
 use crate::papers::chapter::{Chapter, Gate};
 use crate::papers::table::{Cell, Table};
 use crate::ring_net::Notice;
-use loadgen::plot::{Axis, Plot, Series};
+use loadgen::report::plot::{Axis, Plot, Series};
 
 use super::collapse::Collapse;
 use super::{Costs, Figures, Law, Row};

@@ -10,7 +10,7 @@ use super::rounds::{Progress, Scale};
 use super::table::{Cell, Table};
 use crate::still_ring::histogram::Histogram;
 use crate::still_ring::{Setup, StillRing, any_id};
-use loadgen::plot::{Axis, Plot, Series};
+use loadgen::report::plot::{Axis, Plot, Series};
 
 #[must_use]
 pub fn run(scale: Scale, progress: &Progress) -> Chapter {

@@ -12,7 +12,7 @@ use super::published::{BALANCES, Balance};
 use super::rounds::{Progress, Scale};
 use super::table::{Cell, Table};
 use crate::still_ring::{Setup, StillRing};
-use loadgen::plot::{Axis, Plot, Series};
+use loadgen::report::plot::{Axis, Plot, Series};
 
 #[must_use]
 pub fn run(scale: Scale, progress: &Progress) -> Chapter {

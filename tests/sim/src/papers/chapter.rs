@@ -4,7 +4,7 @@
 use std::fmt;
 
 use super::table::Table;
-use loadgen::plot::Plot;
+use loadgen::report::plot::Plot;
 
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Chapter {

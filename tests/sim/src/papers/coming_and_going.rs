@@ -5,7 +5,7 @@ use super::chapter::{Chapter, Gate};
 use super::rounds::Progress;
 use super::table::{Cell, Table};
 use super::table3::{self, Row};
-use loadgen::plot::{Axis, Plot, Series};
+use loadgen::report::plot::{Axis, Plot, Series};
 
 /// Measures with 10,000 lookups for each rate, as the paper does. Takes minutes.
 #[must_use]

@@ -11,7 +11,7 @@ use super::published::{FAILURES, Failures};
 use super::rounds::{Found, Progress, Rounds, Scale};
 use super::table::{Cell, Table};
 use crate::still_ring::Setup;
-use loadgen::plot::{Axis, Plot, Series};
+use loadgen::report::plot::{Axis, Plot, Series};
 
 /// Measures Table II.
 #[must_use]

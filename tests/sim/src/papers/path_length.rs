@@ -8,7 +8,7 @@ use super::published::{self, PATH_LENGTHS};
 use super::rounds::{Found, Progress, Rounds, Scale};
 use super::table::{Cell, Table};
 use crate::still_ring::Setup;
-use loadgen::plot::{Axis, Plot, Series};
+use loadgen::report::plot::{Axis, Plot, Series};
 
 #[must_use]
 pub fn run(scale: Scale, progress: &Progress) -> Chapter {

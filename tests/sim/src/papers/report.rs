@@ -176,7 +176,7 @@ mod tests {
     use super::*;
     use crate::papers::chapter::Gate;
     use harness::workdir;
-    use loadgen::plot::{Axis, Plot, Series};
+    use loadgen::report::plot::{Axis, Plot, Series};
 
     fn chapter() -> Chapter {
         let mut chapter = Chapter::new("Hops");

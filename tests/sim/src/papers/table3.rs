@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use harness::random::Dice;
-use loadgen::chord_paper::TABLE_3;
+use loadgen::report::chord_paper::TABLE_3;
 use proto::chord::Pace;
 
 use crate::ring_net::{Ended, Notice, Plan, RingNet, exponential};

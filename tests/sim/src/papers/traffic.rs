@@ -7,7 +7,7 @@ use super::chapter::{Chapter, Gate};
 use super::rounds::{Found, Progress, Rounds, Scale};
 use super::table::{Cell, Table};
 use crate::still_ring::Setup;
-use loadgen::plot::{Axis, Plot, Series};
+use loadgen::report::plot::{Axis, Plot, Series};
 
 #[must_use]
 pub fn run(scale: Scale, progress: &Progress) -> Chapter {

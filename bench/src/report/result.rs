@@ -1,0 +1,347 @@
+//! A stored result: a folder with `result.json` and a README.
+//!
+//! The schema is numbered, and fields are only added to it. A folder that exists is never
+//! overwritten: a second run on the same day gets a numbered folder.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use harness::machine::{Machine, Revision};
+use serde::{Deserialize, Serialize};
+
+use crate::measure::{Figures, Measure};
+use crate::ratio;
+use crate::scenario::{Cell, Goal, Scenario};
+use crate::verdict::{Bound, Verdict};
+use loadgen::report::stats::Spread;
+
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct ResultFile {
+    /// [`SCHEMA`] of the program that wrote the file.
+    pub schema: u32,
+    /// Name of the scenario.
+    pub name: String,
+    /// The purpose of the scenario.
+    pub about: String,
+    /// The command line that produced the result.
+    pub command: String,
+    /// Start time in UTC.
+    pub started: String,
+    /// Revision of the sources.
+    pub revision: Revision,
+    /// Folder of the measured `chordite`; `None` for the plain build of that revision.
+    #[serde(default)]
+    pub build: Option<PathBuf>,
+    pub machine: Machine,
+    /// Every measure of every cell.
+    pub measurements: Vec<Measurement>,
+    pub goals: Vec<GoalOutcome>,
+    /// Warnings about single turns. Results of earlier builds lack this field.
+    #[serde(default)]
+    pub notes: Vec<Note>,
+    /// One line for each subject: settings, fsync, and the file system of the data. Results of
+    /// earlier builds lack this field.
+    #[serde(default)]
+    pub subjects: Vec<String>,
+    /// The subjects that were left out on this machine, each with its reason.
+    #[serde(default)]
+    pub skipped: Vec<String>,
+}
+
+/// A reason not to trust the figures of one turn.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Note {
+    pub cell: Cell,
+    /// Number of the turn of this cell, from 1.
+    pub round: u32,
+    pub text: String,
+}
+
+/// One measure of one cell over all rounds.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct Measurement {
+    pub cell: Cell,
+    pub name: Measure,
+    pub unit: String,
+    /// Median and range.
+    pub value: Spread,
+    /// One figure for each round.
+    pub rounds: Vec<f64>,
+}
+
+/// A goal and its outcome.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct GoalOutcome {
+    pub name: String,
+    pub measure: Measure,
+    /// Where the measure was taken.
+    pub of: Cell,
+    /// If given, the figures are divided by the same measure of this cell, round by round.
+    pub over: Option<Cell>,
+    pub unit: String,
+    /// The figure or the ratio; `None` if it was not measured.
+    pub value: Option<Spread>,
+    /// `None` if the goal only shows its figure.
+    pub bound: Option<Bound>,
+    /// `None` without a bound.
+    pub verdict: Option<Verdict>,
+}
+
+/// Collects the figures of all rounds by cell.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Rounds {
+    cells: BTreeMap<Cell, BTreeMap<Measure, Vec<f64>>>,
+    notes: Vec<Note>,
+    subjects: Vec<String>,
+    skipped: BTreeMap<String, String>,
+}
+
+impl Rounds {
+    pub fn add(&mut self, cell: &Cell, figures: &Figures) {
+        let measures = self.cells.entry(cell.clone()).or_default();
+        for (measure, figure) in figures {
+            measures.entry(*measure).or_default().push(*figure);
+        }
+    }
+
+    pub fn note(&mut self, cell: &Cell, round: u32, text: String) {
+        let cell = cell.clone();
+        self.notes.push(Note { cell, round, text });
+    }
+
+    #[must_use]
+    pub fn notes(&self) -> &[Note] {
+        &self.notes
+    }
+
+    /// Adds the line that describes a subject, unless it is there already.
+    pub fn describe(&mut self, line: &str) {
+        if !self.subjects.iter().any(|known| known == line) {
+            self.subjects.push(line.to_owned());
+        }
+    }
+
+    #[must_use]
+    pub fn subjects(&self) -> &[String] {
+        &self.subjects
+    }
+
+    /// Records why the subject `name` is left out.
+    pub fn skip(&mut self, name: &str, reason: String) {
+        self.skipped.insert(name.to_owned(), reason);
+    }
+
+    #[must_use]
+    pub fn is_skipped(&self, name: &str) -> bool {
+        self.skipped.contains_key(name)
+    }
+
+    /// The reasons for all subjects that are left out.
+    #[must_use]
+    pub fn skipped(&self) -> Vec<String> {
+        self.skipped.values().cloned().collect()
+    }
+
+    /// All figures of one measure of one cell, in the order of the rounds.
+    #[must_use]
+    pub fn of(&self, cell: &Cell, measure: Measure) -> &[f64] {
+        let measures = self.cells.get(cell);
+        let figures = measures.and_then(|measures| measures.get(&measure));
+        figures.map_or(&[], Vec::as_slice)
+    }
+
+    #[must_use]
+    pub fn measurements(&self) -> Vec<Measurement> {
+        let mut measurements = Vec::new();
+        for (cell, measures) in &self.cells {
+            for (name, rounds) in measures {
+                if let Some(value) = Spread::of(rounds) {
+                    measurements.push(Measurement {
+                        cell: cell.clone(),
+                        name: *name,
+                        unit: name.unit().to_owned(),
+                        value,
+                        rounds: rounds.clone(),
+                    });
+                }
+            }
+        }
+        measurements
+    }
+
+    /// Compares the figures with the bound of `goal`.
+    #[must_use]
+    pub fn judge(&self, goal: &Goal) -> GoalOutcome {
+        let figures = self.of(&goal.of, goal.measure);
+        let (value, unit) = match &goal.over {
+            None => (Spread::of(figures), goal.measure.unit()),
+            Some(over) => (ratio::of_rounds(figures, self.of(over, goal.measure)), "×"),
+        };
+        let bound = goal.bound();
+        let mut cells = std::iter::once(&goal.of).chain(&goal.over);
+        let without = match cells.any(|cell| self.is_skipped(&cell.subject)) {
+            true => Verdict::Skipped,
+            false => Verdict::Unmeasured,
+        };
+        let verdict = bound.map(|bound| value.map_or(without, |value| bound.judge(value.median)));
+        GoalOutcome {
+            name: goal.name.clone(),
+            measure: goal.measure,
+            of: goal.of.clone(),
+            over: goal.over.clone(),
+            unit: unit.to_owned(),
+            value,
+            bound,
+            verdict,
+        }
+    }
+
+    #[must_use]
+    pub fn outcomes(&self, scenario: &Scenario) -> Vec<GoalOutcome> {
+        scenario.goal.iter().map(|goal| self.judge(goal)).collect()
+    }
+}
+
+impl ResultFile {
+    /// Reads the result in `folder`. Any schema other than [`SCHEMA`] is an error.
+    pub fn read(folder: &Path) -> io::Result<Self> {
+        let path = folder.join(RESULT_FILE);
+        let text = fs::read(&path).map_err(|error| {
+            io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+        })?;
+        let odd = |what: String| {
+            io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("{}: {what}", path.display()),
+            )
+        };
+        let result: Self = serde_json::from_slice(&text).map_err(|error| odd(error.to_string()))?;
+        if result.schema != SCHEMA {
+            return Err(odd(format!("schema {}, expected {SCHEMA}", result.schema)));
+        }
+        Ok(result)
+    }
+
+    pub fn write(&self, folder: &Path) -> io::Result<()> {
+        let mut text = serde_json::to_vec_pretty(self)?;
+        text.push(b'\n');
+        fs::write(folder.join(RESULT_FILE), text)
+    }
+
+    /// Number of goals that have a bound and were not left out on this machine.
+    #[must_use]
+    pub fn judged(&self) -> usize {
+        self.verdicts().count()
+    }
+
+    /// Number of those goals that were missed or not measured.
+    #[must_use]
+    pub fn misses(&self) -> usize {
+        self.verdicts()
+            .filter(|verdict| *verdict != Verdict::Met)
+            .count()
+    }
+
+    fn verdicts(&self) -> impl Iterator<Item = Verdict> {
+        let verdicts = self.goals.iter().filter_map(|goal| goal.verdict);
+        verdicts.filter(|verdict| *verdict != Verdict::Skipped)
+    }
+}
+
+/// Version of the schema that this build writes.
+pub const SCHEMA: u32 = 1;
+
+/// File name of the figures in the folder of a result.
+pub const RESULT_FILE: &str = "result.json";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cell(name: &str) -> Cell {
+        Cell::try_from(name.to_owned()).unwrap()
+    }
+
+    fn rounds() -> Rounds {
+        let mut rounds = Rounds::default();
+        for (node, echo) in [(2.0, 1.0), (9.0, 3.0), (4.0, 2.0)] {
+            rounds.add(&cell("node/get"), &Figures::from([(Measure::P50, node)]));
+            rounds.add(&cell("echo/get"), &Figures::from([(Measure::P50, echo)]));
+        }
+        rounds
+    }
+
+    fn goal(text: &str) -> Goal {
+        let head = "name = \"g\"\nmeasure = \"p50\"\nof = \"node/get\"\n";
+        toml::from_str(&format!("{head}{text}")).unwrap()
+    }
+
+    #[test]
+    fn goals_judge_the_median_of_ratios_of_rounds() {
+        let outcome = rounds().judge(&goal("over = \"echo/get\"\nat_most = 1.0"));
+        assert_eq!(outcome.value.unwrap().median, 2.0);
+        assert_eq!(outcome.verdict.unwrap().to_string(), "missed by 100 %");
+        let alone = rounds().judge(&goal("at_most = 4.0"));
+        assert_eq!(alone.verdict, Some(Verdict::Met));
+        assert_eq!(alone.unit, "µs");
+    }
+
+    #[test]
+    fn what_was_not_measured_is_not_met() {
+        let outcome = Rounds::default().judge(&goal("at_least = 1.0"));
+        assert_eq!(outcome.verdict, Some(Verdict::Unmeasured));
+    }
+
+    #[test]
+    fn a_goal_of_what_was_left_out_is_skipped() {
+        let mut rounds = rounds();
+        rounds.skip("redis", "redis is not installed".to_owned());
+        let outcome = rounds.judge(&goal("over = \"redis/get\"\nat_least = 1.0"));
+        assert_eq!(outcome.verdict, Some(Verdict::Skipped));
+        assert_eq!(rounds.skipped(), ["redis is not installed"]);
+    }
+
+    #[test]
+    fn a_result_survives_its_file_and_folders_are_never_reused() {
+        let parent = tempfile::tempdir().unwrap();
+        let revision = Revision {
+            commit: "0123456789".to_owned(),
+            modified: false,
+        };
+        let make = || {
+            revision
+                .new_folder(parent.path(), "2026-01-02", "floor")
+                .unwrap()
+        };
+        let (first, second) = (make(), make());
+        assert!(first.ends_with("2026-01-02-floor-0123456"));
+        assert!(second.ends_with("2026-01-02-floor-0123456-2"));
+        let mut result = ResultFile {
+            schema: SCHEMA,
+            name: "floor".to_owned(),
+            about: "x".to_owned(),
+            command: "bench run floor".to_owned(),
+            started: "2026-01-02T00:00:00Z".to_owned(),
+            revision,
+            build: None,
+            machine: Machine::here(),
+            measurements: rounds().measurements(),
+            goals: vec![
+                rounds().judge(&goal("at_most = 4.0")),
+                rounds().judge(&goal("at_most = 1.0")),
+                rounds().judge(&goal("")),
+            ],
+            notes: vec![],
+            subjects: vec![],
+            skipped: vec![],
+        };
+        assert_eq!((result.misses(), result.judged()), (1, 2));
+        result.write(&first).unwrap();
+        assert_eq!(ResultFile::read(&first).unwrap(), result);
+        result.schema += 1;
+        result.write(&second).unwrap();
+        assert!(ResultFile::read(&second).is_err());
+    }
+}

@@ -1,0 +1,132 @@
+//! Reads from the nodes' metrics how their logs behave in a turn: batches, bytes, compaction, and
+//! size.
+//!
+//! Counters are read before and after the turn. The size is watched during the turn, because the
+//! goals limit its largest value.
+
+use std::io;
+use std::net::SocketAddr;
+
+use crate::floors::floor_log::Totals;
+use crate::measure::{Figures, Measure};
+use crate::run::watch::Watch;
+use crate::subjects::admin;
+
+/// The counters of all logs at one moment.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub struct LogCounters {
+    batches: f64,
+    records: f64,
+    batch_bytes: f64,
+    moved_bytes: f64,
+}
+
+impl LogCounters {
+    /// The sums over the nodes at `admins`; `None` if no node keeps a log.
+    pub fn read(admins: &[SocketAddr]) -> io::Result<Option<Self>> {
+        let mut sums = None;
+        for admin in admins {
+            let text = admin::fetch(*admin, "/metrics")?;
+            // Even an empty log has a segment, so this node keeps no log.
+            if gauge(&text, "segments").unwrap_or(0.0) == 0.0 {
+                continue;
+            }
+            let of = |name| admin::metric(&text, &format!("{PREFIX}{name}_total")).unwrap_or(0.0);
+            let sums: &mut Self = sums.get_or_insert_default();
+            sums.batches += of("batches");
+            sums.records += of("records");
+            sums.batch_bytes += of("batch_bytes");
+            sums.moved_bytes += of("moved_bytes");
+        }
+        Ok(sums)
+    }
+
+    /// The metrics of a floor's log, as [`LogCounters::read`] expects them. It would skip a log
+    /// without segments.
+    pub(crate) fn text(Totals { batches, records }: Totals) -> String {
+        let line = |(name, figure)| format!("{PREFIX}{name} {figure}\n");
+        let figures = [
+            ("segments", 1),
+            ("batches_total", batches),
+            ("records_total", records),
+        ];
+        figures.map(line).concat()
+    }
+
+    /// The figures of a turn that began at `before` and lasted `seconds`.
+    #[must_use]
+    pub fn figures_since(&self, before: &Self, seconds: f64) -> Figures {
+        let batches = self.batches - before.batches;
+        let bytes = self.batch_bytes - before.batch_bytes;
+        let moved = self.moved_bytes - before.moved_bytes;
+        let mut figures = Figures::from([
+            (Measure::Commits, batches / seconds),
+            (
+                Measure::RecordsPerBatch,
+                (self.records - before.records) / batches,
+            ),
+            (Measure::WriteAmplification, bytes / (bytes - moved)),
+        ]);
+        figures.retain(|_, figure| figure.is_finite());
+        figures
+    }
+}
+
+/// Watches the largest ratio of a log, less two segments, to its live records.
+#[must_use]
+pub fn watch_space(admins: Vec<SocketAddr>) -> Watch<Option<f64>> {
+    Watch::start(admins, |largest, _, metrics| {
+        *largest = ratio(metrics).into_iter().chain(*largest).reduce(f64::max);
+    })
+}
+
+/// The ratio for one node. All its segments have the same size.
+fn ratio(text: &str) -> Option<f64> {
+    let (bytes, segments) = (gauge(text, "used_bytes")?, gauge(text, "segments")?);
+    let two_segments = 2.0 * bytes / segments;
+    let ratio = (bytes - two_segments) / gauge(text, "live_bytes")?;
+    ratio.is_finite().then_some(ratio)
+}
+
+fn gauge(text: &str, name: &str) -> Option<f64> {
+    admin::metric(text, &format!("{PREFIX}{name}"))
+}
+
+const PREFIX: &str = "chordite_wal_";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_is_compared_with_what_lives_in_it() {
+        let text = "chordite_wal_used_bytes 100\nchordite_wal_segments 5\n";
+        assert_eq!(
+            ratio(&format!("{text}chordite_wal_live_bytes 30\n")),
+            Some(2.0)
+        );
+        assert_eq!(ratio(text), None);
+    }
+
+    #[test]
+    fn figures_are_those_of_the_turn() {
+        let before = LogCounters {
+            batches: 10.0,
+            records: 100.0,
+            batch_bytes: 1_000.0,
+            moved_bytes: 900.0,
+        };
+        let after = LogCounters {
+            batches: 30.0,
+            records: 180.0,
+            batch_bytes: 4_000.0,
+            moved_bytes: 1_900.0,
+        };
+        let figures = after.figures_since(&before, 2.0);
+        assert_eq!(figures[&Measure::Commits], 10.0);
+        assert_eq!(figures[&Measure::RecordsPerBatch], 4.0);
+        assert_eq!(figures[&Measure::WriteAmplification], 1.5);
+        // Nothing was written, so there is no mean.
+        assert_eq!(before.figures_since(&before, 2.0).len(), 1);
+    }
+}

@@ -1,0 +1,67 @@
+//! A turn with more requests than a ring can carry. Busy nodes answer late, and the others must not
+//! take them for dead.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use anyhow::Result;
+
+use super::{Given, Turns};
+use crate::measure::{Figures, Measure};
+use crate::run::watch::Watch;
+use crate::scenario::Load;
+use crate::subjects::admin;
+use crate::subjects::subject::Running;
+
+impl Turns<'_> {
+    pub(super) fn overloaded(
+        &self,
+        running: &Running,
+        load: &Load,
+        given: Given,
+        folder: &Path,
+    ) -> Result<Figures> {
+        let run = self.run(running, load, given)?;
+        let watch = Watch::start(running.admins(), Served::look);
+        let outcome = run.carry_out(&self.binaries.loadgen, folder)?;
+        let served = watch.stop()?;
+        let (counts, wall_s) = (&outcome.summary.counts, outcome.summary.wall_s);
+        Ok(Figures::from([
+            (Measure::MovedSlots, served.moved),
+            (Measure::OfferedRate, counts.intended as f64 / wall_s),
+            (Measure::Rate, counts.completed as f64 / wall_s),
+        ]))
+    }
+}
+
+/// The number of slots that each node serves, and how many of them have changed hands.
+#[derive(Debug, Default)]
+struct Served {
+    last: BTreeMap<usize, f64>,
+    moved: f64,
+}
+
+impl Served {
+    fn look(&mut self, node: usize, metrics: &str) {
+        let Some(slots) = admin::metric(metrics, "chordite_slots_served") else {
+            return;
+        };
+        let before = self.last.insert(node, slots).unwrap_or(slots);
+        // Another node gets a slot that one loses, so losses alone are counted.
+        self.moved += (before - slots).max(0.0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slot_that_comes_back_has_moved_twice() {
+        let mut served = Served::default();
+        for (node, slots) in [(0, 10), (1, 6), (0, 9), (1, 7), (0, 10), (1, 6)] {
+            served.look(node, &format!("chordite_slots_served {slots}\n"));
+        }
+        assert_eq!(served.moved, 2.0);
+    }
+}

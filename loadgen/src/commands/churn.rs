@@ -1,0 +1,123 @@
+//! `loadgen churn`: a run during which nodes of a local ring end and come back.
+//!
+//! The nodes are those of `chordite dev`, or those of a ring on other hosts. When the run is over,
+//! all nodes come back, and every value that was stored has to be there.
+
+mod check;
+mod fleet;
+mod forecast;
+pub(crate) mod owners;
+pub(crate) mod script;
+mod sessions;
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::thread;
+
+use tokio::runtime::Runtime;
+use tokio::sync::oneshot;
+
+use crate::SetupError;
+use crate::commands::cli::{ChurnArgs, Nodes};
+use crate::driver::run::{Outcome, RunError, run_on};
+use crate::report::{Churn, Summary};
+use crate::workload::dataset::Dataset;
+pub(crate) use fleet::Commands;
+use fleet::{DevRing, Fleet};
+use owners::Owners;
+use sessions::Sessions;
+pub use sessions::{Course, End, Habits};
+
+/// Executes a run while nodes end and come back.
+pub fn run(
+    arguments: &ChurnArgs,
+    command: Vec<String>,
+    interrupt: &Arc<AtomicBool>,
+) -> Result<Outcome, RunError> {
+    let course = arguments.course()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(RunError::Ring)?;
+    let found = find_nodes(arguments.nodes(), &runtime);
+    let (fleet, dev) = found.map_err(RunError::Ring)?;
+    let fleet = Arc::new(fleet);
+    let length = arguments.load.length();
+    let names: Vec<_> = fleet.nodes().into_iter().map(|node| node.p2p).collect();
+    course.check(&fleet, length).map_err(SetupError)?;
+    let identity = match &dev {
+        Some(dev) => dev.identity(),
+        None => arguments.identity().unwrap_or(Path::new("")).to_owned(),
+    };
+    let mut plan = arguments.plan(&names, &identity, command)?;
+    let settings = runtime.block_on(fleet.settings());
+    let settings = settings.map_err(RunError::Ring)?;
+    let members = runtime.block_on(fleet.members());
+    let members = members.map_err(RunError::Ring)?;
+    let ring = settings.as_ref().map_or("", |ring| &ring.name);
+    let owners = Arc::new(Owners::new(ring, &members, names.len()));
+    plan.owners = Some(owners.clone());
+
+    let data = Arc::new(Dataset::with_last_writes(&plan.data));
+    let (begin, begun) = oneshot::channel();
+    let (end, ended) = oneshot::channel();
+    let told = course.to_string();
+    let sessions = Sessions::new(course, plan.seed, fleet.clone(), owners);
+    let stored = data.clone();
+    let driver = thread::spawn(move || {
+        runtime.block_on(async {
+            let Some(events) = sessions.run(begun, ended).await else {
+                return Ok(Churn::default());
+            };
+            fleet.bring_back().await?;
+            let kept = check::read_all(fleet.nodes(), &stored, stored.inserts.written()).await?;
+            Ok(Churn {
+                course: told,
+                events,
+                ring: settings,
+                kept,
+            })
+        })
+    });
+    let out = plan.out.clone();
+    let outcome = run_on(plan, &data, interrupt, |started| {
+        let _ = begin.send(started);
+    });
+    drop(end);
+    let churn = driver
+        .join()
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+    let mut outcome = outcome?;
+    let churn = churn.map_err(RunError::Ring)?;
+    count_nodes(&churn, &mut outcome.summary);
+    outcome.summary.churn = Some(churn);
+    forecast::add(&mut outcome.summary);
+    outcome.write(out.as_deref())?;
+    Ok(outcome)
+}
+
+/// Finds the nodes of a run, after it has started a ring of its own if that is wanted.
+fn find_nodes(nodes: Nodes, runtime: &Runtime) -> io::Result<(Fleet, Option<DevRing>)> {
+    Ok(match nodes {
+        Nodes::Fleet(page) => (runtime.block_on(Fleet::find(page))?, None),
+        Nodes::Elsewhere(commands) => (runtime.block_on(Fleet::elsewhere(commands))?, None),
+        Nodes::Dev(count, settings) => {
+            let dev = DevRing::start(count, &settings)?;
+            (runtime.block_on(Fleet::find(dev.page))?, Some(dev))
+        }
+    })
+}
+
+/// Notes for each second how many nodes were members at its end. The targets are all nodes.
+fn count_nodes(churn: &Churn, summary: &mut Summary) {
+    let all = summary.targets.len() as u32;
+    for second in &mut summary.intervals {
+        let end_s = second.start_s + second.length_s;
+        let until_now = || churn.events.iter().filter(|event| event.at_s < end_s);
+        let ended = until_now().filter(|event| event.is_end()).count() as u32;
+        let ready = until_now().filter(|event| event.what == "ready").count() as u32;
+        second.nodes = Some(all + ready - ended);
+    }
+}

@@ -1,0 +1,624 @@
+//! Parses the command line into a plan and reports every mistake in it before anything starts.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Parser, Subcommand, ValueEnum};
+use proto::dht_api;
+use proto::message::LookupMode;
+
+use crate::SetupError;
+use crate::commands::find_max::Limit;
+use crate::plan::{Confirm, Data, Load, Mix, Plan, Protocol, Target};
+use crate::quantity::{count, duration, rate, share};
+use crate::workload::keyspace::{KeyPicker, Popularity};
+use crate::workload::payload::ValueSizes;
+use crate::workload::schedule::Arrivals;
+use crate::workload::ycsb::{Writes, Ycsb};
+
+mod churn;
+
+pub use churn::ChurnArgs;
+pub(crate) use churn::Nodes;
+
+/// Measures the latency and the hop counts of a live Chordite ring.
+#[derive(Debug, Parser)]
+#[command(name = "loadgen", version)]
+pub struct Cli {
+    #[command(subcommand)]
+    pub command: Command,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Put load on one or more nodes and report latency, hop counts and errors
+    #[command(after_help = WORDS)]
+    Run(Box<RunArgs>),
+    /// Put load on a local ring while its nodes end and come back
+    #[command(after_help = WORDS)]
+    Churn(Box<ChurnArgs>),
+    /// Find the highest rate at which the latency stays below a limit
+    #[command(after_help = SEARCH)]
+    FindMax(Box<FindMaxArgs>),
+    /// Compare the latencies of runs with those of the first one
+    #[command(after_help = COMPARISON)]
+    Compare(CompareArgs),
+    /// Make one result of generators that put load on the same ring at the same time
+    Merge {
+        /// The folder for the result
+        out: PathBuf,
+        /// Folders that `--out` has named. The runs must have had equal loads
+        #[arg(required = true, num_args = 2.., value_name = "DIR")]
+        runs: Vec<PathBuf>,
+    },
+    /// Write report.html again from the other files of a run
+    Report {
+        /// Folders that `--out` has named
+        #[arg(required = true, value_name = "DIR")]
+        runs: Vec<PathBuf>,
+    },
+    /// Write the manual pages into a folder
+    Man {
+        /// The folder, which must exist
+        out: PathBuf,
+    },
+}
+
+/// Explains the counts of the report whose names are not clear by themselves.
+const WORDS: &str = "\
+Words of the report:
+  verified    values read that match what was written
+  wrong       values read that were never written to their key: torn, foreign or invented
+  absent      reads answered with \"absent\"
+  lost        absent keys that were written before and do not expire
+  superseded  writes whose confirming read found the value of another write
+  late        answers that arrived after their deadline
+  unsent      requests that were due but never sent
+  latency     time from the moment a request was due to its answer
+  service     time from the actual send to the answer
+  repeated    with churn: reads and lookups sent again, because they failed or named a wrong owner
+  wrong owner with churn: lookups that still named a wrong owner after one second of repeats
+";
+
+/// Explains what the options of a run mean in a search.
+const SEARCH: &str = "\
+The first run has 1000 requests a second and lasts 5 seconds, if --rate and --duration say nothing
+else.
+With --out, each run gets a folder of its own, and curve.svg shows the latency over the rate.
+";
+
+#[derive(Debug, Args)]
+pub struct FindMaxArgs {
+    /// Limit of the latency, with a percentile and a time
+    #[arg(long, value_parser = Limit::parse, default_value = "p99<2ms", value_name = "LIMIT")]
+    pub slo: Limit,
+    #[command(flatten)]
+    pub run: RunArgs,
+}
+
+impl FindMaxArgs {
+    /// The plan of the first run.
+    pub fn plan(&mut self, command: Vec<String>) -> Result<Plan, SetupError> {
+        let pace = &mut self.run.load.pace;
+        pace.rate.get_or_insert(1_000.0);
+        if pace.requests.is_none() {
+            pace.duration.get_or_insert(Duration::from_secs(5));
+        }
+        self.run.plan(command)
+    }
+}
+
+/// Explains the output of `compare`.
+const COMPARISON: &str = "\
+The last lines say for each kind of request whether it is the same, faster or slower. p50 and p99
+decide that. Runs of the same build are the same in about 19 of 20 comparisons. Therefore
+the verdicts use wider intervals than the table, and changes below 1 % do not count.
+
+The intervals come from the differences between the seconds of a run. On a machine with other work,
+whole runs differ, too. Then repeat both builds in turns, and compare all runs at once:
+  loadgen compare old-1,old-2,old-3,old-4 new-1,new-2,new-3,new-4
+
+Exit status: 0 if nothing is slower, 1 if something is slower or fails more often, 2 if the runs
+cannot be compared or are too short
+";
+
+#[derive(Debug, Args)]
+pub struct CompareArgs {
+    /// Folders that `--out` has named. If several builds took turns, those of the same build are
+    /// separated by commas, in the order of the turns
+    #[arg(required = true, num_args = 2..=26, value_name = "DIR")]
+    runs: Vec<String>,
+    /// Compare runs even if their loads were different
+    #[arg(long)]
+    pub anyway: bool,
+}
+
+impl CompareArgs {
+    /// The folders of each build.
+    #[must_use]
+    pub fn builds(&self) -> Vec<Vec<PathBuf>> {
+        let folders = |list: &String| list.split(',').map(PathBuf::from).collect();
+        self.runs.iter().map(folders).collect()
+    }
+}
+
+#[derive(Debug, Args)]
+pub struct RunArgs {
+    /// Targets as `HOST:PORT`, repeated or separated by commas; connections are spread over them
+    /// evenly
+    #[arg(
+        short,
+        long = "target",
+        value_delimiter = ',',
+        value_name = "HOST:PORT"
+    )]
+    targets: Vec<String>,
+    /// Nodes for the native protocol over TLS: their p2p addresses, exactly as the nodes advertise
+    /// them
+    #[arg(
+        long,
+        value_delimiter = ',',
+        value_name = "HOST:P2P",
+        requires = "identity"
+    )]
+    native: Vec<String>,
+    /// Folder with key.pem, cert.pem and ca.pem of a client, for --native
+    #[arg(long, value_name = "DIR", requires = "native")]
+    identity: Option<PathBuf>,
+    /// Protocol spoken to --target
+    #[arg(long, value_enum, default_value_t = TargetProtocol::Dht)]
+    protocol: TargetProtocol,
+    /// Use TLS with --protocol resp. The file has the certificates of the authorities that the
+    /// targets' certificates may come from
+    #[arg(long, value_name = "FILE")]
+    tls_ca: Option<PathBuf>,
+    /// Send each request straight to the host that serves its key. One target is enough: it tells
+    /// all hosts, once before the run. Without --rate, each host gets requests as fast as it
+    /// answers, whatever its share of the keys. Only for --native, and for --protocol resp at the
+    /// ports for Redis Cluster
+    #[arg(long)]
+    direct: bool,
+    /// Size of a frame, for --protocol echo
+    #[arg(long, default_value_t = 64, value_name = "BYTES")]
+    frame_bytes: u32,
+    #[command(flatten)]
+    pub load: LoadArgs,
+}
+
+/// The load, whatever the targets are.
+#[derive(Debug, Args)]
+pub struct LoadArgs {
+    #[command(flatten)]
+    pace: PaceArgs,
+    #[command(flatten)]
+    data: DataArgs,
+    #[command(flatten)]
+    limits: LimitArgs,
+    /// Folder for report.html, summary.json, latency.hlog and latency.hgrm
+    #[arg(short, long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// Exit with status 1 on any error, not only on wrong or lost values
+    #[arg(long)]
+    pub strict: bool,
+    /// Show neither progress nor the result table
+    #[arg(short, long)]
+    pub quiet: bool,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Pace")]
+struct PaceArgs {
+    /// Open loop: send this many requests a second, however fast the targets answer. Without it:
+    /// closed loop
+    #[arg(short, long, value_parser = rate, value_name = "PER_SECOND")]
+    rate: Option<f64>,
+    /// Distribution of the arrivals of an open loop
+    #[arg(long, value_enum, default_value_t = ArrivalArg::Poisson)]
+    arrivals: ArrivalArg,
+    /// Number of connections, over all targets
+    #[arg(short, long, value_parser = count, default_value = "8")]
+    connections: u64,
+    /// Requests in flight on one connection: exactly this many in a closed loop [default: 1], at
+    /// most this many in an open loop [default: 1024]
+    #[arg(short, long, value_parser = count)]
+    depth: Option<u64>,
+    /// Number of threads, at most one for each connection
+    #[arg(long, value_parser = count, default_value = "1")]
+    threads: u64,
+    /// Time of load before the measurement
+    #[arg(short, long, value_parser = duration, default_value = "2s")]
+    warmup: Duration,
+    /// Length of the measurement [default: 10s, unless --requests is given]
+    #[arg(long, value_parser = duration)]
+    duration: Option<Duration>,
+    /// Number of requests to measure
+    #[arg(short = 'n', long, value_parser = count)]
+    requests: Option<u64>,
+    /// Seed of arrivals, key choice and request mix
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Data")]
+struct DataArgs {
+    /// Number of keys
+    #[arg(short, long, value_parser = count, default_value = "10k")]
+    keys: u64,
+    /// How often each key is requested
+    #[arg(long, value_enum, default_value_t = Distribution::Uniform)]
+    distribution: Distribution,
+    /// Exponent of the Zipf distribution
+    #[arg(long, default_value_t = 0.99)]
+    theta: f64,
+    /// Bytes of a value: always `64`, evenly from `16-1024`, or one of `64,256,1024`
+    #[arg(long, default_value = "64", value_name = "BYTES")]
+    value_size: ValueSizes,
+    /// A mix of YCSB, in place of --puts and --distribution: ycsb-a (half updates), ycsb-b (5 %
+    /// updates), ycsb-c (reads), ycsb-d (5 % inserts, reads of the newest keys) or ycsb-f (half of
+    /// the reads are followed by a write of the same key, which counts as another request)
+    #[arg(long, value_parser = Ycsb::parse, value_name = "NAME")]
+    #[arg(conflicts_with_all = ["puts", "distribution", "theta"])]
+    mix: Option<Ycsb>,
+    /// Share of writes among reads and writes, from 0 to 1 or in percent
+    #[arg(long, value_parser = share, default_value = "0.1", value_name = "SHARE")]
+    puts: f64,
+    /// Share of lookups among all requests, only with --native [default: 0, with churn 0.5]
+    #[arg(long, value_parser = share, value_name = "SHARE")]
+    lookups: Option<f64>,
+    /// How lookups find the owner; several modes are used in rotation
+    #[arg(long, value_enum, value_delimiter = ',', default_value = "cached")]
+    lookup_modes: Vec<LookupArg>,
+    /// Write every key before the run
+    #[arg(long)]
+    preload: bool,
+    /// How writes over the DHT API are confirmed, since a PUT has no answer
+    #[arg(long, value_enum, default_value_t = ConfirmArg::Each)]
+    confirm: ConfirmArg,
+    /// Lifetime of values in seconds; 0: the node decides
+    #[arg(long, default_value_t = 0, value_name = "SECONDS")]
+    ttl: u16,
+    /// Seed of keys and values: runs with the same seed share their data
+    #[arg(long, default_value_t = 1)]
+    data_seed: u64,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Limits")]
+struct LimitArgs {
+    /// Time an answer may take
+    #[arg(long, value_parser = duration, default_value = "5s")]
+    deadline: Duration,
+    /// Sleep until this long before an arrival, then spin
+    #[arg(long, default_value_t = 20, value_name = "MICROSECONDS")]
+    spin_us: u64,
+    /// If the 99th percentile of the send lag is above this, report the generator as the bottleneck
+    #[arg(long, value_parser = duration, default_value = "1ms")]
+    lag_max: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum TargetProtocol {
+    /// The DHT API, messages 650 to 653
+    Dht,
+    /// GET and SET, as in redis and valkey
+    Resp,
+    /// get and set in memcached's text protocol
+    Memcached,
+    /// Frames that the server returns unchanged
+    Echo,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum ArrivalArg {
+    Constant,
+    Poisson,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum Distribution {
+    Uniform,
+    Zipf,
+    /// 90 % of the requests go to a tenth of the keys
+    HotCold,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum LookupArg {
+    /// Recursive, arc cache first
+    Cached,
+    /// Recursive, without the arc cache
+    Recursive,
+    /// Iterative
+    Iterative,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum ConfirmArg {
+    /// A GET after every PUT confirms it
+    Each,
+    /// One GET after all PUTs that are sent together confirms them all
+    Turn,
+}
+
+impl RunArgs {
+    /// Checks the arguments and turns them into a plan. The error is one sentence for the operator.
+    pub fn plan(&self, command: Vec<String>) -> Result<Plan, SetupError> {
+        let protocol = self.protocol()?;
+        let is_native = matches!(protocol, Protocol::Native { .. });
+        let names = if is_native {
+            &self.native
+        } else {
+            &self.targets
+        };
+        if names.is_empty() {
+            let why = "no target: give --target HOST:PORT or --native HOST:P2P";
+            return Err(SetupError(why.to_owned()));
+        }
+        if self.tls_ca.is_some() && protocol != Protocol::Resp {
+            let why = "--tls-ca is only for --protocol resp: --native always uses TLS, and the \
+                       other protocols never do";
+            return Err(SetupError(why.to_owned()));
+        }
+        let has_hosts = is_native || protocol == Protocol::Resp && self.tls_ca.is_none();
+        if self.direct && !has_hosts {
+            let why = "--direct needs --native or --protocol resp, and no --tls-ca";
+            return Err(SetupError(why.to_owned()));
+        }
+        let mut plan = self.load.plan(protocol, names, command)?;
+        plan.tls_ca = self.tls_ca.clone();
+        plan.is_direct = self.direct;
+        let has_new_keys = plan.mix.ycsb.map(Ycsb::writes) == Some(Writes::Insert);
+        if self.direct && has_new_keys && plan.load == Load::Closed {
+            let why = "--direct with --mix ycsb-d needs --rate: in a closed loop, each connection \
+                       requests the keys of its own host, and new keys may belong to any host";
+            return Err(SetupError(why.to_owned()));
+        }
+        Ok(plan)
+    }
+
+    fn protocol(&self) -> Result<Protocol, String> {
+        if let Some(identity) = &self.identity {
+            if !self.targets.is_empty() {
+                return Err("--target and --native exclude each other".to_owned());
+            }
+            return Ok(Protocol::Native {
+                identity: identity.clone(),
+            });
+        }
+        match self.protocol {
+            TargetProtocol::Dht => Ok(Protocol::Dht),
+            TargetProtocol::Resp => Ok(Protocol::Resp),
+            TargetProtocol::Memcached => Ok(Protocol::Memcached),
+            TargetProtocol::Echo if (1..=FRAME_BYTES_MAX).contains(&self.frame_bytes) => {
+                Ok(Protocol::Echo {
+                    frame_bytes: self.frame_bytes,
+                })
+            }
+            TargetProtocol::Echo => Err(format!("--frame-bytes must be 1 to {FRAME_BYTES_MAX}")),
+        }
+    }
+}
+
+impl LoadArgs {
+    /// The length of the measurement; `None` if only the number of requests ends it.
+    pub(crate) fn length(&self) -> Option<Duration> {
+        let is_counted = self.pace.requests.is_some();
+        self.pace.duration.or((!is_counted).then_some(DURATION))
+    }
+
+    /// The plan for these targets.
+    fn plan(
+        &self,
+        protocol: Protocol,
+        names: &[String],
+        command: Vec<String>,
+    ) -> Result<Plan, String> {
+        let is_native = matches!(protocol, Protocol::Native { .. });
+        if self.data.mix.is_some() && matches!(protocol, Protocol::Echo { .. }) {
+            return Err("--mix needs keys, and --protocol echo has none".to_owned());
+        }
+        let pace = &self.pace;
+        let connections = bounded("--connections", pace.connections, CONNECTIONS_MAX)?;
+        let threads = bounded("--threads", pace.threads, connections.into())?;
+        let load = self.load();
+        let depth_default = if load == Load::Closed { 1 } else { OPEN_DEPTH };
+        let depth = bounded("--depth", pace.depth.unwrap_or(depth_default), DEPTH_MAX)?;
+        if self.limits.deadline.is_zero() {
+            return Err("--deadline must be above zero".to_owned());
+        }
+        let bytes = self.data.data()?.sizes.max() as usize;
+        if protocol == Protocol::Dht && bytes > dht_api::VALUE_BYTES_MAX {
+            let most = dht_api::VALUE_BYTES_MAX;
+            return Err(format!("the DHT API has values of at most {most} bytes"));
+        }
+        let duration = self.length();
+        if duration == Some(Duration::ZERO) {
+            return Err("--duration must be above zero".to_owned());
+        }
+        Ok(Plan {
+            targets: names
+                .iter()
+                .map(|name| Target::parse(name, is_native))
+                .collect::<Result<_, _>>()?,
+            is_direct: false,
+            homes: None,
+            preload: self.data.preload && !matches!(protocol, Protocol::Echo { .. }),
+            protocol,
+            tls_ca: None,
+            load,
+            connections,
+            depth,
+            threads,
+            warmup: pace.warmup,
+            duration,
+            requests: pace.requests,
+            data: self.data.data()?,
+            mix: self.mix(is_native)?,
+            confirm: match self.data.confirm {
+                ConfirmArg::Each => Confirm::Each,
+                ConfirmArg::Turn => Confirm::Turn,
+            },
+            deadline: self.limits.deadline,
+            spin: Duration::from_micros(self.limits.spin_us),
+            lag_max: self.limits.lag_max,
+            seed: pace.seed,
+            out: self.out.clone(),
+            owners: None,
+            quiet: self.quiet,
+            command,
+        })
+    }
+
+    fn load(&self) -> Load {
+        match self.pace.rate {
+            None => Load::Closed,
+            Some(rate_per_s) => Load::Open {
+                rate_per_s,
+                arrivals: match self.pace.arrivals {
+                    ArrivalArg::Constant => Arrivals::Constant,
+                    ArrivalArg::Poisson => Arrivals::Poisson,
+                },
+            },
+        }
+    }
+
+    fn mix(&self, is_native: bool) -> Result<Mix, String> {
+        let lookup_ratio = self.data.lookups.unwrap_or_default();
+        if lookup_ratio > 0.0 && !is_native {
+            return Err("--lookups needs --native: other protocols have no lookups".to_owned());
+        }
+        let mode = |mode: &LookupArg| match mode {
+            LookupArg::Cached => LookupMode::Cached,
+            LookupArg::Recursive => LookupMode::Recursive,
+            LookupArg::Iterative => LookupMode::Iterative,
+        };
+        Ok(Mix {
+            put_ratio: self.data.mix.map_or(self.data.puts, Ycsb::put_ratio),
+            ycsb: self.data.mix,
+            lookup_ratio,
+            lookup_modes: self.data.lookup_modes.iter().map(mode).collect(),
+        })
+    }
+}
+
+impl DataArgs {
+    fn data(&self) -> Result<Data, String> {
+        let popularity = match self.distribution {
+            Distribution::Uniform => Popularity::Uniform,
+            Distribution::Zipf => Popularity::Zipf { theta: self.theta },
+            Distribution::HotCold => Popularity::HotCold,
+        };
+        let popularity = self.mix.map_or(popularity, Ycsb::popularity);
+        if self.keys > KEYS_MAX {
+            return Err(format!("--keys is at most {KEYS_MAX}"));
+        }
+        if KeyPicker::new(self.keys, popularity).is_none() {
+            return Err(format!("--theta {} must be 0 or more", self.theta));
+        }
+        Ok(Data {
+            keys: self.keys,
+            popularity,
+            data_seed: self.data_seed,
+            sizes: self.value_size.clone(),
+            ttl_s: self.ttl,
+        })
+    }
+}
+
+fn bounded(flag: &str, value: u64, max: u64) -> Result<u32, String> {
+    match u32::try_from(value) {
+        Ok(value) if u64::from(value) <= max => Ok(value),
+        _ => Err(format!("{flag} {value} is above {max}")),
+    }
+}
+
+const DURATION: Duration = Duration::from_secs(10);
+const OPEN_DEPTH: u64 = 1_024;
+const CONNECTIONS_MAX: u64 = 60_000;
+const DEPTH_MAX: u64 = 65_536;
+/// With one bit for each key, this many keys take 1.25 GB.
+const KEYS_MAX: u64 = 10_000_000_000;
+/// The same limit as for values.
+const FRAME_BYTES_MAX: u32 = proto::limits::VALUE_BYTES_MAX as u32;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::CommandFactory;
+
+    fn plan(arguments: &str) -> Result<Plan, String> {
+        let words = ["loadgen", "run"]
+            .into_iter()
+            .chain(arguments.split_whitespace());
+        let cli = Cli::try_parse_from(words).map_err(|error| error.to_string())?;
+        let Command::Run(run) = cli.command else {
+            panic!("the command is `run`")
+        };
+        run.plan(Vec::new()).map_err(|error| error.0)
+    }
+
+    #[test]
+    fn the_command_line_is_consistent() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn targets_are_listed_or_repeated() {
+        let plan = plan("--target 127.0.0.1:1,127.0.0.1:2 -t [::1]:3").unwrap();
+        let names: Vec<_> = plan.targets.iter().map(|target| &*target.name).collect();
+        assert_eq!(names, ["127.0.0.1:1", "127.0.0.1:2", "[::1]:3"]);
+        assert_eq!((plan.load, plan.depth), (Load::Closed, 1));
+        assert_eq!(plan.duration, Some(Duration::from_secs(10)));
+    }
+
+    #[test]
+    fn a_rate_makes_it_an_open_loop() {
+        let plan = plan("-t 127.0.0.1:1 --rate 5k --arrivals constant -n 100").unwrap();
+        let arrivals = Arrivals::Constant;
+        assert_eq!(
+            plan.load,
+            Load::Open {
+                rate_per_s: 5_000.0,
+                arrivals
+            }
+        );
+        assert_eq!((plan.requests, plan.duration), (Some(100), None));
+    }
+
+    #[test]
+    fn mistakes_are_named() {
+        for (arguments, word) in [
+            ("", "no target"),
+            ("-t 127.0.0.1", "port"),
+            (
+                "-t 127.0.0.1:1 --native 127.0.0.1:2 --identity x",
+                "exclude",
+            ),
+            ("--native 127.0.0.1:2", "--identity"),
+            ("-t 127.0.0.1:1 --threads 9", "--threads 9 is above 8"),
+            ("-t 127.0.0.1:1 --lookups 0.5", "--native"),
+            ("-t 127.0.0.1:1 --rate 0", "rate"),
+            ("-t 127.0.0.1:1 --value-size 0", "value size"),
+            ("-t 127.0.0.1:1 --distribution zipf --theta=-1", "--theta"),
+            (
+                "-t 127.0.0.1:1 --protocol echo --frame-bytes 0",
+                "--frame-bytes",
+            ),
+            ("-t 127.0.0.1:1 --deadline 0", "--deadline"),
+            ("-t 127.0.0.1:1 --tls-ca ca.pem", "--protocol resp"),
+            ("-t 127.0.0.1:1 --direct", "--direct"),
+            (
+                "-t 127.0.0.1:1 --protocol resp --direct --mix ycsb-d",
+                "needs --rate",
+            ),
+            ("-t 127.0.0.1:1 --mix ycsb-e", "scans ranges"),
+            ("-t 127.0.0.1:1 --mix a", "ycsb-a, ycsb-b"),
+            ("-t 127.0.0.1:1 --mix ycsb-a --puts 0.1", "--puts"),
+            ("-t 127.0.0.1:1 --mix ycsb-a --protocol echo", "--mix"),
+        ] {
+            let error = plan(arguments).unwrap_err();
+            assert!(error.contains(word), "{arguments}: {error}");
+        }
+    }
+}

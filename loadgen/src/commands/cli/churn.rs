@@ -1,0 +1,214 @@
+//! The arguments of `loadgen churn`: those of a load, and how nodes come and go.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+
+use super::{LoadArgs, OPEN_DEPTH};
+use crate::SetupError;
+use crate::commands::churn::{Commands, Course, End, Habits, script};
+use crate::plan::{Load, Plan, Protocol};
+use crate::quantity::duration;
+use crate::workload::schedule::Arrivals;
+
+#[derive(Debug, Args)]
+pub struct ChurnArgs {
+    #[command(flatten)]
+    nodes: NodeArgs,
+    #[command(flatten)]
+    pub load: LoadArgs,
+}
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Churn")]
+struct NodeArgs {
+    /// Start a local ring of this many nodes for the run
+    #[arg(long, value_name = "NODES", conflicts_with_all = ["fleet", "identity"])]
+    dev: Option<u16>,
+    /// Set a configuration key of these nodes, such as `finger_bits=1`
+    #[arg(long = "set", value_name = "KEY=VALUE", requires = "dev")]
+    settings: Vec<String>,
+    /// The page of a running `chordite dev`
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7600")]
+    fleet: SocketAddr,
+    /// The admin address of a node of a ring on other hosts. The two commands end its nodes and
+    /// bring them back
+    #[arg(long, value_name = "HOST:PORT", requires_all = ["end_command", "return_command"])]
+    #[arg(conflicts_with_all = ["dev", "fleet"])]
+    ring: Option<String>,
+    /// The port of the admin addresses of that ring
+    #[arg(long, default_value_t = 7601, value_name = "PORT")]
+    admin_port: u16,
+    /// Command that ends a node, for example with ssh. {host} and {node} stand for its host and
+    /// name, {number} for its place among the names in alphabetical order, from 0, and {order} for
+    /// the end: kill, stop, leave or pause
+    #[arg(long, value_name = "COMMAND", requires = "ring")]
+    end_command: Option<String>,
+    /// Command that starts the node again, such as `ssh {host} systemctl start chordite`
+    #[arg(long, value_name = "COMMAND", requires = "ring")]
+    return_command: Option<String>,
+    /// The folder with the identity of a client: `client` in the folder of a local ring
+    #[arg(long, value_name = "DIR", required_unless_present = "dev")]
+    identity: Option<PathBuf>,
+    /// File that says which node ends when, and how, in place of --session, --shape and --end
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["session", "shape", "end"])]
+    script: Option<PathBuf>,
+    /// Mean time for which a node stays
+    #[arg(long, value_parser = duration, default_value = "60s", value_name = "TIME")]
+    session: Duration,
+    /// Time after which half of the nodes have ended, in place of --session
+    #[arg(long, value_parser = duration, value_name = "TIME")]
+    #[arg(conflicts_with_all = ["session", "script"])]
+    half_life: Option<Duration>,
+    /// Shape of the Weibull distribution of these times; 1 is exponential
+    #[arg(long, default_value_t = 1.0)]
+    shape: f64,
+    /// Time until a node comes back
+    #[arg(long = "return", value_parser = duration, default_value = "5s", value_name = "TIME")]
+    absence: Duration,
+    /// How nodes end
+    #[arg(long, value_enum, default_value_t = End::Kill)]
+    end: End,
+}
+
+/// The nodes of a run with churn.
+#[derive(Debug)]
+pub(crate) enum Nodes {
+    /// A new local ring of this many nodes, with these settings.
+    Dev(u16, Vec<String>),
+    /// Those of the `chordite dev` with its page at this address.
+    Fleet(SocketAddr),
+    /// Those of a ring on other hosts.
+    Elsewhere(Commands),
+}
+
+/// The mean of a Weibull distribution with this median.
+fn mean_session(median: Duration, shape: f64) -> Duration {
+    let scale = median.as_secs_f64() / std::f64::consts::LN_2.powf(1.0 / shape);
+    let mean = scale * libm::tgamma(1.0 + 1.0 / shape);
+    Duration::from_secs_f64(mean.min(f64::from(u32::MAX)))
+}
+
+impl ChurnArgs {
+    pub(crate) fn nodes(&self) -> Nodes {
+        let nodes = &self.nodes;
+        match (nodes.dev, nodes.ring.clone()) {
+            (Some(count), _) => Nodes::Dev(count, nodes.settings.clone()),
+            (None, None) => Nodes::Fleet(nodes.fleet),
+            (None, Some(ring)) => Nodes::Elsewhere(Commands::new(
+                ring,
+                nodes.admin_port,
+                nodes.end_command.clone().unwrap_or_default(),
+                nodes.return_command.clone().unwrap_or_default(),
+            )),
+        }
+    }
+
+    /// The folder with the identity of a client of a running ring.
+    pub(crate) fn identity(&self) -> Option<&Path> {
+        self.nodes.identity.as_deref()
+    }
+
+    pub(crate) fn course(&self) -> Result<Course, SetupError> {
+        let NodeArgs { shape, session, .. } = self.nodes;
+        if let Some(path) = &self.nodes.script {
+            let events = script::read(path, self.nodes.absence).map_err(SetupError)?;
+            return Ok(Course::Script(events));
+        }
+        if !(0.1..=10.0).contains(&shape) {
+            return Err(format!("--shape {shape} is not between 0.1 and 10").into());
+        }
+        let half_life = self.nodes.half_life;
+        let session = half_life.map_or(session, |median| mean_session(median, shape));
+        if session.is_zero() {
+            return Err(SetupError(
+                "--session and --half-life must be above zero".to_owned(),
+            ));
+        }
+        Ok(Course::Habits(Habits {
+            session,
+            shape,
+            absence: self.nodes.absence,
+            end: self.nodes.end,
+        }))
+    }
+
+    /// The plan for a run on the nodes `names`.
+    pub(crate) fn plan(
+        &self,
+        names: &[String],
+        identity: &Path,
+        command: Vec<String>,
+    ) -> Result<Plan, SetupError> {
+        let identity = identity.to_owned();
+        let mut plan = self
+            .load
+            .plan(Protocol::Native { identity }, names, command)?;
+        plan.preload = true;
+        plan.mix.lookup_ratio = self.load.data.lookups.unwrap_or(LOOKUPS);
+        if plan.load == Load::Closed {
+            plan.load = Load::Open {
+                rate_per_s: RATE_PER_S,
+                arrivals: Arrivals::Poisson,
+            };
+            plan.depth = self
+                .load
+                .pace
+                .depth
+                .map_or(OPEN_DEPTH as u32, |_| plan.depth);
+        }
+        Ok(plan)
+    }
+}
+
+/// The load, unless another one is given. It is small, because many nodes share one host.
+const RATE_PER_S: f64 = 500.0;
+const LOOKUPS: f64 = 0.5;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::commands::cli::{Cli, Command};
+    use clap::Parser as _;
+
+    fn parse(arguments: &str) -> Result<ChurnArgs, String> {
+        let words = ["loadgen", "churn"].into_iter().chain(arguments.split(' '));
+        match Cli::try_parse_from(words)
+            .map_err(|error| error.to_string())?
+            .command
+        {
+            Command::Churn(churn) => Ok(*churn),
+            other => panic!("{other:?} is not `churn`"),
+        }
+    }
+
+    #[test]
+    fn the_ring_is_a_new_one_or_runs_already() {
+        let new = parse("--dev 3").unwrap();
+        assert!(matches!(new.nodes(), Nodes::Dev(3, _)) && new.identity().is_none());
+        let running = parse("--fleet 127.0.0.1:1 --identity ring/client").unwrap();
+        assert!(matches!(running.nodes(), Nodes::Fleet(page) if page.port() == 1));
+        let plan = running
+            .plan(&["127.0.0.1:2".into()], Path::new("x"), vec![])
+            .unwrap();
+        assert!(matches!(plan.load, Load::Open { .. }) && plan.preload);
+        assert!((plan.mix.lookup_ratio - LOOKUPS).abs() < f64::EPSILON);
+        for (arguments, why) in [
+            ("--session 5s", "--identity"),
+            ("--dev 3 --identity x", "--identity"),
+            ("--dev 3 --target 127.0.0.1:1", "--target"),
+        ] {
+            let error = parse(arguments).unwrap_err();
+            assert!(error.contains(why), "{arguments}: {error}");
+        }
+        assert!(parse("--dev 3 --shape 0").unwrap().course().is_err());
+    }
+
+    #[test]
+    fn the_half_life_is_the_median_of_the_sessions() {
+        let mean = |shape| mean_session(Duration::from_secs(100), shape).as_secs();
+        assert_eq!([0.5, 1.0, 2.0].map(mean), [416, 144, 106]);
+    }
+}

@@ -1,0 +1,94 @@
+//! Prints a comparison: a table for each kind of request, then the verdicts.
+
+use std::fmt;
+
+use super::samples::MEASURES;
+use super::verdict::CONFIDENCE;
+use super::{Comparison, Kind};
+use crate::report::table::{micros, round};
+
+impl fmt::Display for Comparison {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (build, letter) in self.builds.iter().zip(LETTERS) {
+            let folders = build.folders.iter().map(|path| path.display().to_string());
+            writeln!(f, "{letter}: {}", folders.collect::<Vec<_>>().join(", "))?;
+        }
+        for kind in &self.kinds {
+            kind.table(f)?;
+        }
+        writeln!(f)?;
+        self.row(f, "req/s", |at| round(self.builds[at].rate_per_s))?;
+        self.row(f, "errors", |at| round(self.builds[at].errors as f64))?;
+        writeln!(f)?;
+        for difference in &self.differences {
+            writeln!(f, "DIFFERENT LOAD: {difference}")?;
+        }
+        for (build, letter) in self.builds.iter().zip(LETTERS) {
+            if build.is_limited {
+                writeln!(f, "BOTTLENECK: the generator has limited a run of {letter}")?;
+            }
+            if self.fails_more(build) {
+                let percent = build.error_share * 100.0;
+                writeln!(
+                    f,
+                    "errors: {letter} has more than A, in {percent:.1} % of its requests"
+                )?;
+            }
+        }
+        for kind in &self.kinds {
+            for (verdict, letter) in kind.verdicts.iter().zip(LETTERS.skip(1)) {
+                writeln!(f, "{}: {}", kind.name, verdict.sentence('A', letter))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Comparison {
+    /// A row with a figure for each build, below the figures of the tables.
+    fn row(
+        &self,
+        f: &mut fmt::Formatter<'_>,
+        name: &str,
+        figure: impl Fn(usize) -> String,
+    ) -> fmt::Result {
+        write!(f, "{name:<11}{:>10}", figure(0))?;
+        for at in 1..self.builds.len() {
+            let width = if at == 1 { 10 } else { 10 + CHANGE_WIDTH };
+            write!(f, "{:>width$}", figure(at))?;
+        }
+        writeln!(f)
+    }
+}
+
+impl Kind {
+    fn table(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let head = format!("{}, us", self.name);
+        write!(f, "\n{head:<11}{:>10}", 'A')?;
+        for letter in LETTERS.skip(1).take(self.changes.len()) {
+            let percent = CONFIDENCE * 100.0;
+            let (ratio, interval) = (format!("{letter}/A"), format!("{percent} % interval"));
+            write!(f, "{letter:>10}{ratio:>7}{interval:>17}")?;
+        }
+        writeln!(f)?;
+        for (at, (name, _)) in MEASURES.iter().enumerate() {
+            write!(f, "{name:<11}{:>10}", micros(self.us[0][at]))?;
+            for (changes, us) in self.changes.iter().zip(&self.us[1..]) {
+                let interval = changes[at].interval(CONFIDENCE);
+                let interval = interval.map_or("-".to_owned(), |it| {
+                    format!("{:.2} to {:.2}", it.start(), it.end())
+                });
+                let ratio = changes[at].ratio();
+                write!(f, "{:>10}{ratio:>7.2}{interval:>17}", micros(us[at]))?;
+            }
+            writeln!(f)?;
+        }
+        Ok(())
+    }
+}
+
+/// The names of the builds.
+const LETTERS: std::ops::RangeInclusive<char> = 'A'..='Z';
+
+/// Width of a ratio and its interval.
+const CHANGE_WIDTH: usize = 24;

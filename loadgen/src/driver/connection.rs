@@ -1,0 +1,345 @@
+//! One connection to a target, served by a reader task and a writer task.
+//!
+//! tokio-uring cannot cancel operations, so no operation is ever dropped. Instead a connection ends
+//! by shutting its socket down, and the socket is closed only after both tasks have ended.
+//!
+//! The reader parses every complete answer of a receive. The writer sends everything that has
+//! queued up with one write.
+
+use std::cell::{Cell, RefCell};
+use std::net::{Shutdown, SocketAddr};
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::driver::lane::Lane;
+use crate::driver::recorder::ErrorKind;
+use crate::driver::signal::Signal;
+use crate::driver::socket::Socket;
+use crate::driver::source::Due;
+use crate::driver::window::{Pending, Window};
+use crate::plan::Target;
+use crate::protocol::dialect::{Dialect, Fault};
+use crate::workload::Kind;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Status {
+    /// Connecting for the first time.
+    Opening,
+    /// Ready for requests.
+    Up,
+    /// The connection failed or broke and is retried.
+    Down,
+}
+
+pub(crate) struct Connection<D: Dialect> {
+    /// The number of the target in the plan.
+    pub(crate) number: usize,
+    target: Target,
+    status: Cell<Status>,
+    wire: RefCell<Option<Wire<D>>>,
+    stream: RefCell<Option<Rc<Socket>>>,
+    to_write: Signal,
+    /// The writer ends once everything is written.
+    ending: Cell<bool>,
+    /// Time of the first timeout since the target last sent anything.
+    silent_since_ns: Cell<Option<u64>>,
+}
+
+/// State that exists only while the socket is open.
+struct Wire<D> {
+    dialect: D,
+    window: Window,
+    out: Vec<u8>,
+}
+
+impl<D: Dialect> Connection<D> {
+    pub(crate) fn new(number: usize, target: Target) -> Self {
+        Self {
+            number,
+            target,
+            status: Cell::new(Status::Opening),
+            wire: RefCell::new(None),
+            stream: RefCell::new(None),
+            to_write: Signal::default(),
+            ending: Cell::new(false),
+            silent_since_ns: Cell::new(None),
+        }
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        self.status.get()
+    }
+
+    /// Number of requests that wait for an answer.
+    pub(crate) fn under_way(&self) -> usize {
+        self.wire
+            .borrow()
+            .as_ref()
+            .map_or(0, |wire| wire.window.live())
+    }
+
+    /// Keeps the connection open, reconnecting if needed, until the lane closes.
+    pub(crate) async fn keep(self: Rc<Self>, lane: Rc<Lane<D>>) {
+        let mut backoff = BACKOFF_MIN;
+        while !lane.closing.get() {
+            let fault = match dial(self.target.address).await {
+                Ok(stream) => self.clone().live(&lane, Rc::new(stream)).await,
+                Err(fault) => fault,
+            };
+            if lane.closing.get() {
+                break;
+            }
+            let was_up = self.status.replace(Status::Down) == Status::Up;
+            if was_up {
+                backoff = BACKOFF_MIN;
+            }
+            let example = format!("{}: {fault}", self.target.name);
+            lane.recorder
+                .borrow_mut()
+                .disconnected(&fault, was_up, example);
+            tokio::time::sleep(backoff).await;
+            backoff = (backoff * 2).min(BACKOFF_MAX);
+            if !lane.closing.get() {
+                lane.recorder.borrow_mut().counts().reconnects += 1;
+            }
+        }
+    }
+
+    /// Sends as many requests as the window has room for. Called whenever there may be room or
+    /// work.
+    pub(crate) fn fill(&self, lane: &Lane<D>, now_ns: u64) {
+        if self.status.get() != Status::Up {
+            return;
+        }
+        let mut wire = self.wire.borrow_mut();
+        let Some(wire) = wire.as_mut() else {
+            return;
+        };
+        let mut source = lane.source.borrow_mut();
+        let mut asked = false;
+        while wire.window.live() < source.depth()
+            && let Some(due) = source.take(now_ns, self.number)
+        {
+            wire.ask(lane, &due);
+            asked = true;
+        }
+        if asked {
+            self.to_write.raise();
+        }
+    }
+
+    pub(crate) fn has_room(&self, depth: usize) -> bool {
+        let has_room = |wire: &Wire<D>| wire.window.live() < depth;
+        self.status.get() == Status::Up && self.wire.borrow().as_ref().is_some_and(has_room)
+    }
+
+    /// Times out old requests. Cuts the connection if the target sends nothing for another deadline
+    /// after the first timeout.
+    pub(crate) fn sweep(&self, lane: &Lane<D>, now_ns: u64) {
+        let deadline_ns = lane.plan.deadline.as_nanos() as u64;
+        if let Some(wire) = self.wire.borrow_mut().as_mut() {
+            let limit_ns = now_ns.saturating_sub(deadline_ns);
+            wire.window.expire(limit_ns, |pending| {
+                lane.fail(pending, ErrorKind::Timeout);
+                let since = self.silent_since_ns.get().unwrap_or(now_ns);
+                self.silent_since_ns.set(Some(since));
+            });
+        }
+        match self.silent_since_ns.get() {
+            Some(since_ns) if now_ns.saturating_sub(since_ns) > deadline_ns => self.cut(),
+            _ => self.fill(lane, now_ns),
+        }
+    }
+
+    /// Closes the connection gracefully: queued bytes are written, then the target sees the end of
+    /// the stream.
+    pub(crate) fn close(&self) {
+        if let Some(wire) = self.wire.borrow_mut().as_mut() {
+            wire.dialect.close();
+        }
+        self.ending.set(true);
+        self.to_write.raise();
+    }
+
+    /// Cuts the connection at once, so that pending operations return.
+    pub(crate) fn cut(&self) {
+        if let Some(stream) = self.stream.borrow().as_ref() {
+            stream.shutdown(Shutdown::Both);
+        }
+    }
+
+    async fn live(self: Rc<Self>, lane: &Rc<Lane<D>>, stream: Rc<Socket>) -> Fault {
+        let dialect = match D::open(&lane.setup, &self.target) {
+            Ok(dialect) => dialect,
+            Err(fault) => return fault,
+        };
+        let wire = Wire {
+            dialect,
+            window: Window::new(D::BY_ID),
+            out: Vec::new(),
+        };
+        *self.wire.borrow_mut() = Some(wire);
+        *self.stream.borrow_mut() = Some(stream.clone());
+        self.silent_since_ns.set(None);
+        self.ending.set(false);
+        let mut writer = tokio_uring::spawn(self.clone().write(lane.clone(), stream.clone()));
+        let fault = match self.took(lane, &[], lane.clock.now_ns()) {
+            Ok(_) => self.read(lane, &stream).await,
+            Err(fault) => fault,
+        };
+        // A last message for the target may still be queued. If the target does not read it in
+        // time, cut the connection.
+        self.close();
+        if tokio::time::timeout(GOODBYE_MAX, &mut writer)
+            .await
+            .is_err()
+        {
+            self.cut();
+            let _ = writer.await;
+        }
+        self.cut();
+        self.stream.borrow_mut().take();
+        if let Some(mut wire) = self.wire.borrow_mut().take() {
+            wire.window
+                .abandon(|pending| lane.fail(pending, ErrorKind::Broken));
+        }
+        fault
+    }
+
+    async fn read(&self, lane: &Lane<D>, stream: &Socket) -> Fault {
+        let (mut buffer, mut filled) = (vec![0; READ_BYTES], 0);
+        loop {
+            if filled == buffer.len() {
+                buffer.resize(2 * filled, 0);
+            }
+            let result;
+            (result, buffer) = stream.receive(buffer, filled).await;
+            match result {
+                Ok(0) => return Fault::Closed,
+                Ok(count) => filled += count,
+                Err(error) => return Fault::Io(error.to_string()),
+            }
+            match self.took(lane, &buffer[..filled], lane.clock.now_ns()) {
+                Ok(0) => {}
+                Ok(used) => {
+                    buffer.copy_within(used..filled, 0);
+                    filled -= used;
+                }
+                Err(fault) => return fault,
+            }
+        }
+    }
+
+    /// Handles received bytes: settles every complete answer, then refills the window.
+    fn took(&self, lane: &Lane<D>, bytes: &[u8], now_ns: u64) -> Result<usize, Fault> {
+        lane.activity.set(lane.activity.get() + 1);
+        if !bytes.is_empty() {
+            self.silent_since_ns.set(None);
+            lane.full.set(false);
+        }
+        let used = {
+            let mut wire = self.wire.borrow_mut();
+            let Some(wire) = wire.as_mut() else {
+                return Err(Fault::Closed);
+            };
+            let window = &mut wire.window;
+            let used = wire
+                .dialect
+                .receive(bytes, |answer| lane.settle(window, &answer, now_ns))?;
+            if wire.dialect.is_ready() {
+                self.status.set(Status::Up);
+            } else {
+                self.to_write.raise();
+            }
+            used
+        };
+        self.fill(lane, now_ns);
+        Ok(used)
+    }
+
+    async fn write(self: Rc<Self>, lane: Rc<Lane<D>>, stream: Rc<Socket>) {
+        let mut batch = Vec::new();
+        loop {
+            self.to_write.wait().await;
+            while self.next_batch(&lane, &mut batch) {
+                let (result, written) = stream.send(batch).await;
+                batch = written;
+                batch.clear();
+                if result.is_err() {
+                    // The reader sees the end of the stream and ends the connection.
+                    stream.shutdown(Shutdown::Both);
+                    return;
+                }
+            }
+            if self.ending.get() {
+                stream.shutdown(Shutdown::Write);
+                return;
+            }
+        }
+    }
+
+    /// Moves the queued bytes to `batch`. The requests in them count as sent from now on.
+    fn next_batch(&self, lane: &Lane<D>, batch: &mut Vec<u8>) -> bool {
+        let mut wire = self.wire.borrow_mut();
+        let Some(wire) = wire.as_mut() else {
+            return false;
+        };
+        if wire.dialect.flush(&mut wire.out) {
+            wire.window.set_answered(true);
+        }
+        if wire.out.is_empty() {
+            return false;
+        }
+        std::mem::swap(&mut wire.out, batch);
+        wire.window.mark_sent(lane.clock.now_ns());
+        lane.activity.set(lane.activity.get() + 1);
+        true
+    }
+}
+
+impl<D: Dialect> Wire<D> {
+    fn ask(&mut self, lane: &Lane<D>, due: &Due) {
+        let mut pending = Pending::new(due.request, due.intended_ns, due.measured);
+        if due.request.kind == Kind::Get {
+            pending.stored_before = lane.data.must_exist(due.request.key);
+            pending.last_write = lane.data.last_write(due.request.key);
+        }
+        if due.request.kind == Kind::Put {
+            lane.data.begin_write(due.request.key);
+        }
+        if due.measured {
+            lane.recorder.borrow_mut().counts().sent += 1;
+        }
+        let id = self.window.push(pending);
+        let answered = self.dialect.ask(id, &due.request, &mut self.out);
+        self.window.set_answered(answered);
+    }
+}
+
+/// Connects without io_uring, because this attempt must be able to time out and an operation of the
+/// ring cannot be cancelled.
+async fn dial(address: SocketAddr) -> Result<Socket, Fault> {
+    let connecting = tokio::net::TcpStream::connect(address);
+    let stream = tokio::time::timeout(CONNECT_MAX, connecting)
+        .await
+        .map_err(|_| Fault::Io(format!("no connection within {} s", CONNECT_MAX.as_secs())))?
+        .map_err(|error| Fault::Io(error.to_string()))?;
+    let blocking = stream.into_std().and_then(|stream| {
+        stream.set_nodelay(true)?;
+        stream.set_nonblocking(false)?;
+        Ok(stream)
+    });
+    blocking
+        .map(Socket)
+        .map_err(|error| Fault::Io(error.to_string()))
+}
+
+const READ_BYTES: usize = 64 * 1024;
+
+const CONNECT_MAX: Duration = Duration::from_secs(5);
+
+/// How long a failed connection may take to send its last bytes.
+const GOODBYE_MAX: Duration = Duration::from_millis(200);
+
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MAX: Duration = Duration::from_millis(500);

@@ -1,0 +1,257 @@
+//! State shared by the tasks of one thread, such as the source of requests and the recorder.
+//!
+//! Nothing here is shared between threads. No borrow is held across an `await`.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use proto::id::Id;
+
+use crate::driver::connection::Connection;
+use crate::driver::recorder::{ErrorKind, Recorder};
+use crate::driver::source::{Due, Source};
+use crate::driver::window::{Match, Pending, Window};
+use crate::plan::Plan;
+use crate::protocol::dialect::{Answer, Body, Dialect, Fault};
+use crate::workload::dataset::Dataset;
+use crate::workload::{Kind, Request};
+
+/// The clock of a run: nanoseconds since its start, the same for all threads.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Clock {
+    start: Instant,
+}
+
+impl Clock {
+    pub(crate) fn start() -> Self {
+        Self {
+            start: Instant::now(),
+        }
+    }
+
+    pub(crate) fn now_ns(&self) -> u64 {
+        self.start.elapsed().as_nanos() as u64
+    }
+}
+
+pub(crate) struct Lane<D: Dialect> {
+    pub(crate) plan: Arc<Plan>,
+    pub(crate) setup: D::Setup,
+    pub(crate) clock: Clock,
+    pub(crate) data: Arc<Dataset>,
+    pub(crate) source: RefCell<Source>,
+    pub(crate) recorder: RefCell<Recorder>,
+    pub(crate) connections: RefCell<Vec<Rc<Connection<D>>>>,
+    /// The run is over or was interrupted: start nothing new.
+    pub(crate) halted: Cell<bool>,
+    /// The thread is about to end: do not reopen connections.
+    pub(crate) closing: Cell<bool>,
+    /// Time of the last measured answer.
+    pub(crate) last_answer_ns: Cell<u64>,
+    /// Counts sends and receives, so that idle spinning can be told from work.
+    pub(crate) activity: Cell<u64>,
+    /// No connection has room. The search for one stops until an answer arrives or the next sweep
+    /// runs.
+    pub(crate) full: Cell<bool>,
+    /// Time that the open loop spent spinning with nothing to do.
+    pub(crate) spun_ns: Cell<u64>,
+}
+
+impl<D: Dialect> Lane<D> {
+    /// Finds the request that an answer belongs to and checks the answer.
+    pub(crate) fn settle(
+        &self,
+        window: &mut Window,
+        answer: &Answer<'_>,
+        now_ns: u64,
+    ) -> Result<(), Fault> {
+        let found = match answer.id {
+            Some(id) => window.complete(id),
+            None => window.complete_next(|pending| self.end_silent(&pending, now_ns)),
+        };
+        match found {
+            Match::Waiting(pending) => self.judge(&pending, &answer.body, now_ns),
+            Match::Late => {
+                self.recorder.borrow_mut().counts().late += 1;
+                Ok(())
+            }
+            Match::Nobody => Err(Fault::violation("an answer without a request")),
+        }
+    }
+
+    /// Whether a node was the owner of a key. Only judged with churn.
+    fn is_owner(&self, lookup: &Pending, named: &Id) -> bool {
+        let Some(owners) = &self.plan.owners else {
+            return true;
+        };
+        let position = self.data.key(lookup.request.key).position();
+        let now = Instant::now();
+        let age_ns = self.clock.now_ns().saturating_sub(lookup.intended_ns);
+        owners.is_owner(&position, named, now - Duration::from_nanos(age_ns))
+    }
+
+    /// Sends a read or lookup again, as a client would whose node has died. Only with churn, and
+    /// for a second at most.
+    fn repeat(&self, pending: &Pending, now_ns: u64) -> bool {
+        let is_in_time = now_ns.saturating_sub(pending.intended_ns) < REPEAT_NS_MAX;
+        let is_write = !matches!(pending.request.kind, Kind::Get | Kind::Lookup(_));
+        if self.plan.owners.is_none() || !is_in_time || is_write {
+            return false;
+        }
+        let is_taken = self.source.borrow_mut().again(Due {
+            request: pending.request,
+            intended_ns: pending.intended_ns,
+            measured: pending.measured,
+        });
+        self.recorder.borrow_mut().counts().repeated += u64::from(is_taken && pending.measured);
+        is_taken
+    }
+
+    /// Records a failed request. A failed preload write is retried.
+    pub(crate) fn fail(&self, pending: &Pending, kind: ErrorKind) {
+        if self.repeat(pending, self.clock.now_ns()) {
+            return;
+        }
+        if pending.measured {
+            let mut recorder = self.recorder.borrow_mut();
+            recorder.failed(kind);
+            let is_lookup = matches!(pending.request.kind, Kind::Lookup(_));
+            recorder.counts().unanswered_lookups += u64::from(is_lookup);
+        }
+        if pending.request.kind == Kind::Put {
+            self.end_write(&pending.request, false);
+        }
+    }
+
+    fn end_write(&self, put: &Request, is_stored: bool) {
+        self.data.end_write(put.key, put.sequence, is_stored);
+        self.source.borrow_mut().preloaded(put.key, is_stored);
+    }
+
+    /// Completes a write that has no answer of its own, because the answer to a later request
+    /// arrived.
+    fn end_silent(&self, pending: &Pending, now_ns: u64) {
+        self.finish(pending, now_ns, None);
+    }
+
+    fn judge(&self, pending: &Pending, body: &Body<'_>, now_ns: u64) -> Result<(), Fault> {
+        let request = &pending.request;
+        match (request.kind, *body) {
+            (Kind::Get | Kind::Put, Body::Value { key, value, route }) => {
+                let named = key.is_none_or(|key| key == self.data.key(request.key));
+                let verified = self.data.verify(request.key, value);
+                self.count_value(pending, named && verified.is_ok());
+                let seen = verified.unwrap_or(0);
+                if request.kind == Kind::Put {
+                    self.count_confirmed(pending, seen);
+                } else if self.data.has_missed(request.key, pending.last_write, seen) {
+                    self.recorder.borrow_mut().counts().old += 1;
+                }
+                self.finish(pending, now_ns, route);
+                self.write_after(pending, now_ns);
+            }
+            (Kind::Get | Kind::Put, Body::Absent { key, route }) => {
+                if key.is_some_and(|key| key != self.data.key(request.key)) {
+                    return Err(Fault::violation("an answer for another key"));
+                }
+                self.count_absent(pending);
+                self.record(pending, now_ns, route);
+                self.write_after(pending, now_ns);
+            }
+            (Kind::Put, Body::Stored(route)) => self.finish(pending, now_ns, route),
+            (Kind::Lookup(_), Body::Owner(route, owner)) => {
+                if !self.is_owner(pending, &owner.id()) {
+                    if self.repeat(pending, now_ns) {
+                        return Ok(());
+                    }
+                    let missed = u64::from(pending.measured);
+                    self.recorder.borrow_mut().counts().misdirected += missed;
+                }
+                self.record(pending, now_ns, Some(route));
+            }
+            (Kind::Echo, Body::Frame(frame)) => {
+                let verified = self.data.verify(request.key, frame);
+                let right = verified.is_ok_and(|seen| seen == 0 || seen == request.sequence);
+                self.count_value(pending, right);
+                self.record(pending, now_ns, None);
+            }
+            (_, Body::Failed(kind, reason)) => {
+                self.fail(pending, kind);
+                self.recorder.borrow_mut().explain(kind, reason);
+            }
+            _ => return Err(Fault::violation("an answer that does not fit its request")),
+        }
+        Ok(())
+    }
+
+    /// Makes the write due that belongs to an answered read. It counts as a request of its own.
+    fn write_after(&self, read: &Pending, now_ns: u64) {
+        let Some(request) = read.request.write_after() else {
+            return;
+        };
+        let is_taken = self.source.borrow_mut().follow(Due {
+            request,
+            intended_ns: now_ns,
+            measured: read.measured,
+        });
+        self.recorder.borrow_mut().counts().intended += u64::from(is_taken && read.measured);
+    }
+
+    /// Records a successful read or a confirmed write.
+    fn finish(&self, pending: &Pending, now_ns: u64, route: Option<proto::message::Route>) {
+        if pending.request.kind == Kind::Put {
+            self.end_write(&pending.request, true);
+        }
+        self.record(pending, now_ns, route);
+    }
+
+    fn record(&self, pending: &Pending, now_ns: u64, route: Option<proto::message::Route>) {
+        if pending.measured {
+            self.last_answer_ns.set(now_ns);
+            self.recorder.borrow_mut().answered(pending, now_ns, route);
+        }
+    }
+
+    /// Wrong values always count, also in warm-up and preload.
+    fn count_value(&self, pending: &Pending, right: bool) {
+        let mut recorder = self.recorder.borrow_mut();
+        if !right {
+            recorder.counts().wrong += 1;
+        } else if pending.measured {
+            recorder.counts().verified += 1;
+        }
+    }
+
+    /// `seen` is the number of the write whose value the confirming read found, or 0 if the value
+    /// is too short to hold a number.
+    fn count_confirmed(&self, pending: &Pending, seen: u64) {
+        if !pending.measured {
+            return;
+        }
+        let is_other = seen != 0 && seen != pending.request.sequence;
+        let mut recorder = self.recorder.borrow_mut();
+        let counts = recorder.counts();
+        counts.confirmed += 1;
+        counts.superseded += u64::from(is_other);
+    }
+
+    /// An absent key counts as lost if a write of it was confirmed before, or if this read was
+    /// meant to confirm its write.
+    fn count_absent(&self, pending: &Pending) {
+        let is_put = pending.request.kind == Kind::Put;
+        let preloading = self.source.borrow().is_preload();
+        if is_put {
+            self.end_write(&pending.request, false);
+        }
+        let mut recorder = self.recorder.borrow_mut();
+        let counts = recorder.counts();
+        counts.absent += u64::from(pending.measured);
+        let lost = pending.stored_before || (is_put && self.data.lasting && !preloading);
+        counts.lost += u64::from(lost);
+    }
+}
+
+/// How long a request is repeated, from the time when it was due.
+const REPEAT_NS_MAX: u64 = 1_000_000_000;

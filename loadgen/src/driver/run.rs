@@ -1,0 +1,312 @@
+//! Executes a plan: starts the threads, collects their figures every second and writes the files.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::thread::JoinHandle;
+use std::time::{Duration, SystemTime};
+
+use hdrhistogram::Histogram;
+use thiserror::Error;
+use tokio::sync::oneshot;
+
+use crate::driver::digest::Digest;
+use crate::driver::lane::Clock;
+use crate::driver::progress::Progress;
+use crate::driver::recorder::Interval;
+use crate::driver::timeline::Timeline;
+use crate::driver::worker::{Finding, Report, Worker};
+use crate::plan::{Plan, Protocol};
+use crate::protocol::dht::Dht;
+use crate::protocol::dialect::{Dialect, SetupError};
+use crate::protocol::echo::Echo;
+use crate::protocol::homes;
+use crate::protocol::memcached::Memcached;
+use crate::protocol::native::Native;
+use crate::protocol::resp::Resp;
+use crate::protocol::tls::Tls;
+use crate::report::folder::write_page;
+use crate::report::hgrm;
+use crate::report::hlog::HistogramLog;
+use crate::report::{HGRM_FILE, HLOG_FILE, HTML_FILE, SUMMARY_FILE, Summary};
+use crate::workload::dataset::Dataset;
+
+#[derive(Clone, Debug)]
+pub struct Outcome {
+    pub summary: Summary,
+    /// Latency of all requests in nanoseconds, three significant digits.
+    pub latency: Histogram<u64>,
+}
+
+/// Why a run has no result.
+#[derive(Debug, Error)]
+pub enum RunError {
+    /// The operator's mistake, such as missing identity files.
+    #[error("{0}")]
+    Setup(#[from] SetupError),
+    /// The fault of the targets or of the network.
+    #[error("no target can be reached: {0}")]
+    Unreachable(String),
+    /// The local ring could not be started, or does not answer.
+    #[error("the local ring: {0}")]
+    Ring(io::Error),
+    /// The targets did not store the keys.
+    #[error("the preload failed: {stored} of {keys} keys stored, {failures} writes failed")]
+    Preload {
+        /// Keys that this thread has stored.
+        stored: u64,
+        /// Keys that this thread had to store.
+        keys: u64,
+        failures: u64,
+    },
+    #[error("interrupted before anything was measured")]
+    Interrupted,
+    /// io_uring is not available or failed.
+    #[error("the io_uring runtime failed: {0}")]
+    Runtime(io::Error),
+    #[error("{}: {error}", path.display())]
+    Output { path: PathBuf, error: io::Error },
+}
+
+/// Executes `plan`. If `interrupt` becomes true, the run ends early with the figures measured so
+/// far.
+pub fn run(plan: Plan, interrupt: &Arc<AtomicBool>) -> Result<Outcome, RunError> {
+    let data = Arc::new(Dataset::new(&plan.data));
+    run_on(plan, &data, interrupt, |_| {})
+}
+
+/// Like [`run`], on data that the caller keeps. `begin` gets the time at which the measured part
+/// begins.
+pub(crate) fn run_on(
+    plan: Plan,
+    data: &Arc<Dataset>,
+    interrupt: &Arc<AtomicBool>,
+    begin: impl FnOnce(SystemTime),
+) -> Result<Outcome, RunError> {
+    let plan = Arc::new(plan);
+    match &plan.protocol {
+        Protocol::Dht => run_with::<Dht>(&plan, data, interrupt, begin),
+        Protocol::Native { .. } => run_with::<Native>(&plan, data, interrupt, begin),
+        Protocol::Resp if plan.tls_ca.is_some() => {
+            run_with::<Tls<Resp>>(&plan, data, interrupt, begin)
+        }
+        Protocol::Resp => run_with::<Resp>(&plan, data, interrupt, begin),
+        Protocol::Memcached => run_with::<Memcached>(&plan, data, interrupt, begin),
+        Protocol::Echo { .. } => run_with::<Echo>(&plan, data, interrupt, begin),
+    }
+}
+
+fn run_with<D: Dialect>(
+    plan: &Arc<Plan>,
+    data: &Arc<Dataset>,
+    interrupt: &Arc<AtomicBool>,
+    begin: impl FnOnce(SystemTime),
+) -> Result<Outcome, RunError> {
+    let setup = D::prepare(plan, data)?;
+    let plan = &match plan.is_direct {
+        true => Arc::new(homes::spread::<D>(plan, &setup, interrupt)?),
+        false => plan.clone(),
+    };
+    // Create the folder now: an error should come before the run, not after it.
+    let out = plan
+        .out
+        .as_deref()
+        .map(|dir| make_dir(dir).map(|()| dir))
+        .transpose()?;
+    let clock = Clock::start();
+    let mut progress = Progress::new(plan);
+    let (to_intervals, intervals) = mpsc::channel();
+    let (to_reports, reports) = mpsc::channel();
+    let mut starts = Vec::new();
+    let mut threads = Vec::new();
+    for thread in 0..plan.threads {
+        let (start, started) = oneshot::channel();
+        let worker = Worker {
+            thread,
+            plan: plan.clone(),
+            data: data.clone(),
+            clock,
+            intervals: to_intervals.clone(),
+            reports: to_reports.clone(),
+            start: started,
+            interrupt: interrupt.clone(),
+        };
+        starts.push(start);
+        threads.push(spawn(
+            thread,
+            worker,
+            D::Setup::clone(&setup),
+            Worker::run::<D>,
+        )?);
+    }
+    drop((to_intervals, to_reports));
+    let ready = await_ready(&reports, plan.threads, &mut progress);
+    let started = SystemTime::now() + START_DELAY + plan.warmup;
+    match ready {
+        Ok(()) => {
+            let start_ns = clock.now_ns() + START_DELAY.as_nanos() as u64;
+            for start in starts {
+                // A thread that has ended meanwhile has already reported why.
+                let _ = start.send(start_ns);
+            }
+            begin(started);
+        }
+        Err(_) => drop(starts),
+    }
+    let timeline = follow(plan, &intervals, started, out, &mut progress);
+    let findings: Vec<Option<Finding>> = threads.into_iter().map(join).collect();
+    progress.finish();
+    ready?;
+    if let Ok(Report::Failed(error)) = reports.try_recv() {
+        return Err(error);
+    }
+    let findings: Vec<Finding> = findings.into_iter().flatten().collect();
+    conclude(plan, timeline?, &findings, started, out)
+}
+
+fn spawn<S: Send + 'static>(
+    thread: u32,
+    worker: Worker,
+    setup: S,
+    run: fn(Worker, S) -> Option<Finding>,
+) -> Result<JoinHandle<Option<Finding>>, RunError> {
+    std::thread::Builder::new()
+        .name(format!("loadgen-{thread}"))
+        .spawn(move || run(worker, setup))
+        .map_err(RunError::Runtime)
+}
+
+fn join(thread: JoinHandle<Option<Finding>>) -> Option<Finding> {
+    thread
+        .join()
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Waits until every thread is ready or one has failed.
+fn await_ready(
+    reports: &Receiver<Report>,
+    threads: u32,
+    progress: &mut Progress,
+) -> Result<(), RunError> {
+    let mut ready = 0;
+    while ready < threads {
+        match reports.recv() {
+            Ok(Report::Ready) => ready += 1,
+            Ok(Report::Preloaded { thread, stored }) => progress.preloaded(thread, stored),
+            Ok(Report::Failed(error)) => return Err(error),
+            Err(mpsc::RecvError) => return Err(RunError::Interrupted),
+        }
+    }
+    Ok(())
+}
+
+/// Collects intervals until all threads have ended.
+fn follow(
+    plan: &Plan,
+    intervals: &Receiver<Box<Interval>>,
+    started: SystemTime,
+    out: Option<&Path>,
+    progress: &mut Progress,
+) -> Result<Timeline, RunError> {
+    let log = out.map(|dir| begin_log(dir, started)).transpose()?;
+    let mut timeline = Timeline::new(plan.threads, log);
+    loop {
+        match intervals.recv_timeout(LIVE_TICK) {
+            Ok(interval) => {
+                let merged = timeline
+                    .add(interval)
+                    .map_err(|error| output(out, HLOG_FILE, error));
+                merged?
+                    .into_iter()
+                    .for_each(|second| progress.second(&second));
+            }
+            Err(RecvTimeoutError::Timeout) => progress.tick(),
+            Err(RecvTimeoutError::Disconnected) => return Ok(timeline),
+        }
+    }
+}
+
+fn conclude(
+    plan: &Plan,
+    timeline: Timeline,
+    findings: &[Finding],
+    started: SystemTime,
+    out: Option<&Path>,
+) -> Result<Outcome, RunError> {
+    let wall = findings
+        .iter()
+        .map(|finding| finding.wall)
+        .max()
+        .unwrap_or_default();
+    let (totals, intervals) = timeline
+        .finish(wall)
+        .map_err(|error| output(out, HLOG_FILE, error))?;
+    let latency = totals.latency_all();
+    let digest = Digest {
+        plan,
+        totals: &totals,
+        latency: &latency,
+        intervals,
+        findings,
+        started,
+    };
+    let summary = digest.summary();
+    let outcome = Outcome { summary, latency };
+    outcome.write(out)?;
+    Ok(outcome)
+}
+
+impl Outcome {
+    /// Writes the summary, the percentiles and the page for browsers.
+    pub(crate) fn write(&self, out: Option<&Path>) -> Result<(), RunError> {
+        let Some(dir) = out else { return Ok(()) };
+        let written = self.summary.write(&dir.join(SUMMARY_FILE));
+        written.map_err(|error| output(out, SUMMARY_FILE, error))?;
+        let text = hgrm::render(&self.latency, HGRM_UNIT_NS);
+        let written = fs::write(dir.join(HGRM_FILE), text);
+        written.map_err(|error| output(out, HGRM_FILE, error))?;
+        let written = write_page(dir, &self.summary, &self.latency);
+        written.map_err(|error| output(out, HTML_FILE, error))
+    }
+}
+
+pub(crate) fn begin_log(
+    dir: &Path,
+    started: SystemTime,
+) -> Result<HistogramLog<Box<dyn Write>>, RunError> {
+    let file = File::create(dir.join(HLOG_FILE));
+    file.and_then(|file| {
+        HistogramLog::begin(Box::new(BufWriter::new(file)) as Box<dyn Write>, started)
+    })
+    .map_err(|error| output(Some(dir), HLOG_FILE, error))
+}
+
+pub(crate) fn make_dir(dir: &Path) -> Result<(), RunError> {
+    let made = fs::create_dir_all(dir);
+    made.map_err(|error| RunError::Output {
+        path: dir.to_owned(),
+        error,
+    })
+}
+
+pub(crate) fn output(dir: Option<&Path>, file: &str, error: io::Error) -> RunError {
+    RunError::Output {
+        path: dir.unwrap_or(Path::new("")).join(file),
+        error,
+    }
+}
+
+/// Time between the last thread's readiness and the start of the warm-up.
+const START_DELAY: Duration = Duration::from_millis(20);
+
+/// How often the progress is refreshed when no interval arrives.
+const LIVE_TICK: Duration = Duration::from_millis(250);
+
+/// The percentile file is in microseconds.
+const HGRM_UNIT_NS: f64 = 1_000.0;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,368 @@
+//! Supplies the requests that the connections of one thread send next, in every phase: preload,
+//! closed loop and open loop.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use crate::plan::{Load, Plan};
+use crate::protocol::homes::Homes;
+use crate::workload::dataset::Dataset;
+use crate::workload::{Kind, Request, Workload};
+
+/// A request that is ready to be sent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Due {
+    pub(crate) request: Request,
+    /// Planned send time in nanoseconds on the run's clock.
+    pub(crate) intended_ns: u64,
+    /// Whether it belongs to the measured part.
+    pub(crate) measured: bool,
+}
+
+pub(crate) struct Source {
+    workload: Workload,
+    phase: Phase,
+    data: Arc<Dataset>,
+    /// The target of each key, if only that one gets its requests.
+    homes: Option<Arc<Homes>>,
+    /// Requests that are due but not sent yet: those of an open loop, repeated ones, and writes
+    /// that follow a read. There is one queue for all targets, or with `homes` one for each.
+    backlogs: Vec<VecDeque<Due>>,
+    /// Requests to be repeated in a moment.
+    later: Vec<Due>,
+    depth_max: usize,
+    depth: usize,
+}
+
+enum Phase {
+    Idle,
+    Preload(Preload),
+    Closed(Span),
+    Open(Span),
+}
+
+/// The keys that this thread still has to preload.
+struct Preload {
+    next: u64,
+    step: u64,
+    end: u64,
+    /// Keys whose write failed and is retried.
+    again: Vec<u64>,
+    stored: u64,
+    failures: u64,
+}
+
+/// The measured part and the warm-up before it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Span {
+    /// Start of the measured part.
+    pub(crate) begin_ns: u64,
+    /// No request is due from this time on.
+    pub(crate) end_ns: u64,
+    /// Measured requests left, if their number is limited.
+    pub(crate) left: Option<u64>,
+}
+
+impl Span {
+    /// Takes one request, due at `at_ns`, out of the span. Returns whether it is measured, or
+    /// `None` if the span is over.
+    pub(crate) fn take(&mut self, at_ns: u64) -> Option<bool> {
+        if at_ns >= self.end_ns {
+            return None;
+        }
+        let measured = at_ns >= self.begin_ns;
+        if let (true, Some(left)) = (measured, &mut self.left) {
+            *left = left.checked_sub(1)?;
+        }
+        Some(measured)
+    }
+}
+
+impl Source {
+    pub(crate) fn new(plan: &Plan, data: &Arc<Dataset>, thread: u32) -> Self {
+        let queues = plan.homes.as_ref().map_or(1, |_| plan.targets.len());
+        Self {
+            workload: Workload::new(plan, data, thread),
+            phase: Phase::Idle,
+            data: data.clone(),
+            homes: plan.homes.clone(),
+            backlogs: vec![VecDeque::new(); queues],
+            later: Vec::new(),
+            depth_max: plan.depth as usize,
+            depth: plan.depth as usize,
+        }
+    }
+
+    /// How many requests may be in flight on one connection.
+    pub(crate) const fn depth(&self) -> usize {
+        self.depth
+    }
+
+    /// Takes a request back, to be sent again after the next [`Source::resume`]. Refuses it when
+    /// the run is over.
+    pub(crate) fn again(&mut self, due: Due) -> bool {
+        let is_load = matches!(self.phase, Phase::Open(_));
+        if is_load {
+            self.later.push(due);
+        }
+        is_load
+    }
+
+    /// Makes `due` the next request. Refuses it when the run is over.
+    pub(crate) fn follow(&mut self, due: Due) -> bool {
+        let is_load = matches!(self.phase, Phase::Open(_) | Phase::Closed(_));
+        if is_load {
+            let queue = self.queue_of(due.request.key);
+            self.backlogs[queue].push_front(due);
+        }
+        is_load
+    }
+
+    /// The number of the queue for the requests of a key.
+    #[inline(always)]
+    fn queue_of(&self, key: u64) -> usize {
+        match &self.homes {
+            None => 0,
+            Some(homes) => homes.of(&self.data.key(key)),
+        }
+    }
+
+    /// Makes the requests due that were taken back.
+    pub(crate) fn resume(&mut self) {
+        for due in std::mem::take(&mut self.later) {
+            let queue = self.queue_of(due.request.key);
+            self.backlogs[queue].push_back(due);
+        }
+    }
+
+    /// The next request for a connection that has room, to the target with this number.
+    #[inline(always)]
+    pub(crate) fn take(&mut self, now_ns: u64, target: usize) -> Option<Due> {
+        let queue = self.homes.as_ref().map_or(0, |_| target);
+        if let Some(due) = self.backlogs[queue].pop_front() {
+            return Some(due);
+        }
+        let (request, measured) = match &self.phase {
+            Phase::Idle | Phase::Open(_) => return None,
+            Phase::Preload(_) => (self.next_stored(queue, now_ns)?, false),
+            Phase::Closed(span) => {
+                let mut span = *span;
+                let measured = span.take(now_ns)?;
+                let request = self.draw_for(queue)?;
+                if span.left.is_some() {
+                    self.phase = Phase::Closed(span);
+                }
+                (request, measured)
+            }
+        };
+        Some(Due {
+            request,
+            intended_ns: now_ns,
+            measured,
+        })
+    }
+
+    /// The next write of the preload in this queue. Those before it go to the other queues.
+    fn next_stored(&mut self, queue: usize, now_ns: u64) -> Option<Request> {
+        for _ in 0..DRAWS_MAX {
+            let Phase::Preload(preload) = &mut self.phase else {
+                return None;
+            };
+            let key = preload.again.pop().or_else(|| preload.advance())?;
+            let request = self.workload.put(key);
+            let home = self.queue_of(key);
+            if home == queue {
+                return Some(request);
+            }
+            self.backlogs[home].push_back(Due {
+                request,
+                intended_ns: now_ns,
+                measured: false,
+            });
+        }
+        None
+    }
+
+    /// Draws requests until one belongs to this queue: in a closed loop, each connection asks for
+    /// the keys of its own target, which may have none.
+    #[inline(always)]
+    fn draw_for(&mut self, queue: usize) -> Option<Request> {
+        // `find_map` would return the request through memory, which stalls the processor.
+        for _ in 0..DRAWS_MAX {
+            let request = self.workload.draw();
+            if self.queue_of(request.key) == queue {
+                return Some(request);
+            }
+        }
+        None
+    }
+
+    /// Starts writing the keys of thread `thread`.
+    pub(crate) fn begin_preload(&mut self, plan: &Plan, thread: u32) {
+        self.depth = self.depth_max.max(PRELOAD_DEPTH);
+        self.phase = Phase::Preload(Preload {
+            next: u64::from(thread),
+            step: u64::from(plan.threads),
+            end: plan.data.keys,
+            again: Vec::new(),
+            stored: 0,
+            failures: 0,
+        });
+    }
+
+    /// Starts the warm-up and the measured part.
+    pub(crate) fn begin_load(&mut self, load: Load, span: Span) {
+        self.depth = self.depth_max;
+        self.phase = match load {
+            Load::Closed => Phase::Closed(span),
+            Load::Open { .. } => Phase::Open(span),
+        };
+    }
+
+    /// Ends the current phase. Returns how many measured requests were due but not sent, and how
+    /// many of these are lookups.
+    pub(crate) fn end(&mut self) -> (u64, u64) {
+        self.phase = Phase::Idle;
+        self.resume();
+        let unsent = self.backlogs.iter_mut().flat_map(|queue| queue.drain(..));
+        let unsent = unsent.filter(|due| due.measured);
+        unsent.fold((0, 0), |(requests, lookups), due| {
+            let is_lookup = matches!(due.request.kind, Kind::Lookup(_));
+            (requests + 1, lookups + u64::from(is_lookup))
+        })
+    }
+
+    /// Records the result of a preload write. A failed write is retried.
+    pub(crate) fn preloaded(&mut self, key: u64, stored: bool) {
+        if let Phase::Preload(preload) = &mut self.phase {
+            if stored {
+                preload.stored += 1;
+            } else {
+                preload.failures += 1;
+                preload.again.push(key);
+            }
+        }
+    }
+
+    pub(crate) const fn is_preload(&self) -> bool {
+        matches!(self.phase, Phase::Preload(_))
+    }
+
+    /// `(stored, failures)` of the preload so far.
+    pub(crate) fn preload_progress(&self) -> (u64, u64) {
+        match &self.phase {
+            Phase::Preload(preload) => (preload.stored, preload.failures),
+            Phase::Idle | Phase::Closed(_) | Phase::Open(_) => (0, 0),
+        }
+    }
+
+    /// Whether all measured requests have been taken; false if their number is not limited.
+    pub(crate) fn is_spent(&self) -> bool {
+        match &self.phase {
+            Phase::Closed(span) | Phase::Open(span) => {
+                let is_sent = self.backlogs.iter().all(VecDeque::is_empty);
+                span.left == Some(0) && is_sent && self.later.is_empty()
+            }
+            Phase::Idle | Phase::Preload(_) => false,
+        }
+    }
+
+    /// Open loop: adds the request that was due at `at_ns`, with `now_ns` as the current time.
+    /// Returns `None` if the span is over.
+    pub(crate) fn arrive(&mut self, at_ns: u64, now_ns: u64) -> Option<Arrival> {
+        let Phase::Open(span) = &mut self.phase else {
+            return None;
+        };
+        let (measured, end_ns) = (span.take(at_ns)?, span.end_ns);
+        let waiting: usize = self.backlogs.iter().map(VecDeque::len).sum();
+        if waiting >= BACKLOG_MAX || now_ns >= end_ns {
+            return Some(Arrival {
+                measured,
+                kept: false,
+                target: None,
+            });
+        }
+        let request = self.workload.draw();
+        let queue = self.queue_of(request.key);
+        self.backlogs[queue].push_back(Due {
+            request,
+            intended_ns: at_ns,
+            measured,
+        });
+        Some(Arrival {
+            measured,
+            kept: true,
+            target: self.homes.as_ref().map(|_| queue),
+        })
+    }
+}
+
+/// How a request that became due was handled.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Arrival {
+    /// Whether it belongs to the measured part.
+    pub(crate) measured: bool,
+    /// Whether it waits to be sent. Otherwise the backlog is full or the time is over, and the
+    /// request counts as unsent.
+    pub(crate) kept: bool,
+    /// The number of the only target that gets it, if not all do.
+    pub(crate) target: Option<usize>,
+}
+
+impl Preload {
+    fn advance(&mut self) -> Option<u64> {
+        let key = self.next;
+        (key < self.end).then(|| self.next += self.step)?;
+        Some(key)
+    }
+}
+
+/// At least this many requests may be in flight on one connection during the preload.
+const PRELOAD_DEPTH: usize = 32;
+
+/// The search for a key of a target is repeated a moment later.
+const DRAWS_MAX: u32 = 1_000;
+
+/// Limit of the requests of one thread that are due but not sent: about 100 MiB.
+const BACKLOG_MAX: usize = 2_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_span_ends_by_time_or_by_number() {
+        let mut span = Span {
+            begin_ns: 10,
+            end_ns: 20,
+            left: Some(1),
+        };
+        assert_eq!(span.take(5), Some(false));
+        assert_eq!(span.take(10), Some(true));
+        assert_eq!(span.take(11), None);
+        let mut span = Span {
+            begin_ns: 10,
+            end_ns: 20,
+            left: None,
+        };
+        assert_eq!((span.take(19), span.take(20)), (Some(true), None));
+    }
+
+    #[test]
+    fn the_preload_deals_every_key_to_one_thread() {
+        let of_thread = |thread| {
+            let mut preload = Preload {
+                next: thread,
+                step: 3,
+                end: 8,
+                again: vec![],
+                stored: 0,
+                failures: 0,
+            };
+            std::iter::from_fn(move || preload.advance()).collect::<Vec<_>>()
+        };
+        assert_eq!(of_thread(0), [0, 3, 6]);
+        assert_eq!(of_thread(1), [1, 4, 7]);
+        assert_eq!(of_thread(2), [2, 5]);
+    }
+}

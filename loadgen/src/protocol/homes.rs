@@ -1,0 +1,213 @@
+//! Which target serves which slots, so that each request can go straight to the host that serves
+//! its key, as clients of Redis Cluster send theirs.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read as _, Write as _};
+use std::net::TcpStream;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use proto::key::Key;
+use proto::slot::{SLOTS, Slot};
+
+use crate::driver::run::RunError;
+use crate::plan::{Plan, Target};
+use crate::protocol::dialect::{Dialect, Fault};
+
+/// For each slot the number of the target that serves it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Homes {
+    targets: Vec<usize>,
+    is_native: bool,
+}
+
+impl Homes {
+    pub(crate) fn of(&self, key: &Key) -> usize {
+        let slot = if self.is_native {
+            key.slot()
+        } else {
+            // For Redis, the bytes of the key are a name.
+            Slot::of_name(key.as_bytes())
+        };
+        self.targets[usize::from(slot.number())]
+    }
+
+    /// Shares the slots of hosts that serve the same ones, such as those of separate rings.
+    fn new(served: &[Served], is_native: bool) -> Option<Self> {
+        let mut hosts = vec![Vec::new(); usize::from(SLOTS)];
+        for (target, slots) in served.iter().enumerate() {
+            for slot in slots {
+                hosts[usize::from(slot.number())].push(target);
+            }
+        }
+        let homes = hosts.iter().enumerate();
+        let homes = homes.map(|(slot, of)| of.get(slot % of.len().max(1)).copied());
+        Some(Self {
+            targets: homes.collect::<Option<_>>()?,
+            is_native,
+        })
+    }
+}
+
+/// The slots that a host serves.
+type Served = Vec<Slot>;
+
+/// Slots with the name of the host that serves them.
+pub(crate) type HostOfSlots = (String, Served);
+
+/// Asks the targets of `plan` for all hosts of their rings, and makes these the targets.
+pub(crate) fn spread<D: Dialect>(
+    plan: &Plan,
+    setup: &D::Setup,
+    interrupt: &AtomicBool,
+) -> Result<Plan, RunError> {
+    let began = Instant::now();
+    let (targets, homes) = loop {
+        let found = survey::<D>(&plan.targets, setup).map_err(RunError::Unreachable)?;
+        if let Some(found) = found {
+            break found;
+        }
+        if interrupt.load(Ordering::Relaxed) {
+            return Err(RunError::Interrupted);
+        }
+        if began.elapsed() > AGREED_WITHIN {
+            let why = "the hosts do not agree on which of them serves which slots";
+            return Err(RunError::Unreachable(why.to_owned()));
+        }
+        // A ring that has just started or changed needs a moment.
+        thread::sleep(ANOTHER_AFTER);
+    };
+    let least = u64::from(plan.threads) * targets.len() as u64;
+    if u64::from(plan.connections) < least {
+        let why = format!(
+            "--direct needs at least {least} connections here: one from each thread to each host"
+        );
+        return Err(RunError::Setup(why.into()));
+    }
+    Ok(Plan {
+        targets,
+        homes: Some(homes.into()),
+        ..plan.clone()
+    })
+}
+
+/// All hosts of the rings of these targets, and their slots. `None` if the hosts do not agree about
+/// them.
+fn survey<D: Dialect>(
+    known: &[Target],
+    setup: &D::Setup,
+) -> Result<Option<(Vec<Target>, Homes)>, String> {
+    let ask = |target| D::hosts(setup, target).map_err(|fault| format!("{}: {fault}", target.name));
+    let mut hosts = BTreeMap::<String, Served>::new();
+    for target in known {
+        hosts.extend(ask(target)?);
+    }
+    let is_native = known.iter().any(|target| target.node.is_some());
+    let targets = hosts.keys().map(|name| Target::parse(name, is_native));
+    let targets: Vec<_> = targets.collect::<Result<_, _>>()?;
+    for target in &targets {
+        let mut told = ask(target)?.into_iter();
+        if told.any(|(name, slots)| hosts.get(&name) != Some(&slots)) {
+            return Ok(None);
+        }
+    }
+    let served: Vec<_> = hosts.into_values().collect();
+    Ok(Homes::new(&served, is_native).map(|homes| (targets, homes)))
+}
+
+/// A connection for a few questions before the run. It blocks.
+pub(crate) struct Call(TcpStream);
+
+impl Call {
+    pub(crate) fn dial(target: &Target) -> Result<Self, Fault> {
+        let stream = TcpStream::connect_timeout(&target.address, ANSWER_MAX).and_then(|stream| {
+            stream.set_read_timeout(Some(ANSWER_MAX))?;
+            Ok(stream)
+        });
+        Ok(Self(stream.map_err(|error| Fault::Io(error.to_string()))?))
+    }
+
+    /// Sends these bytes, and returns the next ones that arrive.
+    pub(crate) fn exchange(&mut self, bytes: &[u8]) -> Result<Vec<u8>, Fault> {
+        let Self(stream) = self;
+        let mut received = vec![0; 64 * 1024];
+        let read = stream
+            .write_all(bytes)
+            .and_then(|()| stream.read(&mut received));
+        match read {
+            Ok(0) => return Err(Fault::Closed),
+            Ok(read) => received.truncate(read),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                let seconds = ANSWER_MAX.as_secs();
+                return Err(Fault::Io(format!("no answer within {seconds} s")));
+            }
+            Err(error) => return Err(Fault::Io(error.to_string())),
+        }
+        Ok(received)
+    }
+}
+
+/// The hosts in an answer to `CLUSTER NODES`: lines of words, of which the second is the address,
+/// and those from the ninth on are the slots.
+pub(crate) fn parse_nodes(answer: &str) -> Result<Vec<HostOfSlots>, Fault> {
+    let unclear =
+        |line: &str| Fault::violation(&format!("`{line}` in the answer to CLUSTER NODES"));
+    let lines = answer.lines().map(|line| {
+        let words: Vec<&str> = line.split(' ').collect();
+        let address = words.get(1).and_then(|word| word.split('@').next());
+        let ranges = words.iter().skip(8).filter(|range| !range.starts_with('['));
+        let mut slots = Vec::new();
+        for range in ranges {
+            let (first, last) = range.split_once('-').unwrap_or((range, range));
+            let (Ok(first), Ok(last @ ..SLOTS)) = (first.parse::<u16>(), last.parse()) else {
+                return Err(unclear(line));
+            };
+            slots.extend((first..=last).map(Slot::new));
+        }
+        Ok((address.ok_or_else(|| unclear(line))?.to_owned(), slots))
+    });
+    let hosts: Result<Vec<_>, _> = lines.collect();
+    Ok(hosts?
+        .into_iter()
+        .filter(|(_, slots)| !slots.is_empty())
+        .collect())
+}
+
+/// How long the hosts may take to agree, and when to ask them again.
+const AGREED_WITHIN: Duration = Duration::from_secs(10);
+const ANOTHER_AFTER: Duration = Duration::from_millis(300);
+
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_slots_of_an_answer_belong_to_its_hosts() {
+        let answer = "a 127.0.0.1:7@17 myself,master - 0 0 1 connected 0-8191 16383\n\
+                      b [::1]:8@18,name master - 0 0 2 connected 8192-16382 [5->-c]\n\
+                      c 127.0.0.1:9@19 slave a 0 0 1 connected\n";
+        let hosts = parse_nodes(answer).unwrap();
+        let names: Vec<_> = hosts.iter().map(|(name, _)| name.as_str()).collect();
+        assert_eq!(names, ["127.0.0.1:7", "[::1]:8"]);
+        let served: Vec<_> = hosts.into_iter().map(|(_, slots)| slots).collect();
+        let targets = Homes::new(&served, false).unwrap().targets;
+        assert_eq!(
+            [0, 8_191, 8_192, 16_382, 16_383].map(|slot| targets[slot]),
+            [0, 0, 1, 1, 0]
+        );
+        assert_eq!(Homes::new(&served[..1], false), None);
+        for wrong in ["a", "a b - - - - - - 1-x", "a b - - - - - - 16384"] {
+            assert!(parse_nodes(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn separate_rings_share_the_slots() {
+        let all: Served = Slot::all().collect();
+        let targets = Homes::new(&[all.clone(), all], true).unwrap().targets;
+        assert_eq!(targets[..4], [0, 1, 0, 1]);
+    }
+}

@@ -1,0 +1,128 @@
+//! Another protocol inside TLS, as clients of Redis use it. The client shows no certificate, and
+//! checks that of the server.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::version::TLS13;
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
+
+use crate::plan::{Plan, Target};
+use crate::protocol::dialect::{Answer, Dialect, Fault, SetupError};
+use crate::workload::Request;
+use crate::workload::dataset::Dataset;
+
+pub(crate) struct Tls<D> {
+    inner: D,
+    link: ClientConnection,
+    /// Requests that are not encrypted yet.
+    asked: Vec<u8>,
+    /// Decrypted bytes that are not a whole answer yet.
+    received: Vec<u8>,
+}
+
+#[derive(Clone)]
+pub(crate) struct TlsSetup<S> {
+    inner: S,
+    config: Arc<ClientConfig>,
+}
+
+impl<D: Dialect> Dialect for Tls<D> {
+    type Setup = TlsSetup<D::Setup>;
+
+    const BY_ID: bool = D::BY_ID;
+
+    fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<Self::Setup, SetupError> {
+        let Some(authority) = &plan.tls_ca else {
+            return Err(SetupError("the plan is not for TLS".to_owned()));
+        };
+        let config = config(authority);
+        let config = config.map_err(|why| format!("{}: {why}", authority.display()))?;
+        Ok(TlsSetup {
+            inner: D::prepare(plan, data)?,
+            config: Arc::new(config),
+        })
+    }
+
+    fn open(setup: &Self::Setup, target: &Target) -> Result<Self, Fault> {
+        let host = target.name.rsplit_once(':').map_or("", |(host, _)| host);
+        let host = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+        let host = host.map_err(|error| Fault::Link(error.to_string()))?;
+        let link = ClientConnection::new(setup.config.clone(), host);
+        let mut link = link.map_err(|error| Fault::Link(error.to_string()))?;
+        // The number of requests in flight is limited already.
+        link.set_buffer_limit(None);
+        Ok(Self {
+            inner: D::open(&setup.inner, target)?,
+            link,
+            asked: Vec::new(),
+            received: Vec::new(),
+        })
+    }
+
+    fn is_ready(&self) -> bool {
+        !self.link.is_handshaking() && self.inner.is_ready()
+    }
+
+    fn ask(&mut self, id: u64, request: &Request, _out: &mut Vec<u8>) -> bool {
+        self.inner.ask(id, request, &mut self.asked)
+    }
+
+    fn flush(&mut self, out: &mut Vec<u8>) -> bool {
+        let is_answered = self.inner.flush(&mut self.asked);
+        // Writing into memory cannot fail.
+        let _ = self.link.writer().write_all(&self.asked);
+        self.asked.clear();
+        while self.link.wants_write() && self.link.write_tls(out).is_ok() {}
+        is_answered
+    }
+
+    fn receive(
+        &mut self,
+        mut bytes: &[u8],
+        each: impl FnMut(Answer<'_>) -> Result<(), Fault>,
+    ) -> Result<usize, Fault> {
+        let all = bytes.len();
+        while !bytes.is_empty() {
+            let taken = self.link.read_tls(&mut bytes);
+            taken.map_err(|error| Fault::Io(error.to_string()))?;
+            let state = self.link.process_new_packets();
+            let state = state.map_err(|error| Fault::Link(error.to_string()))?;
+            let filled = self.received.len();
+            let whole = filled + state.plaintext_bytes_to_read();
+            self.received.resize(whole, 0);
+            let read = self.link.reader().read_exact(&mut self.received[filled..]);
+            read.map_err(|error| Fault::Io(error.to_string()))?;
+        }
+        let used = self.inner.receive(&self.received, each)?;
+        self.received.drain(..used);
+        Ok(all)
+    }
+
+    fn close(&mut self) {
+        self.inner.close();
+        self.link.send_close_notify();
+    }
+}
+
+/// Trusts the authorities in a file.
+fn config(authority: &Path) -> Result<ClientConfig, String> {
+    let pem = fs::read(authority).map_err(|error| error.to_string())?;
+    let mut roots = RootCertStore::empty();
+    for cert in CertificateDer::pem_slice_iter(&pem) {
+        let cert = cert.map_err(|error| error.to_string())?;
+        roots.add(cert).map_err(|error| error.to_string())?;
+    }
+    if roots.is_empty() {
+        return Err("the file has no certificate".to_owned());
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(provider);
+    let config = config.with_protocol_versions(&[&TLS13]);
+    let config = config.map_err(|error| error.to_string())?;
+    Ok(config.with_root_certificates(roots).with_no_client_auth())
+}

@@ -1,0 +1,102 @@
+//! Reads the folder that a run has left, and writes its page for browsers.
+
+use std::fmt::Display;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use hdrhistogram::Histogram;
+use thiserror::Error;
+
+use crate::driver::recorder::histogram;
+use crate::report::hlog::{self, Logged};
+use crate::report::html;
+use crate::report::{HLOG_FILE, HTML_FILE, SUMMARY_FILE, Summary};
+
+pub(crate) struct Folder {
+    pub(crate) path: PathBuf,
+    pub(crate) summary: Summary,
+    log: Vec<u8>,
+}
+
+/// Writes the page of a finished run again.
+///
+/// # Errors
+/// If a file of the run cannot be read, or the page cannot be written.
+pub fn renew_page(path: &Path) -> Result<(), FolderError> {
+    let folder = Folder::open(path)?;
+    let mut latency = histogram();
+    for logged in folder.histograms() {
+        let logged = logged?;
+        if logged.tag.is_none() {
+            let added = latency.add(&logged.histogram);
+            added.map_err(|error| folder.damaged(error))?;
+        }
+    }
+    let written = write_page(path, &folder.summary, &latency);
+    written.map_err(|error| FolderError::of(path, HTML_FILE, error))
+}
+
+pub(crate) fn write_page(
+    dir: &Path,
+    summary: &Summary,
+    latency: &Histogram<u64>,
+) -> io::Result<()> {
+    let page = html::render(summary, latency).map_err(io::Error::other)?;
+    fs::write(dir.join(HTML_FILE), page)
+}
+
+/// A file of a run is missing or damaged.
+#[derive(Debug, Error)]
+#[error("{}: {error}", path.display())]
+pub struct FolderError {
+    path: PathBuf,
+    error: io::Error,
+}
+
+impl FolderError {
+    fn of(folder: &Path, file: &str, error: io::Error) -> Self {
+        let path = folder.join(file);
+        Self { path, error }
+    }
+}
+
+impl Folder {
+    pub(crate) fn open(path: &Path) -> Result<Self, FolderError> {
+        let at = |file, error| FolderError::of(path, file, error);
+        let summary = Summary::read(&path.join(SUMMARY_FILE));
+        let log = fs::read(path.join(HLOG_FILE));
+        Ok(Self {
+            path: path.to_owned(),
+            summary: summary.map_err(|error| at(SUMMARY_FILE, error))?,
+            log: log.map_err(|error| at(HLOG_FILE, error))?,
+        })
+    }
+
+    /// Opens a run whose log has the histograms of each kind of request.
+    pub(crate) fn with_kinds(path: &Path) -> Result<Self, FolderError> {
+        let folder = Self::open(path)?;
+        let mut tags = folder.histograms().map(|logged| logged.map(|it| it.tag));
+        let tag = tags.find_map(Result::transpose).transpose()?;
+        drop(tags);
+        if tag.is_some() {
+            return Ok(folder);
+        }
+        Err(folder.damaged(
+            "no kind of request has a histogram. Either there were no answers, or an earlier \
+             version wrote the file. Repeat the run",
+        ))
+    }
+
+    /// The error of a log with a wrong histogram.
+    pub(crate) fn damaged(&self, why: impl Display) -> FolderError {
+        let error = io::Error::new(io::ErrorKind::InvalidData, why.to_string());
+        FolderError::of(&self.path, HLOG_FILE, error)
+    }
+
+    /// The histograms of every second, one by one.
+    pub(crate) fn histograms(&self) -> impl Iterator<Item = Result<Logged, FolderError>> {
+        let wrong = |error| FolderError::of(&self.path, HLOG_FILE, error);
+        hlog::read(&self.log).map(move |logged| logged.map_err(wrong))
+    }
+}
