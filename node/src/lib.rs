@@ -3,8 +3,9 @@
 pub mod ca;
 pub mod config;
 pub mod data;
-pub mod engine;
 pub mod exit;
 pub mod runtime;
 pub mod trust;
 pub mod utc;
+
+pub use engine;

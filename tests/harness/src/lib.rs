@@ -33,6 +33,7 @@ pub mod ring;
 pub mod ring_of_hosts;
 pub mod rounds;
 pub mod serve;
+pub mod skip;
 pub mod socket;
 pub mod test_slots;
 pub mod usage;

@@ -1,7 +1,7 @@
 //! A disk in memory that carries out the jobs of a shard's log. It keeps the files that a process
 //! sees apart from those that are durable. The driver decides which job completes next.
 //!
-//! The disk guarantees what `node::engine::wal::disk` says and nothing more. A durable write
+//! The disk guarantees what `engine::wal::disk` says and nothing more. A durable write
 //! survives a crash once it has completed. Other data needs a sync of its file that was *submitted*
 //! after the write, and names need a sync of the folder. Anything else may survive whole, in
 //! sectors, as noise or not at all.
@@ -15,10 +15,10 @@ pub mod fault;
 mod image;
 mod medium;
 
-use node::engine::wal::buffer::Buffer;
-use node::engine::wal::disk::{DiskDone, DiskError, DiskErrorKind, DiskJob, DiskOp};
-use node::engine::wal::names::FileName;
-use node::engine::wal::recovery::FoundFile;
+use engine::wal::buffer::Buffer;
+use engine::wal::disk::{DiskDone, DiskError, DiskErrorKind, DiskJob, DiskOp};
+use engine::wal::names::FileName;
+use engine::wal::recovery::FoundFile;
 
 pub use self::contract::describe;
 use self::contract::{Shown, assert_blocks, conflict, error};

@@ -1,11 +1,15 @@
 //! The fuzz targets. Each turns arbitrary bytes into the inputs of production code, and checks what
 //! this code makes of them.
 
+#[cfg(feature = "own-node")]
+mod own_node;
 mod pages;
 mod recovery;
 mod requests;
 
-pub use pages::{own_node, pages};
+#[cfg(feature = "own-node")]
+pub use own_node::own_node;
+pub use pages::pages;
 pub use recovery::recovery;
 pub use requests::requests;
 

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use node::engine::store::{ScanCursor, Store};
+use engine::store::{ScanCursor, Store};
 use proto::key::Key;
 use proto::version::Version;
 

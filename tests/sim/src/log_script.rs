@@ -5,8 +5,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use engine::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 use harness::random::Dice;
-use node::engine::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 use proto::key::Key;
 
 /// One step of a script.

@@ -9,8 +9,8 @@ mod subject;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use node::engine::wal::log::{AppendError, LogReport};
-use node::engine::wal::settings::{LogConfig, SyncPolicy};
+use engine::wal::log::{AppendError, LogReport};
+use engine::wal::settings::{LogConfig, SyncPolicy};
 use proto::key::Key;
 use proto::message::Request;
 use proto::time::Now;

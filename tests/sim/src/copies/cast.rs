@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use node::engine::replica::message::record_of;
-use node::engine::replica::{Copies as _, Replica, ReplicaConfig, ReplicaOutput, Share};
-use node::engine::store::record::Record;
-use node::engine::wal::names::Lsn;
+use engine::replica::message::record_of;
+use engine::replica::{Copies as _, Replica, ReplicaConfig, ReplicaOutput, Share};
+use engine::store::record::Record;
+use engine::wal::names::Lsn;
 use proto::chord::{OwnMember, RoutingView};
 use proto::copy_rules::Zone;
 use proto::key::Key;
@@ -441,7 +441,7 @@ impl Cast {
         *old = host;
     }
 
-    /// A write that a gateway sends again, as `node::engine::owner` handles it.
+    /// A write that a gateway sends again, as `engine::owner` handles it.
     fn repeat(&self, world: &mut World, number: Number, write: WriteId) {
         let host = &world.hosts[number];
         let newest = host.log.newest(&self.key);

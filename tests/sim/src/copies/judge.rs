@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use node::engine::store::record::is_expired;
+use engine::store::record::is_expired;
 use proto::message::copies::Entry;
 
 use super::cast::Cast;

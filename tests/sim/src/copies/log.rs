@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use node::engine::replica::Copies;
-use node::engine::replica::message::{copy_of, record_of};
-use node::engine::shard::WriteError;
-use node::engine::store::Newest;
-use node::engine::store::record::{Record, is_forgotten};
-use node::engine::wal::names::Lsn;
+use engine::replica::Copies;
+use engine::replica::message::{copy_of, record_of};
+use engine::shard::WriteError;
+use engine::store::Newest;
+use engine::store::record::{Record, is_forgotten};
+use engine::wal::names::Lsn;
 use proto::key::Key;
 use proto::message::copies::Copied;
 use proto::slot::Slot;

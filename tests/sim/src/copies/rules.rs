@@ -1,8 +1,8 @@
 //! The rules for single actions of a host. A host that breaks one of them loses a value only if
 //! further faults follow, and it takes far more events to find that loss.
 
-use node::engine::replica::Share;
-use node::engine::store::record::is_expired;
+use engine::replica::Share;
+use engine::store::record::is_expired;
 use proto::message::copies::Reply;
 use proto::version::Version;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
-use node::engine::replica::Replica;
-use node::engine::wal::names::Lsn;
+use engine::replica::Replica;
+use engine::wal::names::Lsn;
 use proto::message::RequestId;
 use proto::message::copies::{Ask, Reply};
 use proto::version::{Version, WriteId};

@@ -3,8 +3,8 @@
 
 use std::fmt::{self, Write as _};
 
-use node::engine::wal::buffer::BLOCK_BYTES;
-use node::engine::wal::disk::{DiskError, DiskErrorKind, DiskOp};
+use engine::wal::buffer::BLOCK_BYTES;
+use engine::wal::disk::{DiskError, DiskErrorKind, DiskOp};
 
 use super::medium::{Data, Effect, FileId, Medium};
 

@@ -3,17 +3,9 @@
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::process;
-use std::sync::OnceLock;
-use std::thread;
 use std::time::Duration;
 
-use harness::certs::Authority;
-use harness::deadline::{self, secs};
 use harness::random::Dice;
-use harness::serve::Plan;
-use harness::{http, ports};
-use node::config::Config;
 
 use super::Input;
 
@@ -69,30 +61,6 @@ fn statuses(
     assert!(!statuses.contains(&"500"), "{said}");
     ended.ok()?;
     Some(statuses.into_iter().map(str::to_owned).collect())
-}
-
-/// The HTTP address of a node that runs in this process, so that the fuzzer sees the ways through
-/// its code.
-pub fn own_node() -> SocketAddr {
-    static ADDRESS: OnceLock<SocketAddr> = OnceLock::new();
-    *ADDRESS.get_or_init(|| {
-        let address = SocketAddr::from(([127, 0, 0, 1], ports::reserve(1)));
-        let plan = Plan::local("fuzz").set(&format!("http_address = {address}"));
-        plan.write(&Authority::create("fuzz"));
-        let (admin, ini) = (plan.admin(), plan.ini_path());
-        let read = move || Config::load(Some(&ini), Vec::new(), &[]);
-        let config = read().expect("the configuration is valid");
-        thread::spawn(move || {
-            let ended = node::runtime::serve(&config, Box::new(read));
-            // Ctrl-C stops the node first.
-            process::exit(i32::from(ended.is_err()));
-        });
-        deadline::until("the node is ready", secs(30), || {
-            let reply = http::get(admin, "/readyz", secs(2)).ok()?;
-            (reply.status == 200).then_some(())
-        });
-        address
-    })
 }
 
 /// The last request of each connection. The node closes the connection after it.

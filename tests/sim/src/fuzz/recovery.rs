@@ -8,16 +8,14 @@
 
 use std::collections::BTreeMap;
 
-use node::engine::store::record::Record;
-use node::engine::wal::buffer::{BLOCK_BYTES, Buffer};
-use node::engine::wal::disk::{DiskDone, DiskJob, DiskOp};
-use node::engine::wal::entry::{Commit, ENTRY_BYTES_MAX, Entry};
-use node::engine::wal::header::SegmentHeader;
-use node::engine::wal::log::LogStart;
-use node::engine::wal::names::{FileName, Lsn, SegmentNumber};
-use node::engine::wal::recovery::{
-    FoundFile, Recovery, RecoveryConfig, RecoveryError, RecoveryReport,
-};
+use engine::store::record::Record;
+use engine::wal::buffer::{BLOCK_BYTES, Buffer};
+use engine::wal::disk::{DiskDone, DiskJob, DiskOp};
+use engine::wal::entry::{Commit, ENTRY_BYTES_MAX, Entry};
+use engine::wal::header::SegmentHeader;
+use engine::wal::log::LogStart;
+use engine::wal::names::{FileName, Lsn, SegmentNumber};
+use engine::wal::recovery::{FoundFile, Recovery, RecoveryConfig, RecoveryError, RecoveryReport};
 use proto::key::Key;
 use proto::slot::{SLOTS, Slot};
 use proto::version::Version;

@@ -4,9 +4,9 @@
 use proto::chord::Ring;
 use proto::chord::invariant::{MemberState, Violation, check, is_ideal};
 
-use node::engine::core::Core;
-use node::engine::shard::Phase;
-use node::engine::wal::log::AppendError;
+use engine::core::Core;
+use engine::shard::Phase;
+use engine::wal::log::AppendError;
 
 use super::marks::Mark;
 use super::node_events::NodeState;

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use engine::request::Ticket;
 use harness::random::Dice;
-use node::engine::request::Ticket;
 use proto::id::Id;
 use proto::message::{Answer, FailureCode, LookupAnswer, LookupMode, Request, Route};
 

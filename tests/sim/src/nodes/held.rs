@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use node::engine::replica::message::copy_of;
-use node::engine::store::record::is_expired;
-use node::engine::store::{ScanCursor, Store};
+use engine::replica::message::copy_of;
+use engine::store::record::is_expired;
+use engine::store::{ScanCursor, Store};
 use proto::key::Key;
 use proto::message::copies::Copied;
 use proto::version::Version;

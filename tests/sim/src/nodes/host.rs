@@ -1,11 +1,11 @@
 //! One simulated host: its clock, its disks and, while the node runs, the process with its cores.
 //! Inputs wait in a core's inbox until the core's next turn.
 
-use node::engine::core::Core;
-use node::engine::mail::Parcel;
-use node::engine::operators::AdminRequest;
-use node::engine::request::Ticket;
-use node::engine::wal::disk::DiskDone;
+use engine::core::Core;
+use engine::mail::Parcel;
+use engine::operators::AdminRequest;
+use engine::request::Ticket;
+use engine::wal::disk::DiskDone;
 use proto::id::Id;
 use proto::message::{LookupMode, Request};
 use proto::time::Now;

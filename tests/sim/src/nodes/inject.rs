@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use node::engine::wal::names::FileName;
+use engine::wal::names::FileName;
 
 use super::drive::DiskMood;
 use super::host::Place;

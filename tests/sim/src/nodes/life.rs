@@ -4,9 +4,9 @@
 use std::mem;
 use std::time::Duration;
 
-use node::engine::core::Core;
-use node::engine::operators::{AdminAnswer, AdminRequest};
-use node::engine::request::Ticket;
+use engine::core::Core;
+use engine::operators::{AdminAnswer, AdminRequest};
+use engine::request::Ticket;
 
 use super::drive::Drive;
 use super::host::{Input, Place, Process, Seat, Stage};

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use node::engine::core::Core;
-use node::engine::request::Ticket;
-use node::engine::store::record::is_expired;
+use engine::core::Core;
+use engine::request::Ticket;
+use engine::store::record::is_expired;
 use proto::chord::{Step, StepRule};
 use proto::id::Id;
 use proto::message::{Answer, FailureCode, LookupMode};

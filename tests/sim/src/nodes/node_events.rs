@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use node::engine::operators::AdminAnswer;
-use node::engine::request::Ticket;
-use node::engine::wal::recovery::RecoveryReport;
+use engine::operators::AdminAnswer;
+use engine::request::Ticket;
+use engine::wal::recovery::RecoveryReport;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NodeState {

@@ -1,8 +1,8 @@
 //! Reports the inputs and outputs of cores: as text to the watcher, and as bytes to the hash of a
 //! run.
 
-use node::engine::output::Output;
-use node::engine::wal::disk::{DiskDone, DiskOp};
+use engine::output::Output;
+use engine::wal::disk::{DiskDone, DiskOp};
 use proto::message::Answer;
 
 use super::host::{Asked, Input, Place};

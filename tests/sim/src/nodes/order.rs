@@ -4,9 +4,9 @@
 
 use std::collections::HashMap;
 
-use node::engine::store::record::{Record, is_expired};
-use node::engine::wal::entry::Entry;
-use node::engine::wal::recovery::{Recovery, RecoveryConfig};
+use engine::store::record::{Record, is_expired};
+use engine::wal::entry::Entry;
+use engine::wal::recovery::{Recovery, RecoveryConfig};
 use proto::key::Key;
 use proto::version::Version;
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node::engine::store::record::is_expired;
+use engine::store::record::is_expired;
 use proto::id::Id;
 use proto::key::Key;
 use proto::message::copies::Entry;

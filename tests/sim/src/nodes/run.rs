@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use engine::core::Core;
 use harness::random::Dice;
-use node::engine::core::Core;
 use proto::chord::Phase;
 use proto::key::Key;
 use proto::peer::Peer;

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use node::engine::core::CoreConfig;
-use node::engine::replica::ReplicaConfig;
-use node::engine::shard::ShardConfig;
-use node::engine::wal::settings::{LogConfig, SyncPolicy};
+use engine::core::CoreConfig;
+use engine::replica::ReplicaConfig;
+use engine::shard::ShardConfig;
+use engine::wal::settings::{LogConfig, SyncPolicy};
 use proto::chord::{ChordConfig, Pace, RouterConfig};
 use proto::copy_rules::Zone;
 use proto::peer::{NodeName, Peer, RingParams};

@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use engine::wal::settings::{SEGMENT_BYTES_MIN, SyncPolicy};
 use harness::random::Dice;
-use node::engine::wal::settings::{SEGMENT_BYTES_MIN, SyncPolicy};
 use proto::slot::Slot;
 
 use super::drive::DiskMood;

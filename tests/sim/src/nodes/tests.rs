@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use node::engine::request::Ticket;
+use engine::request::Ticket;
 use proto::chord::invariant::is_ideal;
 use proto::key::Key;
 use proto::message::{Answer, Request};

@@ -5,13 +5,13 @@
 use std::mem;
 use std::time::Duration;
 
-use node::engine::core::Core;
-use node::engine::mail::Parcel;
-use node::engine::output::Output;
-use node::engine::owner::LocalRead;
-use node::engine::request::Ticket;
-use node::engine::shard::Phase;
-use node::engine::wal::disk::DiskJob;
+use engine::core::Core;
+use engine::mail::Parcel;
+use engine::output::Output;
+use engine::owner::LocalRead;
+use engine::request::Ticket;
+use engine::shard::Phase;
+use engine::wal::disk::DiskJob;
 use proto::codec::frames;
 use proto::key::Key;
 use proto::message::{Action, Answer, Role, Route, Value};

@@ -9,12 +9,12 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 
+use engine::core::Core;
+use engine::mail::Parcel;
+use engine::operators::AdminRequest;
+use engine::request::Ticket;
+use engine::wal::recovery::RecoveryConfig;
 use harness::random::Dice;
-use node::engine::core::Core;
-use node::engine::mail::Parcel;
-use node::engine::operators::AdminRequest;
-use node::engine::request::Ticket;
-use node::engine::wal::recovery::RecoveryConfig;
 use proto::chord::Phase;
 use proto::chord::invariant::MemberState;
 use proto::message::Answer;

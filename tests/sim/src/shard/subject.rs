@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use node::engine::owner::{Owner, OwnerConfig};
-use node::engine::replica::{Replica, ReplicaConfig};
-use node::engine::request::{Asker, Terms, Ticket};
-use node::engine::shard::{Phase, ShardConfig};
-use node::engine::wal::disk::{DiskDone, DiskJob};
-use node::engine::wal::log::LogReport;
-use node::engine::wal::recovery::FoundFile;
-use node::engine::wal::settings::LogConfig;
+use engine::owner::{Owner, OwnerConfig};
+use engine::replica::{Replica, ReplicaConfig};
+use engine::request::{Asker, Terms, Ticket};
+use engine::shard::{Phase, ShardConfig};
+use engine::wal::disk::{DiskDone, DiskJob};
+use engine::wal::log::LogReport;
+use engine::wal::recovery::FoundFile;
+use engine::wal::settings::LogConfig;
 use proto::copy_rules::Zone;
 use proto::key::Key;
 use proto::message::{self, FailureCode, Request};

@@ -1,0 +1,591 @@
+//! One core of a node. It passes each input to the state machine that it concerns (ring, router,
+//! gateway, owner or operators), and passes the outputs of these machines to each other and to the
+//! outbox. `way` decides which of them gets a request.
+//!
+//! Drain rule: after any call that takes `&mut self`, call [`Core::poll_output`] until it returns
+//! `None`, then [`Core::poll_timeout`], and call [`Core::handle_timeout`] when that moment comes.
+//! Calls may be batched: draining once after several keeps frames for one peer together.
+
+mod exchange;
+mod frames;
+mod lazy;
+
+use std::time::Duration;
+
+use proto::chord::{ChordConfig, Ring, Router, RouterConfig};
+use proto::copy_rules::Zone;
+use proto::id::Id;
+use proto::key::Key;
+use proto::message::{Answer, LookupMode, Request, RequestIds};
+use proto::peer::{NodeName, Peer, RingParams};
+use proto::slot::Slot;
+use proto::time::Now;
+
+pub use self::frames::BrokenRule;
+use self::lazy::Lazy;
+use super::counters::Counters;
+pub use super::gateway::OPERATIONS_MAX;
+use super::gateway::{Gateway, GatewayConfig};
+use super::mail::SharedView;
+use super::operators::{AdminRequest, Operators};
+use super::outbox::Outbox;
+use super::output::Output;
+use super::owner::{LocalRead, Owner, OwnerConfig, Prepared};
+use super::replica::{CopiesReport, Replica, ReplicaConfig};
+use super::request::{Asker, AtOnce, Taker, Terms, Ticket};
+use super::shard::{Shard, ShardConfig};
+use super::wal::disk::DiskDone;
+use super::wal::recovery::FoundFile;
+use super::wal::settings::LogConfig;
+use super::way;
+
+/// The settings of a core.
+#[derive(Clone, Debug)]
+pub struct CoreConfig {
+    /// This core's number, from 0.
+    pub core: u8,
+    /// The number of cores of the node. Each core has one shard.
+    pub cores: u8,
+    /// The parameters that all members of the ring share.
+    pub params: RingParams,
+    /// The name this node advertises.
+    pub name: NodeName,
+    /// The number of virtual nodes of this node.
+    pub virtual_nodes: u16,
+    /// The timing of the ring and the nodes to join through. Only core 0 uses them.
+    pub chord: ChordConfig,
+    /// The settings of lookups.
+    pub router: RouterConfig,
+    /// The settings of this core's shard.
+    pub shard: ShardConfig,
+    /// The settings of the copies on other hosts.
+    pub copies: ReplicaConfig,
+    /// The slots that have keys, in ascending order: all of them in a node. A simulation leaves out
+    /// those that none of its keys has.
+    pub slots: Vec<Slot>,
+    /// The settings of the shard's log. Without a log, records last as long as the process.
+    pub log: Option<LogConfig>,
+    /// The longest time to wait for an answer, and for this core's disk.
+    pub request_deadline: Duration,
+    /// The most requests that may wait for other nodes, and the most that may wait for the disk.
+    /// More are refused as overloaded.
+    pub operations_max: usize,
+    /// The most bytes of values in each of these two groups; more are refused as overloaded.
+    pub operations_bytes_max: usize,
+    /// The seed of all random choices.
+    pub seed: u64,
+}
+
+/// The settings that may change while a core runs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CoreRenewal {
+    /// The most bytes of memory that the shard's records may take.
+    pub memory_max: u64,
+    /// See [`CoreConfig::request_deadline`].
+    pub request_deadline: Duration,
+    /// The nodes to join through.
+    pub bootstrappers: Vec<NodeName>,
+}
+
+/// One core of a node. The module's documentation has the drain rule.
+pub struct Core {
+    config: CoreConfig,
+    ring: Option<Lazy<Ring>>,
+    router: Router,
+    gateway: Gateway,
+    owner: Lazy<Owner>,
+    operators: Operators,
+    outbox: Outbox,
+    view: SharedView,
+    /// When the neighbours of this node in the ring have last changed, in monotonic time.
+    pub ring_changed_at: Duration,
+    /// Requests that other cores have not answered yet: those of clients, and all.
+    handed_over: (usize, usize),
+    counters: Counters,
+    /// The time of the last input.
+    now: Now,
+}
+
+impl Core {
+    /// Makes a core that has not started yet. Only core 0 has the ring.
+    #[must_use]
+    pub fn new(config: CoreConfig) -> Self {
+        assert!(
+            config.operations_max <= OPERATIONS_MAX,
+            "request ids tell at most 2^16 operations apart"
+        );
+        let (core, name, seed) = (config.core, &config.name, config.seed);
+        let make_ring = || {
+            Ring::new(
+                &config.chord,
+                name,
+                config.virtual_nodes,
+                core,
+                TAG_RING,
+                seed,
+            )
+        };
+        // Late answers may come to the lookups of an earlier run: use other numbers than that run.
+        let first = (seed >> 32) as u32;
+        let router_ids = RequestIds::new(core, TAG_ROUTER, 0).starting_after(first);
+        let gateway = GatewayConfig {
+            name: name.clone(),
+            value_max: config.params.value_max,
+            request_deadline: config.request_deadline,
+            operations_max: config.operations_max,
+            bytes_max: config.operations_bytes_max,
+            seed: seed.rotate_left(17) ^ u64::from(core),
+            hash_seed: config.shard.seed,
+        };
+        let owner = OwnerConfig {
+            core,
+            cores: config.cores,
+            id_high: Peer::derive(&config.params, name, 0).map_or(0, |peer| peer.id().high()),
+            shard: config.shard,
+            value_max: config.params.value_max,
+            log: config.log,
+            request_deadline: config.request_deadline,
+            waits_max: config.operations_max,
+            waits_bytes_max: config.operations_bytes_max,
+        };
+        let slots = config.slots.iter().copied();
+        let slots = slots.filter(|slot| slot.core(config.cores) == core);
+        let replica = Replica::new(config.copies, &config.params, name, slots.collect());
+        Self {
+            ring: (core == 0).then(make_ring).map(Lazy::new),
+            router: Router::new(config.router.clone(), router_ids, seed ^ u64::from(core)),
+            gateway: Gateway::new(gateway, core, TAG_OPERATION),
+            owner: Lazy::new(Owner::new(owner, replica)),
+            operators: Operators::new(RequestIds::new(core, TAG_CRAWL, 0)),
+            outbox: Outbox::new(core),
+            view: SharedView::default(),
+            ring_changed_at: Duration::ZERO,
+            handed_over: (0, 0),
+            counters: Counters::default(),
+            now: Now::default(),
+            config,
+        }
+    }
+
+    /// Begins to read the log, if there is one. `files` are the files in the folder of this core's
+    /// shard. Call [`Core::start`] once [`Core::is_recovered`] is true.
+    pub fn recover(&mut self, files: &[FoundFile], now: Now) {
+        self.now = now;
+        self.owner.recover(files);
+    }
+
+    /// Whether the log is open, or the configuration asks for none.
+    #[must_use]
+    pub fn is_recovered(&self) -> bool {
+        self.owner.is_recovered()
+    }
+
+    /// Starts or joins the ring; only core 0 has anything to do.
+    pub fn start(&mut self, now: Now) {
+        assert!(self.is_recovered(), "a core first reads its log");
+        self.now = now;
+        if let Some(ring) = &mut self.ring {
+            ring.start(now);
+        }
+    }
+
+    /// Applies new settings. Requests in progress keep their deadlines.
+    pub fn renew(&mut self, renewal: &CoreRenewal) {
+        self.config.request_deadline = renewal.request_deadline;
+        self.gateway.set_request_deadline(renewal.request_deadline);
+        self.owner
+            .renew(renewal.memory_max, renewal.request_deadline);
+        if let Some(ring) = &mut self.ring {
+            ring.set_bootstrappers(&renewal.bootstrappers);
+        }
+    }
+
+    /// The first pass over the keys that a turn reads or writes: see [`Owner::prepare`].
+    #[inline]
+    #[must_use]
+    pub fn prepare(&self, key: &Key) -> Prepared {
+        self.owner.prepare(key)
+    }
+
+    /// The second pass: see [`Owner::warm`].
+    #[inline]
+    pub fn warm(&self, prepared: &mut Prepared) {
+        self.owner.warm(prepared);
+    }
+
+    /// The fast path of a read, after the key was prepared: see [`Owner::read_local`].
+    #[inline(always)]
+    pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
+        if matches!(prepared, Prepared::Here(_)) && self.gateway.may_hold_own(now) {
+            // An earlier write of this client may have to be served first.
+            return LocalRead::Pending;
+        }
+        self.owner.without_effects().read_local(prepared, key, now)
+    }
+
+    /// Handles a client's request to one of this core's own servers (DHT API or admin), which gets
+    /// an answer in `Output::Answers`. Returns the part of the system that has the request now.
+    #[inline(always)]
+    pub fn handle_request(
+        &mut self,
+        ticket: Ticket,
+        mut request: Request<&[u8]>,
+        now: Now,
+    ) -> Taker {
+        self.now = now;
+        self.take_request(&self.terms(self.front(ticket)), &mut request, None)
+    }
+
+    /// The same for a server that can send an answer at once. Returns [`Taker::Answered`] if
+    /// `at_once` has got the answer. Otherwise the answer comes in `Output::Answers`.
+    pub fn handle_or_answer(
+        &mut self,
+        ticket: Ticket,
+        request: &mut Request<&[u8]>,
+        now: Now,
+        at_once: AtOnce<'_>,
+    ) -> Taker {
+        self.now = now;
+        self.take_request(&self.terms(self.front(ticket)), request, Some(at_once))
+    }
+
+    /// The same for a request for the owner of a position.
+    pub fn handle_lookup(&mut self, ticket: Ticket, target: Id, mode: LookupMode, now: Now) {
+        self.now = now;
+        let asker = self.front(ticket);
+        self.take_lookup(asker, target, mode);
+    }
+
+    /// Handles an operator's request. Only core 0 knows the ring.
+    pub fn handle_admin(&mut self, ticket: Ticket, request: AdminRequest, now: Now) {
+        self.now = now;
+        let (ring, router) = (self.ring.as_deref_mut(), &self.router);
+        self.operators
+            .handle_request(ticket, request, ring, router, now);
+    }
+
+    /// The link to a peer broke, if it `was_up`, or could not be made: requests to the peer are not
+    /// answered.
+    pub fn handle_unreachable(&mut self, name: &NodeName, was_up: bool, now: Now) {
+        self.now = now;
+        if let Some(ring) = &mut self.ring {
+            ring.handle_unreachable(name, now);
+        }
+        self.operators.handle_unreachable(name);
+        self.router.handle_unreachable(name, now);
+        self.gateway.handle_unreachable(name, was_up, now);
+        self.owner.handle_unreachable(name, now);
+    }
+
+    /// Notes the zone of a host, which it tells when a link to it is up.
+    pub fn handle_zone(&mut self, name: &NodeName, zone: Zone, now: Now) {
+        self.now = now;
+        self.owner.handle_zone(name, zone, now);
+    }
+
+    /// This core did not run for longer than [`ReplicaConfig::pause_max`], for example because the
+    /// machine was suspended. Other hosts may serve its keys by now. Call this before any other
+    /// input.
+    pub fn handle_pause(&mut self, now: Now) {
+        self.now = now;
+        self.owner.handle_pause(now);
+    }
+
+    /// Handles the end of a job of `Output::Disk`.
+    pub fn handle_disk(&mut self, done: DiskDone, now: Now) {
+        self.now = now;
+        self.owner.handle_disk(done, now);
+    }
+
+    /// A restart would not find the log, for the given reason: see [`Owner::handle_lost_log`].
+    pub fn handle_lost_log(&mut self, reason: &str, now: Now) {
+        self.now = now;
+        self.owner.handle_lost_log(reason, now);
+    }
+
+    /// Call this at the time given by [`Core::poll_timeout`].
+    pub fn handle_timeout(&mut self, now: Now) {
+        self.now = now;
+        if let Some(ring) = &mut self.ring {
+            ring.handle_timeout(now);
+        }
+        self.operators.handle_timeout(now);
+        self.router.handle_timeout(now);
+        self.gateway.handle_timeout(&mut self.router, now);
+        self.owner.handle_timeout(now);
+    }
+
+    /// When [`Core::handle_timeout`] is due, in monotonic time; `None` if nothing is due.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Duration> {
+        let ring = self.ring.as_ref();
+        let parts = [
+            ring.and_then(|ring| ring.timeout(Ring::poll_timeout)),
+            self.operators.poll_timeout(),
+            self.router.poll_timeout(),
+            self.gateway.poll_timeout(),
+            self.owner.timeout(Owner::poll_timeout),
+        ];
+        parts.into_iter().flatten().min()
+    }
+
+    /// The next effect. Call this until it returns `None` at the end of a turn: the records that
+    /// the turn has appended to the log then become one batch.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        while !self.has_output() && self.owner.is_changed() {
+            if let Some(job) = self.owner.poll_job(self.now) {
+                return Some(Output::Disk(job));
+            }
+            // The log may have dropped records, and the answers to that may append others.
+            let appended = self.shard().appended();
+            self.drain_owner();
+            if self.outbox.is_empty() && self.shard().appended() == appended {
+                self.owner.note_drained(Owner::poll_timeout);
+            }
+        }
+        self.outbox.pop()
+    }
+
+    /// The next effect in the middle of a turn: like [`Core::poll_output`], but the log's batch
+    /// stays open.
+    pub fn poll_decided(&mut self) -> Option<Output> {
+        if self.has_output() {
+            self.outbox.pop()
+        } else {
+            None
+        }
+    }
+
+    /// Whether the outbox has an output, after the machines have filled it.
+    fn has_output(&mut self) -> bool {
+        if self.outbox.is_empty() {
+            self.settle();
+        }
+        !self.outbox.is_empty()
+    }
+}
+
+impl Core {
+    /// Refuses new requests of native clients; the core's own servers refuse theirs themselves.
+    /// Requests in progress go on.
+    pub fn refuse_clients(&mut self) {
+        self.gateway.refuse_clients();
+    }
+
+    /// Stops to serve keys, because the node is about to leave the ring: for good, or until it
+    /// starts again. The ring may be told once [`Replica::has_told`] is true, and the process may
+    /// end once [`Replica::has_handed_over`] is.
+    pub fn retire(&mut self, is_for_good: bool, now: Now) {
+        self.now = now;
+        self.owner.retire(is_for_good, now);
+    }
+
+    /// Compares the copies of all records now.
+    pub fn compare_copies(&mut self, now: Now) {
+        self.now = now;
+        self.owner.compare_copies(now);
+    }
+
+    /// The state of the copies, for reports.
+    #[must_use]
+    pub fn copies_report(&self) -> CopiesReport {
+        self.owner.copies_report()
+    }
+
+    /// The settings of the copies on other hosts.
+    #[must_use]
+    pub const fn copies_config(&self) -> &ReplicaConfig {
+        &self.config.copies
+    }
+
+    /// The greatest difference between the clocks of this host and another one, in milliseconds.
+    #[must_use]
+    pub fn clock_skew_ms(&self) -> u64 {
+        self.owner.clock_skew_ms(self.now)
+    }
+
+    /// Whether this core serves a key now.
+    #[must_use]
+    pub fn serves(&self, key: &Key) -> bool {
+        self.owner.is_serving(&mut Request::<()>::get(*key))
+    }
+
+    /// The copies of this core's records on other hosts.
+    #[must_use]
+    pub fn replica(&self) -> &Replica {
+        self.owner.replica()
+    }
+
+    /// Makes all writes durable at once from now on. The node may end once [`Core::is_log_at_rest`]
+    /// is true.
+    pub fn close_log(&mut self, now: Now) {
+        self.now = now;
+        self.owner.close_log();
+    }
+
+    /// Whether the disk has no more work for this core.
+    #[must_use]
+    pub fn is_log_at_rest(&self) -> bool {
+        self.shard().is_log_at_rest()
+    }
+
+    /// The counts since this core started.
+    #[must_use]
+    pub fn counters(&self) -> Counters {
+        let machines = self.gateway.counters().plus(self.owner.counters());
+        self.counters.plus(&machines)
+    }
+
+    /// The shard: its records, memory and counters.
+    #[must_use]
+    pub fn shard(&self) -> &Shard {
+        self.owner.shard()
+    }
+
+    /// Whether the core may take another request that holds `bytes` of a value.
+    #[must_use]
+    pub fn has_room(&self, bytes: usize) -> bool {
+        self.gateway.has_room(bytes)
+            && self.owner.has_room(bytes)
+            && self.handed_over.1 < self.config.operations_max
+    }
+
+    /// The number of clients' requests in progress.
+    #[must_use]
+    pub fn client_operations_len(&self) -> usize {
+        self.gateway.operations_len().0 + self.owner.waits_len().0 + self.handed_over.0
+    }
+
+    /// The number of all requests in progress, including those that wait for the disk.
+    #[must_use]
+    pub fn operations_len(&self) -> usize {
+        self.gateway.operations_len().1 + self.owner.waits_len().1 + self.handed_over.1
+    }
+
+    /// The number of other nodes' members in the routing view; 0 on all cores but core 0.
+    #[must_use]
+    pub fn members_known(&self) -> usize {
+        if self.config.core == 0 {
+            self.view.hops.len()
+        } else {
+            0
+        }
+    }
+
+    /// Whether every virtual node of this node is a member of the ring and serves.
+    #[must_use]
+    pub fn is_member(&self) -> bool {
+        !self.view.own.is_empty() && self.view.own.iter().all(|member| member.serving)
+    }
+
+    /// The ring, which only core 0 has.
+    #[must_use]
+    pub fn ring(&self) -> Option<&Ring> {
+        self.ring.as_deref()
+    }
+
+    /// The router.
+    #[must_use]
+    pub const fn router(&self) -> &Router {
+        &self.router
+    }
+
+    const fn front(&self, ticket: Ticket) -> Asker {
+        let core = self.config.core;
+        Asker::Front { core, ticket }
+    }
+
+    /// The terms of a new request.
+    #[inline(always)]
+    fn terms(&self, asker: Asker) -> Terms {
+        Terms {
+            asker,
+            since: self.now.mono,
+            deadline: self.now.mono + self.config.request_deadline,
+            is_doubtful: false,
+        }
+    }
+
+    /// Serves a client's request, or one that another node relays.
+    #[inline(always)]
+    fn take_request(
+        &mut self,
+        terms: &Terms,
+        request: &mut Request<&[u8]>,
+        at_once: Option<AtOnce<'_>>,
+    ) -> Taker {
+        if let Err(failed) = self.gateway.accept(terms.asker, request) {
+            self.outbox.answer(terms.asker, Answer::Failed(failed));
+            return Taker::Elsewhere;
+        }
+        let machines = (&self.gateway, &*self.owner);
+        let mail = (self.config.core, self.handed_over.1 > 0);
+        if way::goes_to_shard(machines, mail, &terms.asker, request, self.now) {
+            return self.serve(terms, request, at_once);
+        }
+        let (router, now) = (&mut self.router, self.now);
+        self.gateway
+            .handle_request(terms.asker, *request, router, now);
+        Taker::Elsewhere
+    }
+
+    fn take_lookup(&mut self, asker: Asker, target: Id, mode: LookupMode) {
+        if let Err(failed) = self.gateway.accept_from(asker) {
+            return self.outbox.answer(asker, Answer::Failed(failed));
+        }
+        let (router, now) = (&mut self.router, self.now);
+        self.gateway.handle_lookup(asker, target, mode, router, now);
+    }
+
+    /// Serves a request on a key of this node, here or on the key's core. If the answer is known at
+    /// once, `at_once` gets it.
+    #[inline(always)]
+    fn serve(
+        &mut self,
+        terms: &Terms,
+        request: &mut Request<&[u8]>,
+        at_once: Option<AtOnce<'_>>,
+    ) -> Taker {
+        let core = self.owner.core_of(request);
+        if core != self.config.core {
+            return self.mail_to_core(core, *terms, *request);
+        }
+        self.serve_here(terms, request, at_once)
+    }
+
+    /// Serves a request on a key of this core.
+    #[inline(always)]
+    fn serve_here(
+        &mut self,
+        terms: &Terms,
+        request: &mut Request<&[u8]>,
+        at_once: Option<AtOnce<'_>>,
+    ) -> Taker {
+        if let Some(detour) = way::detour(&mut self.owner, &terms.asker, request, self.now) {
+            return self.take_detour(detour, *terms, *request);
+        }
+        let probe = at_once.as_ref().and_then(|it| it.probe);
+        // The answer is not moved: the processor stalls when it copies what it has just stored.
+        let answer = self.owner.handle_request(terms, request, probe, self.now);
+        match (&answer, at_once) {
+            (Some(answer), Some(AtOnce { on_answer, .. })) => {
+                on_answer(answer);
+                return Taker::Answered;
+            }
+            (Some(answer), None) => self.outbox.answer(terms.asker, answer.clone()),
+            (None, _) => self.tell_later(terms.asker, request),
+        }
+        Taker::Shard
+    }
+}
+
+/// Request ids of the ring on core 0; the instance is the virtual node.
+const TAG_RING: u8 = 1;
+/// Request ids of a router.
+const TAG_ROUTER: u8 = 2;
+/// Request ids of a gateway.
+const TAG_OPERATION: u8 = 3;
+/// Request ids of a crawl.
+const TAG_CRAWL: u8 = 4;
+/// Request ids about copies: the instance is the slot, and the sequence number is the exchange.
+const TAG_COPIES: u8 = 5;

@@ -1,0 +1,462 @@
+//! Passes mail of other cores to a core's machines, and the outputs of these machines to each other
+//! and to the outbox.
+
+use std::sync::Arc;
+
+use proto::chord::{ChordOutput, Ring, RouterOutput};
+use proto::codec::{self, kind};
+use proto::frame::Frame;
+use proto::key::Key;
+use proto::message::copies::Reply;
+use proto::message::{
+    Action, Answer, FailureCode, LookupMode, Message, ReplyTo, Request, RequestId, Role,
+};
+use proto::slot::Slot;
+use proto::time::Now;
+
+use super::frames::Sender;
+use super::{Core, TAG_COPIES};
+use crate::gateway::{GatewayOutput, Wanted};
+use crate::mail::{Mail, Parcel, SharedView};
+use crate::operators::OperatorsOutput;
+use crate::output::Output;
+use crate::replica::ReplicaOutput;
+use crate::request::{AHEAD_MAX, Asker, Taker, Terms, Ticket, failure};
+use crate::store::{Probe, to_warm};
+use crate::values::Values;
+use crate::way::{self, Detour};
+
+impl Core {
+    /// Handles the mail of another core's turn.
+    pub fn handle_mail(&mut self, parcel: Parcel, now: Now) {
+        self.now = now;
+        for mail in parcel.mail {
+            self.take_mail(mail, &parcel.values);
+        }
+        for reads in parcel.reads.chunks(AHEAD_MAX) {
+            self.take_reads(parcel.from, reads);
+        }
+        let [ended, _] = parcel.answers.lengths();
+        if ended > 0 {
+            self.handed_over.0 -= ended;
+            self.handed_over.1 -= ended;
+            self.outbox.push(Output::Answers(parcel.answers));
+        }
+    }
+
+    /// Sends a request to the core that has its key.
+    #[inline(always)]
+    pub(super) fn mail_to_core(
+        &mut self,
+        core: u8,
+        terms: Terms,
+        mut request: Request<&[u8]>,
+    ) -> Taker {
+        if self.handed_over.1 >= self.config.operations_max {
+            return self.take_detour(Detour::Refuse(FailureCode::Overloaded), terms, request);
+        }
+        self.counters.mailbox_hops += 1;
+        self.handed_over.0 += usize::from(terms.asker.is_client());
+        self.handed_over.1 += 1;
+        // A read that has waited already keeps its deadline, so its terms travel with it.
+        let is_new = terms.since == self.now.mono;
+        match (terms.asker, &request.action) {
+            (Asker::Front { ticket, .. }, Action::Get) if is_new => {
+                self.outbox
+                    .mail_read(core, ticket, request.key, request.slot());
+            }
+            _ => self.outbox.mail_request(core, terms, request),
+        }
+        Taker::Core
+    }
+
+    /// Answers GETs of the servers of core `from`. The records are prefetched together, so that
+    /// their cache misses overlap.
+    fn take_reads(&mut self, from: u8, reads: &[(Ticket, Key, Slot)]) {
+        let mut probes = [Probe::of(0); AHEAD_MAX];
+        let probes = &mut probes[..reads.len()];
+        for (probe, (_, key, _)) in probes.iter_mut().zip(reads) {
+            *probe = self.shard().prepare(key);
+        }
+        let answers = self.outbox.answers_for(from);
+        let mut waiting = Vec::new();
+        let may_wait = self.gateway.may_hold_own(self.now);
+        for (at, (ticket, key, slot)) in reads.iter().enumerate() {
+            let shard = self.owner.shard();
+            to_warm(probes, at).iter_mut().for_each(|it| shard.warm(it));
+            if may_wait || !self.owner.serves(|| *slot) {
+                waiting.push((*ticket, *key));
+                continue;
+            }
+            let owner = self.owner.without_effects();
+            match owner.read_here(probes[at], key, true, self.now).answer() {
+                Some(answer) => answers.add(*ticket, answer),
+                None => waiting.push((*ticket, *key)),
+            }
+        }
+        for (ticket, key) in waiting {
+            let terms = self.terms(Asker::Front { core: from, ticket });
+            self.serve_mailed(terms, Request::get(key));
+        }
+    }
+
+    /// Serves a request of another core's client, after earlier ones that were taken back.
+    fn serve_mailed(&mut self, terms: Terms, mut request: Request<&[u8]>) {
+        if self.gateway.must_wait(&terms.asker, &request.key, self.now) {
+            self.turn_away(terms, request);
+        } else {
+            self.serve(&terms, &mut request, None);
+        }
+    }
+
+    fn take_mail(&mut self, mail: Mail, values: &Values) {
+        match mail {
+            Mail::Frame {
+                reply,
+                from,
+                role,
+                header,
+                body,
+            } => {
+                let name = &from;
+                self.take_frame(&Sender { reply, name, role }, &header, &body);
+            }
+            Mail::Reply { link, frames } => self.outbox.relay(link, &frames),
+            Mail::Request { terms, request } => {
+                self.serve_mailed(terms, request.map(|span| values.get(span)));
+            }
+            Mail::Answer { asker, answer } => {
+                self.pass_answer(asker, answer.map(|span| values.get(span)));
+            }
+            Mail::Later(ticket) => drop(self.outbox.push(Output::Later(ticket))),
+            Mail::Leaving(host) => self.owner.handle_leaving(&host, self.now),
+            Mail::View(view) => self.take_view(&view),
+            Mail::Close { link, reason } => self.outbox.close(self.config.core, link, reason),
+        }
+    }
+
+    /// Handles mail that another core's mailbox had no room for. Refuses requests, and drops
+    /// frames, as a broken link would. Returns other mail, which must not be lost: a client
+    /// waits for an answer.
+    pub fn handle_undelivered(&mut self, mut parcel: Parcel, now: Now) -> Option<Parcel> {
+        self.now = now;
+        let Parcel { mail, reads, .. } = &mut parcel;
+        mail.retain(|mail| match mail {
+            Mail::Request { terms, .. } => {
+                let answer = Answer::Failed(failure(FailureCode::Overloaded));
+                self.pass_answer(terms.asker, terms.settle(answer));
+                false
+            }
+            Mail::Frame { reply, header, .. } => {
+                // The sender must not believe that this node has the record.
+                if header.kind == kind::COPIES_ASK {
+                    let refused = Message::CopiesReply(Reply::Failed);
+                    self.outbox.reply(*reply, &refused);
+                }
+                false
+            }
+            Mail::Reply { .. } => false,
+            Mail::Answer { .. }
+            | Mail::Later(_)
+            | Mail::Leaving(_)
+            | Mail::View(_)
+            | Mail::Close { .. } => true,
+        });
+        for (ticket, ..) in reads.drain(..) {
+            let answer = Answer::Failed(failure(FailureCode::Overloaded));
+            self.pass_answer(self.front(ticket), answer);
+        }
+        (!parcel.is_empty()).then_some(parcel)
+    }
+
+    /// Passes the outputs of the state machines to each other until none of them has any left.
+    pub(super) fn settle(&mut self) {
+        let now = self.now;
+        while self.drain_ring() | self.drain_router() | self.drain_gateway() {}
+        if self.owner.is_changed() {
+            self.drain_owner();
+        }
+        while let Some(output) = self.operators.poll_output(self.ring.as_deref(), now) {
+            match output {
+                OperatorsOutput::Ask(to, request, message) => {
+                    self.outbox.send(&to, request, &message);
+                }
+                OperatorsOutput::Answer(ticket, answer) => {
+                    self.outbox.push(Output::Admin { ticket, answer });
+                }
+            }
+        }
+    }
+
+    /// Passes on the owner's messages and answers.
+    pub(super) fn drain_owner(&mut self) {
+        let now = self.now;
+        while let Some(message) = self.owner.poll_message(now) {
+            self.send_about_copies(message);
+        }
+        while let Some((terms, key)) = self.owner.poll_displaced() {
+            self.turn_away(terms, Request::get(key));
+            self.drain_gateway();
+        }
+        loop {
+            while let Some((first, stored)) = self.owner.poll_stored(now) {
+                self.outbox.answer_stored(first, stored);
+            }
+            let Some((asker, answer)) = self.owner.poll_answer(now) else {
+                break;
+            };
+            self.outbox.answer(asker, answer);
+        }
+    }
+
+    /// Passes on a request that this core does not serve now.
+    fn turn_away(&mut self, terms: Terms, mut request: Request<&[u8]>) {
+        let detour = way::unserved(&self.owner, terms.asker, &mut request);
+        self.take_detour(detour, terms, request);
+    }
+
+    /// Gives a request back to the gateway, or refuses it.
+    #[cold]
+    pub(super) fn take_detour(
+        &mut self,
+        detour: Detour,
+        terms: Terms,
+        request: Request<&[u8]>,
+    ) -> Taker {
+        match detour {
+            Detour::Retry(host) => {
+                self.tell_later(terms.asker, &request);
+                let (router, now) = (&mut self.router, self.now);
+                self.gateway.take_back(terms, request, host, router, now);
+            }
+            Detour::Refuse(code) => {
+                let answer = terms.settle(Answer::Failed(failure(code)));
+                self.outbox.answer(terms.asker, answer);
+            }
+        }
+        Taker::Elsewhere
+    }
+
+    /// Passes on another core's answer to a request of this one.
+    pub(super) fn pass_answer(&mut self, asker: Asker, answer: Answer<&[u8]>) {
+        self.handed_over.0 -= usize::from(asker.is_client());
+        self.handed_over.1 -= 1;
+        self.outbox.answer(asker, answer);
+    }
+
+    /// Tells the core from which a read came that the answer has to wait for the disk.
+    pub(super) fn tell_later(&mut self, asker: Asker, request: &Request<&[u8]>) {
+        if let Asker::Front { core, ticket } = asker
+            && core != self.config.core
+            && !request.is_write()
+        {
+            self.outbox.mail(core, Mail::Later(ticket));
+        }
+    }
+
+    /// Sends a message about the copies of a slot.
+    fn send_about_copies(&mut self, message: ReplicaOutput) {
+        let id = |slot: u16, round| RequestId::of(self.config.core, TAG_COPIES, slot, round);
+        match message {
+            ReplicaOutput::Ask {
+                to,
+                slot,
+                round,
+                ask,
+            } => {
+                let ask = Message::CopiesAsk(ask);
+                self.outbox.send(&to, id(slot.number(), round), &ask);
+            }
+            ReplicaOutput::Reply { to, reply } => {
+                self.outbox.reply(to, &Message::CopiesReply(reply));
+            }
+            ReplicaOutput::Leaving { to } => {
+                self.outbox.send(&to, id(0, 0), &Message::Leaving);
+            }
+            ReplicaOutput::Stored { .. }
+            | ReplicaOutput::Unknown { .. }
+            | ReplicaOutput::Drop { .. } => unreachable!("the owner keeps these to itself"),
+        }
+    }
+
+    /// Passes on the ring's outputs, and the routing view that core 0 makes for all cores.
+    fn drain_ring(&mut self) -> bool {
+        let Some(ring) = self.ring.as_mut().filter(|ring| ring.is_changed()) else {
+            return false;
+        };
+        let mut has_moved = false;
+        while let Some(output) = ring.poll_output() {
+            has_moved = true;
+            match output {
+                ChordOutput::Ask {
+                    to,
+                    request,
+                    message,
+                } => self.outbox.send(&to, request, &message),
+                ChordOutput::Tell { to, message } => {
+                    self.outbox.send(&to, RequestId::default(), &message);
+                }
+                ChordOutput::Answer { reply, message } => self.outbox.reply(reply, &message),
+                ChordOutput::Lookup {
+                    ticket,
+                    target,
+                    via,
+                    deadline,
+                } => {
+                    let mode = LookupMode::Recursive;
+                    self.counters.lookups_ring += 1;
+                    self.router
+                        .lookup(ticket, target, mode, via, deadline, self.now);
+                }
+            }
+        }
+        let view = ring.poll_view();
+        ring.note_drained(Ring::poll_timeout);
+        if let Some(view) = view {
+            for core in 1..self.config.cores {
+                self.outbox.mail(core, Mail::View(Arc::clone(&view)));
+            }
+            self.take_view(&view);
+        }
+        has_moved
+    }
+
+    /// Takes over a new routing view, unless it is older than the present one.
+    fn take_view(&mut self, view: &SharedView) {
+        if view.epoch >= self.view.epoch {
+            self.router.set_view(Arc::clone(view));
+            // The pointers to distant members change often, and no key moves with them.
+            if view.own != self.view.own {
+                self.gateway.handle_view(self.now);
+                self.ring_changed_at = self.now.mono;
+            }
+            self.owner.handle_view(view, self.now);
+            self.view = Arc::clone(view);
+        }
+    }
+
+    fn drain_router(&mut self) -> bool {
+        let (mut has_moved, now) = (false, self.now);
+        while let Some(output) = self.router.poll_output() {
+            has_moved = true;
+            match output {
+                RouterOutput::Ask {
+                    to,
+                    request,
+                    message,
+                } => self.outbox.send(&to, request, &message),
+                RouterOutput::Tell { to, message } if to == self.config.name => {
+                    self.tell_home(&message);
+                }
+                RouterOutput::Tell { to, message } => {
+                    self.outbox.send(&to, lookup_of(&message), &message);
+                }
+                RouterOutput::Answer { reply, message } => self.outbox.reply(reply, &message),
+                RouterOutput::Done { ticket, result } => {
+                    self.counters.count_lookup(&result);
+                    if ticket & OPERATION_TICKET != 0 {
+                        let number = RequestId(ticket & !OPERATION_TICKET);
+                        self.gateway
+                            .handle_found(number, result, &mut self.router, now);
+                    } else if let Some(ring) = &mut self.ring {
+                        ring.handle_lookup(ticket, result, now);
+                    }
+                }
+            }
+        }
+        has_moved
+    }
+
+    fn drain_gateway(&mut self) -> bool {
+        let mut has_moved = false;
+        while let Some(output) = self.gateway.poll_output() {
+            has_moved = true;
+            match output {
+                GatewayOutput::Lookup(wanted) => {
+                    let Wanted {
+                        number,
+                        target,
+                        mode,
+                        via,
+                        deadline,
+                    } = wanted;
+                    let ticket = number.0 | OPERATION_TICKET;
+                    self.counters.lookups_client += 1;
+                    self.router
+                        .lookup(ticket, target, mode, via, deadline, self.now);
+                }
+                GatewayOutput::Ask {
+                    to,
+                    number,
+                    message,
+                    is_relayed: true,
+                } => self.outbox.send_relayed(&to, number, &message),
+                GatewayOutput::Ask {
+                    to,
+                    number,
+                    message,
+                    is_relayed: false,
+                } => self.outbox.send(&to, number, &message),
+                GatewayOutput::EndIfStuck { peer, silence } => {
+                    self.outbox.push(Output::EndIfStuck { peer, silence });
+                }
+                GatewayOutput::Begin(number) => {
+                    self.gateway.begin(number, &mut self.router, self.now);
+                }
+                GatewayOutput::Serve(number) => {
+                    let can_serve = |request: &mut Request<Vec<u8>>| {
+                        way::check_hand_over(&mut self.owner, self.config.core, request, self.now)
+                    };
+                    let router = &mut self.router;
+                    let taken = self.gateway.hand_over(number, can_serve, router, self.now);
+                    if let Some((terms, request)) = taken {
+                        self.serve(&terms, &mut request.borrowed(), None);
+                    }
+                }
+                GatewayOutput::Answer(asker, answer) => {
+                    self.outbox.answer(asker, answer.borrowed());
+                }
+            }
+        }
+        has_moved
+    }
+
+    /// Sends the end of a lookup to the core of this node that began it.
+    fn tell_home(&mut self, message: &Message<'_>) {
+        let request = lookup_of(message);
+        let mut frame = Vec::new();
+        codec::encode(&mut frame, request, message);
+        let reply = ReplyTo {
+            core: self.config.core,
+            link: NO_LINK,
+            request,
+        };
+        if let (Ok(Some(frame)), true) = (Frame::split(&frame), request.core() < self.config.cores)
+        {
+            let mail = Mail::Frame {
+                reply,
+                from: self.config.name.clone(),
+                role: Role::Node,
+                header: frame.header,
+                body: frame.body.to_vec(),
+            };
+            self.outbox.mail(request.core(), mail);
+        }
+    }
+}
+
+/// The lookup that a message ends. It is also the request id of the frame, so that the receiving
+/// node reads from the header which core began the lookup.
+const fn lookup_of(message: &Message<'_>) -> RequestId {
+    match message {
+        Message::Found(found) => found.lookup,
+        Message::LookupFailed(failed) => failed.lookup,
+        _ => RequestId(0),
+    }
+}
+
+/// The link of a frame that this node sent to itself; the shell gives no link this number.
+const NO_LINK: u64 = u64::MAX;
+
+/// Marks the gateway's lookups among all of a router. Tickets of the ring never have this bit.
+const OPERATION_TICKET: u64 = 1 << 63;

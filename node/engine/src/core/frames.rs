@@ -1,0 +1,375 @@
+//! Passes each frame of a peer or native client to the core and the state machine that it concerns.
+//! If a peer breaks the rules, its link is closed with the reason.
+//!
+//! Some functions are never inlined. Otherwise the tuned build makes one function of a megabyte out
+//! of all this, and needs up to half an hour to compile it.
+
+use proto::chord::Misbehaviour;
+use proto::codec::{self, kind};
+use proto::frame::{Frame, Header, RELAYED};
+use proto::message::{
+    Answer, Failed, FailureCode, Message, ReplyTo, Request, RequestId, Role, Summary,
+};
+use proto::peer::NodeName;
+use proto::slot::Slot;
+use proto::time::Now;
+use smallvec::SmallVec;
+use thiserror::Error;
+
+use super::{Core, TAG_COPIES, TAG_CRAWL, TAG_OPERATION, TAG_RING, TAG_ROUTER};
+use crate::mail::Mail;
+use crate::request::{AHEAD_MAX, Asker};
+use crate::shard::Phase;
+use crate::store::{Probe, to_warm};
+use crate::way;
+
+/// A message that its sender may not send (the peer's fault).
+#[derive(Debug, Error)]
+pub enum BrokenRule {
+    /// The frame's body is not a valid message of its kind.
+    #[error(transparent)]
+    Decode(#[from] codec::DecodeError),
+    /// The sender has no right to send this message.
+    #[error(transparent)]
+    Misbehaviour(#[from] Misbehaviour),
+}
+
+/// A frame that has arrived on a link of this core.
+struct Arrival<'a> {
+    frame: Frame<'a>,
+    /// The request in the frame, if it contains a valid one.
+    request: Option<Request<&'a [u8]>>,
+    /// The probe of the request's key, if this core has the key.
+    probe: Option<Probe>,
+}
+
+/// The sender of a frame, and where the answer goes.
+#[derive(Clone, Copy)]
+pub(super) struct Sender<'a> {
+    pub(super) reply: ReplyTo,
+    pub(super) name: &'a NodeName,
+    pub(super) role: Role,
+}
+
+impl Sender<'_> {
+    /// Whether the sender is a node that cannot reach the owner.
+    fn relays(&self, header: &Header) -> bool {
+        self.role == Role::Node && header.flags & RELAYED != 0
+    }
+}
+
+impl Core {
+    /// Removes the requests that this core has given up from frames that have waited until the link
+    /// to a peer was up. Another attempt may have succeeded, and the late write would replace the
+    /// writes after it.
+    pub fn remove_given_up(&mut self, peer: &NodeName, frames: &mut Vec<u8>) {
+        let mut kept = Vec::with_capacity(frames.len());
+        for frame in codec::frames(frames).map_while(Result::ok) {
+            let kind = frame.header.kind;
+            let is_request = kind != kind::PING && codec::allowed(Role::Client, kind);
+            if !is_request || self.gateway.is_waiting_for(frame.header.request, peer) {
+                kept.extend_from_slice(frame.bytes);
+            }
+        }
+        *frames = kept;
+    }
+
+    /// Handles frames from a link that this core accepted, and returns their number. `from` and
+    /// `role` are those in the sender's certificate. The link has checked that this role may send
+    /// frames of these kinds.
+    ///
+    /// All requests are decoded first. Their records are prefetched, so that cache misses overlap.
+    pub fn handle_frames<'a>(
+        &mut self,
+        link: u64,
+        from: &NodeName,
+        role: Role,
+        frames: impl IntoIterator<Item = Frame<'a>>,
+        now: Now,
+    ) -> usize {
+        self.now = now;
+        let mut arrivals = SmallVec::<[_; AHEAD_MAX]>::new();
+        arrivals.extend(frames.into_iter().map(|frame| Arrival {
+            frame,
+            request: None,
+            probe: None,
+        }));
+        let arrivals = arrivals.as_mut_slice();
+        arrivals.iter_mut().for_each(|it| self.read_request(it));
+        self.counters.frames_in += arrivals.len() as u64;
+        for at in 0..arrivals.len() {
+            let later = to_warm(arrivals, at).iter_mut();
+            let probes = later.filter_map(|it| it.probe.as_mut());
+            probes.for_each(|probe| self.shard().warm(probe));
+            let Arrival {
+                frame,
+                request,
+                probe,
+            } = &mut arrivals[at];
+            let reply = ReplyTo {
+                core: self.config.core,
+                link,
+                request: frame.header.request,
+            };
+            let sender = Sender {
+                reply,
+                name: from,
+                role,
+            };
+            if let Some(request) = request {
+                self.take_sent(&sender, &frame.header, request, *probe);
+            } else if let Some(home) = self.home(&frame.header) {
+                let mail = Mail::Frame {
+                    reply,
+                    from: from.clone(),
+                    role,
+                    header: frame.header,
+                    body: frame.body.to_vec(),
+                };
+                self.outbox.mail(home, mail);
+            } else {
+                self.take_frame(&sender, &frame.header, frame.body);
+            }
+        }
+        arrivals.len()
+    }
+
+    /// Decodes a frame if it is a request on a key, and begins to prefetch the record.
+    #[inline]
+    fn read_request(&self, arrival: &mut Arrival<'_>) {
+        let Frame { header, body, .. } = arrival.frame;
+        if kind::is_on_key(header.kind)
+            && let Ok(Message::Request(request)) =
+                codec::decode(&self.config.params, header.kind, body)
+        {
+            let request = arrival.request.insert(request);
+            if self.owner.core_of(request) == self.config.core {
+                arrival.probe = Some(self.shard().prepare(&request.key));
+            }
+        }
+    }
+
+    /// Handles a frame from the link that this core dialled to `from`. An answer that breaks the
+    /// rules, for example one that names a member with a wrong id, is ignored, and the shell closes
+    /// the link.
+    pub fn handle_answer(
+        &mut self,
+        from: &NodeName,
+        frame: &Frame<'_>,
+        now: Now,
+    ) -> Result<(), BrokenRule> {
+        self.now = now;
+        self.counters.frames_in += 1;
+        let request = frame.header.request;
+        let taken = match codec::decode(&self.config.params, frame.header.kind, frame.body) {
+            Ok(ref message) if request.tag() == TAG_OPERATION => {
+                let (gateway, router) = (&mut self.gateway, &mut self.router);
+                let ended = gateway.handle_answer(request, from, message, router, now);
+                if let Some((asker, answer)) = ended {
+                    self.outbox.answer(asker, answer);
+                }
+                return Ok(());
+            }
+            Ok(message) => self.take_answer(request, from, message),
+            Err(error) => Err(error.into()),
+        };
+        taken.inspect_err(|_| self.counters.misbehaviours += 1)
+    }
+
+    /// Handles an answer that is not for the gateway.
+    #[inline(never)]
+    fn take_answer(
+        &mut self,
+        request: RequestId,
+        from: &NodeName,
+        message: Message<'_>,
+    ) -> Result<(), BrokenRule> {
+        let now = self.now;
+        match request.tag() {
+            TAG_ROUTER => self.router.handle_answer(request, from, &message, now)?,
+            TAG_RING => {
+                if let Some(ring) = &mut self.ring {
+                    ring.handle_answer(request, from, &message, now)?;
+                }
+            }
+            TAG_CRAWL => self.operators.handle_answer(request, from, message),
+            TAG_COPIES => match message {
+                Message::CopiesReply(reply) => self.owner.handle_reply(from, request, reply, now),
+                Message::Done => self.owner.handle_told(from),
+                _ => self.counters.stray_answers += 1,
+            },
+            _ => self.counters.stray_answers += 1,
+        }
+        Ok(())
+    }
+
+    /// The core that a frame concerns, if it is another one. Core 0 holds the ring. The end of a
+    /// lookup goes to the core that began the lookup, a request about copies to the core that has
+    /// the slot, and one for a summary to the core that it names.
+    fn home(&self, header: &Header) -> Option<u8> {
+        let home = match header.kind {
+            kind::GET_NEIGHBOURS | kind::NOTIFY | kind::JOIN | kind::LEAVE => 0,
+            kind::FOUND | kind::LOOKUP_FAILED => header.request.core(),
+            kind::GET_SUMMARY => u8::try_from(header.request.instance()).unwrap_or(0),
+            kind::COPIES_ASK => Slot::new(header.request.instance()).core(self.config.cores),
+            _ => return None,
+        };
+        (home != self.config.core && home < self.config.cores).then_some(home)
+    }
+
+    /// Handles a frame that concerns this core.
+    #[inline(never)]
+    pub(super) fn take_frame(&mut self, sender: &Sender<'_>, header: &Header, body: &[u8]) {
+        let taken = codec::decode(&self.config.params, header.kind, body)
+            .map_err(BrokenRule::from)
+            .and_then(|message| self.take_message(sender, header, message));
+        if let Err(broken) = taken {
+            self.counters.misbehaviours += 1;
+            let ReplyTo { core, link, .. } = sender.reply;
+            self.outbox.close(core, link, broken.to_string());
+        }
+    }
+
+    fn take_message(
+        &mut self,
+        sender: &Sender<'_>,
+        header: &Header,
+        message: Message<'_>,
+    ) -> Result<(), BrokenRule> {
+        let (reply, from, now) = (sender.reply, sender.name, self.now);
+        match message {
+            Message::Ping => self.outbox.reply(reply, &Message::Pong),
+            // Only for a kind of request that `read_request` does not prefetch.
+            Message::Request(mut request) => self.take_sent(sender, header, &mut request, None),
+            Message::Lookup(lookup) if sender.role == Role::Client => {
+                self.take_lookup(Asker::Client(reply), lookup.target, lookup.mode);
+            }
+            Message::Lookup(lookup) if sender.relays(header) => {
+                self.take_lookup(Asker::Gateway(reply), lookup.target, lookup.mode);
+            }
+            Message::Lookup(_) => {
+                let reason = "a Lookup is a client's request; nodes send FindSuccessor".to_owned();
+                let code = FailureCode::Forbidden;
+                let failed = Answer::Failed(Failed { code, reason });
+                self.outbox.answer(Asker::Gateway(reply), failed);
+            }
+            Message::FindSuccessor(find) => {
+                self.counters.lookups_relayed += 1;
+                self.router.handle_find(reply, from, find, now);
+            }
+            Message::NextHop(step) => self.router.handle_next_hop(reply, &step, now),
+            Message::Found(found) => self.router.handle_found(from, found, now)?,
+            Message::LookupFailed(failed) => self.router.handle_lookup_failed(&failed, now),
+            Message::GetSummary => {
+                let summary = Box::new(self.summary());
+                self.outbox.reply(reply, &Message::Summary(summary));
+            }
+            Message::CopiesAsk(ask) => self.owner.handle_ask(from, reply, ask, now),
+            Message::Leaving => self.take_leaving(reply, from),
+            // The ring also refuses answers: they belong on the links that this node has dialled.
+            Message::GetNeighbours(_)
+            | Message::Notify(_)
+            | Message::Join(_)
+            | Message::Leave(_)
+            | Message::Hello(_)
+            | Message::Refuse(_)
+            | Message::Pong
+            | Message::HopAck
+            | Message::NextHopAnswer(_)
+            | Message::Neighbours(_)
+            | Message::JoinAnswer(_)
+            | Message::Done
+            | Message::Answer(_)
+            | Message::CopiesReply(_)
+            | Message::Summary(_)
+            | Message::Late { .. }
+            | Message::NotOwner => {
+                if let Some(ring) = &mut self.ring {
+                    ring.handle_request(reply, from, &message, now)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The state and the load of this core: its part in the summary of the node.
+    #[must_use]
+    pub fn summary(&self) -> Summary {
+        let (copies, counters) = (self.copies_report(), self.counters());
+        let memory = self.shard().memory();
+        let refuses_writes = match self.shard().phase() {
+            Phase::Open(log) => log.lasting_refusal().is_some(),
+            Phase::Memory => false,
+            Phase::Recovering(_) | Phase::Failed(_) => true,
+        };
+        Summary {
+            cores: self.config.cores,
+            zone: self.config.copies.zone,
+            refuses_writes,
+            slots_served: copies.served,
+            slots_unserved: copies.unserved,
+            slots_lacking: copies.incomplete(),
+            records: memory.records,
+            store_bytes: memory.bytes_used,
+            records_sent: counters.copied_records,
+            bytes_sent: counters.copied_bytes,
+            clock_skew_ms: self.clock_skew_ms(),
+            requests: counters.latencies.requests().counts(),
+        }
+    }
+
+    /// Tells all cores that a host is about to leave the ring.
+    fn take_leaving(&mut self, reply: ReplyTo, from: &NodeName) {
+        for core in (0..self.config.cores).filter(|core| *core != self.config.core) {
+            self.outbox.mail(core, Mail::Leaving(from.clone()));
+        }
+        self.owner.handle_leaving(from, self.now);
+        self.outbox.reply(reply, &Message::Done);
+    }
+
+    /// Handles a request on a key from a native client or from the gateway of another node.
+    #[inline(never)]
+    fn take_sent(
+        &mut self,
+        sender: &Sender<'_>,
+        header: &Header,
+        request: &mut Request<&[u8]>,
+        probe: Option<Probe>,
+    ) {
+        let reply = sender.reply;
+        if sender.role == Role::Client {
+            self.take_request(&self.terms(Asker::Client(reply)), request, None);
+        } else if way::is_late(request, self.now) {
+            // The gateway learns by how much the clocks differ.
+            let at_ms = self.now.wall_ms;
+            self.outbox.reply(reply, &Message::Late { at_ms });
+        } else if sender.relays(header) {
+            self.take_request(&self.terms(Asker::Gateway(reply)), request, None);
+        } else {
+            self.take_owned(sender, request, probe);
+        }
+    }
+
+    /// Handles a request that the gateway of another node has sent to this one as the owner.
+    fn take_owned(
+        &mut self,
+        sender: &Sender<'_>,
+        request: &mut Request<&[u8]>,
+        probe: Option<Probe>,
+    ) {
+        self.counters.owner_requests += 1;
+        if let Some(refusal) = way::refusal(&self.owner, sender.name, request) {
+            return self.outbox.reply(sender.reply, &refusal);
+        }
+        if let Some(probe) = probe.filter(|_| !request.is_write())
+            && self.owner.is_serving(request)
+            && let owner = self.owner.without_effects()
+            && let Some(answer) = owner
+                .read_here(probe, &request.key, false, self.now)
+                .answer()
+        {
+            return self.outbox.reply(sender.reply, &Message::Answer(answer));
+        }
+        self.serve(&self.terms(Asker::Gateway(sender.reply)), request, None);
+    }
+}

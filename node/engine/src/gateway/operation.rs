@@ -1,0 +1,453 @@
+//! Operations: requests that wait for another node. Each lies in a numbered slot, and its request
+//! id contains the number, so that an answer finds its operation without a map.
+
+use std::mem;
+use std::time::Duration;
+
+use proto::chord::Router;
+use proto::id::Id;
+use proto::message::{Lookup, LookupMode, Message, Request, RequestId, Route};
+use proto::peer::NodeName;
+use proto::planted::{self, Bug};
+use proto::time::Now;
+use proto::version::WriteId;
+
+use super::order::Line;
+use super::output::Step;
+use crate::request::Terms;
+
+/// The request of an operation, owned for as long as the operation lasts.
+#[derive(Debug)]
+pub(super) enum Task {
+    /// Read or write a key.
+    Request(Request<Vec<u8>>),
+    /// Find an owner.
+    Lookup(LookupMode),
+}
+
+impl Task {
+    /// The id of a write.
+    pub(super) const fn write_id(&self) -> Option<WriteId> {
+        match self {
+            Self::Request(request) => request.write_id(),
+            Self::Lookup(_) => None,
+        }
+    }
+
+    pub(super) const fn is_write(&self) -> bool {
+        self.write_id().is_some()
+    }
+}
+
+/// The event that an operation waits for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Stage {
+    /// An earlier request of the same client on the key has to end first.
+    Queue,
+    /// The router looks for the owner.
+    Lookup,
+    /// The owner was asked at `since` and has to answer by `until`.
+    Owner {
+        name: NodeName,
+        since: Duration,
+        until: Duration,
+    },
+    /// A third node was asked at `since` to reach the owner, and has to answer by `until`.
+    Relay {
+        name: NodeName,
+        since: Duration,
+        until: Duration,
+    },
+    /// An attempt has failed. The next one begins at `until`.
+    Pause { until: Duration },
+}
+
+/// One operation.
+#[derive(Debug)]
+pub(super) struct Operation {
+    pub(super) terms: Terms,
+    pub(super) task: Task,
+    pub(super) position: Id,
+    /// The requests that this one has to stay in order with, if there may be any.
+    pub(super) line: Option<Line>,
+    pub(super) stage: Stage,
+    /// When the operation is relayed to a third node, if it has not ended by then.
+    /// [`Duration::MAX`] if it is not relayed, or not again.
+    pub(super) relay_at: Duration,
+    pub(super) route: Route,
+    /// The last peer that was asked and did not answer.
+    pub(super) silent: Option<NodeName>,
+    /// How often a peer was asked.
+    pub(super) asked: u16,
+    /// How many attempts have failed.
+    pub(super) failures: u16,
+}
+
+impl Operation {
+    /// A new operation.
+    pub(super) fn new(terms: Terms, task: Task, position: Id, relay_at: Duration) -> Self {
+        Self {
+            terms,
+            task,
+            position,
+            line: None,
+            stage: Stage::Queue,
+            relay_at,
+            route: Route::default(),
+            silent: None,
+            asked: 0,
+            failures: 0,
+        }
+    }
+
+    /// The request that a peer gets.
+    pub(super) fn message(&self) -> Message<'_> {
+        match &self.task {
+            Task::Request(request) => Message::Request(request.borrowed()),
+            Task::Lookup(mode) => Message::Lookup(Lookup {
+                target: self.position,
+                mode: *mode,
+            }),
+        }
+    }
+
+    /// How the owner of a key is looked up. A node that relays a request cannot reach the owner, so
+    /// it must not pass the lookup on: this node then asks each hop itself.
+    pub(super) const fn lookup_mode(&self) -> LookupMode {
+        if self.terms.asker.is_client() {
+            LookupMode::Cached
+        } else {
+            LookupMode::Iterative
+        }
+    }
+
+    /// Whether the gateway of another node sent the request to this one as the owner. That gateway
+    /// repeats it if this node fails.
+    pub(super) fn is_passed_on(&self, router: &Router) -> bool {
+        !self.terms.asker.is_client() && router.owns(&self.position)
+    }
+
+    /// Whether the operation is a write. Its outcome is unknown if the answer is lost.
+    pub(super) const fn is_write(&self) -> bool {
+        self.task.is_write()
+    }
+
+    /// Limits the time in which a peer may apply a write: until this node gives the peer up, at
+    /// `until`. The clock of the peer is ahead by `ahead_ms`.
+    pub(super) fn limit_write(&mut self, until: Duration, ahead_ms: u64, now: Now) {
+        if let Task::Request(request) = &mut self.task
+            && let Some(id) = request.write_id()
+        {
+            let left = until.min(self.terms.deadline).saturating_sub(now.mono);
+            let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+            let until_ms = now.wall_ms.saturating_add(ahead_ms).saturating_add(left_ms);
+            request.set_write_id(id.valid_until(until_ms));
+        }
+    }
+
+    /// The peer that has to answer.
+    pub(super) const fn peer(&self) -> Option<&NodeName> {
+        match &self.stage {
+            Stage::Owner { name, .. } | Stage::Relay { name, .. } => Some(name),
+            Stage::Queue | Stage::Lookup | Stage::Pause { .. } => None,
+        }
+    }
+
+    /// Whether a peer may be asked again if another one has not answered.
+    pub(super) fn is_repeatable(&self) -> bool {
+        match &self.task {
+            Task::Request(request) => request.is_repeatable(),
+            Task::Lookup(_) => true,
+        }
+    }
+
+    /// Whether an owner may have applied a write, although no owner has confirmed it.
+    pub(super) fn may_be_applied(&self) -> bool {
+        let is_sent = self.asked > 0 || self.terms.is_doubtful;
+        is_sent && self.is_write() && !planted::is(Bug::TimeoutIsFailure)
+    }
+
+    /// Bytes of the value that the operation holds.
+    pub(super) fn held_bytes(&self) -> usize {
+        match &self.task {
+            Task::Request(request) => request.borrowed().value_bytes(),
+            Task::Lookup(_) => 0,
+        }
+    }
+
+    /// When the operation needs its next step, if no answer comes before.
+    pub(super) fn due(&self) -> Duration {
+        let step = match &self.stage {
+            Stage::Owner { until, .. } | Stage::Relay { until, .. } | Stage::Pause { until } => {
+                *until
+            }
+            Stage::Queue => return self.terms.deadline,
+            Stage::Lookup => Duration::MAX,
+        };
+        self.terms.deadline.min(self.relay_at).min(step)
+    }
+
+    /// Whether it is time to relay the operation.
+    pub(super) fn is_relay_due(&self, now: Now) -> bool {
+        self.stage != Stage::Queue && now.mono >= self.relay_at
+    }
+
+    /// No earlier request is in the way any more. The time in the queue does not count as an
+    /// attempt to reach the owner.
+    pub(super) fn end_queue(&mut self, now: Now) {
+        if self.stage == Stage::Queue {
+            let waited = now.mono.saturating_sub(self.terms.since);
+            self.relay_at = self.relay_at.saturating_add(waited);
+            self.stage = Stage::Lookup;
+        }
+    }
+
+    /// The peer did not answer in time. If the operation is a write, the peer may have applied it.
+    ///
+    /// If the network has not delivered the write yet, it must not do so after another attempt has
+    /// succeeded: the write would then replace later ones. So a link that is stuck has to end.
+    pub(super) fn note_silence(&mut self, now: Now) -> Option<Step> {
+        self.route.timeouts = self.route.timeouts.saturating_add(1);
+        let (peer, since) = match &self.stage {
+            Stage::Owner { name, since, .. } | Stage::Relay { name, since, .. } => {
+                (name.clone(), *since)
+            }
+            _ => return None,
+        };
+        self.silent = Some(peer.clone());
+        self.terms.is_doubtful |= self.may_be_applied();
+        let silence = now.mono.saturating_sub(since);
+        self.is_write()
+            .then_some(Step::EndIfStuck { peer, silence })
+    }
+}
+
+/// The operations of a core.
+#[derive(Debug)]
+pub(super) struct Operations {
+    core: u8,
+    tag: u8,
+    slots: Vec<Slot>,
+    free: Vec<u16>,
+    /// The generation of a new slot.
+    first_generation: u32,
+    held_bytes: usize,
+}
+
+#[derive(Debug)]
+struct Slot {
+    generation: u32,
+    operation: Option<Operation>,
+}
+
+impl Operations {
+    /// No operations. Their numbers will contain `core` and `tag`.
+    pub(super) const fn new(core: u8, tag: u8) -> Self {
+        Self {
+            core,
+            tag,
+            slots: Vec::new(),
+            free: Vec::new(),
+            first_generation: 0,
+            held_bytes: 0,
+        }
+    }
+
+    /// The number of operations in progress.
+    pub(super) fn len(&self) -> usize {
+        self.slots.len() - self.free.len()
+    }
+
+    /// Bytes of values that operations hold until they end.
+    pub(super) const fn held_bytes(&self) -> usize {
+        self.held_bytes
+    }
+
+    /// Adds an operation and returns its number. The caller makes sure that there are never more
+    /// than [`OPERATIONS_MAX`].
+    #[inline(always)]
+    pub(super) fn insert(&mut self, operation: Operation) -> RequestId {
+        let index = self.free.pop().unwrap_or_else(|| {
+            self.slots.push(Slot {
+                generation: self.first_generation,
+                operation: None,
+            });
+            u16::try_from(self.slots.len() - 1).expect("operations are bounded by 2^16")
+        });
+        self.held_bytes += operation.held_bytes();
+        let slot = &mut self.slots[usize::from(index)];
+        slot.operation = Some(operation);
+        let generation = slot.generation;
+        self.number(index, generation)
+    }
+
+    /// The operation with this number, unless it has ended.
+    pub(super) fn get_mut(&mut self, number: RequestId) -> Option<&mut Operation> {
+        let slot = self.slots.get_mut(slot_index(number))?;
+        if slot.generation == number.sequence() {
+            slot.operation.as_mut()
+        } else {
+            None
+        }
+    }
+
+    /// Counts the next attempt of an operation, and returns the operation and its number. A write
+    /// gets a new number if a peer was asked before: only the answer to the last attempt may end
+    /// it. Otherwise the client could send its next write of the key, and the last attempt would
+    /// replace that one.
+    pub(super) fn next_attempt(
+        &mut self,
+        number: RequestId,
+    ) -> Option<(RequestId, &mut Operation)> {
+        let slot = self.slots.get_mut(slot_index(number))?;
+        let operation = slot.operation.as_mut()?;
+        if slot.generation != number.sequence() {
+            return None;
+        }
+        if operation.is_write() && operation.asked > 0 {
+            slot.generation = slot.generation.wrapping_add(1);
+        }
+        operation.asked = operation.asked.saturating_add(1);
+        let number = RequestId::of(self.core, self.tag, number.instance(), slot.generation);
+        Some((number, operation))
+    }
+
+    /// Removes the operation with this number. Returns only its task and line: an operation is too
+    /// large to be moved for each request.
+    #[inline(always)]
+    pub(super) fn remove(&mut self, number: RequestId) -> Option<(Task, Option<Line>)> {
+        let slot = self.slots.get_mut(slot_index(number))?;
+        if slot.generation != number.sequence() {
+            return None;
+        }
+        let operation = slot.operation.as_mut()?;
+        self.held_bytes -= operation.held_bytes();
+        // Any other task will do: the operation is dropped next.
+        let task = mem::replace(&mut operation.task, Task::Lookup(LookupMode::Cached));
+        let line = operation.line;
+        slot.operation = None;
+        if !planted::is(Bug::NumberReused) {
+            slot.generation = slot.generation.wrapping_add(1);
+        }
+        self.free.push(number.instance());
+        if self.len() == 0 && self.slots.len() > SLOTS_KEPT {
+            self.shrink();
+        }
+        Some((task, line))
+    }
+
+    /// Frees the slots after a flood of operations, because every sweep looks at all slots. New
+    /// slots begin with the highest generation so far, so that no number is used twice.
+    fn shrink(&mut self) {
+        let generations = self.slots.iter().map(|slot| slot.generation);
+        self.first_generation = generations.max().unwrap_or(0);
+        self.slots = Vec::new();
+        self.free = Vec::new();
+    }
+
+    /// When the first operation is due.
+    pub(super) fn next_due(&self) -> Option<Duration> {
+        let under_way = self.slots.iter().filter_map(|slot| slot.operation.as_ref());
+        under_way.map(Operation::due).min()
+    }
+
+    /// The numbers of all operations for which `wanted` returns true, in the order of their slots.
+    pub(super) fn select(&self, wanted: impl Fn(&Operation) -> bool) -> Vec<RequestId> {
+        let numbered = self.slots.iter().zip(0u16..=u16::MAX);
+        numbered
+            .filter(|(slot, _)| slot.operation.as_ref().is_some_and(&wanted))
+            .map(|(slot, index)| self.number(index, slot.generation))
+            .collect()
+    }
+
+    /// The request id of an operation: its instance is the slot, and its sequence number is the
+    /// slot's generation. An id repeats only after 2^32 operations in the same slot, so a late
+    /// answer finds no operation.
+    fn number(&self, index: u16, generation: u32) -> RequestId {
+        RequestId::of(self.core, self.tag, index, generation)
+    }
+}
+
+fn slot_index(number: RequestId) -> usize {
+    usize::from(number.instance())
+}
+
+/// The most slots that are kept when no operation is in progress.
+const SLOTS_KEPT: usize = 4096;
+
+/// The most operations in progress on a core: a request id has 16 bits for the slot.
+pub const OPERATIONS_MAX: usize = 1 << 16;
+
+#[cfg(test)]
+mod tests {
+    use proto::key::Key;
+
+    use super::*;
+    use crate::request::{Asker, Ticket};
+
+    fn operation() -> Operation {
+        let terms = Terms {
+            asker: Asker::Front {
+                core: 0,
+                ticket: Ticket(1),
+            },
+            since: Duration::ZERO,
+            deadline: Duration::ZERO,
+            is_doubtful: false,
+        };
+        let put = Request::put(Key::from_name("key"), 0, vec![0; 10]);
+        Operation::new(terms, Task::Request(put), Id::ZERO, Duration::MAX)
+    }
+
+    /// Regression: with 16 bits of generation a late answer could reach another request.
+    #[test]
+    fn numbers_of_one_slot_come_again_only_after_two_to_the_32() {
+        let mut operations = Operations::new(0, 3);
+        let first = operations.insert(operation());
+        operations.remove(first);
+        for _ in 0..70_000 {
+            let next = operations.insert(operation());
+            assert_ne!(first, next);
+            operations.remove(next);
+        }
+    }
+
+    #[test]
+    fn slots_of_a_flood_go_and_no_number_comes_again() {
+        let mut operations = Operations::new(0, 3);
+        let flood: Vec<_> = (0..=SLOTS_KEPT)
+            .map(|_| operations.insert(operation()))
+            .collect();
+        for number in &flood {
+            operations.remove(*number);
+        }
+        assert!(operations.slots.is_empty());
+        let next = operations.insert(operation());
+        assert!(!flood.contains(&next) && operations.get_mut(flood[0]).is_none());
+    }
+
+    #[test]
+    fn a_number_dies_with_its_operation() {
+        let mut operations = Operations::new(3, 9);
+        let first = operations.insert(operation());
+        assert_eq!((first.core(), first.tag()), (3, 9));
+        assert!(operations.remove(first).is_some());
+        let second = operations.insert(operation());
+        assert_eq!(first.instance(), second.instance());
+        assert!(operations.get_mut(first).is_none() && operations.remove(first).is_none());
+        assert!(operations.get_mut(second).is_some());
+        assert_eq!((operations.len(), operations.held_bytes()), (1, 10));
+    }
+
+    /// Found in a ring under load: the answer to a write's first attempt came when the second one
+    /// was under way. The client wrote the key again, and the second attempt replaced that value.
+    #[test]
+    fn a_repeated_write_has_a_new_number() {
+        let mut operations = Operations::new(0, 3);
+        let first = operations.insert(operation());
+        let mut next = |number| operations.next_attempt(number).unwrap().0;
+        assert_eq!(next(first), first);
+        let second = next(first);
+        assert!(operations.get_mut(first).is_none() && operations.get_mut(second).is_some());
+    }
+}

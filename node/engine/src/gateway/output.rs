@@ -1,0 +1,63 @@
+//! The effects of the gateway.
+
+use std::time::Duration;
+
+use proto::id::Id;
+use proto::message::{Answer, LookupMode, Message, RequestId};
+use proto::peer::NodeName;
+
+use crate::request::Asker;
+
+/// An effect of the gateway.
+#[derive(Debug)]
+pub(crate) enum GatewayOutput<'a> {
+    /// Look up a position's owner, and pass the result to [`super::Gateway::handle_found`].
+    Lookup(Wanted),
+    /// Send a request to a peer, and pass the answer to [`super::Gateway::handle_answer`].
+    Ask {
+        to: NodeName,
+        number: RequestId,
+        message: Message<'a>,
+        /// Whether the peer has to reach the owner, because this node cannot.
+        is_relayed: bool,
+    },
+    /// Serve the request on this node, which owns the key after all: see
+    /// [`super::Gateway::hand_over`].
+    Serve(RequestId),
+    /// Begin a request that has waited for an earlier one: see [`super::Gateway::begin`].
+    Begin(RequestId),
+    /// Answer a request that ended without an answer of the owner.
+    Answer(Asker, Answer<Vec<u8>>),
+    /// End the link to a peer if the network has not delivered what was sent for so long.
+    EndIfStuck { peer: NodeName, silence: Duration },
+}
+
+/// A lookup for an operation.
+#[derive(Clone, Debug)]
+pub(crate) struct Wanted {
+    pub(crate) number: RequestId,
+    pub(crate) target: Id,
+    pub(crate) mode: LookupMode,
+    /// The first node to ask.
+    pub(crate) via: Option<NodeName>,
+    pub(crate) deadline: Duration,
+}
+
+/// An output that waits to be polled.
+pub(super) enum Step {
+    Lookup(Wanted),
+    Ask {
+        to: NodeName,
+        number: RequestId,
+        is_relayed: bool,
+    },
+    /// Find out whether a new link to a peer can be made.
+    Dial(NodeName),
+    Serve(RequestId),
+    Begin(RequestId),
+    Answer(Asker, Answer<Vec<u8>>),
+    EndIfStuck {
+        peer: NodeName,
+        silence: Duration,
+    },
+}

@@ -1,0 +1,403 @@
+//! Collects the effects of a turn. All frames for one link, and all mail for one core, become one
+//! output, so that a turn encrypts and sends only once for each connection.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::iter;
+
+use proto::codec;
+use proto::frame::RELAYED;
+use proto::key::Key;
+use proto::message::{Answer, Message, ReplyTo, Request, RequestId, Stored};
+use proto::peer::NodeName;
+use proto::slot::Slot;
+
+use super::mail::{Mail, Parcel};
+use super::output::Output;
+use super::request::{Asker, Terms, Ticket};
+use super::values::{Answers, Usual};
+
+/// The outputs of one turn in the order in which their destinations were first named.
+#[derive(Debug)]
+pub(super) struct Outbox {
+    core: u8,
+    queue: VecDeque<Output>,
+    /// The number of outputs taken out so far. The indices in the maps below count these as well.
+    popped: usize,
+    links: BTreeMap<u64, usize>,
+    peers: BTreeMap<NodeName, usize>,
+    /// The index of the output with the mail for each core.
+    mails: [Option<usize>; 256],
+    /// The index of the output with the answers for this core's own servers.
+    answers: Option<usize>,
+    usual: UsualLengths,
+}
+
+/// The usual lengths of the lists in the outputs. A list gets its room with its first item. An
+/// unused list allocates nothing, because it is slow to free memory on another core.
+#[derive(Debug, Default)]
+struct UsualLengths {
+    frames: Usual,
+    reads: Usual,
+    /// Items, and bytes of their values.
+    mail: [Usual; 2],
+    answers: [Usual; 2],
+}
+
+impl Outbox {
+    /// An empty outbox of core `core`.
+    pub(super) fn new(core: u8) -> Self {
+        Self {
+            core,
+            queue: VecDeque::new(),
+            popped: 0,
+            links: BTreeMap::new(),
+            peers: BTreeMap::new(),
+            mails: [None; 256],
+            answers: None,
+            usual: UsualLengths::default(),
+        }
+    }
+
+    /// Sends a message to a peer over this core's own link.
+    pub(super) fn send(&mut self, to: &NodeName, request: RequestId, message: &Message<'_>) {
+        let index = self.peer_index(to);
+        codec::encode(self.frames(index), request, message);
+    }
+
+    /// Sends a request to a third node, because this node cannot reach the owner.
+    pub(super) fn send_relayed(
+        &mut self,
+        to: &NodeName,
+        request: RequestId,
+        message: &Message<'_>,
+    ) {
+        let index = self.peer_index(to);
+        codec::encode_flagged(self.frames(index), RELAYED, request, message);
+    }
+
+    /// Answers a client or another node's gateway. If the request came to another core, the answer
+    /// goes through that core's mailbox.
+    pub(super) fn answer(&mut self, asker: Asker, answer: Answer<&[u8]>) {
+        match asker {
+            Asker::Front { core, ticket } => self.answers_for(core).add(ticket, answer),
+            Asker::Client(reply) | Asker::Gateway(reply) if reply.core == self.core => {
+                self.reply(reply, &Message::Answer(answer));
+            }
+            Asker::Client(reply) | Asker::Gateway(reply) => {
+                let parcel = self.parcel_for_mail(reply.core);
+                let answer = answer.map(|value| parcel.values.add(value));
+                parcel.mail.push(Mail::Answer { asker, answer });
+            }
+        }
+    }
+
+    /// Answers writes of one of this core's own servers. They have consecutive tickets, from
+    /// `first` on.
+    #[inline(always)]
+    pub(super) fn answer_stored(&mut self, first: Ticket, stored: impl Iterator<Item = Stored>) {
+        self.answers().add_stored(first, stored);
+    }
+
+    /// Answers a peer, on this core's link or through the mailbox of the core that holds it.
+    pub(super) fn reply(&mut self, reply: ReplyTo, message: &Message<'_>) {
+        if reply.core != self.core {
+            let mut frames = Vec::new();
+            codec::encode(&mut frames, reply.request, message);
+            let mail = Mail::Reply {
+                link: reply.link,
+                frames,
+            };
+            return self.mail(reply.core, mail);
+        }
+        let index = self.reply_index(reply.link);
+        codec::encode(self.frames(index), reply.request, message);
+    }
+
+    /// Passes on frames that another core encoded for one of this core's links.
+    pub(super) fn relay(&mut self, link: u64, frames: &[u8]) {
+        let index = self.reply_index(link);
+        self.frames(index).extend_from_slice(frames);
+    }
+
+    /// Closes the link from which a request came.
+    pub(super) fn close(&mut self, core: u8, link: u64, reason: String) {
+        if core == self.core {
+            self.push(Output::Close { link, reason });
+        } else {
+            self.mail(core, Mail::Close { link, reason });
+        }
+    }
+
+    /// Sends mail to another core.
+    pub(super) fn mail(&mut self, to: u8, mail: Mail) {
+        self.parcel(to).mail.push(mail);
+    }
+
+    /// Sends a request to the core that has its key.
+    pub(super) fn mail_request(&mut self, to: u8, terms: Terms, request: Request<&[u8]>) {
+        let parcel = self.parcel_for_mail(to);
+        let request = request.map(|value| parcel.values.add(value));
+        parcel.mail.push(Mail::Request { terms, request });
+    }
+
+    /// Sends a GET of one of this core's own servers to the core that has its key.
+    #[inline]
+    pub(super) fn mail_read(&mut self, to: u8, ticket: Ticket, key: Key, slot: Slot) {
+        let usual = self.usual.reads;
+        let reads = &mut self.parcel(to).reads;
+        usual.give_room(reads);
+        reads.push((ticket, key, slot));
+    }
+
+    /// The answers of this turn for the servers of a core.
+    #[inline(always)]
+    pub(super) fn answers_for(&mut self, core: u8) -> &mut Answers {
+        if core == self.core {
+            return self.answers();
+        }
+        let usual = self.usual.answers;
+        let answers = &mut self.parcel(core).answers;
+        answers.give_room(usual);
+        answers
+    }
+
+    /// Adds an output and returns its index.
+    pub(super) fn push(&mut self, output: Output) -> usize {
+        self.queue.push_back(output);
+        self.popped + self.queue.len() - 1
+    }
+
+    /// Whether there is no output.
+    pub(super) fn is_empty(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// Takes out the next output.
+    pub(super) fn pop(&mut self) -> Option<Output> {
+        let output = self.queue.pop_front()?;
+        self.popped += 1;
+        match &output {
+            Output::Send { to, frames } => {
+                self.peers.remove(to);
+                self.usual.learn_frames(frames);
+            }
+            Output::Reply { link, frames } => {
+                self.links.remove(link);
+                self.usual.learn_frames(frames);
+            }
+            Output::Mail { to, parcel } => {
+                self.mails[usize::from(*to)] = None;
+                self.usual.learn_parcel(parcel);
+            }
+            Output::Answers(answers) => {
+                self.answers = None;
+                learn(&mut self.usual.answers, answers.lengths());
+            }
+            _ => {}
+        }
+        Some(output)
+    }
+
+    fn peer_index(&mut self, to: &NodeName) -> usize {
+        if let Some(index) = self.peers.get(to) {
+            return *index;
+        }
+        let index = self.push(Output::Send {
+            to: to.clone(),
+            frames: self.usual.new_frames(),
+        });
+        self.peers.insert(to.clone(), index);
+        index
+    }
+
+    fn reply_index(&mut self, link: u64) -> usize {
+        if let Some(index) = self.links.get(&link) {
+            return *index;
+        }
+        let index = self.push(Output::Reply {
+            link,
+            frames: self.usual.new_frames(),
+        });
+        self.links.insert(link, index);
+        index
+    }
+
+    fn parcel_for_mail(&mut self, to: u8) -> &mut Parcel {
+        let [items, bytes] = self.usual.mail;
+        let parcel = self.parcel(to);
+        items.give_room(&mut parcel.mail);
+        parcel.values.give_room(bytes);
+        parcel
+    }
+
+    /// The mail of this turn for another core.
+    #[inline(always)]
+    fn parcel(&mut self, to: u8) -> &mut Parcel {
+        let index = self.mails[usize::from(to)].unwrap_or_else(|| self.begin_parcel(to));
+        match &mut self.queue[index - self.popped] {
+            Output::Mail { parcel, .. } => parcel,
+            other => unreachable!("an output with mail was expected, not {other:?}"),
+        }
+    }
+
+    #[cold]
+    fn begin_parcel(&mut self, to: u8) -> usize {
+        let parcel = Parcel {
+            from: self.core,
+            ..Parcel::default()
+        };
+        let index = self.push(Output::Mail { to, parcel });
+        self.mails[usize::from(to)] = Some(index);
+        index
+    }
+
+    #[inline(always)]
+    fn answers(&mut self) -> &mut Answers {
+        let index = self.answers.unwrap_or_else(|| self.begin_answers());
+        match &mut self.queue[index - self.popped] {
+            Output::Answers(answers) => answers,
+            other => unreachable!("an output with answers was expected, not {other:?}"),
+        }
+    }
+
+    #[cold]
+    fn begin_answers(&mut self) -> usize {
+        let mut answers = Answers::default();
+        answers.give_room(self.usual.answers);
+        let index = self.push(Output::Answers(answers));
+        *self.answers.insert(index)
+    }
+
+    fn frames(&mut self, index: usize) -> &mut Vec<u8> {
+        match &mut self.queue[index - self.popped] {
+            Output::Send { frames, .. } | Output::Reply { frames, .. } => frames,
+            other => unreachable!("an output with frames was expected, not {other:?}"),
+        }
+    }
+}
+
+impl UsualLengths {
+    fn new_frames(&self) -> Vec<u8> {
+        let mut frames = Vec::new();
+        self.frames.give_room(&mut frames);
+        frames
+    }
+
+    fn learn_frames(&mut self, frames: &[u8]) {
+        self.frames.learn(frames.len().min(FRAMES_ROOM_BYTES_MAX));
+    }
+
+    fn learn_parcel(&mut self, parcel: &Parcel) {
+        if !parcel.reads.is_empty() {
+            self.reads.learn(parcel.reads.len());
+        }
+        learn(&mut self.mail, [parcel.mail.len(), parcel.values.bytes()]);
+        learn(&mut self.answers, parcel.answers.lengths());
+    }
+}
+
+/// Learns a number of items and the bytes of their values, unless there were no items.
+fn learn(usual: &mut [Usual; 2], lengths: [usize; 2]) {
+    if lengths[0] > 0 {
+        iter::zip(usual, lengths).for_each(|(usual, length)| usual.learn(length));
+    }
+}
+
+/// The most room for frames that a link gets in advance. One long message must not enlarge the
+/// buffers of a thousand other links.
+const FRAMES_ROOM_BYTES_MAX: usize = 8 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use proto::message::Route;
+
+    use super::*;
+    use crate::request::Ticket;
+
+    fn tickets(answers: &Answers) -> Vec<Ticket> {
+        let mut tickets = Vec::new();
+        answers.each(|ticket, _| tickets.push(ticket));
+        tickets
+    }
+
+    #[test]
+    fn frames_for_one_destination_leave_together() {
+        let mut outbox = Outbox::new(0);
+        let peer = NodeName::parse("127.0.0.1:1").expect("a name");
+        let reply = ReplyTo {
+            core: 0,
+            link: 7,
+            request: RequestId(1),
+        };
+        outbox.send(&peer, RequestId(1), &Message::Ping);
+        outbox.reply(reply, &Message::Pong);
+        outbox.send(&peer, RequestId(2), &Message::Ping);
+        let Some(Output::Send { frames, .. }) = outbox.pop() else {
+            panic!("a send is due")
+        };
+        let mut one = Vec::new();
+        codec::encode(&mut one, RequestId(1), &Message::Ping);
+        assert_eq!(frames.len(), 2 * one.len());
+        outbox.send(&peer, RequestId(3), &Message::Ping);
+        assert!(matches!(outbox.pop(), Some(Output::Reply { link: 7, .. })));
+        assert!(matches!(outbox.pop(), Some(Output::Send { .. })));
+        assert!(outbox.pop().is_none());
+    }
+
+    #[test]
+    fn answers_to_links_of_other_cores_are_mailed() {
+        let mut outbox = Outbox::new(0);
+        let reply = ReplyTo {
+            core: 1,
+            link: 7,
+            request: RequestId(1),
+        };
+        outbox.reply(reply, &Message::Pong);
+        let [Mail::Reply { link: 7, .. }] = &mail_to_core_1(&mut outbox)[..] else {
+            panic!("the link is that of core 1")
+        };
+    }
+
+    fn mail_to_core_1(outbox: &mut Outbox) -> Vec<Mail> {
+        match outbox.pop() {
+            Some(Output::Mail { to: 1, parcel }) => parcel.mail,
+            other => panic!("mail to core 1 is due: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn an_answer_leaves_from_the_core_that_was_asked() {
+        let answer = || Answer::Absent(Route::default());
+        let front = |core| Asker::Front {
+            core,
+            ticket: Ticket(5),
+        };
+        let mut outbox = Outbox::new(0);
+        outbox.answer(front(1), answer());
+        let Some(Output::Mail { to: 1, parcel }) = outbox.pop() else {
+            panic!("core 1 was asked")
+        };
+        assert_eq!(tickets(&parcel.answers), [Ticket(5)]);
+        outbox.answer(front(0), answer());
+        let Some(Output::Answers(own)) = outbox.pop() else {
+            panic!("core 0 was asked")
+        };
+        assert_eq!(tickets(&own), [Ticket(5)]);
+    }
+
+    #[test]
+    fn the_mail_of_a_turn_leaves_together_and_in_order() {
+        let mut outbox = Outbox::new(0);
+        outbox.mail(1, Mail::Later(Ticket(1)));
+        outbox.mail(2, Mail::Later(Ticket(2)));
+        outbox.mail(1, Mail::Later(Ticket(3)));
+        let [Mail::Later(Ticket(1)), Mail::Later(Ticket(3))] = mail_to_core_1(&mut outbox)[..]
+        else {
+            panic!("both are for core 1")
+        };
+        outbox.mail(1, Mail::Later(Ticket(4)));
+        assert!(matches!(outbox.pop(), Some(Output::Mail { to: 2, .. })));
+        assert_eq!(mail_to_core_1(&mut outbox).len(), 1);
+        assert!(outbox.pop().is_none());
+    }
+}

@@ -1,0 +1,587 @@
+//! The owner's side of a request: decides whether this node serves a key, gives each write its
+//! version, and holds answers back until enough disks have the write.
+//!
+//! Each core has one owner, which holds the core's shard and looks after its copies on other hosts.
+//! After any call that takes `&mut self`, except the fast reads, which only count, call
+//! [`Owner::poll_message`] and [`Owner::poll_answer`] until they return `None`. At the end of a
+//! turn, also call [`Owner::poll_job`] and [`Owner::poll_timeout`].
+
+mod answers;
+mod clocks;
+mod commit_times;
+mod copies;
+mod outcome;
+#[cfg(test)]
+mod tests;
+mod waits;
+mod writes;
+
+use std::collections::VecDeque;
+use std::iter;
+use std::time::Duration;
+
+use proto::key::Key;
+use proto::message::{Action, Answer, Failed, FailureCode, Request, Stored};
+use proto::peer::{NodeName, Peer};
+use proto::slot::{Slot, SlotSet};
+use proto::time::Now;
+use proto::version::VersionClock;
+
+pub use self::answers::LocalRead;
+use self::answers::{expiry_ms, given_up, refusal, show};
+use self::clocks::PeerClocks;
+use self::commit_times::CommitTimes;
+pub use self::outcome::whole_number;
+use self::waits::{Until, Waiter, Waits, Wanted};
+use self::writes::Drafts;
+use super::counters::Counters;
+use super::mail::SharedView;
+use super::replica::Replica;
+use super::request::{Asker, Terms, Ticket, failure};
+use super::shard::{Phase, Shard, ShardConfig, WriteError};
+use super::store::Probe;
+use super::store::record::{Record, RecordRef};
+use super::sweep::{SWEEP_INTERVAL, Sweep};
+use super::wal::disk::{DiskDone, DiskJob};
+use super::wal::names::Lsn;
+use super::wal::recovery::FoundFile;
+use super::wal::settings::LogConfig;
+
+/// The settings of an owner.
+#[derive(Clone, Copy, Debug)]
+pub struct OwnerConfig {
+    /// The number of the owner's core, from 0.
+    pub core: u8,
+    /// The number of cores of the node.
+    pub cores: u8,
+    /// The highest 64 bits of the node's id.
+    pub id_high: u64,
+    /// The settings of the shard.
+    pub shard: ShardConfig,
+    /// The length of the longest value, in bytes.
+    pub value_max: u32,
+    /// The settings of the shard's log. Without a log, all records are lost when the process ends.
+    pub log: Option<LogConfig>,
+    /// The longest time that a request waits for the disk.
+    pub request_deadline: Duration,
+    /// The most requests that may wait for the disk. Further requests are refused as overloaded.
+    pub waits_max: usize,
+    /// The most bytes of values that these requests may hold. Further requests are refused as
+    /// overloaded.
+    pub waits_bytes_max: usize,
+}
+
+/// The owner's side of all requests on one core's keys.
+pub struct Owner {
+    config: OwnerConfig,
+    shard: Shard,
+    replica: Replica,
+    clock: VersionClock,
+    view: SharedView,
+    /// The slots for which `view` names this node.
+    named: SlotSet,
+    /// When the copies follow the view, and the latest time for that.
+    settles: Option<(Duration, Duration)>,
+    /// Whether this node is the only one in the ring, and so owns every key.
+    is_alone: bool,
+    waits: Waits,
+    /// Requests whose wait has ended without a commit: with the number of hosts that have the
+    /// write, or with the failure to answer.
+    ended: VecDeque<(Waiter, Result<u8, Failed>)>,
+    /// Reads that have waited in slots which another host has claimed meanwhile.
+    displaced: Vec<(Terms, Key)>,
+    drafts: Drafts,
+    /// The last answer that had to wait for other hosts, or that belongs to a change.
+    seen: Option<Answer<Vec<u8>>>,
+    /// The last lsn whose commit the copies know of.
+    committed: Lsn,
+    sweep: Sweep,
+    counters: Counters,
+    commit_times: CommitTimes,
+    peer_clocks: PeerClocks,
+}
+
+/// Whether this node serves a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Serving {
+    /// This node serves it.
+    Here,
+    /// Another node serves it.
+    Elsewhere,
+    /// This node cannot tell, because it is not a member of a ring or still reads its log.
+    NotYet,
+}
+
+/// Where a key is.
+#[derive(Clone, Copy, Debug)]
+pub enum Prepared {
+    /// On this core.
+    Here(Probe),
+    /// On another core of this node, which has the key's slot.
+    Near(Slot),
+    /// On another node, or this one cannot tell.
+    Elsewhere(Slot),
+}
+
+impl Owner {
+    /// An owner with an empty shard. [`Owner::recover`] reads the log.
+    #[must_use]
+    pub fn new(config: OwnerConfig, replica: Replica) -> Self {
+        Self {
+            shard: Shard::new(config.shard),
+            replica,
+            clock: VersionClock::new(config.id_high),
+            view: SharedView::default(),
+            named: SlotSet::default(),
+            settles: None,
+            is_alone: false,
+            waits: Waits::default(),
+            ended: VecDeque::new(),
+            displaced: Vec::new(),
+            drafts: Drafts::default(),
+            seen: None,
+            committed: Lsn(0),
+            sweep: Sweep::default(),
+            counters: Counters::default(),
+            commit_times: CommitTimes::default(),
+            peer_clocks: PeerClocks::default(),
+            config,
+        }
+    }
+
+    /// Begins to read the log, if the configuration asks for one. `files` are the files in the
+    /// folder of this core's shard.
+    pub fn recover(&mut self, files: &[FoundFile]) {
+        if let Some(log) = self.config.log {
+            self.shard = Shard::with_log(self.config.shard, log, files);
+        }
+    }
+
+    /// Whether the log is open, or the configuration asks for none.
+    #[must_use]
+    pub fn is_recovered(&self) -> bool {
+        match self.shard.phase() {
+            Phase::Memory => self.config.log.is_none(),
+            Phase::Open(_) => true,
+            Phase::Recovering(_) | Phase::Failed(_) => false,
+        }
+    }
+
+    /// Applies new settings. Requests that wait keep their deadlines.
+    pub fn renew(&mut self, memory_max: u64, request_deadline: Duration) {
+        self.config.shard.memory_max = memory_max;
+        self.config.request_deadline = request_deadline;
+        self.shard.set_memory_max(memory_max);
+    }
+
+    /// Whether this node serves the key of a request.
+    pub fn serving<V>(&self, request: &mut Request<V>) -> Serving {
+        if self.is_alone {
+            return Serving::Here;
+        }
+        if !self.view.is_serving() || !self.shard.is_serving() {
+            return Serving::NotYet;
+        }
+        if self.is_named(request.slot()) {
+            Serving::Here
+        } else {
+            Serving::Elsewhere
+        }
+    }
+
+    /// The core of this node that has the key of a request.
+    pub(super) fn core_of<V>(&self, request: &mut Request<V>) -> u8 {
+        match self.config.cores {
+            0 | 1 => 0,
+            cores => request.slot().core(cores),
+        }
+    }
+
+    /// Whether the ring names this node for a slot.
+    fn is_named(&self, slot: Slot) -> bool {
+        self.is_alone || self.named.contains(slot)
+    }
+
+    /// Whether this core, which has the slot of a request, serves it now. Another host may still
+    /// serve it, or may have begun to.
+    pub(super) fn is_serving<V>(&self, request: &mut Request<V>) -> bool {
+        self.serves(|| request.slot())
+    }
+
+    /// The same for a slot, which a node that is alone does not compute.
+    pub(super) fn serves(&self, slot: impl FnOnce() -> Slot) -> bool {
+        self.is_alone || self.replica.is_serving(slot())
+    }
+
+    /// Whether the ring names this host for a slot. Until it has claimed the slot, it passes
+    /// requests on.
+    pub(super) fn is_heir(&self, host: &NodeName, slot: Slot) -> bool {
+        let named = self.view.closest_following(&slot.position(), |_| true);
+        named.is_some_and(|named| named.name() == host)
+    }
+
+    /// The host that probably still serves a slot, if the ring names this one for the slot and this
+    /// one has not begun to claim it: the next host on the ring.
+    pub(super) fn former_host(&self, slot: Slot) -> Option<NodeName> {
+        let own = self.view.owner_of(&slot.position())?;
+        let mut hosts = own.successors.iter().map(Peer::name);
+        let next = hosts.find(|host| *host != own.me.name())?;
+        self.replica.may_serve(slot, next).then(|| next.clone())
+    }
+
+    /// Whether this core serves the key of a request now, or another core of this node has the key.
+    pub(super) fn can_serve<V>(&self, request: &mut Request<V>) -> bool {
+        self.serving(request) == Serving::Here
+            && (self.core_of(request) != self.config.core || self.is_serving(request))
+    }
+
+    /// The first pass over the keys that a turn reads or writes: finds out where each key is, and
+    /// prefetches the memory where the search for it begins, so that the cache misses of the turn
+    /// overlap. [`Owner::warm`] is the second pass.
+    #[inline(always)]
+    #[must_use]
+    pub fn prepare(&self, key: &Key) -> Prepared {
+        if !self.is_alone || self.config.cores > 1 {
+            let slot = key.slot();
+            if !self.is_named(slot) {
+                return Prepared::Elsewhere(slot);
+            }
+            if slot.core(self.config.cores) != self.config.core {
+                return Prepared::Near(slot);
+            }
+            if !self.serves(|| slot) {
+                return Prepared::Elsewhere(slot);
+            }
+        }
+        Prepared::Here(self.shard.prepare(key))
+    }
+
+    /// The second pass: prefetches the record itself.
+    #[inline]
+    pub fn warm(&self, prepared: &mut Prepared) {
+        if let Prepared::Here(probe) = prepared {
+            self.shard.warm(probe);
+        }
+    }
+
+    /// The fast path of a read. It succeeds if this core has the key's slot and no write of the key
+    /// waits for the disk. `prepared` is the result of [`Owner::prepare`] in the same turn.
+    #[inline(always)]
+    pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
+        match prepared {
+            Prepared::Here(probe) => self.read_here(probe, key, true, now),
+            Prepared::Near(slot) => LocalRead::Near(slot),
+            Prepared::Elsewhere(slot) => LocalRead::Elsewhere(slot),
+        }
+    }
+
+    /// Reads a key that this core serves, unless the read has to wait for a write. It counts the
+    /// latency only for a client of this node, as [`Counters::count_answer`] does.
+    #[inline(always)]
+    pub(super) fn read_here(
+        &mut self,
+        probe: Probe,
+        key: &Key,
+        is_client: bool,
+        now: Now,
+    ) -> LocalRead<'_> {
+        if self.shard.last_write(probe, key).is_some() || self.unconfirmed(key).is_some() {
+            return LocalRead::Pending;
+        }
+        if is_client {
+            self.counters.latencies.reads.record_at_once();
+        }
+        let found = self.find(probe, key, now);
+        found.map_or(LocalRead::Absent, LocalRead::Value)
+    }
+
+    /// Carries out a request on a key of this core. Returns `None` if the answer has to wait for
+    /// the disk: [`Owner::poll_answer`] returns it later. `probe` is that of the key, if known.
+    #[inline(always)]
+    pub fn handle_request(
+        &mut self,
+        terms: &Terms,
+        request: &Request<&[u8]>,
+        probe: Option<Probe>,
+        now: Now,
+    ) -> Option<Answer<&[u8]>> {
+        let held_bytes = request.value_bytes();
+        // A write cannot be refused any more once it is appended: first make sure that its answer
+        // may wait.
+        let may_wait = request.is_write() && (self.shard.has_log() || !self.is_alone);
+        let written = if may_wait && !self.has_room(held_bytes) {
+            Err(failure(FailureCode::Overloaded))
+        } else if let Some(repeated) = self.repeated(request, now) {
+            Ok(repeated)
+        } else {
+            match request.action {
+                Action::Get => return self.read(*terms, &request.key, now),
+                Action::Put {
+                    ttl_s,
+                    write,
+                    value,
+                } => {
+                    let expiry_ms = expiry_ms(ttl_s, now.wall_ms);
+                    let version = self.next_version(write, now);
+                    let record = Record::new(request.key, version, expiry_ms, value);
+                    let written = self.write(&record, request.slot, probe, now);
+                    return self.conclude(terms, written, held_bytes, now);
+                }
+                Action::Delete { write } => self.delete(request, write, now),
+                Action::Change(change) => return self.change(*terms, request, &change, now),
+            }
+        };
+        self.conclude(terms, written, held_bytes, now)
+    }
+
+    /// The fast path of [`Owner::poll_answer`], for committed writes of this core's own servers
+    /// that have consecutive tickets. Returns the first ticket, and the answers.
+    #[inline(always)]
+    pub(super) fn poll_stored(
+        &mut self,
+        now: Now,
+    ) -> Option<(Ticket, impl Iterator<Item = Stored>)> {
+        let own = self.config.core;
+        let ticket = move |terms: &Terms| match terms.asker {
+            Asker::Front { core, ticket } if core == own => Some(ticket),
+            _ => None,
+        };
+        let is_next = self.ended.is_empty();
+        let is_meant = move |terms: &Terms| is_next && ticket(terms).is_some();
+        let (terms, first, others) = self.waits.pop_stored(self.shard.committed(), is_meant)?;
+        let count = 1 + others.len();
+        self.counters.count_stored(&terms, count as u64, now);
+        let mut versions = iter::once(first).chain(others);
+        let stored = move |_| {
+            let version = versions.next().expect("each write has a version");
+            answers::stored(version, 1, &terms)
+        };
+        // `extend` trusts the length of a range, and then builds each answer in its place.
+        Some((ticket(&terms)?, (0..count).map(stored)))
+    }
+
+    /// The next answer that had to wait for the disk, and where it goes.
+    pub fn poll_answer(&mut self, now: Now) -> Option<(Asker, Answer<&[u8]>)> {
+        loop {
+            let (waiter, result) = match self.ended.pop_front() {
+                Some(ended) => ended,
+                None => (self.waits.pop_committed(self.shard.committed())?, Ok(1)),
+            };
+            let terms = waiter.terms;
+            let is_write = waiter.wanted.is_write();
+            let answer = match (result, waiter.wanted) {
+                (Err(failed), _) => terms.settle(Answer::Failed(failed)),
+                (Ok(hosts), Wanted::Written(written)) => written.answer(hosts, &terms),
+                (Ok(_), Wanted::Read(key)) => {
+                    if let Some(until) = self.unconfirmed(&key) {
+                        self.show_later(until, terms, &key, now);
+                        continue;
+                    }
+                    let probe = self.shard.prepare(&key);
+                    return Some((terms.asker, self.answer_read(terms, probe, &key, now)));
+                }
+                (Ok(hosts), Wanted::Changed(mut answer)) => {
+                    if let Answer::Changed(changed) = &mut *answer {
+                        changed.hosts = hosts;
+                    }
+                    self.counters.count_answer(&terms, true, false, now);
+                    let answer = self.seen.insert(*answer).borrowed();
+                    return Some((terms.asker, terms.settle(answer)));
+                }
+                (Ok(_), Wanted::Seen(_, answer)) => {
+                    self.counters.count_get(matches!(*answer, Answer::Value(_)));
+                    self.counters.count_answer(&terms, false, false, now);
+                    return Some((terms.asker, self.seen.insert(*answer).borrowed()));
+                }
+            };
+            self.counters
+                .count_answer(&terms, is_write, answer.is_failed(), now);
+            return Some((terms.asker, answer));
+        }
+    }
+
+    /// The next job for the disk. Call this at the end of a turn until it returns `None`. All
+    /// records that were appended since the last batch form the next one.
+    pub fn poll_job(&mut self, now: Now) -> Option<DiskJob> {
+        let job = self.shard.poll_job(now);
+        self.take_dropped(now);
+        if let Some(job) = &job {
+            self.commit_times.start(job, now.mono);
+        }
+        job
+    }
+
+    /// Handles the end of a job.
+    pub fn handle_disk(&mut self, done: DiskDone, now: Now) {
+        if let Some(since) = self.commit_times.end(done.id) {
+            let latency = now.mono.saturating_sub(since);
+            self.counters.latencies.commits.record(latency);
+        }
+        self.shard.handle_disk(done, now);
+        self.take_dropped(now);
+    }
+
+    /// A restart would not find the log, for the given reason. The shard refuses all writes from
+    /// now on.
+    pub fn handle_lost_log(&mut self, reason: &str, now: Now) {
+        self.shard.handle_lost_log(reason, now);
+        self.take_dropped(now);
+    }
+
+    /// Call this at the time given by [`Owner::poll_timeout`].
+    pub fn handle_timeout(&mut self, now: Now) {
+        self.shard.handle_timeout(now);
+        self.take_dropped(now);
+        if self.settles.is_some_and(|(at, _)| at <= now.mono) {
+            self.follow_view(now);
+        }
+        self.replica.handle_timeout(&mut self.shard, now);
+        self.look_around();
+        if self.sweep.begin(now.mono) {
+            self.end_overdue(now);
+            self.drafts.sweep(self.shard.committed(), now.mono);
+            if !self.drafts.is_empty() {
+                self.sweep.expect(now.mono);
+            }
+            self.waits
+                .next_due()
+                .into_iter()
+                .for_each(|due| self.sweep.expect(due));
+        }
+    }
+
+    /// When [`Owner::handle_timeout`] is due, in monotonic time.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Duration> {
+        let copies = self.replica.poll_timeout();
+        let settles = self.settles.map(|(at, _)| at);
+        let due = [
+            self.shard.poll_timeout(),
+            self.sweep.next(),
+            copies,
+            settles,
+        ];
+        due.into_iter().flatten().min()
+    }
+
+    /// Makes all writes durable at once from now on, because the node stops.
+    pub fn close_log(&mut self) {
+        self.shard.close_log();
+    }
+
+    /// The shard: its records, memory, log and counters.
+    #[must_use]
+    pub const fn shard(&self) -> &Shard {
+        &self.shard
+    }
+
+    /// Whether another request that holds `bytes` of a value may wait for the disk.
+    #[must_use]
+    pub fn has_room(&self, bytes: usize) -> bool {
+        self.waits.len() < self.config.waits_max
+            && self.waits.held_bytes() + bytes <= self.config.waits_bytes_max
+    }
+
+    /// The number of requests that wait for the disk: those of this node's clients, and all.
+    #[must_use]
+    pub fn waits_len(&self) -> (usize, usize) {
+        (self.waits.clients_len(), self.waits.len())
+    }
+
+    /// The owner's own counts.
+    pub(super) const fn counters(&self) -> &Counters {
+        &self.counters
+    }
+}
+
+impl Owner {
+    fn read(&mut self, terms: Terms, key: &Key, now: Now) -> Option<Answer<&[u8]>> {
+        if !self.shard.is_serving() {
+            return Some(Answer::Failed(refusal(&WriteError::NotOpen)));
+        }
+        let probe = self.shard.prepare(key);
+        if let Some(last) = self.shard.last_write(probe, key) {
+            if !self.has_room(0) {
+                self.counters.failed_requests += 1;
+                return Some(Answer::Failed(failure(FailureCode::Overloaded)));
+            }
+            self.counters.waited_reads += 1;
+            self.wait(self.until(key, last.lsn), terms, Wanted::Read(*key), 0);
+            return None;
+        }
+        if let Some(until) = self.unconfirmed(key) {
+            self.show_later(until, terms, key, now);
+            return None;
+        }
+        Some(self.answer_read(terms, probe, key, now))
+    }
+
+    /// Answers a read whose key is not pending.
+    fn answer_read(&mut self, terms: Terms, probe: Probe, key: &Key, now: Now) -> Answer<&[u8]> {
+        self.counters.count_answer(&terms, false, false, now);
+        show(self.find(probe, key, now))
+    }
+
+    /// Reads a key that is not pending, and counts the read.
+    #[inline(always)]
+    fn find(&mut self, probe: Probe, key: &Key, now: Now) -> Option<RecordRef<'_>> {
+        let found = self.shard.read(probe, key, now);
+        self.counters.count_get(found.is_some());
+        found
+    }
+
+    #[inline(never)]
+    fn wait(&mut self, until: Until, terms: Terms, wanted: Wanted, held_bytes: usize) {
+        // Expire slightly before the client's own deadline, so that it gets the reason and not a
+        // bare timeout.
+        let margin = (SWEEP_INTERVAL * 2).min(self.config.request_deadline / 8);
+        let deadline = terms.deadline.saturating_sub(margin);
+        self.sweep.expect(deadline);
+        self.waits.push(Waiter {
+            until,
+            terms,
+            wanted,
+            deadline,
+            held_bytes,
+        });
+    }
+
+    /// Ends the waits for records that the log has dropped.
+    fn take_dropped(&mut self, now: Now) {
+        while let Some(dropped) = self.shard.poll_dropped() {
+            let shard = &mut self.shard;
+            self.replica.handle_dropped(dropped.from, shard, now);
+            for waiter in self.waits.take_dropped(dropped.from) {
+                let was_sent = matches!(waiter.until, Until::Confirmed(_));
+                let result = match waiter.wanted {
+                    Wanted::Written(_) | Wanted::Changed(_) => Err(given_up(&dropped, was_sent)),
+                    // A read gets the old value, because the new one was dropped.
+                    Wanted::Read(_) | Wanted::Seen(..) => Ok(1),
+                };
+                self.ended.push_back((waiter, result));
+            }
+        }
+    }
+
+    /// Ends the waits that have reached their deadlines.
+    fn end_overdue(&mut self, now: Now) {
+        for waiter in self.waits.take_overdue(now.mono) {
+            let silent = match waiter.until {
+                Until::Committed(_) => "the disk does",
+                Until::Confirmed(_) => "the disk or the hosts with copies do",
+            };
+            self.counters.disk_timeouts += u64::from(matches!(waiter.until, Until::Committed(_)));
+            let (code, effect) = match waiter.wanted {
+                Wanted::Written(_) | Wanted::Changed(_) => {
+                    (FailureCode::Unknown, ": the write may still be applied")
+                }
+                Wanted::Read(_) | Wanted::Seen(..) => (
+                    FailureCode::Overloaded,
+                    ", and a write of this key waits for that: try again",
+                ),
+            };
+            let reason = format!("{silent} not answer{effect}");
+            self.ended.push_back((waiter, Err(Failed { code, reason })));
+        }
+    }
+}

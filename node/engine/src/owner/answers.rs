@@ -1,0 +1,130 @@
+//! The answers of an owner, and the reasons for its refusals.
+
+use proto::message::{Answer, Failed, FailureCode, Route, Stored, Value};
+use proto::slot::Slot;
+use proto::version::Version;
+
+use super::waits::Written;
+use crate::request::Terms;
+use crate::shard::WriteError;
+use crate::store::PutError;
+use crate::store::record::{RecordRef, TIME_MS_MAX};
+use crate::wal::log::{AppendError, Dropped};
+
+/// The result of a read that was tried on this core only.
+#[derive(Debug)]
+pub enum LocalRead<'a> {
+    /// The value.
+    Value(RecordRef<'a>),
+    /// This core has the key's slot and no value.
+    Absent,
+    /// This core has the key's slot, and a write of the key waits for the disk.
+    Pending,
+    /// Another core of this node has the key's slot.
+    Near(Slot),
+    /// Another node has the key's slot, or this one cannot tell.
+    Elsewhere(Slot),
+}
+
+impl Written {
+    /// The answer to the write, which so many hosts have.
+    #[inline(always)]
+    pub(super) fn answer<V>(self, hosts: u8, terms: &Terms) -> Answer<V> {
+        match self {
+            Self::Stored(version) => Answer::Stored(stored(version, hosts, terms)),
+            Self::Absent => Answer::Absent(terms.route()),
+        }
+    }
+}
+
+impl<'a> LocalRead<'a> {
+    /// The answer to the read, if it is known.
+    #[inline(always)]
+    pub(crate) fn answer(self) -> Option<Answer<&'a [u8]>> {
+        match self {
+            Self::Value(found) => Some(show(Some(found))),
+            Self::Absent => Some(show(None)),
+            Self::Pending | Self::Near(_) | Self::Elsewhere(_) => None,
+        }
+    }
+}
+
+/// The answer to a write that so many hosts have stored.
+#[inline(always)]
+pub(super) fn stored(version: Version, hosts: u8, terms: &Terms) -> Stored {
+    Stored {
+        version,
+        hosts,
+        route: terms.route(),
+    }
+}
+
+/// The answer to a read.
+#[inline(always)]
+pub(super) fn show(found: Option<RecordRef<'_>>) -> Answer<&[u8]> {
+    let route = Route::default();
+    found.map_or(Answer::Absent(route), |record| {
+        Answer::Value(Value {
+            version: record.version,
+            expiry_ms: record.expiry_ms,
+            route,
+            value: record.value,
+        })
+    })
+}
+
+/// The expiry of a record that is written at `wall_ms` with a lifetime of `ttl_s` seconds. A
+/// lifetime or an expiry of 0 means that the record does not expire.
+pub(super) fn expiry_ms(ttl_s: u32, wall_ms: u64) -> u64 {
+    match u64::from(ttl_s) {
+        0 => 0,
+        seconds => wall_ms.saturating_add(seconds * 1000).min(TIME_MS_MAX),
+    }
+}
+
+/// The failure of a write that the log has dropped. If it was sent to other hosts, these may keep
+/// it.
+pub(super) fn given_up(dropped: &Dropped, was_sent: bool) -> Failed {
+    let refusal = &dropped.refusal;
+    if dropped.may_be_written || was_sent {
+        return Failed {
+            code: FailureCode::Unknown,
+            reason: format!("{refusal}; this write may have been applied"),
+        };
+    }
+    Failed {
+        code: refusal_code(refusal),
+        reason: refusal.to_string(),
+    }
+}
+
+#[cold]
+pub(super) fn refusal(error: &WriteError) -> Failed {
+    let code = match error {
+        WriteError::Store(PutError::Full { .. }) => FailureCode::MemoryFull,
+        WriteError::Store(PutError::TooLong { .. }) => FailureCode::Invalid,
+        WriteError::Log(error) => refusal_code(error),
+        WriteError::NotOpen => FailureCode::NotMember,
+    };
+    Failed {
+        code,
+        reason: error.to_string(),
+    }
+}
+
+const fn refusal_code(error: &AppendError) -> FailureCode {
+    match error {
+        AppendError::Full { .. } | AppendError::TooLong { .. } => FailureCode::StorageFull,
+        AppendError::Poisoned { .. } => FailureCode::StorageFailed,
+        AppendError::Busy => FailureCode::Overloaded,
+    }
+}
+
+/// The failure of a write that too few hosts have confirmed, for example because another host has
+/// claimed the slot.
+pub(super) fn unconfirmed() -> Failed {
+    Failed {
+        code: FailureCode::Unknown,
+        reason: "too few hosts have confirmed the write: it may have been applied".to_owned(),
+    }
+}

@@ -1,0 +1,354 @@
+//! The copies of this core's records on other hosts. The owner passes messages to [`Replica`], and
+//! lets requests wait until enough hosts have a write.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::copy_rules::Zone;
+use proto::key::Key;
+use proto::message::copies::{Ask, Reply};
+use proto::message::{ReplyTo, Request, RequestId};
+use proto::peer::NodeName;
+use proto::slot::Slot;
+use proto::time::Now;
+use proto::version::{Version, WriteId};
+
+use super::answers::{self, show};
+use super::waits::{Until, Waiter, Wanted, Written};
+use super::{Owner, Shard};
+use crate::mail::SharedView;
+use crate::replica::{Copies, CopiesReport, Replica, ReplicaOutput};
+use crate::request::Terms;
+use crate::shard::WriteError;
+use crate::store::record::Record;
+use crate::wal::names::Lsn;
+
+impl Owner {
+    /// Takes over a new routing view. If no slot waits for this host, the copies follow after a
+    /// pause: while a ring forms, the neighbours of a host change again and again. A host that has
+    /// nowhere to keep its copies does not wait.
+    pub fn handle_view(&mut self, view: &SharedView, now: Now) {
+        let followed = self.replica.places().view();
+        let is_urgent = !view.owns_no_more(followed) || self.replica.lacks_hosts();
+        let is_followed = view.own == followed.own;
+        let is_joining = !followed.is_serving();
+        let is_new = view.own != self.view.own;
+        self.view = Arc::clone(view);
+        if is_new {
+            self.named = view.own_slots();
+        }
+        if is_urgent || is_followed {
+            return self.follow_view(now);
+        }
+        if is_new || self.settles.is_none() {
+            let pending = self.settles.map(|(_, latest)| latest);
+            let latest = pending.unwrap_or(now.mono + VIEW_PAUSE_MAX);
+            let pause = if is_joining { JOIN_PAUSE } else { VIEW_PAUSE };
+            self.settles = Some((latest.min(now.mono + pause), latest));
+        }
+        self.look_around();
+    }
+
+    /// Handles a request of another host about the copies of a slot.
+    pub fn handle_ask(&mut self, from: &NodeName, to: ReplyTo, ask: Ask, now: Now) {
+        if let Some(at_ms) = ask.at_ms() {
+            self.peer_clocks.note(from, at_ms, now);
+        }
+        let (slot, shard) = (slot_of(to.request), &mut self.shard);
+        self.replica.prefetch(slot);
+        if let Ask::Store { records, .. } = &ask
+            && let [copied] = &records[..]
+        {
+            // The cache misses of the slot and of the key overlap.
+            let _ = shard.prepare(&copied.entry.key);
+        }
+        self.replica.handle_ask(from, to, slot, ask, shard, now);
+        self.look_around();
+    }
+
+    /// Handles the answer of another host.
+    pub fn handle_reply(&mut self, from: &NodeName, request: RequestId, reply: Reply, now: Now) {
+        let (slot, round) = (slot_of(request), request.sequence());
+        if let Reply::Fetched { records } = &reply
+            && !self.replica.is_serving(slot)
+        {
+            self.counters.claimed_records += records.len() as u64;
+        }
+        let shard = &mut self.shard;
+        self.replica
+            .handle_reply(from, slot, round, reply, shard, now);
+        self.look_around();
+    }
+
+    /// A host cannot be reached.
+    pub fn handle_unreachable(&mut self, host: &NodeName, now: Now) {
+        self.replica.handle_unreachable(host, &mut self.shard, now);
+        self.look_around();
+    }
+
+    /// Notes the zone of a host.
+    pub fn handle_zone(&mut self, host: &NodeName, zone: Zone, now: Now) {
+        self.replica.handle_zone(host, zone, &mut self.shard, now);
+        self.look_around();
+    }
+
+    /// This core did not run for some time: see [`Replica::handle_pause`].
+    pub fn handle_pause(&mut self, now: Now) {
+        self.replica.handle_pause(&mut self.shard, now);
+        self.look_around();
+    }
+
+    /// A host is about to leave the ring.
+    pub fn handle_leaving(&mut self, host: &NodeName, now: Now) {
+        self.replica.handle_leaving(host, &mut self.shard, now);
+    }
+
+    /// Stops to serve, because this node is about to leave the ring: for good, or until it starts
+    /// again.
+    pub fn retire(&mut self, is_for_good: bool, now: Now) {
+        self.replica.retire(is_for_good, &self.shard, now);
+        self.look_around();
+    }
+
+    /// A host knows that this node leaves.
+    pub fn handle_told(&mut self, host: &NodeName) {
+        self.replica.handle_told(host);
+    }
+
+    /// Compares the copies of all records now.
+    pub fn compare_copies(&mut self, now: Now) {
+        self.replica.compare_all(now);
+    }
+
+    /// The state of the copies, for reports.
+    #[must_use]
+    pub fn copies_report(&self) -> CopiesReport {
+        let mut report = self.replica.report(&self.shard);
+        if self.settles.is_some() {
+            // The ring has changed, and other hosts may have to get copies.
+            report.lacking = report.served;
+            report.unserved = self.replica.count_unserved(&self.view);
+        }
+        report
+    }
+
+    /// The greatest difference between the clocks of this host and another one, in milliseconds.
+    #[must_use]
+    pub fn clock_skew_ms(&self, now: Now) -> u64 {
+        self.peer_clocks.skew_ms(now.mono)
+    }
+
+    /// The state of the copies on other hosts.
+    #[must_use]
+    pub const fn replica(&self) -> &Replica {
+        &self.replica
+    }
+
+    /// The key of the next read that has waited here, and that another host has to answer now.
+    pub fn poll_displaced(&mut self) -> Option<(Terms, Key)> {
+        self.displaced.pop()
+    }
+
+    /// The next message to another host about copies.
+    pub fn poll_message(&mut self, now: Now) -> Option<ReplicaOutput> {
+        if self.committed != self.shard.committed() {
+            self.committed = self.shard.committed();
+            self.replica.handle_committed(&mut self.shard, now);
+            self.look_around();
+        }
+        loop {
+            match self.replica.poll_output()? {
+                ReplicaOutput::Stored { lsn, hosts } => {
+                    let hosts = u8::try_from(hosts).unwrap_or(u8::MAX);
+                    while let Some(waiter) = self.waits.pop_confirmed(lsn) {
+                        self.ended.push_back((waiter, Ok(hosts)));
+                    }
+                }
+                ReplicaOutput::Unknown { lsn } => {
+                    while let Some(waiter) = self.waits.pop_confirmed(lsn) {
+                        self.displace(waiter);
+                    }
+                }
+                ReplicaOutput::Drop { slot } => self.shard.drop_slot(slot),
+                message => {
+                    self.counters.count_copies(&message);
+                    return Some(message);
+                }
+            }
+        }
+    }
+}
+
+impl Owner {
+    /// Lets the copies follow the present view.
+    pub(super) fn follow_view(&mut self, now: Now) {
+        self.settles = None;
+        let shard = &mut self.shard;
+        self.replica.handle_view(&self.view, shard, now);
+        self.look_around();
+    }
+
+    /// Notes whether this node is the only one in the ring and serves every slot.
+    pub(super) fn look_around(&mut self) {
+        let view = &self.view;
+        self.is_alone = view.hops.is_empty() && view.is_serving() && self.replica.is_whole();
+    }
+
+    /// Ends a wait because too few hosts have confirmed a write, or another host has claimed the
+    /// slot.
+    fn displace(&mut self, waiter: Waiter) {
+        match waiter.wanted {
+            Wanted::Read(key) | Wanted::Seen(key, _) => {
+                self.displaced.push((waiter.terms, key));
+            }
+            // The gateway of another node repeats the write by itself. A client of this node hears
+            // that the outcome is unknown: its next write of the key may be on the way already.
+            Wanted::Written(_) | Wanted::Changed(_) => {
+                self.ended.push_back((waiter, Err(answers::unconfirmed())));
+            }
+        }
+    }
+
+    /// Sends a record that was just applied to the hosts that should have a copy, if there are any.
+    /// Returns the event that the answer has to wait for.
+    pub(super) fn copy(
+        &mut self,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        now: Now,
+    ) -> Option<Until> {
+        let slot = slot.unwrap_or_else(|| record.key.slot());
+        if !self.replica.is_serving(slot) || self.replica.is_single(slot) {
+            return None;
+        }
+        self.replica.prefetch(slot);
+        // The shard has computed how long the record is needed.
+        let age_ms = self.config.shard.tombstone_age_ms;
+        let record = match self.shard.newest(&record.key, now) {
+            Some(newest) => Record {
+                end_ms: newest.end_ms,
+                ..*record
+            },
+            None => record.replacing(0, age_ms),
+        };
+        let lsn = self.shard.appended();
+        self.replica.write(slot, &record, lsn, &self.shard, now);
+        Some(Until::Confirmed(lsn))
+    }
+
+    /// The result of a write that is in progress already, if this is the same one again. A gateway
+    /// repeats a write when an owner does not answer. One that is no longer in progress is applied
+    /// again, because perhaps only this host has it.
+    #[inline(always)]
+    pub(super) fn repeated(
+        &mut self,
+        request: &Request<&[u8]>,
+        now: Now,
+    ) -> Option<(Written, Option<Until>)> {
+        let write = request.write_id().filter(|_| request.is_repeatable())?;
+        let version = self.version_of(&request.key, write, now)?;
+        self.counters.repeated_writes += 1;
+        let probe = self.shard.prepare(&request.key);
+        let last = self.shard.last_write(probe, &request.key);
+        let until = match last {
+            Some(last) => self.until(&request.key, last.lsn),
+            None => self.unconfirmed(&request.key)?,
+        };
+        // This host got the record as a copy, before it served the slot. The write is applied
+        // again, so that the other hosts get it.
+        let is_copy = matches!(until, Until::Committed(_));
+        let slot = || request.slot.unwrap_or_else(|| request.key.slot());
+        if is_copy && !self.replica.is_single(slot()) {
+            return None;
+        }
+        Some((Written::Stored(version), Some(until)))
+    }
+
+    /// The version of the newest record of a key, if the record comes from this write.
+    pub(super) fn version_of(&self, key: &Key, write: WriteId, now: Now) -> Option<Version> {
+        if self.is_alone || write.0 == 0 {
+            return None;
+        }
+        let version = self.shard.newest(key, now)?.version;
+        write.has_version(&version).then_some(version)
+    }
+
+    /// The event that a request has to wait for after this write of a key, which is not committed.
+    pub(super) fn until(&self, key: &Key, lsn: Lsn) -> Until {
+        match self.last_unconfirmed(key, lsn) {
+            Some(last) if last == lsn => Until::Confirmed(lsn),
+            _ => Until::Committed(lsn),
+        }
+    }
+
+    /// The event that makes the value of a key visible, if this host has committed the value and
+    /// too few others have confirmed it.
+    #[inline]
+    pub(super) fn unconfirmed(&self, key: &Key) -> Option<Until> {
+        let last = self.last_unconfirmed(key, self.shard.committed());
+        last.map(Until::Confirmed)
+    }
+
+    #[inline]
+    fn last_unconfirmed(&self, key: &Key, upto: Lsn) -> Option<Lsn> {
+        if self.replica.is_quiet() {
+            return None;
+        }
+        self.replica.unconfirmed(key.slot(), key, upto)
+    }
+
+    /// Answers a read with the present value when enough hosts have it. A later value would have to
+    /// wait longer, and a key that is always being written could never be read.
+    pub(super) fn show_later(&mut self, until: Until, terms: Terms, key: &Key, now: Now) {
+        let found = self.shard.read(self.shard.prepare(key), key, now);
+        let answer = Box::new(show(found).into_owned());
+        self.counters.waited_reads += 1;
+        self.wait(until, terms, Wanted::Seen(*key, answer), 0);
+    }
+}
+
+/// The copies follow a view that has not changed for so long.
+const VIEW_PAUSE: Duration = Duration::from_millis(400);
+/// The same for a host that has just joined: the slots that the ring names it for wait.
+const JOIN_PAUSE: Duration = Duration::from_millis(150);
+/// The longest time that they wait for that.
+const VIEW_PAUSE_MAX: Duration = Duration::from_secs(3);
+
+/// The slot that a request id names.
+fn slot_of(request: RequestId) -> Slot {
+    Slot::new(request.instance())
+}
+
+impl Copies for Shard {
+    fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError> {
+        self.apply_copy(record, slot, now).map(|_| ())
+    }
+
+    fn walk(&self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
+        self.store().walk(slot, 0, visit);
+    }
+
+    fn has_records(&self, slot: Slot) -> bool {
+        self.store().has_records(slot)
+    }
+
+    fn is_storing(&self, slot: Slot) -> bool {
+        self.is_storing(slot)
+    }
+
+    fn appended(&self) -> Lsn {
+        self.appended()
+    }
+
+    fn committed(&self) -> Lsn {
+        self.committed()
+    }
+
+    fn stamp(&self) -> u64 {
+        self.stamp()
+    }
+
+    fn observe(&mut self, stamp: u64) {
+        self.observe(stamp);
+    }
+}

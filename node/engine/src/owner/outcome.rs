@@ -1,0 +1,312 @@
+//! Computes the effect of a change on the record that its key has.
+
+use std::borrow::Cow;
+
+use proto::message::{Change, Condition, Edit, Expiry, Failed, FailureCode, Returned};
+use rust_decimal::Decimal;
+
+use crate::store::record::{RecordRef, TIME_MS_MAX, is_expired};
+
+/// The result of a change.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Outcome<'a> {
+    /// Whether the condition held and there was something to change.
+    pub(super) is_applied: bool,
+    pub(super) effect: Effect<'a>,
+    /// The old value, if the answer has to contain it.
+    pub(super) old: Option<Vec<u8>>,
+}
+
+/// The effect on the record.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Effect<'a> {
+    /// The record stays as it is.
+    Nothing,
+    /// The key gets this value and this expiry.
+    Put(Cow<'a, [u8]>, u64),
+    /// The value is deleted.
+    Delete,
+}
+
+/// The outcome of `change` at `wall_ms` for a key that has the value `found`. The error says why
+/// the change does not fit the value.
+pub(super) fn outcome<'a>(
+    change: &Change<&'a [u8]>,
+    found: Option<RecordRef<'_>>,
+    value_max: usize,
+    wall_ms: u64,
+) -> Result<Outcome<'a>, Failed> {
+    let old = found.filter(|_| change.returned == Returned::Old);
+    let old = old.map(|found| found.value.to_vec());
+    let expiry_ms = match change.expiry {
+        Expiry::Keep => found.map_or(0, |found| found.expiry_ms),
+        Expiry::Never => 0,
+        Expiry::After(ms) => wall_ms.saturating_add(ms).clamp(1, TIME_MS_MAX),
+        Expiry::At(ms) => ms.clamp(1, TIME_MS_MAX),
+    };
+    let needs_value = matches!(change.edit, Edit::Keep | Edit::Delete);
+    if !holds(change, found, expiry_ms) || needs_value && found.is_none() {
+        return Ok(Outcome {
+            is_applied: false,
+            effect: Effect::Nothing,
+            old,
+        });
+    }
+    let present = found.map_or(&[][..], |found| found.value);
+    let value = match change.edit {
+        Edit::Delete => None,
+        Edit::Keep => Some(Cow::Owned(present.to_vec())),
+        Edit::Put => Some(Cow::Borrowed(change.operand)),
+        Edit::Append => Some(Cow::Owned([present, change.operand].concat())),
+        Edit::Add => Some(Cow::Owned(sum(found, change.operand)?)),
+        Edit::AddFraction => Some(Cow::Owned(fraction_sum(found, change.operand)?)),
+    };
+    let effect = match value {
+        Some(value) if value.len() > value_max => {
+            let bytes = value.len();
+            return Err(invalid(format!(
+                "a value has at most {value_max} bytes, this one would have {bytes}"
+            )));
+        }
+        Some(value) if !is_expired(expiry_ms, wall_ms) => Effect::Put(value, expiry_ms),
+        _ if found.is_some() => Effect::Delete,
+        _ => Effect::Nothing,
+    };
+    Ok(Outcome {
+        is_applied: true,
+        effect,
+        old,
+    })
+}
+
+/// Whether the condition of a change holds. A value that does not expire counts as one that expires
+/// later than all others.
+fn holds(change: &Change<&[u8]>, found: Option<RecordRef<'_>>, expiry_ms: u64) -> bool {
+    let Some(found) = found else {
+        return matches!(change.condition, Condition::Always | Condition::IsAbsent);
+    };
+    let end = |expiry_ms| if expiry_ms == 0 { u64::MAX } else { expiry_ms };
+    let (present, new) = (end(found.expiry_ms), end(expiry_ms));
+    match change.condition {
+        Condition::Always | Condition::IsPresent => true,
+        Condition::IsAbsent => false,
+        Condition::HasVersion => found.version == change.version,
+        Condition::HasNoExpiry => found.expiry_ms == 0,
+        Condition::HasExpiry => found.expiry_ms != 0,
+        Condition::ExpiresEarlier => present < new,
+        Condition::ExpiresLater => present > new,
+        Condition::HasLaterExpiry => found.expiry_ms != 0 && present > new,
+    }
+}
+
+/// Adds two whole numbers. An absent value counts as 0.
+fn sum(found: Option<RecordRef<'_>>, operand: &[u8]) -> Result<Vec<u8>, Failed> {
+    let not_whole = || invalid("value is not an integer or out of range".into());
+    let present = found.map_or(Some(0), |found| whole_number(found.value));
+    let present = present.ok_or_else(not_whole)?;
+    let added = whole_number(operand).ok_or_else(not_whole)?;
+    let sum = present.checked_add(added);
+    let sum = sum.ok_or_else(|| invalid("increment or decrement would overflow".into()))?;
+    Ok(sum.to_string().into_bytes())
+}
+
+/// Reads a whole number that is written in the shortest way: only such a text is a number for
+/// clients of the Redis protocol.
+pub fn whole_number(text: &[u8]) -> Option<i64> {
+    let number: i64 = std::str::from_utf8(text).ok()?.parse().ok()?;
+    let is_shortest = match text {
+        b"0" => true,
+        [b'-', rest @ ..] => !matches!(rest, [] | [b'0', ..]),
+        _ => !matches!(text, [b'0' | b'+', ..]),
+    };
+    is_shortest.then_some(number)
+}
+
+/// Adds two numbers with a fraction. The sum is exact as long as it has at most 28 digits.
+fn fraction_sum(found: Option<RecordRef<'_>>, operand: &[u8]) -> Result<Vec<u8>, Failed> {
+    let not_number = || invalid("value is not a valid float".into());
+    let present = found.map_or(&b"0"[..], |found| found.value);
+    let [present, added] = [present, operand].map(|text| std::str::from_utf8(text).ok());
+    let (present, added) = present.zip(added).ok_or_else(not_number)?;
+    if let (Some(present), Some(added)) = (decimal(present), decimal(added))
+        && let Some(sum) = present.checked_add(added)
+    {
+        return Ok(sum.normalize().to_string().into_bytes());
+    }
+    let float = |text: &str| text.parse::<f64>().ok().filter(|number| !number.is_nan());
+    let (present, added) = float(present).zip(float(added)).ok_or_else(not_number)?;
+    let sum = present + added;
+    if !sum.is_finite() {
+        return Err(invalid("increment would produce NaN or Infinity".into()));
+    }
+    Ok(format!("{sum:e}").into_bytes())
+}
+
+fn decimal(text: &str) -> Option<Decimal> {
+    let exact = Decimal::from_str_exact(text);
+    exact.or_else(|_| Decimal::from_scientific(text)).ok()
+}
+
+const fn invalid(reason: String) -> Failed {
+    Failed {
+        code: FailureCode::Invalid,
+        reason,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::version::Version;
+
+    use super::*;
+
+    const NOW_MS: u64 = 1_000;
+
+    fn found(value: &[u8], expiry_ms: u64) -> Option<RecordRef<'_>> {
+        let version = Version::default();
+        Some(RecordRef {
+            value,
+            version,
+            expiry_ms,
+        })
+    }
+
+    fn change(edit: Edit, expiry: Expiry, operand: &[u8]) -> Change<&[u8]> {
+        let put = Change::put(Condition::Always, expiry, operand);
+        Change { edit, ..put }
+    }
+
+    /// The value and the expiry after a change; `None` if the record stays or goes.
+    fn applied(change: &Change<&[u8]>, present: Option<RecordRef<'_>>) -> Option<(String, u64)> {
+        match outcome(change, present, 100, NOW_MS)
+            .expect("it fits")
+            .effect
+        {
+            Effect::Put(value, expiry_ms) => {
+                Some((String::from_utf8_lossy(&value).into_owned(), expiry_ms))
+            }
+            Effect::Nothing | Effect::Delete => None,
+        }
+    }
+
+    #[test]
+    fn numbers_are_added_as_redis_does() {
+        let add = |present: &'static str, operand: &'static str, edit| {
+            let present = (present != "-")
+                .then(|| found(present.as_bytes(), 7_000))
+                .flatten();
+            let change = change(edit, Expiry::Keep, operand.as_bytes());
+            match outcome(&change, present, 100, NOW_MS).map(|outcome| outcome.effect) {
+                Ok(Effect::Put(value, _)) => String::from_utf8_lossy(&value).into_owned(),
+                Ok(other) => format!("{other:?}"),
+                Err(failed) => failed.reason,
+            }
+        };
+        let not_whole = "value is not an integer or out of range";
+        for (present, operand, want) in [
+            ("-", "1", "1"),
+            ("-5", "3", "-2"),
+            (
+                "9223372036854775807",
+                "1",
+                "increment or decrement would overflow",
+            ),
+            ("9223372036854775808", "1", not_whole),
+            ("07", "1", not_whole),
+            (" 7", "1", not_whole),
+            ("", "1", not_whole),
+            ("7", "1.5", not_whole),
+        ] {
+            assert_eq!(
+                add(present, operand, Edit::Add),
+                want,
+                "{present} + {operand}"
+            );
+        }
+        for (present, operand, want) in [
+            ("-", "0.1", "0.1"),
+            ("0.1", "0.2", "0.3"),
+            ("10.50", "0.1", "10.6"),
+            ("5.0e3", "2.0e2", "5200"),
+            ("3", "-5", "-2"),
+            ("1e300", "1e300", "2e300"),
+            ("1e308", "1e308", "increment would produce NaN or Infinity"),
+            ("abc", "1", "value is not a valid float"),
+            ("nan", "1", "value is not a valid float"),
+        ] {
+            let sum = add(present, operand, Edit::AddFraction);
+            assert_eq!(sum, want, "{present} + {operand}");
+        }
+    }
+
+    #[test]
+    fn conditions_on_the_expiry_take_never_as_the_latest_time() {
+        let holds = |condition, present_ms, new| {
+            let change = Change {
+                condition,
+                ..change(Edit::Keep, new, b"")
+            };
+            applied(&change, found(b"v", present_ms)).is_some()
+        };
+        let new = Expiry::At(5_000);
+        for (condition, want) in [
+            (Condition::Always, [true, true, true]),
+            (Condition::IsAbsent, [false, false, false]),
+            (Condition::HasNoExpiry, [true, false, false]),
+            (Condition::HasExpiry, [false, true, true]),
+            (Condition::ExpiresEarlier, [false, true, false]),
+            (Condition::ExpiresLater, [true, false, true]),
+            (Condition::HasLaterExpiry, [false, false, true]),
+        ] {
+            let held = [0, 4_000, 6_000].map(|present_ms| holds(condition, present_ms, new));
+            assert_eq!(held, want, "{condition:?}");
+        }
+    }
+
+    #[test]
+    fn an_expiry_in_the_past_deletes_the_value() {
+        let past = change(Edit::Keep, Expiry::At(NOW_MS), b"");
+        let gone = outcome(&past, found(b"v", 0), 100, NOW_MS).expect("it fits");
+        assert_eq!((gone.is_applied, gone.effect), (true, Effect::Delete));
+        let put = change(Edit::Put, Expiry::At(1), b"v");
+        let nothing = outcome(&put, None, 100, NOW_MS).expect("it fits");
+        assert_eq!(
+            (nothing.is_applied, nothing.effect),
+            (true, Effect::Nothing)
+        );
+    }
+
+    #[test]
+    fn a_value_keeps_its_expiry_and_its_limit() {
+        let append = change(Edit::Append, Expiry::Keep, b"-more");
+        let want = Some(("v-more".to_owned(), 9_000));
+        assert_eq!(applied(&append, found(b"v", 9_000)), want);
+        let failed = outcome(&append, found(&[7; 96], 0), 100, NOW_MS).expect_err("too long");
+        assert_eq!(failed.code, FailureCode::Invalid);
+        let touch = change(Edit::Keep, Expiry::Never, b"");
+        assert!(
+            !outcome(&touch, None, 100, NOW_MS)
+                .expect("it fits")
+                .is_applied
+        );
+    }
+
+    #[test]
+    fn only_the_shortest_form_is_a_number() {
+        for (text, want) in [
+            ("0", Some(0)),
+            ("-7", Some(-7)),
+            ("10", Some(10)),
+            ("9223372036854775807", Some(i64::MAX)),
+            ("9223372036854775808", None),
+            ("-0", None),
+            ("-", None),
+            ("+1", None),
+            ("01", None),
+            ("", None),
+            ("1.0", None),
+        ] {
+            assert_eq!(whole_number(text.as_bytes()), want, "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! Turns records into the form in which they travel between hosts, and back.
+
+use proto::message::copies::{Copied, Entry};
+
+use crate::store::Newest;
+use crate::store::record::Record;
+
+/// The entry of a record.
+#[must_use]
+pub const fn entry_of(record: &Record<'_>) -> Entry {
+    Entry {
+        key: record.key,
+        version: record.version,
+        end_ms: record.end_ms,
+    }
+}
+
+/// A copy of a record.
+#[must_use]
+pub fn copy_of(record: &Record<'_>) -> Copied {
+    Copied {
+        entry: entry_of(record),
+        expiry_ms: record.expiry_ms,
+        value: record.value.map(<[u8]>::to_vec),
+    }
+}
+
+/// The record that was copied.
+#[must_use]
+pub fn record_of(copied: &Copied) -> Record<'_> {
+    Record {
+        key: copied.entry.key,
+        version: copied.entry.version,
+        expiry_ms: copied.expiry_ms,
+        end_ms: copied.entry.end_ms,
+        value: copied.value.as_deref(),
+    }
+}
+
+/// The version and the end, which decide whether a record is newer than another one of its key.
+pub(super) const fn newest_of(entry: &Entry) -> Newest {
+    Newest {
+        version: entry.version,
+        end_ms: entry.end_ms,
+    }
+}

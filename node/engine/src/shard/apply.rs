@@ -1,0 +1,379 @@
+//! Brings records into a shard, from requests and from its log. A record replaces the one that its
+//! key has if it has a higher version. Otherwise it changes nothing.
+
+use proto::key::Key;
+use proto::planted::{self, Bug};
+use proto::slot::Slot;
+use proto::time::Now;
+
+use super::in_flight::{InFlight, Write};
+use super::{Applied, Backing, Shard, ShardCounters, WriteError, extended};
+use crate::store::record::{Record, is_expired, is_forgotten};
+use crate::store::{
+    Before, Newest, Origin, Place, Probe, Promise, PutError, PutOutcome, Store, WARM_DISTANCE,
+    check_length,
+};
+use crate::wal::disk::DiskDone;
+use crate::wal::entry::Entry;
+use crate::wal::log::{AppendError, Log};
+use crate::wal::names::{Lsn, SegmentNumber};
+
+impl Shard {
+    /// Applies a record that has a version already. `slot` is the slot of its key, if it was
+    /// computed already.
+    pub fn apply(
+        &mut self,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        now: Now,
+    ) -> Result<Applied, WriteError> {
+        self.apply_prepared(self.store.probe(&record.key), record, slot, now)
+    }
+
+    /// Like [`Shard::apply`], for a key that was hashed already.
+    #[inline(always)]
+    pub(crate) fn apply_prepared(
+        &mut self,
+        probe: Probe,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        now: Now,
+    ) -> Result<Applied, WriteError> {
+        debug_assert_eq!(probe.hash(), self.store.probe(&record.key).hash());
+        let place = self.store.place(probe, &record.key);
+        let probe = self.store.probe_of(&place);
+        // Most writes renew a value, and need none of the other decisions.
+        let applied = if self.has_log()
+            && let Some(promise) = self.store.renewal(&place, record, now)
+            && !self.in_flight.contains(probe.hash(), &record.key)
+        {
+            self.append(probe, record, slot, Some(promise))
+        } else {
+            self.take(place, record, slot, now)
+        };
+        if let Err(error) = &applied {
+            self.counters.count_refusal(error);
+        }
+        applied
+    }
+
+    /// Applies a copy of another host's record. It may take a little more memory than a client's
+    /// write: refusing it would leave its slot without a copy, or without a host that serves it.
+    pub fn apply_copy(
+        &mut self,
+        record: &Record<'_>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<Applied, WriteError> {
+        let memory_max = self.store.memory_max();
+        self.store.set_memory_max(extended(memory_max));
+        let applied = self.apply(record, Some(slot), now);
+        self.store.set_memory_max(memory_max);
+        applied
+    }
+
+    /// Applies any record. Its key is at `place`.
+    #[inline(never)]
+    fn take(
+        &mut self,
+        place: Place,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        now: Now,
+    ) -> Result<Applied, WriteError> {
+        if !self.is_serving() {
+            return Err(WriteError::NotOpen);
+        }
+        check_length(record)?;
+        let probe = self.store.probe_of(&place);
+        let last = self.in_flight.last(probe.hash(), &record.key);
+        let newest = last.map(|last| last.newest);
+        let mut record = *record;
+        if let Some(newest) = newest.or_else(|| self.store.newest(&place, now)) {
+            if newest.outranks(&Newest::of(&record)) {
+                return Ok(Applied::Stale);
+            }
+            if record.value.is_none() || !planted::is(Bug::ShortLifeForgotten) {
+                record = record.replacing(newest.end_ms, self.tombstone_age_ms);
+            }
+        }
+        if !self.has_log() {
+            self.stamp = self.stamp.max(record.version.stamp);
+            let origin = Origin::new(slot, 0);
+            if record.value.is_none() {
+                self.store.bury(&record, origin, now);
+            } else {
+                self.store.put_newest(place, &record, origin, now)?;
+            }
+            self.committed = self.committed.next();
+            return Ok(Applied::Now);
+        }
+        let mut promise = None;
+        if record.value.is_some() {
+            let before = last.map_or(Before::Held, |last| last.before);
+            let promised = self.store.with_room(&record.key, place, |store, place| {
+                store.promise(place, record.body_bytes(), before)
+            });
+            promise = Some(promised?);
+        }
+        self.append(probe, &record, slot, promise)
+    }
+
+    /// Appends the newest record of a key to the log. `promise` is the memory for its value.
+    #[inline(never)]
+    fn append(
+        &mut self,
+        probe: Probe,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        promise: Option<Promise>,
+    ) -> Result<Applied, WriteError> {
+        let log = match &mut self.backing {
+            Backing::Open(log) if log.is_settled() => log,
+            _ => return Err(WriteError::NotOpen),
+        };
+        self.stamp = self.stamp.max(record.version.stamp);
+        let lsn = match log.append(&Entry::Record(*record), self.stamp) {
+            Ok(lsn) => lsn,
+            Err(error) => {
+                promise.into_iter().for_each(|it| self.store.release(it));
+                return Err(error.into());
+            }
+        };
+        self.in_flight.push(Write {
+            lsn,
+            drops_slot: false,
+            probe,
+            key: record.key,
+            slot,
+            newest: Newest::of(record),
+            promise,
+        });
+        Ok(Applied::At(lsn))
+    }
+
+    /// The version and the end of a key's newest record, committed or not.
+    pub(crate) fn newest(&self, key: &Key, now: Now) -> Option<Newest> {
+        let probe = self.store.probe(key);
+        let last = self.in_flight.last(probe.hash(), key);
+        let held = || self.store.newest(&self.store.place(probe, key), now);
+        last.map(|last| last.newest).or_else(held)
+    }
+
+    /// The record with this lsn, if the log has it in memory and has not passed it to the disk yet.
+    pub(crate) fn appended_record(&self, lsn: Lsn) -> Option<Record<'_>> {
+        match &self.backing {
+            Backing::Open(log) => log.appended(lsn),
+            Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => None,
+        }
+    }
+
+    /// Removes all records of a slot, because other hosts have them. While a write of the slot is
+    /// in flight, or the log refuses writes, the records stay. That does no harm.
+    pub fn drop_slot(&mut self, slot: Slot) {
+        if !self.is_serving() || self.is_storing(slot) {
+            return;
+        }
+        if let Backing::Open(log) = &mut self.backing {
+            let Ok(lsn) = log.append(&Entry::DroppedSlot(slot), self.stamp) else {
+                return;
+            };
+            self.in_flight.push_drop(lsn, slot);
+        }
+        // If the process ends before the log has the entry, the records are just there again.
+        self.store.drop_slot(slot);
+    }
+
+    /// Stores the records that the log has committed, and forgets those that it has dropped.
+    pub(super) fn settle_log(&mut self, now: Now) {
+        let Backing::Open(log) = &mut self.backing else {
+            return;
+        };
+        while let Some(batch) = log.poll_committed() {
+            (0..WARM_DISTANCE).for_each(|at| warm(&self.store, &self.in_flight, at));
+            for placed in batch.entries() {
+                warm(&self.store, &self.in_flight, WARM_DISTANCE);
+                let write = self.in_flight.get(0);
+                let write = write.expect("a committed write was in flight");
+                assert_eq!(write.lsn, placed.lsn, "writes are committed in order");
+                let origin = Origin::new(write.slot, batch.segment().0);
+                match (&placed.entry, write.promise) {
+                    (Entry::Record(record), Some(promise)) => {
+                        self.store
+                            .put_promised(write.probe, record, promise, origin, now);
+                    }
+                    (Entry::Record(record), None) => {
+                        self.store.bury(record, origin, now);
+                    }
+                    (Entry::DroppedSlot(_), None) => {}
+                    (entry, promise) => {
+                        unreachable!("a shard does not append {entry:?} ({promise:?})")
+                    }
+                }
+                self.in_flight.pop();
+            }
+            self.committed = batch.last();
+            log.recycle(batch);
+        }
+        while let Some(dropped) = log.poll_dropped() {
+            let (store, counters) = (&mut self.store, &mut self.counters);
+            self.in_flight.drop_from(dropped.from, |write| {
+                counters.dropped_writes += u64::from(!write.drops_slot);
+                write.promise.into_iter().for_each(|it| store.release(it));
+            });
+            self.dropped.push_back(dropped);
+        }
+        if let Some(error) = log.unsettled() {
+            self.backing = Backing::Failed(error);
+        }
+    }
+
+    /// Lets the log do one step of compaction.
+    pub(super) fn compact(&mut self, now: Now) {
+        let Backing::Open(log) = &mut self.backing else {
+            return;
+        };
+        log.compact(&mut self.store, now, |store, key| {
+            let is_overtaken = || self.in_flight.contains(store.probe(key).hash(), key);
+            self.in_flight.len() > 0 && is_overtaken() && !planted::is(Bug::TombstoneOvertaken)
+        });
+    }
+
+    /// Handles the end of a job while the log is read.
+    pub(super) fn recover(&mut self, done: DiskDone, now: Now) {
+        let Backing::Recovering(reading) = &mut self.backing else {
+            return;
+        };
+        let (store, stamp, memory_max) = (&mut self.store, &mut self.stamp, reading.memory_max);
+        if let Some(records) = reading.recovery.poll_estimate() {
+            store.expect_records(records);
+        }
+        reading
+            .recovery
+            .handle_disk_grouped(done, |segment, entries| {
+                let put = restore(store, stamp, segment, entries, now);
+                put.map_err(|error| show_full(&error, memory_max))
+            });
+        self.end_recovery(now);
+    }
+
+    /// Opens the log once all of it has been read.
+    pub(super) fn end_recovery(&mut self, now: Now) {
+        let Backing::Recovering(reading) = &mut self.backing else {
+            return;
+        };
+        let Some(outcome) = reading.recovery.poll_outcome() else {
+            return;
+        };
+        self.recovered = Some(reading.recovery.report().clone());
+        self.store.set_memory_max(reading.memory_max);
+        self.backing = match outcome {
+            Ok(start) => {
+                self.store.shrink_to_fit();
+                self.stamp = match planted::is(Bug::ClockForgotten) {
+                    true => 0,
+                    false => self.stamp.max(start.stamp),
+                };
+                self.committed = Lsn(start.next_lsn.0.saturating_sub(1));
+                Backing::Open(Box::new(Log::new(reading.config, start, now)))
+            }
+            Err(error) => Backing::Failed(error),
+        };
+    }
+}
+
+/// Prefetches for the write in flight at position `at`.
+#[inline(always)]
+fn warm(store: &Store, in_flight: &InFlight, at: usize) {
+    if let Some(write) = in_flight.get(at) {
+        store.warm_again(write.probe);
+    }
+}
+
+/// Applies entries of a segment to a store. It prefetches for all of them first, so that their
+/// cache misses overlap.
+pub fn restore(
+    store: &mut Store,
+    stamp: &mut u64,
+    segment: SegmentNumber,
+    entries: &[Entry<'_>],
+    now: Now,
+) -> Result<(), PutError> {
+    let prepare = |entry: &Entry<'_>| {
+        let Entry::Record(record) = entry else {
+            return None;
+        };
+        let slot = record.key.slot();
+        store.warm_slot(slot);
+        Some((store.prepare(&record.key), slot))
+    };
+    let mut places: Vec<_> = entries.iter().map(prepare).collect();
+    for (probe, _) in places.iter_mut().flatten() {
+        store.warm(probe);
+    }
+    for (entry, place) in entries.iter().zip(places) {
+        if let (Entry::Record(record), Some((probe, slot))) = (entry, place) {
+            let origin = Origin::new(Some(slot), segment.0);
+            restore_record(store, stamp, *record, (probe, origin), now)?;
+        } else if let Entry::DroppedSlot(slot) = entry {
+            store.drop_slot(*slot);
+        }
+    }
+    Ok(())
+}
+
+/// A value that has expired since it was written becomes a tombstone if it is still needed to hide
+/// older versions, and is left out otherwise.
+fn restore_record(
+    store: &mut Store,
+    stamp: &mut u64,
+    mut record: Record<'_>,
+    (probe, origin): (Probe, Origin),
+    now: Now,
+) -> Result<(), PutError> {
+    *stamp = record.version.stamp.max(*stamp);
+    if planted::is(Bug::TtlFromRestart) && record.expiry_ms != 0 {
+        let age_ms = now.wall_ms.saturating_sub(record.version.wall_ms());
+        record.expiry_ms += age_ms;
+        record.end_ms += age_ms;
+    }
+    if is_forgotten(record.end_ms, now.wall_ms) {
+        store.remove_older(&record.key, record.version);
+        return Ok(());
+    }
+    if is_expired(record.expiry_ms, now.wall_ms) {
+        record = Record::tombstone(record.key, record.version, record.end_ms);
+    }
+    if store.put_prepared(probe, &record, origin, now)? == PutOutcome::Stale {
+        store.note_repeated(probe, &record, origin, now);
+    }
+    Ok(())
+}
+
+/// The reason why a record of the log does not fit into memory, for the operator.
+fn show_full(error: &PutError, memory_max: u64) -> String {
+    match error {
+        PutError::Full {
+            bytes_used, needed, ..
+        } => format!(
+            "{} bytes are needed so far, and this shard may use {memory_max}",
+            bytes_used.saturating_add(*needed)
+        ),
+        PutError::TooLong { .. } => error.to_string(),
+    }
+}
+
+impl ShardCounters {
+    #[cold]
+    fn count_refusal(&mut self, error: &WriteError) {
+        match error {
+            WriteError::Store(PutError::Full { .. }) => self.refused_full += 1,
+            WriteError::Store(PutError::TooLong { .. }) | WriteError::NotOpen => {}
+            WriteError::Log(AppendError::Full { .. } | AppendError::TooLong { .. }) => {
+                self.refused_disk_full += 1;
+            }
+            WriteError::Log(AppendError::Poisoned { .. }) => self.refused_disk_failed += 1,
+            WriteError::Log(AppendError::Busy) => self.refused_disk_busy += 1,
+        }
+    }
+}

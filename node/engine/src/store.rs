@@ -1,0 +1,571 @@
+//! The store of one shard: its records in memory, within a memory cap.
+//!
+//! Four parts share the work: the slab holds the records, the index finds them by key, timing
+//! wheels find those that have expired, and lists connect the records of each slot. `filing` keeps
+//! the four consistent. A record that does not fit is refused and changes nothing.
+
+mod filing;
+mod index;
+mod lists;
+#[cfg(test)]
+mod model;
+mod origin;
+mod prefetch;
+mod promise;
+pub mod record;
+mod size_class;
+mod slab;
+#[cfg(test)]
+mod tests;
+mod wheel;
+
+use proto::key::{KEY_BYTES, Key};
+use proto::limits::VALUE_BYTES_MAX;
+use proto::planted::{self, Bug};
+use proto::slot::{SLOTS, Slot};
+use proto::time::Now;
+use proto::version::Version;
+use thiserror::Error;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+pub(crate) use self::filing::Place;
+use self::filing::due_s;
+use self::index::Index;
+use self::lists::Lists;
+pub(crate) use self::origin::{Origin, Segments};
+pub(crate) use self::prefetch::{prefetch, prefetch_start, prefetch_whole};
+pub(crate) use self::promise::{Before, Promise};
+use self::record::{Record, RecordRef, SLOT_LINKS, is_forgotten, later};
+pub(crate) use self::slab::SlabCursor;
+use self::slab::{Handle, Slab};
+use self::wheel::Wheel;
+
+/// Bytes of memory that an empty store takes: the first record of each slot.
+pub const SLOT_TABLE_BYTES: u64 = SLOTS as u64 * 4;
+
+/// A loop prefetches the record that it needs so many steps later. By then the record has arrived,
+/// and few prefetches are in progress at the same time.
+pub(crate) const WARM_DISTANCE: usize = 8;
+
+/// The items whose records a loop over `items` prefetches before it handles item `at`.
+#[inline(always)]
+pub fn to_warm<T>(items: &mut [T], at: usize) -> &mut [T] {
+    let start = if at == 0 { 0 } else { at + WARM_DISTANCE };
+    let end = items.len().min(at + WARM_DISTANCE + 1);
+    items.get_mut(start..end).unwrap_or_default()
+}
+
+/// The limits of a store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StoreLimits {
+    /// The most bytes of memory that the store may take, with all overhead.
+    pub memory_max: u64,
+}
+
+/// The records of one shard.
+pub struct Store {
+    index: Index,
+    slab: Slab,
+    /// Finds expired values.
+    wheel: Wheel,
+    /// Finds tombstones that are no longer needed.
+    graves: Wheel,
+    slots: Lists<SLOT_LINKS>,
+    seed: u64,
+    memory_max: u64,
+    values: u64,
+    tombstones: u64,
+    /// Tombstones that were dropped early, because they took too much memory.
+    dropped_tombstones: u64,
+    /// Bytes of all keys and values.
+    payload_bytes: u64,
+    /// Entries of the index that are reserved for writes in flight.
+    promised_entries: u64,
+    /// The records that the index was sized for in advance; 0 once it fits those that it has.
+    expected: u64,
+    /// How often a record has left its place in the slab. Each time, older handles may be wrong.
+    moves: u32,
+}
+
+/// The outcome of a put.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum PutOutcome {
+    /// The key was absent.
+    Inserted,
+    /// The key had an older version.
+    Replaced,
+    /// The key has this version or a newer one already: nothing was changed.
+    Stale,
+}
+
+/// Why a record was not stored. Nothing was changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
+pub enum PutError {
+    /// The memory cap is reached.
+    #[error(
+        "memory is full: {bytes_used} bytes of {memory_max} are used and {needed} more are needed"
+    )]
+    Full {
+        /// Bytes in use.
+        bytes_used: u64,
+        /// Bytes the record would add.
+        needed: u64,
+        /// The cap in bytes.
+        memory_max: u64,
+    },
+    /// The value is longer than a record can hold (caller's fault).
+    #[error("the value has {bytes} bytes, more than {VALUE_BYTES_MAX}")]
+    TooLong {
+        /// Bytes of the value.
+        bytes: usize,
+    },
+}
+
+/// The hash of a key, with which this store finds the key's record. After [`Store::warm`] it also
+/// has the likely place of that record, which saves a second search.
+#[derive(Clone, Copy, Debug)]
+pub struct Probe {
+    hash: u64,
+    /// The handle of the record, or [`Probe::NO_GUESS`].
+    guess: u32,
+    /// [`Store::moves`] at the time of the guess.
+    moves: u32,
+}
+
+impl Probe {
+    const NO_GUESS: u32 = u32::MAX;
+
+    /// The probe of a key with this hash.
+    #[inline]
+    pub(crate) const fn of(hash: u64) -> Self {
+        let (guess, moves) = (Self::NO_GUESS, 0);
+        Self { hash, guess, moves }
+    }
+
+    /// The key's hash, seeded with the store's secret.
+    #[inline]
+    pub(crate) const fn hash(self) -> u64 {
+        self.hash
+    }
+}
+
+/// The version and the end of a key's newest record. They decide whether another record replaces
+/// it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Newest {
+    /// The version.
+    pub version: Version,
+    /// When the record is no longer needed, in milliseconds since 1970; 0 means never.
+    pub end_ms: u64,
+}
+
+impl Newest {
+    /// The version and the end of `record`.
+    #[must_use]
+    pub const fn of(record: &Record<'_>) -> Self {
+        Self {
+            version: record.version,
+            end_ms: record.end_ms,
+        }
+    }
+
+    /// Whether this record stays when `other` arrives. The higher version wins. Of two copies of
+    /// the same version, the one that is needed longer wins.
+    #[inline]
+    #[must_use]
+    pub fn outranks(&self, other: &Self) -> bool {
+        let is_later =
+            || later(self.end_ms, other.end_ms) == self.end_ms || planted::is(Bug::EndNotMerged);
+        self.version > other.version || self.version == other.version && is_later()
+    }
+}
+
+/// The result of one call of [`Store::advance`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Swept {
+    /// Values removed because they had expired.
+    pub expired: u64,
+    /// Whether more records are due, which the call did not look at.
+    pub has_more: bool,
+}
+
+/// The position of a scan. A scan follows the hashes of the keys, so that changes between two calls
+/// do not alter its order.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ScanCursor {
+    next_hash: u64,
+}
+
+impl ScanCursor {
+    /// The cursor at a place that [`ScanCursor::place`] has returned, or at any lower one.
+    #[must_use]
+    pub const fn at(place: u64) -> Self {
+        Self { next_hash: place }
+    }
+
+    /// The place of the next record.
+    #[must_use]
+    pub const fn place(self) -> u64 {
+        self.next_hash
+    }
+}
+
+impl Store {
+    /// An empty store. `seed` is secret and differs from process to process, so that clients cannot
+    /// choose keys whose hashes collide.
+    #[must_use]
+    pub fn new(limits: StoreLimits, seed: u64) -> Self {
+        Self {
+            index: Index::new(),
+            slab: Slab::new(),
+            wheel: Wheel::new(),
+            graves: Wheel::new(),
+            slots: Lists::new(usize::from(SLOTS)),
+            seed,
+            memory_max: limits.memory_max,
+            values: 0,
+            tombstones: 0,
+            dropped_tombstones: 0,
+            payload_bytes: 0,
+            promised_entries: 0,
+            expected: 0,
+            moves: 0,
+        }
+    }
+
+    /// The value of `key` unless it is absent, deleted or expired.
+    #[inline]
+    #[must_use]
+    pub fn get(&self, key: &Key, wall_ms: u64) -> Option<RecordRef<'_>> {
+        self.get_prepared(self.probe(key), key, wall_ms)
+    }
+
+    /// Hashes a key and prefetches its entry in the index. With eight or more keys it pays to
+    /// prepare all of them first, then call [`Store::warm`] for all, and then
+    /// [`Store::get_prepared`]: their cache misses overlap instead of following each other. The two
+    /// passes cost 4 ns a key in a store that fits into the cache, and halve the time of a read in
+    /// a larger one.
+    #[inline(always)]
+    #[must_use]
+    pub fn prepare(&self, key: &Key) -> Probe {
+        let probe = self.probe(key);
+        prefetch(self.index.home(probe.hash));
+        probe
+    }
+
+    /// Prefetches the record of a prepared key, and notes its place in the probe.
+    #[inline(always)]
+    pub fn warm(&self, probe: &mut Probe) {
+        let mut found = self.guessed(*probe);
+        if found.is_none() {
+            found = self.index.find(probe.hash, |_| true).map(Handle);
+        }
+        if let Some(handle) = found {
+            (probe.guess, probe.moves) = (handle.0, self.moves);
+            self.slab.slot(handle).prefetch();
+        }
+    }
+
+    /// Prefetches the record of a key that was looked up before. If the key had none, or the record
+    /// has moved, it prefetches the entry in the index.
+    #[inline(always)]
+    pub(crate) fn warm_again(&self, probe: Probe) {
+        match self.guessed(probe) {
+            Some(handle) => self.slab.slot(handle).prefetch(),
+            None => prefetch(self.index.home(probe.hash)),
+        }
+    }
+
+    /// Prefetches the record that a new record of this slot is linked with.
+    #[inline]
+    pub(crate) fn warm_slot(&self, slot: Slot) {
+        if let Some(first) = self.slots.first(usize::from(slot.number())) {
+            prefetch(self.slab.slot(first).slot_links_start());
+        }
+    }
+
+    /// Hashes a key without prefetching anything.
+    #[inline(always)]
+    pub(crate) fn probe(&self, key: &Key) -> Probe {
+        Probe::of(self.hash(key.as_bytes()))
+    }
+
+    /// Like [`Store::get`], for a key that was hashed already.
+    #[inline(always)]
+    #[must_use]
+    pub fn get_prepared(&self, probe: Probe, key: &Key, wall_ms: u64) -> Option<RecordRef<'_>> {
+        let handle = self.place(probe, key).handle?;
+        self.slab.slot(handle).shown(wall_ms)
+    }
+
+    /// Stores `record`, a value or a tombstone, unless the key has the same version or a newer one.
+    pub fn put(&mut self, record: &Record<'_>, now: Now) -> Result<PutOutcome, PutError> {
+        self.put_prepared(self.probe(&record.key), record, Origin::default(), now)
+    }
+
+    /// Like [`Store::put`], for a key that was hashed already.
+    pub(crate) fn put_prepared(
+        &mut self,
+        probe: Probe,
+        record: &Record<'_>,
+        origin: Origin,
+        now: Now,
+    ) -> Result<PutOutcome, PutError> {
+        // Near the cap, an index that is too large must not take the memory of a record.
+        let bytes_after = || self.bytes_used() + record.body_bytes() as u64;
+        if self.expected > 0 && bytes_after() > self.memory_max / 8 * 7 {
+            self.shrink_to_fit();
+        }
+        if record.value.is_none() {
+            return Ok(self.bury(record, origin, now));
+        }
+        let place = self.place(probe, &record.key);
+        if self.has_newer(&place, record, now) {
+            return Ok(PutOutcome::Stale);
+        }
+        self.put_newest(place, record, origin, now)
+    }
+
+    /// Stores a value that is newer than the record at `place`.
+    #[inline(always)]
+    pub(crate) fn put_newest(
+        &mut self,
+        place: Place,
+        record: &Record<'_>,
+        origin: Origin,
+        now: Now,
+    ) -> Result<PutOutcome, PutError> {
+        if self.renew(place.handle, record, origin, now) {
+            return Ok(PutOutcome::Replaced);
+        }
+        let admit = |store: &mut Self, place: &Place| store.admit(place, record).map(|()| *place);
+        let place = self.with_room(&record.key, place, admit)?;
+        Ok(self.file(&place, record, origin, now))
+    }
+
+    /// Removes the record of `key` without leaving a tombstone. Returns false if the key had no
+    /// value, or only an expired one.
+    pub fn remove(&mut self, key: &Key, wall_ms: u64) -> bool {
+        let hash = self.hash(key.as_bytes());
+        let Some(handle) = self.find(hash, key) else {
+            return false;
+        };
+        let was_shown = self.slab.slot(handle).shown(wall_ms).is_some();
+        self.unfile(hash, handle);
+        was_shown
+    }
+
+    /// Removes the record of `key` if its version is lower than `version`.
+    pub(crate) fn remove_older(&mut self, key: &Key, version: Version) {
+        let hash = self.hash(key.as_bytes());
+        if let Some(handle) = self.find(hash, key)
+            && self.slab.slot(handle).version() < version
+        {
+            self.unfile(hash, handle);
+        }
+    }
+
+    /// Removes all records of a slot.
+    pub(crate) fn drop_slot(&mut self, slot: Slot) {
+        while let Some(handle) = self.slots.first(usize::from(slot.number())) {
+            let hash = self.hash(self.slab.slot(handle).key());
+            self.unfile(hash, handle);
+        }
+    }
+
+    /// Removes expired records. It looks at no more than `budget` records.
+    pub fn advance(&mut self, now: Now, budget: usize) -> Swept {
+        self.advance_except(now, budget, Segments::NONE, |_, _| false)
+    }
+
+    /// Like [`Store::advance`], but keeps the records of keys that are in use for at least another
+    /// second. An expired value becomes a tombstone if it is still needed to hide older versions.
+    /// That has to wait as well while compaction looks for records of the segments `sought`,
+    /// because the tombstone may get a place that compaction has passed.
+    pub(crate) fn advance_except(
+        &mut self,
+        now: Now,
+        budget: usize,
+        sought: Segments,
+        is_in_use: impl Fn(Probe, &Key) -> bool,
+    ) -> Swept {
+        let now_s = now.mono.as_secs();
+        let mut expired = 0;
+        for _ in 0..budget {
+            let popped = self.wheel.pop(&mut self.slab, now_s);
+            let Some(handle) = popped.or_else(|| self.graves.pop(&mut self.slab, now_s)) else {
+                let has_more = false;
+                return Swept { expired, has_more };
+            };
+            let slot = self.slab.slot(handle);
+            let (expiry_ms, end_ms, is_tombstone) =
+                (slot.expiry_ms(), slot.end_ms(), slot.is_tombstone());
+            let (key, version) = (Key::from_bytes(*slot.key()), slot.version());
+            let probe = self.probe(&key);
+            let (segment, leaves_tombstone) = (slot.segment(), !is_forgotten(end_ms, now.wall_ms));
+            let is_kept = is_in_use(probe, &key) || leaves_tombstone && sought.contains(segment);
+            if !is_forgotten(expiry_ms, now.wall_ms) || is_kept {
+                let turned_s = self.wheel.now_s().max(self.graves.now_s());
+                let due_s = due_s(expiry_ms, now).max(turned_s + 1);
+                self.wheel_mut(is_tombstone).link(handle, due_s);
+                continue;
+            }
+            self.remove_unlinked(probe.hash, handle);
+            expired += u64::from(!is_tombstone);
+            if leaves_tombstone {
+                let origin = Origin::new(None, u64::from(segment));
+                self.bury(&Record::tombstone(key, version, end_ms), origin, now);
+            }
+        }
+        let has_more = self.next_sweep_s().is_some_and(|due_s| due_s <= now_s);
+        Swept { expired, has_more }
+    }
+}
+
+impl Store {
+    /// Visits some hundred records from `cursor` on, including tombstones. Returns the cursor for
+    /// the next call, or `None` at the end. A record that exists during the whole scan is always
+    /// visited, even if others change between the calls. It may be visited twice after many
+    /// removals.
+    pub fn scan(
+        &self,
+        cursor: ScanCursor,
+        wall_ms: u64,
+        mut visit: impl FnMut(&Record<'_>),
+    ) -> Option<ScanCursor> {
+        let next = self.index.scan(cursor.next_hash, |handle| {
+            let record = self.slab.slot(Handle(handle)).record();
+            if !is_forgotten(record.end_ms, wall_ms) {
+                visit(&record);
+            }
+        });
+        next.map(|next_hash| ScanCursor { next_hash })
+    }
+
+    /// Moves `cursor` past the next record of one of the `segments`. Each record that it looks at
+    /// uses up one of the `looks`. The handle is valid until the store changes.
+    #[inline]
+    pub(crate) fn seek(
+        &self,
+        cursor: &mut SlabCursor,
+        segments: Segments,
+        looks: &mut u64,
+    ) -> Option<(Handle, Record<'_>)> {
+        let handle = self
+            .slab
+            .seek(cursor, looks, |slot| segments.contains(slot.segment()))?;
+        Some((handle, self.slab.slot(handle).record()))
+    }
+
+    /// Notes that the log has a record in the segment with this number.
+    #[inline]
+    pub(crate) fn set_segment(&mut self, handle: Handle, segment: u64) {
+        self.slab.write_segment(handle, segment as u16);
+    }
+
+    /// Whether a slot has any value or tombstone.
+    #[must_use]
+    pub fn has_records(&self, slot: Slot) -> bool {
+        self.slots.first(usize::from(slot.number())).is_some()
+    }
+
+    /// Visits all records of a slot, including tombstones.
+    pub fn walk(&self, slot: Slot, wall_ms: u64, mut visit: impl FnMut(&Record<'_>)) {
+        let mut next = self.slots.first(usize::from(slot.number()));
+        while let Some(handle) = next {
+            let record = self.slab.slot(handle).record();
+            if !is_forgotten(record.end_ms, wall_ms) {
+                visit(&record);
+            }
+            next = Lists::<SLOT_LINKS>::after(&self.slab, handle);
+        }
+    }
+
+    /// The second of the monotonic clock in which [`Store::advance`] may next find something to do.
+    #[must_use]
+    pub fn next_sweep_s(&self) -> Option<u64> {
+        let due = [self.wheel.next_s(), self.graves.next_s()];
+        due.into_iter().flatten().min()
+    }
+
+    /// The number of values, including expired ones that are not removed yet.
+    #[must_use]
+    pub fn len(&self) -> u64 {
+        self.values
+    }
+
+    /// Whether there are no values.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.values == 0
+    }
+
+    /// The number of tombstones.
+    #[must_use]
+    pub fn tombstones(&self) -> u64 {
+        self.tombstones
+    }
+
+    /// Tombstones that were dropped early, because they took too much memory.
+    #[must_use]
+    pub fn dropped_tombstones(&self) -> u64 {
+        self.dropped_tombstones
+    }
+
+    /// All memory in use, in bytes: the pages of records, the index and the lists.
+    #[must_use]
+    pub fn bytes_used(&self) -> u64 {
+        let lists = self.wheel.heap_bytes() + self.graves.heap_bytes() + self.slots.heap_bytes();
+        size_of::<Self>() as u64 + self.slab.heap_bytes() + self.index.heap_bytes() + lists
+    }
+
+    /// Bytes of all keys and values.
+    #[must_use]
+    pub fn payload_bytes(&self) -> u64 {
+        self.payload_bytes
+    }
+
+    /// Memory in use besides keys and values, in bytes.
+    #[must_use]
+    pub fn overhead_bytes(&self) -> u64 {
+        self.bytes_used() - self.payload_bytes
+    }
+
+    /// The cap in bytes.
+    #[must_use]
+    pub fn memory_max(&self) -> u64 {
+        self.memory_max
+    }
+
+    /// Sets the memory cap. It removes no records.
+    pub(crate) fn set_memory_max(&mut self, memory_max: u64) {
+        self.memory_max = memory_max;
+    }
+
+    /// The handle in a probe, unless a record has moved since the probe got it.
+    #[inline(always)]
+    fn guessed(&self, probe: Probe) -> Option<Handle> {
+        let is_valid = probe.guess != Probe::NO_GUESS && probe.moves == self.moves;
+        is_valid.then_some(Handle(probe.guess))
+    }
+
+    #[inline(never)]
+    fn find(&self, hash: u64, key: &Key) -> Option<Handle> {
+        let is_it = |handle| self.slab.slot(Handle(handle)).key() == key.as_bytes();
+        self.index.find(hash, is_it).map(Handle)
+    }
+
+    #[inline(always)]
+    fn hash(&self, key: &[u8; KEY_BYTES]) -> u64 {
+        xxh3_64_with_seed(key, self.seed)
+    }
+}
+
+/// Refuses a value that is too long for a record.
+pub(crate) fn check_length(record: &Record<'_>) -> Result<(), PutError> {
+    let bytes = record.value.map_or(0, <[u8]>::len);
+    if bytes > VALUE_BYTES_MAX {
+        return Err(PutError::TooLong { bytes });
+    }
+    Ok(())
+}

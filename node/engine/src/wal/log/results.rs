@@ -1,0 +1,250 @@
+//! Handles the results of disk jobs: acknowledges batches in order, reacts to a full or a broken
+//! disk, and frees segments. A write or sync that has failed is never repeated.
+
+use proto::planted::{self, Bug};
+
+use super::{Log, SEAL_PAUSE, Seal, State, Tail};
+use crate::store::Segments;
+use crate::wal::batch::Batch;
+use crate::wal::buffer::Buffer;
+use crate::wal::disk::{DiskError, JobId};
+use crate::wal::maker::Made;
+use crate::wal::names::{FileName, Lsn};
+use crate::wal::report::Dropped;
+use crate::wal::settings::SyncPolicy;
+
+/// The gain of one round of compaction through all segments. Live records can lie so that they need
+/// more space than the bound allows; moving them over and over would not change that.
+#[derive(Debug, Default)]
+pub(super) struct Round {
+    segments_left: usize,
+    freed_bytes: u64,
+    moved_before: u64,
+    /// Bytes of sealed segments and of live records at the end of a round that gained nothing.
+    futile_at: Option<(u64, u64)>,
+}
+
+impl Log {
+    /// Starts to compact the oldest segments when the size of the sealed segments is more than
+    /// halfway between that of the live records and the bound.
+    /// `records` is the number of records in the store.
+    pub(super) fn begin_compaction(&mut self, records: u64) {
+        if self.compaction.is_active() || self.is_last_named() {
+            return;
+        }
+        let percent = u64::from(self.config.space_percent.max(SPACE_PERCENT_MIN));
+        let begin_percent = 100 + (percent - 100) / 2;
+        let warranted = self.live_bytes.saturating_mul(begin_percent) / 100;
+        if self.sealed_bytes <= warranted || self.is_futile() {
+            return;
+        }
+        let oldest = self.sealed.iter().skip(self.oldest());
+        let oldest = oldest.take(self.segments_per_pass());
+        let (Some(first), Some(last)) = (oldest.clone().next(), oldest.clone().next_back()) else {
+            return;
+        };
+        if last.last > self.written.min(self.appended) {
+            return;
+        }
+        let (segments, numbers) = (oldest.len(), Segments::new(first.number.0, last.number.0));
+        let bytes = oldest.map(|segment| segment.file_bytes).sum();
+        self.compaction.begin(segments, bytes, numbers, records);
+        if self.round.segments_left == 0 {
+            self.round = Round {
+                segments_left: self.sealed.len(),
+                moved_before: self.compaction.moved_bytes,
+                ..Round::default()
+            };
+        }
+    }
+
+    /// The number of segments that are compacted together. A pass looks at all records, so a long
+    /// log needs more of them. But their live records need room before any of them is freed: after
+    /// a full disk the number starts at one again.
+    pub(super) fn segments_per_pass(&self) -> usize {
+        let freed = self.freed_since_full.unwrap_or(usize::MAX);
+        1 + self.sealed.len().min(freed) / PASSES_PER_ROUND
+    }
+
+    /// The place of the oldest segment among the sealed ones.
+    fn oldest(&self) -> usize {
+        usize::from(planted::is(Bug::TombstoneDropped) && self.sealed.len() > 1)
+    }
+
+    /// Frees the oldest `segments`, which were compacted. A file is reused if it has the configured
+    /// length, and removed otherwise.
+    pub(super) fn free_oldest(&mut self, segments: usize) {
+        let first = self.oldest();
+        for freed in self.sealed.drain(first..first + segments) {
+            self.sealed_bytes -= freed.file_bytes;
+            self.round.freed_bytes += freed.file_bytes;
+            let is_of_use = freed.file_bytes == u64::from(self.config.segment_bytes);
+            self.maker
+                .dispose(FileName::Segment(freed.number), is_of_use);
+        }
+        self.freed_since_full = self.freed_since_full.map(|freed| freed + segments);
+        self.end_pass(segments);
+    }
+
+    /// Whether the only sealed segment is also the only segment with a name, as after a start. Its
+    /// header and records are then the only evidence of the last lsn and stamp, so it must stay
+    /// until there is another segment.
+    fn is_last_named(&self) -> bool {
+        self.sealed.len() == 1 && !self.tail.is_made
+    }
+
+    /// Notes that `segments` were compacted. If a round through all segments has freed less than a
+    /// third of their bytes, another round would not gain more soon.
+    fn end_pass(&mut self, segments: usize) {
+        let round = &mut self.round;
+        round.segments_left = round.segments_left.saturating_sub(segments);
+        let moved = self.compaction.moved_bytes - round.moved_before;
+        if round.segments_left == 0 && moved > round.freed_bytes / 3 * 2 {
+            round.futile_at = Some((self.sealed_bytes, self.live_bytes));
+        }
+    }
+
+    /// Whether too little has changed since a round that gained nothing: the segments have grown,
+    /// or the live records have shrunk, by less than an eighth of the live records. Padding is
+    /// included, because a log of small batches grows by it.
+    fn is_futile(&self) -> bool {
+        self.round.futile_at.is_some_and(|(sealed, live)| {
+            let change = live / 8;
+            self.sealed_bytes < sealed + change && self.live_bytes + change > live
+        })
+    }
+}
+
+/// The most passes through the store in which compaction gets through a long log.
+const PASSES_PER_ROUND: usize = 16;
+
+/// Least bound of the segments, in per cent of the live records. With less, batches that are not
+/// full would keep compaction busy for ever.
+const SPACE_PERCENT_MIN: u32 = 150;
+
+impl Log {
+    pub(super) fn handle_write(
+        &mut self,
+        id: JobId,
+        result: &Result<u64, DiskError>,
+        buffer: Option<Buffer>,
+    ) {
+        match self.flight.handle_write(id, result, buffer) {
+            Some(Ok(())) => {}
+            Some(Err(reason)) => self.failed_write(reason),
+            None => return,
+        }
+        while let Some(batch) = self.flight.pop_written() {
+            self.written = batch.last;
+            if self.config.sync == SyncPolicy::Always {
+                self.advance_durable(batch.last);
+            } else {
+                self.syncs.note(batch.place.segment);
+            }
+            self.committed.push_back(batch);
+        }
+        if self.is_poisoned() {
+            self.give_up();
+        }
+    }
+
+    /// Poisons the log, but keeps the batches in flight: those before the failed one still count.
+    pub(super) fn failed_write(&mut self, reason: String) {
+        if !self.is_poisoned() {
+            self.state = State::Poisoned(reason);
+        }
+    }
+
+    pub(super) fn advance_durable(&mut self, upto: Lsn) {
+        self.durable = self.durable.max(upto);
+        if self.seal != Seal::Done {
+            self.seal = if self.is_closing {
+                Seal::Due
+            } else {
+                Seal::At(self.now + SEAL_PAUSE)
+            };
+        }
+    }
+
+    pub(super) fn handle_made(&mut self, result: &Result<u64, DiskError>) {
+        let segment_bytes = u64::from(self.config.segment_bytes);
+        match self.maker.handle_done(result, segment_bytes, self.now) {
+            Made::Nothing => {}
+            Made::Segment(number) => {
+                self.tail.is_made |= self.tail.plan.number == number;
+                for spare in &mut self.spares {
+                    spare.is_made |= spare.plan.number == number;
+                }
+                if self.is_full() {
+                    self.state = State::Open;
+                }
+            }
+            Made::Full(reason) => self.fill(reason),
+            Made::Broken(reason) => self.poison(reason),
+        }
+    }
+
+    /// Handles a disk without room for another segment: records that wait for one are dropped.
+    pub(super) fn fill(&mut self, reason: String) {
+        if self.is_poisoned() {
+            return;
+        }
+        self.state = State::Full(reason);
+        self.freed_since_full = Some(0);
+        if self.compaction.is_large() {
+            self.compaction.cancel();
+        }
+        if self.tail.is_made {
+            return;
+        }
+        let number = self.tail.plan.number;
+        let lost = |batch: &Batch| batch.place.segment == number;
+        let first = self
+            .closed
+            .iter()
+            .chain(&self.open)
+            .find(|batch| lost(batch));
+        let Some(from) = first.map(|batch| batch.first) else {
+            return;
+        };
+        self.closed.retain(|batch| !lost(batch));
+        self.open = None;
+        self.tail = Tail::new(self.tail.plan);
+        self.appended = Lsn(from.0.saturating_sub(1));
+        // Compaction has skipped the records that the dropped writes would have replaced.
+        self.compaction.cancel();
+        self.drop_from(from, false);
+    }
+
+    /// Handles a broken medium: nothing more is written, and batches in flight are never
+    /// acknowledged.
+    pub(super) fn poison(&mut self, reason: String) {
+        self.failed_write(reason);
+        self.give_up();
+    }
+
+    pub(super) fn give_up(&mut self) {
+        let waiting = self.closed.front().or(self.open.as_ref());
+        let first = self.flight.first().or(waiting.map(|batch| batch.first));
+        self.flight.clear();
+        self.closed.clear();
+        self.open = None;
+        if let Some(from) = first {
+            self.drop_from(from, true);
+        }
+    }
+
+    pub(super) fn drop_from(&mut self, from: Lsn, may_be_written: bool) {
+        let refusal = self
+            .refusal()
+            .expect("a log that drops records refuses writes");
+        let earlier = self.dropped.take();
+        self.dropped = Some(Dropped {
+            from: earlier
+                .as_ref()
+                .map_or(from, |earlier| earlier.from.min(from)),
+            may_be_written: may_be_written || earlier.is_some_and(|earlier| earlier.may_be_written),
+            refusal,
+        });
+    }
+}

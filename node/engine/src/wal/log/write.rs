@@ -1,0 +1,303 @@
+//! Fills batches and chooses the next job for the disk: first writes of batches, then syncs, then
+//! segments that will be needed. A batch gets its place before its segment is ready, because its
+//! checksums depend on the segment.
+
+use proto::planted::{self, Bug};
+
+use super::{Log, SEAL_PAUSE, Seal, SealedSegment, Spare, Tail};
+use crate::wal::batch::{BATCH_BYTES_MAX, Batch};
+use crate::wal::buffer::{BLOCK_BYTES, Buffer};
+use crate::wal::disk::{DiskOp, JobId};
+use crate::wal::entry::{ALIGN_BYTES, COMMIT_BYTES, Entry, RECORD_BYTES};
+use crate::wal::header::SegmentHeader;
+use crate::wal::maker::Plan;
+use crate::wal::names::Lsn;
+use crate::wal::report::AppendError;
+use crate::wal::settings::SyncPolicy;
+
+impl Log {
+    /// Adds a record to the open batch and returns its lsn. `is_callers` is false for a record that
+    /// compaction moves.
+    #[inline(always)]
+    pub(super) fn push(&mut self, entry: &Entry<'_>, is_callers: bool) -> Result<Lsn, AppendError> {
+        let bytes = entry.padded_bytes();
+        if !is_callers && !self.may_move(bytes) {
+            return Err(self.refusal().unwrap_or(AppendError::Busy));
+        }
+        if !self.open.as_ref().is_some_and(|open| open.has_room(bytes)) {
+            self.next_batch(bytes)?;
+        }
+        let open = self.open.as_mut().expect("a batch was opened");
+        if is_callers {
+            open.mark();
+            self.figures.records += 1;
+        } else {
+            open.moved_bytes += bytes as u64;
+        }
+        self.appended = open.push(entry);
+        Ok(self.appended)
+    }
+
+    /// Closes the open batch, if there is one, and opens one with room for `bytes`.
+    #[cold]
+    fn next_batch(&mut self, bytes: usize) -> Result<(), AppendError> {
+        if self.open.is_some() {
+            if self.closed.len() >= CLOSED_MAX {
+                return Err(AppendError::Busy);
+            }
+            self.close_batch();
+        }
+        self.open_batch(bytes)
+    }
+
+    /// Whether a value of this length has to wait until the current segment is ready, because it
+    /// may not fit into that segment.
+    #[inline]
+    #[must_use]
+    pub fn is_backed_up(&self, value_bytes: usize) -> bool {
+        let bytes = (RECORD_BYTES + value_bytes).next_multiple_of(ALIGN_BYTES);
+        !self.tail.is_made
+            && self.refusal().is_none()
+            && self.end_after(bytes) > u64::from(self.config.segment_bytes)
+    }
+
+    /// The greatest offset at which the current segment would end with an entry of `bytes` more.
+    fn end_after(&self, bytes: usize) -> u64 {
+        let open = self.open.as_ref().map_or(0, Batch::padded_bytes);
+        self.tail.offset + open + batch_bytes(bytes)
+    }
+
+    /// Whether compaction may append `bytes`. It never uses a segment that is not ready yet, and on
+    /// a full disk it leaves room for deletes.
+    fn may_move(&self, bytes: usize) -> bool {
+        let end = self.end_after(bytes);
+        let segment_bytes = u64::from(self.config.segment_bytes);
+        let has_spare = self.spares.front().is_some_and(|spare| spare.is_made);
+        if self.is_full() && !has_spare {
+            return self.tail.is_made && end <= segment_bytes / 8 * 7;
+        }
+        self.tail.is_made && (has_spare || end <= segment_bytes)
+    }
+
+    /// Whether all segments are ready that may be prepared ahead of their use.
+    pub(super) fn has_all_spares(&self) -> bool {
+        self.spares
+            .get(SPARES_MAX - 1)
+            .is_some_and(|spare| spare.is_made)
+    }
+
+    /// Opens a batch with room for `bytes` at the end of the log.
+    pub(super) fn open_batch(&mut self, bytes: usize) -> Result<(), AppendError> {
+        let needed = batch_bytes(bytes);
+        let segment_bytes = u64::from(self.config.segment_bytes);
+        assert!(
+            needed + BLOCK_BYTES as u64 <= segment_bytes,
+            "a segment holds the largest record"
+        );
+        if self.tail.offset + needed > segment_bytes {
+            self.rotate()?;
+        }
+        if self.is_full() && !self.tail.is_made {
+            return Err(self.refusal().unwrap_or(AppendError::Busy));
+        }
+        let room = segment_bytes - self.tail.offset;
+        let room = usize::try_from(room).unwrap_or(usize::MAX);
+        let pooled = if needed <= BATCH_BYTES_MAX as u64 {
+            self.pool.pop()
+        } else {
+            None
+        };
+        let memory = pooled.unwrap_or_else(|| {
+            let bytes = usize::try_from(needed).unwrap_or(usize::MAX);
+            let buffer = Buffer::with_capacity(bytes.max(BATCH_BYTES_MAX));
+            (buffer, Vec::new())
+        });
+        let first = self.appended.next();
+        self.open = Some(Batch::open(self.tail.place(), first, room, memory));
+        self.appended = first;
+        self.seal = Seal::At(self.now + SEAL_PAUSE);
+        Ok(())
+    }
+
+    /// Moves on to the next segment. This fails as long as the current segment is not ready, and on
+    /// a full disk if no other segment is ready.
+    pub(super) fn rotate(&mut self) -> Result<(), AppendError> {
+        if !self.tail.is_made {
+            return Err(AppendError::Busy);
+        }
+        let is_ready = self.spares.front().is_some_and(|spare| spare.is_made);
+        if self.is_full() && !is_ready {
+            return Err(self.refusal().unwrap_or(AppendError::Busy));
+        }
+        let next = self.spares.pop_front();
+        let spare = next.unwrap_or_else(|| Spare::new(self.plan()));
+        let mut tail = Tail::new(spare.plan);
+        tail.is_made = spare.is_made;
+        let old = std::mem::replace(&mut self.tail, tail);
+        if let Some((first, last)) = old.records {
+            self.sealed_bytes += u64::from(self.config.segment_bytes);
+            self.sealed.push_back(SealedSegment {
+                number: old.plan.number,
+                first,
+                last,
+                file_bytes: u64::from(self.config.segment_bytes),
+            });
+        }
+        Ok(())
+    }
+
+    /// Completes the open batch, which then waits for a place in flight.
+    #[inline(never)]
+    pub(super) fn close_batch(&mut self) {
+        let Some(mut batch) = self.open.take() else {
+            return;
+        };
+        let bytes = batch.padded_bytes();
+        assert_eq!(batch.place, self.tail.place(), "batches follow each other");
+        self.tail.offset += bytes;
+        let first = self.tail.records.map_or(batch.first, |(first, _)| first);
+        self.tail.records = Some((first, batch.last));
+        self.unpaid_bytes += bytes - batch.moved_bytes;
+        batch.close(self.durable, self.stamp);
+        self.figures.batches += 1;
+        self.figures.batch_bytes += bytes;
+        self.closed.push_back(batch);
+    }
+
+    /// The number and the salt of a new segment.
+    pub(super) fn plan(&mut self) -> Plan {
+        let number = self.next_segment;
+        self.next_segment = number.next();
+        self.salts = self.salts.wrapping_add(SALT_STEP);
+        Plan {
+            number,
+            salt: if planted::is(Bug::NoSalt) {
+                0
+            } else {
+                mixed(self.salts)
+            },
+        }
+    }
+}
+
+/// Bytes of a batch with one entry that has `bytes`.
+pub(super) const fn batch_bytes(bytes: usize) -> u64 {
+    (COMMIT_BYTES + bytes).next_multiple_of(BLOCK_BYTES) as u64
+}
+
+/// SplitMix64: without the secret seed, the salts cannot be guessed.
+const fn mixed(seed: u64) -> u64 {
+    let seed = (seed ^ (seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let seed = (seed ^ (seed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    seed ^ (seed >> 31)
+}
+
+const SALT_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// Most segments that are prepared ahead of their use.
+const SPARES_MAX: usize = 2;
+
+/// Most full batches that wait for a place in flight: as many bytes as the requests in progress may
+/// hold.
+const CLOSED_MAX: usize = 256;
+
+impl Log {
+    /// The next write: a full batch, or the open one if there is a place in flight.
+    pub(super) fn poll_write(&mut self, id: JobId) -> Option<DiskOp> {
+        if !self.is_settled() {
+            return None;
+        }
+        let is_durable = self.config.sync == SyncPolicy::Always && !planted::is(Bug::AckBeforeSync);
+        let again = self.flight.poll_write(id, is_durable);
+        if again.is_some() || !self.flight.has_room() {
+            return again;
+        }
+        if self.seal == Seal::Due && !self.has_batches() && self.may_seal() {
+            self.open_seal();
+        }
+        if self.closed.is_empty() {
+            self.close_batch();
+        }
+        let batch = self.closed.front()?;
+        if batch.place.segment == self.tail.plan.number && !self.tail.is_made {
+            return None;
+        }
+        self.flight.push(self.closed.pop_front()?);
+        self.flight.poll_write(id, is_durable)
+    }
+
+    /// Opens an empty batch, which attests that the ones before it are durable.
+    pub(super) fn open_seal(&mut self) {
+        if self.open_batch(0).is_ok() {
+            self.seal = Seal::Done;
+        }
+    }
+
+    /// Whether an empty batch would attest all records before it.
+    pub(super) fn may_seal(&self) -> bool {
+        self.durable == self.appended
+    }
+
+    pub(super) fn poll_sync(&mut self, id: JobId) -> Option<DiskOp> {
+        let wanted = self.compaction.wanted();
+        let is_wanted = wanted.is_some_and(|lsn| lsn > self.durable && lsn <= self.written);
+        let is_last = self.is_closing && !self.has_batches() && self.written > self.durable;
+        self.syncs
+            .poll_op(id, self.written, is_wanted || is_last, self.now)
+    }
+
+    /// The next step of preparing a segment, if one is needed now or next, or of removing a file
+    /// that is no longer needed.
+    pub(super) fn poll_maker(&mut self, id: JobId) -> Option<DiskOp> {
+        if self.is_closing && (self.tail.is_made || !self.has_batches()) {
+            return None;
+        }
+        if self.maker.is_settled() && !self.syncs.is_settled() {
+            return None;
+        }
+        if self.maker.is_at_rest() {
+            self.plan_making();
+        }
+        let config = self.config;
+        let (least_lsn, stamp_floor) = (self.durable.next(), self.stamp);
+        let header = |plan: Plan, is_recycled| SegmentHeader {
+            node: config.node,
+            shard: config.shard,
+            number: plan.number,
+            salt: plan.salt,
+            least_lsn,
+            stamp_floor,
+            segment_bytes: config.segment_bytes,
+            is_recycled,
+        };
+        let segment_bytes = u64::from(config.segment_bytes);
+        let op = self.maker.poll_op(segment_bytes, &header, self.now)?;
+        self.jobs.maker = Some(id);
+        Some(op)
+    }
+
+    pub(super) fn plan_making(&mut self) {
+        if !self.tail.is_made {
+            return self.maker.make(self.tail.plan);
+        }
+        let half = u64::from(self.config.segment_bytes) / 2;
+        // Compaction will soon free a segment, and to reuse that costs less than to create a new
+        // one.
+        let may_wait = self.compaction.is_active() && self.tail.offset < half && !self.is_full();
+        let wants_all = self.maker.has_free() || self.compaction.is_large();
+        let needs_spare = match self.spares.front() {
+            None => wants_all || !may_wait,
+            // Compaction often frees two segments soon after each other, and then none for a while.
+            Some(spare) => wants_all && spare.is_made && self.spares.len() < SPARES_MAX,
+        };
+        if needs_spare {
+            let plan = self.plan();
+            self.spares.push_back(Spare::new(plan));
+        }
+        match self.spares.iter().find(|spare| !spare.is_made) {
+            Some(spare) => self.maker.make(spare.plan),
+            // Two passes of compaction may free many segments. They are reused one by one.
+            None => self.maker.tidy(2 * (self.segments_per_pass() - 1)),
+        }
+    }
+}

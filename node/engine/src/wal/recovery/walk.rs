@@ -1,0 +1,564 @@
+//! Decides which records count. The walk goes through the segments in order and hands on each
+//! record that has the next lsn. At a hole it has to decide: is this the torn end of the log, or
+//! are acknowledged records lost?
+//!
+//! A hole at lsn h is the torn end if no commit record attests h or a later lsn. Every valid commit
+//! record is evidence, even in a segment that an earlier recovery cut off: a cut only removes
+//! records that were not attested, so what a commit record attests stays true for ever.
+
+use super::head::Head;
+use super::segment::{Counted, Segment, block_end};
+use super::{DamagedRange, RecoveryError, RecoveryReport};
+use crate::wal::buffer::BLOCK_BYTES;
+use crate::wal::entry::{COMMIT_BYTES, Entry, Placed};
+use crate::wal::log::LogStart;
+use crate::wal::names::{FileName, Lsn, SegmentNumber};
+use crate::wal::reader::{Damage, End, Piece, Reader};
+
+/// The walk through all segments.
+#[derive(Debug, Default)]
+pub(super) struct Walk {
+    /// The progress and the findings, for operators.
+    pub(super) report: RecoveryReport,
+    segments: Vec<Segment>,
+    is_salvage: bool,
+    /// The lsn of the next record that counts; `None` before the first one.
+    expected: Option<Lsn>,
+    /// The greatest lsn that a commit record attests.
+    attested: Lsn,
+    stamp: u64,
+    /// The range where the next record is missing. No record after it is handed on.
+    hole: Option<DamagedRange>,
+    /// The last segment with a record that counts.
+    last_counted: Option<usize>,
+    /// The first segment and its least lsn, if the segment is empty: the log then starts with this
+    /// lsn. Older records cannot be missing, because a segment is removed only after the next one
+    /// holds durable records, and after the files that an earlier recovery had no use for.
+    empty_start: Option<(usize, Lsn)>,
+}
+
+/// The state of the walk within one segment.
+struct Place<'a> {
+    index: usize,
+    number: SegmentNumber,
+    limit: Lsn,
+    is_recycled: bool,
+    bytes: &'a [u8],
+    damage: Option<Damage>,
+    counted: Option<Counted>,
+    /// The offset after which records no longer count, once it is known.
+    void_from: Option<u64>,
+    /// First byte after the last valid record.
+    valid_end: u64,
+    /// Entries that count and are not handed on yet.
+    group: Vec<Entry<'a>>,
+}
+
+/// Receives the entries that count, except commit records.
+pub(super) trait Sink: FnMut(SegmentNumber, &[Entry<'_>]) -> Result<(), String> {}
+
+impl<F: FnMut(SegmentNumber, &[Entry<'_>]) -> Result<(), String>> Sink for F {}
+
+impl Walk {
+    pub(super) fn new(is_salvage: bool) -> Self {
+        Self {
+            is_salvage,
+            ..Self::default()
+        }
+    }
+
+    /// Adds the next segment, in the order of their numbers.
+    pub(super) fn add(&mut self, head: Head) {
+        self.attested = self.attested.max(head.durable);
+        self.stamp = self.stamp.max(head.stamp);
+        self.segments.push(Segment::new(head));
+    }
+
+    /// Computes the limit of every segment, after all were added.
+    pub(super) fn set_limits(&mut self) {
+        let mut least = Lsn(u64::MAX);
+        for segment in self.segments.iter_mut().rev() {
+            segment.limit = least;
+            least = least.min(segment.head.first.unwrap_or(least));
+        }
+    }
+
+    /// The segments that have to be read, with their lengths.
+    pub(super) fn lengths(&self) -> impl Iterator<Item = (usize, u64)> {
+        let segments = self.segments.iter().enumerate();
+        let readable = segments.filter(|(_, segment)| segment.may_count());
+        readable.map(|(index, segment)| (index, segment.head.file_bytes))
+    }
+
+    /// The number of lsns from the start of the first segment to that of the last one.
+    pub(super) fn lsn_span(&self) -> u64 {
+        let firsts = self.segments.iter().filter_map(|it| it.head.first);
+        let (least, most) = (firsts.clone().min(), firsts.max());
+        most.unwrap_or_default().0 - least.unwrap_or_default().0
+    }
+
+    /// Collects what the commit records in a segment attest. A salvage has to know that before it
+    /// hands on records after a hole.
+    pub(super) fn survey(&mut self, index: usize, bytes: &[u8]) {
+        let Some(segment) = self.segments.get_mut(index) else {
+            return;
+        };
+        let Some(header) = segment.head.header else {
+            return;
+        };
+        segment.is_empty = Some(true);
+        for piece in Reader::new(bytes, header.salt) {
+            if let Piece::Entry { placed, .. } = piece {
+                segment.is_empty = Some(false);
+                if let Entry::Commit(commit) = placed.entry {
+                    self.attested = self.attested.max(commit.durable);
+                }
+            }
+        }
+    }
+
+    /// Handles a segment that is not read, because nothing in it counts or its header is damaged.
+    pub(super) fn pass(&mut self, index: usize) -> Result<(), RecoveryError> {
+        let Some(segment) = self.segments.get_mut(index) else {
+            return Ok(());
+        };
+        let (limit, file_bytes) = (segment.limit, segment.head.file_bytes);
+        let is_behind = self.hole.is_none() && self.expected.is_some_and(|next| limit <= next);
+        if segment.head.header.is_some() || is_behind {
+            segment.is_void = true;
+            if segment.head.header.is_none() {
+                let name = segment.head.name();
+                self.warn(format!(
+                    "{name}: the header is damaged, but the log does not need this segment"
+                ));
+            }
+            return Ok(());
+        }
+        let next = self.expected.unwrap_or_else(|| fewest(limit, file_bytes));
+        let known = (limit < Lsn(u64::MAX)).then_some(limit);
+        let range = DamagedRange {
+            segment: segment.head.number,
+            from: 0,
+            to: file_bytes,
+            first: next,
+            last: known.map_or(next, previous).max(next),
+        };
+        if !self.is_salvage {
+            return Err(RecoveryError::Damaged(range));
+        }
+        self.report.damage.push(range);
+        self.expected = known.or(self.expected);
+        Ok(())
+    }
+
+    /// Goes through the records of a segment.
+    pub(super) fn read(
+        &mut self,
+        index: usize,
+        bytes: &[u8],
+        sink: &mut impl Sink,
+    ) -> Result<(), RecoveryError> {
+        let Some(segment) = self.segments.get_mut(index) else {
+            return Ok(());
+        };
+        let Some(header) = segment.head.header else {
+            return Ok(());
+        };
+        self.report.segments += 1;
+        let is_behind = self.expected.is_some_and(|next| segment.limit <= next);
+        if self.hole.is_none() && (is_behind || !segment.may_count()) {
+            segment.is_void = true;
+            return Ok(());
+        }
+        let mut place = Place {
+            index,
+            number: segment.head.number,
+            limit: segment.limit,
+            is_recycled: header.is_recycled,
+            bytes,
+            damage: None,
+            counted: None,
+            void_from: self.hole.as_ref().map(|_| BLOCK_BYTES as u64),
+            valid_end: BLOCK_BYTES as u64,
+            group: Vec::new(),
+        };
+        let read = self.read_pieces(&mut place, header.salt, sink);
+        place.hand_on(sink).and(read)?;
+        self.leave(&place)
+    }
+
+    fn read_pieces(
+        &mut self,
+        place: &mut Place<'_>,
+        salt: u64,
+        sink: &mut impl Sink,
+    ) -> Result<(), RecoveryError> {
+        for piece in Reader::new(place.bytes, salt) {
+            match piece {
+                Piece::Entry { offset, placed } => {
+                    let is_next = place.void_from.is_none() && place.damage.is_none();
+                    if is_next && Some(placed.lsn) == self.expected && placed.lsn < place.limit {
+                        self.count(place, offset, &placed, sink)?;
+                    } else if !self.judge(place, offset, &placed, sink)? {
+                        break;
+                    }
+                }
+                Piece::Damage(damage) => place.damage = Some(damage),
+                Piece::End(end) => self.note_end(place, end),
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a record that counts to the group, and hands on a full group.
+    #[inline]
+    fn count<'a>(
+        &mut self,
+        place: &mut Place<'a>,
+        offset: u64,
+        placed: &Placed<'a>,
+        sink: &mut impl Sink,
+    ) -> Result<(), RecoveryError> {
+        let end = offset.saturating_add(placed.bytes as u64);
+        let counted = place.counted.get_or_insert(Counted {
+            first: placed.lsn,
+            last: placed.lsn,
+            end,
+        });
+        (counted.last, counted.end) = (placed.lsn, end);
+        place.valid_end = end;
+        self.expected = Some(placed.lsn.next());
+        self.observe(&placed.entry);
+        if matches!(placed.entry, Entry::Commit(_)) {
+            return Ok(());
+        }
+        self.report.records += 1;
+        place.group.push(placed.entry);
+        if place.group.len() == GROUP_ENTRIES {
+            place.hand_on(sink)?;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn observe(&mut self, entry: &Entry<'_>) {
+        let stamp = match entry {
+            Entry::Commit(commit) => {
+                self.attested = self.attested.max(commit.durable);
+                commit.stamp
+            }
+            Entry::Record(record) => record.version.stamp,
+            Entry::DroppedSlot(_) => 0,
+        };
+        self.stamp = self.stamp.max(stamp);
+    }
+
+    /// Handles a record that is not simply the next one. Returns whether the rest of the segment
+    /// matters.
+    #[cold]
+    fn judge<'a>(
+        &mut self,
+        place: &mut Place<'a>,
+        offset: u64,
+        placed: &Placed<'a>,
+        sink: &mut impl Sink,
+    ) -> Result<bool, RecoveryError> {
+        let damage = place.damage.take();
+        if place.void_from.is_some() {
+            self.look_behind(place, damage, offset, placed)?;
+            return Ok(true);
+        }
+        let next = match (self.expected, self.empty_start, damage) {
+            (Some(next), ..) => next,
+            (None, Some((_, least)), _) => least.min(placed.lsn),
+            (None, None, Some(damage)) => self.least(place, damage, placed.lsn),
+            (None, None, None) => placed.lsn,
+        };
+        let is_counted = placed.lsn < place.limit;
+        let found = placed.lsn.min(place.limit);
+        if let Some(damage) = damage.filter(|damage| damage.is_in_last_block && found == next) {
+            let name = self.name(place.index);
+            self.warn(not_as_written(name, damage.from, damage.to));
+        }
+        // This record belongs to the next segment's range. A gap before it is found there, unless
+        // this is the first segment and its start is damaged.
+        let is_start = self.expected.is_none() && damage.is_some();
+        if !is_counted && !is_start {
+            return Ok(false);
+        }
+        if found < next {
+            let name = self.name(place.index);
+            self.warn(format!("{name}: record {found} comes after later ones"));
+            return Ok(true);
+        }
+        if found > next {
+            let hole = self.hole_before(place, damage, offset, next, found);
+            if self.is_salvage && self.is_cut_later(place.index, next) {
+                return Ok(false);
+            }
+            if !self.is_salvage || !self.is_attested(place.index, next) {
+                place.void_from = Some(damage.map_or(place.valid_end, |damage| damage.from));
+                self.hole = Some(hole);
+                self.look_behind(place, damage, offset, placed)?;
+                return Ok(true);
+            }
+            self.report.damage.push(hole);
+            self.expected = Some(found);
+        }
+        if !is_counted {
+            return Ok(false);
+        }
+        self.count(place, offset, placed, sink)?;
+        Ok(true)
+    }
+
+    /// Handles a valid record after a hole: it may prove that the hole is damage.
+    fn look_behind(
+        &mut self,
+        place: &mut Place<'_>,
+        damage: Option<Damage>,
+        offset: u64,
+        placed: &Placed<'_>,
+    ) -> Result<(), RecoveryError> {
+        place.valid_end = offset.saturating_add(placed.bytes as u64);
+        self.observe(&placed.entry);
+        let number = self.number(place.index);
+        if let (Some(hole), Some(damage)) = (&mut self.hole, damage)
+            && place.is_at_start(damage)
+            && self
+                .segments
+                .get(place.index)
+                .is_some_and(|it| it.is_cut_at(hole.first))
+        {
+            *hole = DamagedRange {
+                segment: number,
+                from: damage.from,
+                to: damage.to,
+                first: hole.first,
+                last: previous(placed.lsn).max(hole.first),
+            };
+        }
+        if let Some(segment) = self.segments.get_mut(place.index) {
+            segment.is_empty = Some(false);
+        }
+        self.check_hole(place.index)
+    }
+
+    /// Ends the walk if the hole is known to be damage. If a later segment continues at the hole
+    /// after an earlier cut, that segment is damaged instead, and the walk goes on until it gets
+    /// there.
+    fn check_hole(&self, index: usize) -> Result<(), RecoveryError> {
+        let Some(hole) = &self.hole else {
+            return Ok(());
+        };
+        let is_known = self.attested >= hole.first && !self.is_salvage;
+        if is_known && self.cut_at(index, hole.first).is_none() {
+            return Err(RecoveryError::Damaged(hole.clone()));
+        }
+        Ok(())
+    }
+
+    /// Notes the range after the last record of a segment.
+    fn note_end(&mut self, place: &Place<'_>, end: End) {
+        let from = place.void_from.unwrap_or(end.offset);
+        let mut to = end.announced.max(place.valid_end);
+        if !place.is_recycled {
+            to = to.max(end.filled);
+        } else if place.void_from.is_none() && claims(place.bytes, end.offset, self.expected) {
+            to = to.max(end.offset.saturating_add(BLOCK_BYTES as u64));
+        }
+        if let Some(segment) = self.segments.get_mut(place.index) {
+            segment.rest = (to > from).then_some((from, to));
+            let is_empty = end.offset == BLOCK_BYTES as u64;
+            segment.is_empty = Some(is_empty && segment.is_empty != Some(false));
+        }
+    }
+
+    /// Ends the walk through one segment.
+    fn leave(&mut self, place: &Place<'_>) -> Result<(), RecoveryError> {
+        if let Some(segment) = self.segments.get_mut(place.index) {
+            segment.counted = place.counted;
+            if place.counted.is_some() {
+                self.last_counted = Some(place.index);
+            }
+            let is_first = self.expected.is_none() && self.empty_start.is_none();
+            if let (true, Some(true), Some(header)) =
+                (is_first, segment.is_empty, segment.head.header)
+            {
+                self.empty_start = Some((place.index, header.least_lsn));
+            }
+        }
+        self.check_hole(place.index)
+    }
+
+    /// Ends the walk: checks the end of the log, and returns where the log continues.
+    pub(super) fn finish(&mut self) -> Result<LogStart, RecoveryError> {
+        let least = self
+            .segments
+            .iter()
+            .filter_map(|segment| segment.head.header);
+        let least = least.map(|header| header.least_lsn).max();
+        let torn = self.hole.as_ref().map(|hole| hole.first);
+        let next_lsn = torn.or(self.expected).or(least).unwrap_or_default();
+        let next_lsn = next_lsn.max(Lsn(1));
+        if self.attested >= next_lsn && !self.is_salvage {
+            return Err(RecoveryError::Damaged(self.lost_end(next_lsn)));
+        }
+        let mut start = LogStart {
+            next_lsn,
+            attested: self.attested.min(previous(next_lsn)),
+            stamp: self.stamp,
+            ..LogStart::default()
+        };
+        let mut warnings = Vec::new();
+        for (index, segment) in self.segments.iter().enumerate() {
+            if let Some(counted) = segment.counted {
+                start.sealed.push(segment.seal(counted));
+            } else if segment.head.header.is_some() || segment.is_void {
+                start.leftovers.push(segment.head.name());
+            }
+            let is_behind = self.last_counted.is_none_or(|last| index >= last);
+            match segment.rest {
+                Some((from, to)) if is_behind => self.report.torn_bytes += to - from,
+                Some((from, to)) => {
+                    warnings.push(not_as_written(segment.head.name(), from, to));
+                }
+                None => {}
+            }
+        }
+        warnings.into_iter().for_each(|text| self.warn(text));
+        Ok(start)
+    }
+
+    /// The range of the records that are missing before a record with a later lsn.
+    fn hole_before(
+        &self,
+        place: &Place<'_>,
+        damage: Option<Damage>,
+        offset: u64,
+        first: Lsn,
+        found: Lsn,
+    ) -> DamagedRange {
+        let mut range = DamagedRange {
+            segment: self.number(place.index),
+            from: damage.map_or(block_end(place.valid_end).min(offset), |it| it.from),
+            to: offset,
+            first,
+            last: previous(found).max(first),
+        };
+        let empty = self.empty_start.map(|(index, _)| index);
+        let before = self.last_counted.or(empty);
+        let before = before.and_then(|last| self.segments.get(last));
+        if let (None, None, Some(segment)) = (damage, place.counted, before) {
+            range.segment = segment.head.number;
+            range.from = segment.missing_from();
+            range.to = segment.head.file_bytes;
+        }
+        range
+    }
+
+    /// The range after the last record, if acknowledged records are missing there.
+    fn lost_end(&self, next: Lsn) -> DamagedRange {
+        let last = self.last_counted.and_then(|last| self.segments.get(last));
+        let last = last.or(self.segments.last());
+        DamagedRange {
+            segment: last.map_or(SegmentNumber(0), |last| last.head.number),
+            from: last.map_or(0, Segment::missing_from),
+            to: last.map_or(0, |last| last.head.file_bytes),
+            first: next,
+            last: self.attested.max(next),
+        }
+    }
+
+    /// The least lsn with which the first of all segments can have started, if its start is damaged
+    /// and `found` is the first readable record.
+    fn least(&self, place: &Place<'_>, damage: Damage, found: Lsn) -> Lsn {
+        let header = self.segments.get(place.index).and_then(|it| it.head.header);
+        let least = header.map_or(Lsn(1), |header| header.least_lsn);
+        let fewest = fewest(found, damage.to.saturating_sub(damage.from));
+        least.max(fewest).min(previous(found))
+    }
+
+    /// Whether a record was acknowledged, as far as is known. A later segment without a readable
+    /// header may have attested it; then it is better to salvage than to cut.
+    fn is_attested(&self, index: usize, lsn: Lsn) -> bool {
+        let later = self.segments.get(index..).unwrap_or(&[]);
+        self.attested >= lsn || later.iter().any(|segment| segment.head.header.is_none())
+    }
+
+    /// The later segment in which an earlier recovery continued the log after a cut at `lsn`, if
+    /// the first batch of that segment is damaged.
+    fn cut_at(&self, index: usize, lsn: Lsn) -> Option<usize> {
+        let later = self.segments.iter().enumerate().skip(index + 1);
+        let mut cut = later.filter(|(_, segment)| segment.is_cut_at(lsn));
+        cut.next().map(|(index, _)| index)
+    }
+
+    /// Returns whether [`Walk::cut_at`] finds a segment, and from now on uses `lsn` as its first
+    /// lsn.
+    fn is_cut_later(&mut self, index: usize, lsn: Lsn) -> bool {
+        let Some(cut) = self.cut_at(index, lsn) else {
+            return false;
+        };
+        if let Some(segment) = self.segments.get_mut(cut) {
+            segment.head.first = Some(lsn);
+        }
+        self.set_limits();
+        true
+    }
+
+    pub(super) fn warn(&mut self, text: String) {
+        if self.report.warnings.len() < WARNINGS_MAX {
+            self.report.warnings.push(text);
+        }
+    }
+
+    fn name(&self, index: usize) -> FileName {
+        FileName::Segment(self.number(index))
+    }
+
+    fn number(&self, index: usize) -> SegmentNumber {
+        let segment = self.segments.get(index);
+        segment.map_or(SegmentNumber(0), |segment| segment.head.number)
+    }
+}
+
+impl Place<'_> {
+    fn hand_on(&mut self, sink: &mut impl Sink) -> Result<(), RecoveryError> {
+        let taken = sink(self.number, &self.group);
+        self.group.clear();
+        taken.map_err(|reason| RecoveryError::Memory { reason })
+    }
+
+    fn is_at_start(&self, damage: Damage) -> bool {
+        self.counted.is_none() && damage.from == BLOCK_BYTES as u64
+    }
+}
+
+/// Whether the bytes at `offset` look like a record with the lsn `next`.
+fn claims(bytes: &[u8], offset: u64, next: Option<Lsn>) -> bool {
+    let at = usize::try_from(offset).ok();
+    let at = at.and_then(|at| at.checked_add(16));
+    let lsn = at.and_then(|at| bytes.get(at..)?.first_chunk());
+    lsn.is_some_and(|lsn| next == Some(Lsn(u64::from_le_bytes(*lsn))))
+}
+
+/// The least lsn that a record can have if it lies this many bytes before the record `lsn`.
+fn fewest(lsn: Lsn, bytes: u64) -> Lsn {
+    let most = bytes / COMMIT_BYTES as u64;
+    Lsn(lsn.0.saturating_sub(most).max(1))
+}
+
+const fn previous(lsn: Lsn) -> Lsn {
+    Lsn(lsn.0.saturating_sub(1))
+}
+
+fn not_as_written(name: FileName, from: u64, to: u64) -> String {
+    format!("{name}: bytes {from} to {to} are damaged; no record is missing")
+}
+
+/// Entries that are handed on together.
+const GROUP_ENTRIES: usize = 32;
+
+/// Most warnings that are kept: a damaged disk could cause one for every record.
+const WARNINGS_MAX: usize = 100;

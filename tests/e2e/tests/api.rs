@@ -1,0 +1,12 @@
+//! The DHT API, the native API, HTTP and the page.
+
+mod api_floods;
+mod api_rows;
+mod api_time;
+mod bad_inputs;
+mod every_front;
+mod http_api;
+mod long_values;
+mod native_api;
+mod page;
+mod targets;

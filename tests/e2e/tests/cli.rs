@@ -1,0 +1,10 @@
+//! The commands of `chordite`, and its configuration.
+
+mod command_line;
+mod config_errors;
+mod dev_page;
+mod first_day;
+mod io_driver;
+mod reload;
+mod top;
+mod wal_tools;

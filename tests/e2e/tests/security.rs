@@ -1,0 +1,12 @@
+//! Certificates, access rights, limits and hostile input.
+
+mod admin_door;
+mod certificate_end;
+mod client_tls;
+mod fuzz_corpus;
+mod hostile;
+mod links_attack;
+mod links_between;
+mod links_refused;
+mod lookup_floods;
+mod rate_limits;

@@ -1,0 +1,315 @@
+//! The sources as the tidy test reads them: lines, sentences, functions and imports.
+//!
+//! The reading relies on rustfmt: a function ends at the first closing brace with its own
+//! indentation, and the tests of a file follow its production code.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use harness::binaries::workspace_dir;
+
+/// One file.
+pub(crate) struct Source {
+    /// Its path below the workspace.
+    pub(crate) path: String,
+    /// Its lines.
+    pub(crate) lines: Vec<String>,
+    only_for_tests: bool,
+}
+
+/// One function.
+pub(crate) struct Function {
+    /// Its name.
+    pub(crate) name: String,
+    /// Its first line, counted from 1.
+    pub(crate) start: usize,
+    /// How many lines it has.
+    pub(crate) lines: usize,
+}
+
+/// Every Rust file of the workspace.
+pub(crate) fn all() -> Vec<Source> {
+    let mut found = Vec::new();
+    for package in ["proto", "node", "loadgen", "bench", "tests"] {
+        walk(&workspace_dir().join(package), &mut found);
+    }
+    found.sort_by(|a, b| a.path.cmp(&b.path));
+    let for_tests: BTreeSet<String> = found.iter().flat_map(Source::test_modules).collect();
+    for source in &mut found {
+        source.only_for_tests = for_tests.contains(&source.path);
+    }
+    assert!(
+        found.len() > 20,
+        "the sources are where they are looked for"
+    );
+    found
+}
+
+fn walk(folder: &Path, found: &mut Vec<Source>) {
+    for entry in fs::read_dir(folder)
+        .expect("a folder of the workspace")
+        .flatten()
+    {
+        let path = entry.path();
+        if path.is_dir() && !path.ends_with("target") {
+            walk(&path, found);
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
+            let text = fs::read_to_string(&path).expect("a text file");
+            let path = path
+                .strip_prefix(workspace_dir())
+                .expect("below the workspace");
+            found.push(Source::new(path.display().to_string(), &text));
+        }
+    }
+}
+
+impl Source {
+    pub(crate) fn new(path: String, text: &str) -> Self {
+        Self {
+            path,
+            lines: text.lines().map(str::to_owned).collect(),
+            only_for_tests: false,
+        }
+    }
+
+    /// Whether all of it is there for tests or measurements of pieces.
+    pub(crate) fn is_test(&self) -> bool {
+        self.only_for_tests
+            || self.path.starts_with("tests/")
+            || self.path.contains("/tests/")
+            || self.path.contains("/benches/")
+    }
+
+    /// Whether docs/STYLE.md wants it pure.
+    pub(crate) fn is_pure(&self) -> bool {
+        self.path.starts_with("proto/src") || self.path.starts_with("node/engine/src")
+    }
+
+    /// The lines before the tests; none in a file that is all tests.
+    pub(crate) fn production(&self) -> &[String] {
+        if self.is_test() {
+            return &[];
+        }
+        let mut pairs = self.lines.windows(2);
+        let tests = pairs.position(|pair| pair[0] == "#[cfg(test)]" && pair[1].ends_with('{'));
+        &self.lines[..tests.unwrap_or(self.lines.len())]
+    }
+
+    /// The files of the modules that are declared for tests only, as paths below the workspace.
+    fn test_modules(&self) -> impl Iterator<Item = String> {
+        let stem = self.path.trim_end_matches(".rs");
+        let folder = match stem.rsplit_once('/') {
+            Some((folder, "lib" | "main")) => folder,
+            _ => stem,
+        };
+        let declared = self
+            .lines
+            .windows(2)
+            .filter(|pair| pair[0] == "#[cfg(test)]");
+        declared.filter_map(move |pair| {
+            let (_, name) = pair[1].strip_suffix(';')?.rsplit_once("mod ")?;
+            Some(format!("{folder}/{name}.rs"))
+        })
+    }
+
+    /// The numbers of the lines that `broken` objects to.
+    pub(crate) fn numbered(&self, broken: impl Fn(&str) -> bool) -> Vec<String> {
+        numbered(&self.lines, |line| line, broken)
+    }
+
+    /// The same of the production part, comments left aside.
+    pub(crate) fn numbered_production(&self, broken: impl Fn(&str) -> bool) -> Vec<String> {
+        numbered(self.production(), code_of, broken)
+    }
+
+    /// The sentences of all comments, each with the number of its first line. Fenced parts are left
+    /// out.
+    pub(crate) fn sentences(&self) -> Vec<(usize, String)> {
+        let (mut found, mut words, mut start) = (Vec::new(), Vec::new(), 0);
+        let mut is_fenced = false;
+        for (at, line) in self.lines.iter().enumerate() {
+            let comment = comment_of(line);
+            let is_fence = comment.is_some_and(|text| text.starts_with("```"));
+            is_fenced = comment.is_some() && is_fenced != is_fence;
+            let text = comment.filter(|_| !is_fenced && !is_fence).unwrap_or("");
+            let is_item = text.starts_with("- ") || text.starts_with("* ");
+            if text.is_empty() || is_item {
+                end_sentence(&mut found, &mut words, start);
+            }
+            for word in text.trim_start_matches(['-', '*', ' ']).split_whitespace() {
+                if words.is_empty() {
+                    start = at + 1;
+                }
+                words.push(word);
+                if word.ends_with(['.', '!', '?', ':']) {
+                    end_sentence(&mut found, &mut words, start);
+                }
+            }
+        }
+        end_sentence(&mut found, &mut words, start);
+        found
+    }
+
+    /// The module of the file, as a path from the root of its crate.
+    pub(crate) fn module(&self) -> Vec<String> {
+        let below = self.path.split_once("/src/").map_or("", |(_, below)| below);
+        let names = below.trim_end_matches(".rs").split('/');
+        let names = names.filter(|name| !matches!(*name, "lib" | "main"));
+        names.map(str::to_owned).collect()
+    }
+
+    /// The modules and items that the production code names by a path, as paths from the root of
+    /// the crate.
+    pub(crate) fn named_paths(&self) -> Vec<Vec<String>> {
+        let code: Vec<&str> = self.production().iter().map(|line| code_of(line)).collect();
+        let (code, module) = (code.join("\n"), self.module());
+        let mut found = Vec::new();
+        for (at, _) in code.match_indices("::") {
+            let start = code[..at]
+                .rfind(|c| !is_word(c))
+                .map_or(0, |before| before + 1);
+            let base = match &code[start..at] {
+                _ if code[..start].ends_with(':') => continue,
+                // The commands use the library by its name.
+                "crate" | "node" => &[],
+                "self" => &module[..],
+                "super" => &module[..module.len().saturating_sub(1)],
+                _ => continue,
+            };
+            read_paths(&code[at + 2..], base.to_vec(), &mut found);
+        }
+        found
+    }
+
+    /// The types for which the production code has an `impl` without a trait.
+    pub(crate) fn implemented_types(&self) -> BTreeSet<String> {
+        let heads = self.production().iter().filter(|line| {
+            line.starts_with("impl") && !line.contains(" for ") && line.ends_with(['{', '}'])
+        });
+        let names = heads.filter_map(|head| {
+            let mut depth = 0;
+            let name = head.strip_prefix("impl")?.trim_start_matches(|c| {
+                depth += i32::from(c == '<') - i32::from(c == '>');
+                depth > 0 || c == '>' || c == ' '
+            });
+            name.split(|c| !is_word(c)).next().map(str::to_owned)
+        });
+        names.collect()
+    }
+
+    /// Every function with a body.
+    pub(crate) fn functions(&self) -> Vec<Function> {
+        let mut found = Vec::new();
+        for (at, line) in self.lines.iter().enumerate() {
+            let Some(name) = function_name(line) else {
+                continue;
+            };
+            let indent = &line[..line.len() - line.trim_start().len()];
+            let close = format!("{indent}}}");
+            let bodiless = format!("{indent})");
+            let ends = self.lines[at..].iter().position(|line| {
+                *line == close || (line.starts_with(&bodiless) && line.ends_with(';'))
+            });
+            let one_line = line.ends_with('}') || line.ends_with(';');
+            let lines = if one_line {
+                1
+            } else {
+                ends.map_or(1, |end| end + 1)
+            };
+            found.push(Function {
+                name,
+                start: at + 1,
+                lines,
+            });
+        }
+        found
+    }
+}
+
+fn numbered(
+    lines: &[String],
+    part: impl Fn(&str) -> &str,
+    broken: impl Fn(&str) -> bool,
+) -> Vec<String> {
+    let bad = lines
+        .iter()
+        .enumerate()
+        .filter(|(_, line)| broken(part(line)));
+    bad.map(|(at, line)| format!("line {}: {}", at + 1, line.trim()))
+        .collect()
+}
+
+/// The line without its comment.
+fn code_of(line: &str) -> &str {
+    line.split("//").next().unwrap_or(line)
+}
+
+fn function_name(line: &str) -> Option<String> {
+    let mut rest = code_of(line).trim_start();
+    for word in [
+        "pub(crate) ",
+        "pub(super) ",
+        "pub ",
+        "const ",
+        "async ",
+        "unsafe ",
+    ] {
+        rest = rest.strip_prefix(word).unwrap_or(rest);
+    }
+    let name = rest.strip_prefix("fn ")?;
+    Some(
+        name.chars()
+            .take_while(|c| c.is_alphanumeric() || *c == '_')
+            .collect(),
+    )
+}
+
+/// The text of a line that is a comment.
+fn comment_of(line: &str) -> Option<&str> {
+    let text = line.trim_start().strip_prefix("//")?;
+    Some(text.trim_start_matches(['/', '!']).trim())
+}
+
+fn end_sentence(found: &mut Vec<(usize, String)>, words: &mut Vec<&str>, start: usize) {
+    if !words.is_empty() {
+        found.push((start, words.join(" ")));
+        words.clear();
+    }
+}
+
+/// Adds the paths with which `code` begins to `found`, as continuations of `base`, and returns the
+/// code after them.
+fn read_paths<'a>(code: &'a str, mut base: Vec<String>, found: &mut Vec<Vec<String>>) -> &'a str {
+    let code = code.trim_start();
+    if let Some(mut group) = code.strip_prefix('{') {
+        loop {
+            let rest = read_paths(group, base.clone(), found);
+            // Only ` as name` can stand before the next comma or brace.
+            let Some((before, after)) = rest.split_once([',', '}']) else {
+                return "";
+            };
+            if rest[before.len()..].starts_with('}') {
+                return after;
+            }
+            group = after;
+        }
+    }
+    let (name, rest) = code.split_at(code.find(|c| !is_word(c)).unwrap_or(code.len()));
+    match name {
+        "" | "self" => {}
+        "super" => drop(base.pop()),
+        name => base.push(name.to_owned()),
+    }
+    match rest.strip_prefix("::") {
+        Some(more) => read_paths(more, base, found),
+        None => {
+            found.push(base);
+            rest
+        }
+    }
+}
+
+fn is_word(c: char) -> bool {
+    c.is_alphanumeric() || c == '_'
+}

@@ -1,0 +1,600 @@
+//! Checks the rules of `docs/STYLE.md`: shapes of files and functions, words that must not occur,
+//! and imports between crates and folders.
+//!
+//! `ALLOWED` lists the exceptions and how often each occurs. An entry that is no longer needed
+//! fails the test, so that the list can only shrink.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fs;
+use std::path::Path;
+use std::slice;
+
+use harness::binaries::workspace_dir;
+
+use crate::tools::source::{self, Source};
+
+/// The exceptions: `(file, rule, times)`.
+const ALLOWED: &[(&str, &str, usize)] = &[];
+
+#[test]
+fn the_sources_follow_the_house_style() {
+    let mut found: BTreeMap<(String, &str), Vec<String>> = BTreeMap::new();
+    for source in source::all() {
+        for (rule, check) in RULES {
+            let broken = check(&source);
+            if !broken.is_empty() {
+                found.insert((source.path.clone(), rule), broken);
+            }
+        }
+    }
+    let mut complaints = Vec::new();
+    for (file, rule, times) in ALLOWED {
+        let now = found
+            .remove(&((*file).to_owned(), *rule))
+            .map_or(0, |broken| broken.len());
+        if now != *times {
+            complaints.push(format!(
+                "{file}: {rule}: allowed {times} times, found {now}"
+            ));
+        }
+    }
+    for ((file, rule), broken) in &found {
+        complaints.extend(broken.iter().map(|what| format!("{file}: {rule}: {what}")));
+    }
+    assert!(
+        complaints.is_empty(),
+        "{} complaints:\n{}",
+        complaints.len(),
+        complaints.join("\n")
+    );
+}
+
+#[test]
+fn long_files_are_named() {
+    let long: Vec<String> = source::all()
+        .iter()
+        .filter(|source| source.production().len() > 400)
+        .map(|source| format!("{} has {} lines", source.path, source.production().len()))
+        .collect();
+    // No failure: 400 lines are long, 600 are too many.
+    println!("{} long files\n{}", long.len(), long.join("\n"));
+}
+
+#[test]
+fn crates_depend_on_each_other_only_as_the_design_allows() {
+    // The criterion benches measure pieces of both, hence the development dependencies.
+    let arrows: [(&str, &[&str], &[&str]); 7] = [
+        ("proto", &[], &[]),
+        ("node", &["proto"], &[]),
+        ("loadgen", &["proto"], &[]),
+        ("bench", &["harness", "loadgen"], &["node", "proto"]),
+        ("tests/harness", &["proto"], &[]),
+        ("tests/sim", &["harness", "loadgen", "node", "proto"], &[]),
+        ("tests/e2e", &[], &["harness", "node", "proto", "sim"]),
+    ];
+    for (package, normal, development) in arrows {
+        let manifest = read(&format!("{package}/Cargo.toml"));
+        let found = internal(&manifest, "[dependencies]");
+        assert!(
+            found.iter().all(|name| normal.contains(name)),
+            "{package} → {found:?}"
+        );
+        let found = internal(&manifest, "[dev-dependencies]");
+        assert!(
+            found.iter().all(|name| development.contains(name)),
+            "{package} ⇢ {found:?}"
+        );
+        assert!(
+            manifest.contains("[lints]\nworkspace = true"),
+            "{package} takes our lints"
+        );
+    }
+}
+
+#[test]
+fn the_map_is_short_and_names_what_exists() {
+    let map = read("docs/ARCHITECTURE.md");
+    assert!(map.lines().count() < 250, "{} lines", map.lines().count());
+    let named = map.split('`').skip(1).step_by(2);
+    let missing: Vec<_> = named
+        .filter(|name| name.ends_with(".rs") || name.ends_with('/'))
+        .filter(|name| !name.contains('…') && !workspace_dir().join(name).exists())
+        .collect();
+    assert!(
+        missing.is_empty(),
+        "the map names what does not exist: {missing:?}"
+    );
+}
+
+/// Parts that import each other can only be understood together.
+#[test]
+fn folders_do_not_import_each_other_in_circles() {
+    let sources = source::all();
+    let mut circles = BTreeMap::new();
+    for folder in ["node/src", "node/engine/src", "node/src/runtime"] {
+        let imports = imports_between_parts(folder, &sources);
+        for part in imports.keys() {
+            if let Some(circle) = shortest_circle(part, &imports) {
+                let parts: BTreeSet<_> = circle.iter().cloned().collect();
+                circles.entry((folder, parts)).or_insert_with(|| {
+                    let arrows = circle.windows(2).map(|pair| {
+                        let file = &imports[&pair[0]][&pair[1]];
+                        format!("\n    {file} uses `{}`", pair[1])
+                    });
+                    let arrows: String = arrows.collect();
+                    format!("{folder}: {}{arrows}", circle.join(" → "))
+                });
+            }
+        }
+    }
+    let circles: Vec<_> = circles.into_values().collect();
+    assert!(
+        circles.is_empty(),
+        "{} circles:\n{}",
+        circles.len(),
+        circles.join("\n")
+    );
+}
+
+#[test]
+fn a_type_is_implemented_in_at_most_three_files() {
+    let mut files: BTreeMap<Vec<String>, Vec<String>> = BTreeMap::new();
+    for source in source::all() {
+        if !source.path.starts_with("node/src") {
+            continue;
+        }
+        let named = source.named_paths();
+        for name in source.implemented_types() {
+            let imported = named.iter().find(|path| path.last() == Some(&name));
+            let own = || [source.module(), vec![name.clone()]].concat();
+            let path = imported.cloned().unwrap_or_else(own);
+            files.entry(path).or_default().push(source.path.clone());
+        }
+    }
+    let spread: Vec<String> = files
+        .iter()
+        .filter(|(_, files)| files.len() > 3)
+        .map(|(name, files)| format!("{}: {}", name.join("::"), files.join(", ")))
+        .collect();
+    assert!(
+        spread.is_empty(),
+        "{} types are implemented in more than three files:\n{}",
+        spread.len(),
+        spread.join("\n")
+    );
+}
+
+#[test]
+fn the_documents_name_their_subjects() {
+    let mut pages = vec!["README.md".to_owned(), "results/README.md".to_owned()];
+    for folder in ["docs", "deploy"] {
+        let files = fs::read_dir(workspace_dir().join(folder)).expect("a folder of the workspace");
+        let names = files.flatten().map(|file| file.file_name());
+        pages.extend(names.map(|name| format!("{folder}/{}", name.display())));
+    }
+    let mut found = Vec::new();
+    for page in pages.iter().filter(|page| page.ends_with(".md")) {
+        let sentences = nameless_subjects(&as_comments(page, &read(page)));
+        found.extend(sentences.iter().map(|it| format!("{page}: {it}")));
+    }
+    assert!(
+        found.is_empty(),
+        "{} sentences:\n{}",
+        found.len(),
+        found.join("\n")
+    );
+}
+
+#[test]
+fn sentences_without_a_subject_are_found() {
+    let text = "/// The shard is full. What\n/// it holds stays.\n\n// The answer reaches nobody\n";
+    let source = Source::new("proto/src/key.rs".to_owned(), text);
+    assert_eq!(
+        nameless_subjects(&source),
+        [
+            "line 1: What it holds stays.",
+            "line 4: The answer reaches nobody"
+        ]
+    );
+    let fine = "// What does it hold?\n// ```text\n// What it holds.\n// ```\n// The keys.\n";
+    let source = Source::new("proto/src/key.rs".to_owned(), fine);
+    assert_eq!(nameless_subjects(&source), [""; 0]);
+    let page = "| What it holds |\n\n```\nWhat it holds.\n```\n**Full.** What it holds stays.\n\
+                A node is not *nobody*.\n";
+    assert_eq!(
+        nameless_subjects(&as_comments("README.md", page)),
+        ["line 6: What it holds stays."]
+    );
+}
+
+/// A Markdown page in the form in which [`Source`] finds sentences. Tables are left out, and so are
+/// words in italics, which the page explains.
+fn as_comments(path: &str, page: &str) -> Source {
+    let comment = |line: &str| {
+        let is_table = line.starts_with('|');
+        let text = if is_table { "" } else { line }.replace("**", "");
+        let plain: String = text.split('*').step_by(2).collect();
+        format!("// {plain}\n")
+    };
+    let comments: String = page.lines().map(comment).collect();
+    Source::new(path.to_owned(), &comments)
+}
+
+/// For each file or folder directly below `folder`: the others that it imports, each with one file
+/// that does so. `x.rs` and `x/` are one part.
+type Imports = BTreeMap<String, BTreeMap<String, String>>;
+
+fn imports_between_parts(folder: &str, sources: &[Source]) -> Imports {
+    let inside = format!("{folder}/");
+    let depth = folder.split('/').count() - 2;
+    let mut imports = Imports::new();
+    let own = |source: &&Source| source.path.starts_with(&inside) && !source.is_test();
+    for source in sources.iter().filter(own) {
+        if let Some(part) = source.module().get(depth) {
+            imports.entry(part.clone()).or_default();
+        }
+    }
+    let parts: BTreeSet<String> = imports.keys().cloned().collect();
+    for source in sources.iter().filter(own) {
+        let module = source.module();
+        let Some(part) = module.get(depth) else {
+            continue;
+        };
+        for path in source.named_paths() {
+            let is_inside = path.starts_with(&module[..depth]);
+            let other = path
+                .get(depth)
+                .filter(|it| is_inside && parts.contains(*it));
+            if let Some(other) = other.filter(|other| *other != part) {
+                let others = imports.entry(part.clone()).or_default();
+                others
+                    .entry(other.clone())
+                    .or_insert_with(|| source.path.clone());
+            }
+        }
+    }
+    imports
+}
+
+/// The shortest way through the imports that leads from `start` back to it.
+fn shortest_circle(start: &str, imports: &Imports) -> Option<Vec<String>> {
+    let mut ways = VecDeque::from([vec![start.to_owned()]]);
+    let mut seen = BTreeSet::new();
+    while let Some(way) = ways.pop_front() {
+        for next in imports.get(way.last()?)?.keys() {
+            let longer = [&way[..], slice::from_ref(next)].concat();
+            if next == start {
+                return Some(longer);
+            }
+            if seen.insert(next) {
+                ways.push_back(longer);
+            }
+        }
+    }
+    None
+}
+
+type Rule = (&'static str, fn(&Source) -> Vec<String>);
+
+const RULES: &[Rule] = &[
+    ("at most 600 lines of production code", too_long),
+    ("at most 700 lines with tests", far_too_long),
+    ("at most 70 lines a function", long_functions),
+    ("at most 100 columns", wide_lines),
+    ("opens with 1 to 10 lines that say what it owns", opening),
+    ("sentences name their subject", nameless_subjects),
+    ("cited documents exist", missing_documents),
+    ("no file names that name nothing", empty_names),
+    ("no unfinished work", unfinished),
+    ("no unwrap in production code", unwraps),
+    ("no get_ in names", getters),
+    ("no commented-out code", dead_comments),
+    ("an exception from a lint has a reason", bare_exceptions),
+    (
+        "unsafe has a SAFETY note and stays in its files",
+        unsafe_code,
+    ),
+    (
+        "pure code knows no clock, file, socket, thread or chance",
+        impure,
+    ),
+    (
+        "pure code shares nothing and iterates in order",
+        shared_state,
+    ),
+    ("tests wait in harness::deadline only", sleeping_tests),
+    ("a property that fails leaves no file", persisting_tests),
+];
+
+fn too_long(source: &Source) -> Vec<String> {
+    let lines = source.production().len();
+    when(!source.is_test() && lines > 600, || {
+        format!("{lines} lines")
+    })
+}
+
+fn far_too_long(source: &Source) -> Vec<String> {
+    let lines = source.lines.len();
+    when(lines > 700, || format!("{lines} lines"))
+}
+
+fn long_functions(source: &Source) -> Vec<String> {
+    // A test may be one long table.
+    let production = source.production().len();
+    let functions = source.functions().into_iter();
+    let long = functions.filter(|function| function.lines > 70 && function.start <= production);
+    long.map(|it| format!("line {}: `{}` has {} lines", it.start, it.name, it.lines))
+        .collect()
+}
+
+fn wide_lines(source: &Source) -> Vec<String> {
+    source.numbered(|line| line.chars().count() > 100)
+}
+
+fn opening(source: &Source) -> Vec<String> {
+    // Byte tables and drawings between fences belong to the format, not to the opening.
+    let mut fenced = false;
+    let doc = source
+        .lines
+        .iter()
+        .map_while(|line| line.strip_prefix("//!"));
+    let counted = doc.filter(|line| {
+        let fence = line.trim_start().starts_with("```");
+        fenced ^= fence;
+        !fence && !fenced && !line.trim().is_empty()
+    });
+    let count = counted.count();
+    when(!(1..=10).contains(&count), || format!("{count} lines"))
+}
+
+fn nameless_subjects(source: &Source) -> Vec<String> {
+    let is_nameless = |sentence: &str| {
+        let mut words = sentence.split(|c: char| !c.is_alphanumeric());
+        let is_question = sentence.ends_with('?');
+        let begins_so = words
+            .clone()
+            .next()
+            .is_some_and(|first| QUESTION_WORDS.contains(&first));
+        let has_vague_name = words.any(|word| VAGUE_NAMES.contains(&word.to_lowercase().as_str()));
+        begins_so && !is_question || has_vague_name
+    };
+    let sentences = source.sentences().into_iter();
+    sentences
+        .filter(|(_, sentence)| is_nameless(sentence))
+        .map(|(line, sentence)| format!("line {line}: {sentence}"))
+        .collect()
+}
+
+/// A document is named by its path from the root of the repository, or lies beside the file.
+fn missing_documents(source: &Source) -> Vec<String> {
+    let folder = Path::new(&source.path).parent().unwrap_or(Path::new(""));
+    source.numbered(|line| {
+        let names = line.split(|c: char| !c.is_alphanumeric() && !"._-/".contains(c));
+        let names = names.map(|name| name.trim_matches(['.', '/']));
+        names.filter(|name| name.ends_with(".md")).any(|name| {
+            let beside = workspace_dir().join(folder).join(name);
+            !workspace_dir().join(name).exists() && !beside.exists()
+        })
+    })
+}
+
+fn empty_names(source: &Source) -> Vec<String> {
+    let names = Path::new(&source.path).components();
+    let stems = names.map(|part| {
+        let part = part.as_os_str().to_string_lossy().into_owned();
+        part.trim_end_matches(".rs").to_owned()
+    });
+    stems
+        .filter(|stem| EMPTY_NAMES.contains(&stem.as_str()))
+        .collect()
+}
+
+fn unfinished(source: &Source) -> Vec<String> {
+    let marks = [
+        concat!("to", "do!("),
+        concat!("unimple", "mented!("),
+        concat!("FIX", "ME"),
+        concat!("X", "XX"),
+        concat!("TO", "DO"),
+        concat!("db", "g!("),
+    ];
+    source.numbered(|line| marks.iter().any(|mark| line.contains(mark)))
+}
+
+fn unwraps(source: &Source) -> Vec<String> {
+    if source.is_test() {
+        return Vec::new();
+    }
+    source.numbered_production(|code| code.contains(".unwrap()"))
+}
+
+fn getters(source: &Source) -> Vec<String> {
+    source.numbered(|line| line.contains(concat!("fn ", "get_")) && line.contains("(&self)"))
+}
+
+fn dead_comments(source: &Source) -> Vec<String> {
+    let starts = [
+        "// let ",
+        "// use ",
+        "// fn ",
+        "// pub ",
+        "// return ",
+        "// if let ",
+    ];
+    source.numbered(|line| {
+        let line = line.trim();
+        let code_end = line.ends_with(';') || line.ends_with('{');
+        code_end && starts.iter().any(|start| line.starts_with(start))
+    })
+}
+
+fn bare_exceptions(source: &Source) -> Vec<String> {
+    let mut broken = Vec::new();
+    for (at, line) in source.lines.iter().enumerate() {
+        let line = line.trim_start();
+        let exception = ["allow(", "expect("].iter().any(|kind| {
+            line.starts_with(&format!("#[{kind}")) || line.starts_with(&format!("#![{kind}"))
+        });
+        let attribute = source.lines[at..].iter().take(6).map(String::as_str);
+        let text: Vec<_> = attribute
+            .take_while(|line| !line.trim_start().starts_with("fn "))
+            .collect();
+        if exception && !text.join(" ").contains("reason =") {
+            broken.push(format!("line {}", at + 1));
+        }
+    }
+    broken
+}
+
+fn unsafe_code(source: &Source) -> Vec<String> {
+    let opens = concat!("uns", "afe {");
+    let mut broken = Vec::new();
+    for (at, line) in source
+        .lines
+        .iter()
+        .enumerate()
+        .filter(|(_, line)| line.contains(opens))
+    {
+        let above = &source.lines[at.saturating_sub(6)..at];
+        let noted = above.iter().any(|line| line.contains("SAFETY:"));
+        if !noted || !UNSAFE_FILES.contains(&source.path.as_str()) {
+            broken.push(format!("line {}: {}", at + 1, line.trim()));
+        }
+    }
+    broken
+}
+
+fn impure(source: &Source) -> Vec<String> {
+    if !source.is_pure() {
+        return Vec::new();
+    }
+    source.numbered_production(|code| IMPURE.iter().any(|word| code.contains(word)))
+}
+
+fn shared_state(source: &Source) -> Vec<String> {
+    // Planted bugs are no part of any build that is run.
+    if !source.is_pure() || source.path == "proto/src/planted.rs" {
+        return Vec::new();
+    }
+    source.numbered_production(|code| SHARED.iter().any(|word| code.contains(word)))
+}
+
+fn sleeping_tests(source: &Source) -> Vec<String> {
+    let sleeps = [
+        concat!("thread::", "sleep"),
+        concat!("time::", "sleep"),
+        concat!("sleep", "("),
+    ];
+    let may = source.path == "tests/harness/src/deadline.rs";
+    let first = if source.is_test() {
+        0
+    } else {
+        source.production().len()
+    };
+    let lines = source.lines.iter().enumerate().skip(first);
+    let sleeping = lines.filter(|(_, line)| !may && sleeps.iter().any(|word| line.contains(word)));
+    sleeping
+        .map(|(at, line)| format!("line {}: {}", at + 1, line.trim()))
+        .collect()
+}
+
+/// A case that was found becomes a named test; a file of seeds would only dirty the clone.
+fn persisting_tests(source: &Source) -> Vec<String> {
+    let count = |mark: &str| source.numbered(|line| line.contains(mark)).len();
+    let properties = count(concat!("prop", "test! {"));
+    let configured = count(concat!("failure_", "persistence: None"));
+    when(configured < properties, || {
+        format!("{configured} of {properties} are configured so")
+    })
+}
+
+fn when(broken: bool, what: impl FnOnce() -> String) -> Vec<String> {
+    if broken { vec![what()] } else { Vec::new() }
+}
+
+fn read(path: &str) -> String {
+    let path = workspace_dir().join(path);
+    fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+}
+
+/// The crates of this workspace that a section of a manifest names.
+fn internal(manifest: &str, section: &str) -> Vec<&'static str> {
+    let start = manifest.lines().skip_while(|line| *line != section).skip(1);
+    let lines: Vec<&str> = start.take_while(|line| !line.starts_with('[')).collect();
+    let named = |name: &&str| {
+        lines
+            .iter()
+            .any(|line| line.split(['.', '=', ' ']).next() == Some(name))
+    };
+    ["bench", "harness", "loadgen", "node", "proto", "sim"]
+        .into_iter()
+        .filter(named)
+        .collect()
+}
+
+/// Files that exist for the sake of an operation the compiler cannot check, and say what it gains.
+const UNSAFE_FILES: &[&str] = &[
+    "node/engine/src/store/prefetch.rs",
+    "node/src/runtime/return_memory.rs",
+    "node/src/runtime/socket.rs",
+];
+
+/// A sentence that begins with one of these does not say what it is about.
+const QUESTION_WORDS: &[&str] = &[
+    "What",
+    "Whatever",
+    "Whichever",
+    "Who",
+    "Whoever",
+    "Whom",
+    "Whose",
+];
+
+/// Words that stand in place of the name of a program or a person.
+const VAGUE_NAMES: &[&str] = &["nobody", "somebody", "everybody", "whoever", "whomever"];
+
+const EMPTY_NAMES: &[&str] = &[
+    "base", "common", "helper", "helpers", "manager", "misc", "mod", "traits", "types", "util",
+    "utils",
+];
+
+const IMPURE: &[&str] = &[
+    "std::fs",
+    "std::env",
+    "std::process",
+    "std::thread",
+    "thread::spawn",
+    "std::os::",
+    "Instant",
+    "SystemTime",
+    "UNIX_EPOCH",
+    "TcpStream",
+    "TcpListener",
+    "UdpSocket",
+    "UnixStream",
+    "async fn",
+    "async move",
+    ".await",
+    "tokio",
+    "monoio",
+    "rand::rng",
+    "OsRng",
+    "getrandom",
+    "RandomState",
+    "println!",
+    "eprintln!",
+];
+
+const SHARED: &[&str] = &[
+    "static mut",
+    "thread_local!",
+    "OnceLock",
+    "LazyLock",
+    "Mutex",
+    "RwLock",
+    "Atomic",
+    "mpsc",
+    "std::collections::HashMap",
+    "std::collections::HashSet",
+    "Rc<RefCell",
+];
