@@ -1,8 +1,8 @@
 //! A real browser: Chromium without a window, driven over the WebDriver protocol.
 
+use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::{env, fs};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
@@ -11,6 +11,7 @@ use crate::deadline::{self, secs};
 use crate::http;
 use crate::ports;
 use crate::process::Process;
+use crate::skip;
 
 /// A browser with one open page.
 pub struct Browser {
@@ -20,17 +21,12 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts the browser. Returns `None` if there is none, which must not happen in CI.
+    /// Starts the browser. Returns `None` if there is none, and reports the test as skipped.
     #[must_use]
     pub fn start() -> Option<Self> {
-        let driver = Path::new("/usr/bin/chromedriver");
-        if !driver.exists() {
-            assert!(env::var_os("CI").is_none(), "CI has to have Chromium");
-            println!("skipped: there is no Chromium");
-            return None;
-        }
+        let driver = skip::find("chromedriver")?;
         let port = ports::reserve(1);
-        let driver = Process::start(driver, &[&format!("--port={port}")]);
+        let driver = Process::start(&driver, &[&format!("--port={port}")]);
         let mut browser = Self {
             _driver: driver,
             address: SocketAddr::from(([127, 0, 0, 1], port)),

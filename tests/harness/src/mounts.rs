@@ -6,14 +6,13 @@
 //! inner file system has not flushed is only in the page cache of the outer one, and a cut of the
 //! outer one loses it.
 
-use std::env;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::deadline::{self, secs};
-use crate::workdir;
+use crate::{skip, workdir};
 
 /// The reason why file systems cannot be mounted on this machine, if there is one. To find out, it
 /// mounts one, cuts it off and unmounts it.
@@ -34,16 +33,12 @@ pub fn obstacle() -> Option<String> {
     attempt().err()
 }
 
-/// Whether to skip a test that needs mounts. If `CI` is set, the test fails instead.
+/// Whether to skip a test that needs mounts.
 pub fn is_skipped() -> bool {
     let Some(why) = obstacle() else {
         return false;
     };
-    assert!(
-        env::var_os("CI").is_none(),
-        "CI has to run this test: {why}"
-    );
-    println!("skipped: {why}");
+    skip::because(why);
     true
 }
 

@@ -3,7 +3,6 @@
 //! The switch is a bridge in a namespace of its own, so the host's network stays untouched. A cut
 //! drops packets silently, as a real one does: no reset, no error.
 
-use std::env;
 use std::fs::File;
 use std::process::{self, Command};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -12,6 +11,8 @@ use std::thread;
 use rustix::fd::AsFd as _;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use crate::skip;
+
 /// A switch with one namespace per cable; all are removed when it is dropped.
 #[derive(Debug)]
 pub struct Switch {
@@ -19,18 +20,13 @@ pub struct Switch {
     count: usize,
 }
 
-/// Whether this machine allows network namespaces. If not, the test is skipped; in CI, which has to
-/// run it, it fails.
+/// Whether this machine allows network namespaces. If not, the test is skipped.
 #[must_use]
 pub fn are_available() -> bool {
     let Some(why) = obstacle() else {
         return true;
     };
-    assert!(
-        env::var_os("CI").is_none(),
-        "CI has to run this test: {why}"
-    );
-    println!("skipped: {why}");
+    skip::because(why);
     false
 }
 

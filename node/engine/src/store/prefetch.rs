@@ -7,7 +7,7 @@
 
 /// Loads the cache line of `place`.
 #[inline]
-pub(crate) fn prefetch<T>(place: &T) {
+pub fn prefetch<T>(place: &T) {
     prefetch_line(std::ptr::from_ref(place).cast());
 }
 

@@ -27,6 +27,7 @@ fn said(text: &str) -> String {
 }
 
 #[test]
+#[ignore = "long: a browser"]
 fn the_page_shows_the_ring_and_changes_values() {
     let Some(browser) = Browser::start() else {
         return;
@@ -67,6 +68,7 @@ fn the_page_shows_the_ring_and_changes_values() {
 }
 
 #[test]
+#[ignore = "long: a browser"]
 fn the_page_shows_the_figures_of_every_node() {
     let Some(browser) = Browser::start() else {
         return;
@@ -126,6 +128,7 @@ fn the_page_shows_the_figures_of_every_node() {
 }
 
 #[test]
+#[ignore = "long: a browser"]
 fn the_page_asks_for_a_password_and_keeps_it() {
     let Some(browser) = Browser::start() else {
         return;

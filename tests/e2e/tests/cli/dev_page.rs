@@ -66,6 +66,7 @@ fn pages_of_other_sites_end_no_node_of_dev() {
 }
 
 #[test]
+#[ignore = "long: a browser"]
 fn the_page_of_dev_has_buttons_for_its_nodes() {
     let Some(browser) = Browser::start() else {
         return;

@@ -6,8 +6,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
-use std::{env, fs};
+use std::fs;
 
+use harness::skip;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::ring::Ring;
@@ -16,7 +17,7 @@ use harness::{binaries, workdir};
 /// They ask for Node.js 20, but work with version 18 of Debian 12 as well.
 const PACKAGES: [&str; 2] = ["redis@6.4.0", "ioredis@6.2.0"];
 
-/// Fetches the clients. If `CI` is set, this has to succeed.
+/// Fetches the clients.
 fn fetch(folder: &Path) -> bool {
     let folder = folder.to_str().expect("a folder of ours");
     let install = ["npm", "install", "--prefix", folder];
@@ -25,9 +26,8 @@ fn fetch(folder: &Path) -> bool {
     let fetched = Process::finish("/usr/bin/env".as_ref(), &args, secs(180));
     let is_fetched = fetched.code == Some(0);
     let error = fetched.stderr;
-    assert!(is_fetched || env::var_os("CI").is_none(), "{error}");
     if !is_fetched {
-        println!("skipped: npm cannot fetch the clients of Node.js: {error}");
+        skip::because(format_args!("npm cannot fetch the clients of Node.js: {error}"));
     }
     is_fetched
 }

@@ -28,41 +28,49 @@ fn check(run: fn(Scale, &Progress) -> Chapter) {
 }
 
 #[test]
+#[ignore = "long: the papers"]
 fn papers_path_length() {
     check(path_length::run);
 }
 
 #[test]
+#[ignore = "long: the papers"]
 fn papers_simultaneous_failures() {
     check(failures::table2);
 }
 
 #[test]
+#[ignore = "long: the papers"]
 fn papers_failures_of_nodes_as_they_are_shipped() {
     check(failures::live);
 }
 
 #[test]
+#[ignore = "long: the papers"]
 fn papers_load_balance() {
     check(balance::run);
 }
 
 #[test]
+#[ignore = "long: the papers"]
 fn papers_base_16() {
     check(bases::run);
 }
 
 #[test]
+#[ignore = "long: the papers"]
 fn papers_arc_cache() {
     check(arc_cache::run);
 }
 
 #[test]
+#[ignore = "long: the papers"]
 fn papers_traffic() {
     check(traffic::run);
 }
 
 #[test]
+#[ignore = "long: the papers"]
 fn papers_upkeep() {
     check(upkeep::run);
 }

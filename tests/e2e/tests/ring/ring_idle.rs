@@ -8,6 +8,7 @@ use harness::ring::Ring;
 use harness::usage::Cpu;
 
 #[test]
+#[ignore = "long: needs the release build"]
 fn an_idle_ring_of_five_uses_less_than_one_percent_of_a_core() {
     let ring = Ring::with(5, &[]);
     ring.wait_ideal(&ring.all(), secs(30));

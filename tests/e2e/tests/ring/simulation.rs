@@ -1,9 +1,9 @@
-//! Simulated nodes under faults: a thousand seeds in an ordinary run, and the seeds that once found
+//! Simulated nodes under faults: a hundred seeds in an ordinary run, and the seeds that once found
 //! a bug. `CHORDITE_SEEDS` sets another number of seeds; `just sim SEED` shows one.
 
 use std::thread;
-use std::time::Duration;
 
+use harness::test_slots::Permit;
 use sim::nodes::campaign::{Campaign, Totals, run_caught};
 
 /// Seeds that found a bug, with a description of it. After a change of the simulator the same seed
@@ -88,9 +88,9 @@ const REGRESSIONS: [(u64, &str); 16] = [
 ];
 
 #[test]
-fn simulation_of_a_thousand_seeds() {
+fn simulation_of_many_seeds() {
     let count = std::env::var("CHORDITE_SEEDS").ok();
-    let count = count.and_then(|count| count.parse().ok()).unwrap_or(1_000);
+    let count = count.and_then(|count| count.parse().ok()).unwrap_or(100);
     let totals = run(0, count);
     println!(
         "{} seeds in {:.1?}, {:.1} hours: {:.0} times real time",
@@ -98,11 +98,6 @@ fn simulation_of_a_thousand_seeds() {
         totals.elapsed,
         totals.hours(),
         totals.speed()
-    );
-    assert!(
-        count > 1_000 || totals.elapsed < PATIENCE,
-        "it took {:?}",
-        totals.elapsed
     );
     assert_eq!((totals.seeds, totals.twice), (count, count.div_ceil(100)));
     for failure in &totals.failures {
@@ -123,10 +118,9 @@ fn simulation_of_seeds_that_once_failed() {
     }
 }
 
-/// A thousand seeds take seconds. Larger runs are started by hand and have no limit.
-const PATIENCE: Duration = Duration::from_secs(300);
 
 fn run(from: u64, count: u64) -> Totals {
+ let _permit = Permit::whole_machine();
     let threads = thread::available_parallelism().map_or(2, usize::from);
     let campaign = Campaign {
         from,

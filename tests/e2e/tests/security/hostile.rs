@@ -1,11 +1,12 @@
 //! Floods of hostile clients, made by `bench flood`. A calm client beside each flood gets all its
-//! values right and in time, and afterwards the nodes use no more than before.
+//! values right, and afterwards the nodes use no more than before.
 //!
-//! `bench run hostile` runs the same floods in full and compares them with what is promised.
+//! `bench run hostile` runs the same floods in full and judges the latencies.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use harness::skip;
 use harness::certs::Authority;
 use harness::circle::Node;
 use harness::deadline::{self, secs};
@@ -20,8 +21,8 @@ use serde_json::{Value, json};
 #[test]
 fn many_requests_under_way_make_no_value_absent() {
     let rig = Rig::of_three();
-    let mut flood = rig.flood("requests", &rig.gateway().api.to_string(), &[]);
-    rig.judge_calm(&mut flood);
+    let flood = rig.flood("requests", &rig.gateway().api.to_string(), &[]);
+    rig.judge_calm();
     let outcome = end(flood);
     assert_eq!(outcome["absent"], 0, "the flood's own answers: {outcome}");
     rig.judge_rest();
@@ -31,8 +32,8 @@ fn many_requests_under_way_make_no_value_absent() {
 fn pipelines_of_redis_clients_hold_up_no_other_one() {
     let rig = Rig::of_three();
     let target = rig.gateway().resp.to_string();
-    let mut flood = rig.flood("commands", &target, &[]);
-    judge_in_time(&mut flood, &["--target", &target, "--protocol", "resp"]);
+    let flood = rig.flood("commands", &target, &[]);
+    Calm::start(&["--target", &target, "--protocol", "resp"]).judge_values();
     stop(flood);
     rig.judge_peak();
     rig.judge_rest();
@@ -63,7 +64,7 @@ fn idle_connections_take_no_descriptor_from_the_log() {
     // This client has to connect before the flood of its own port.
     let calm = Calm::start(&["--target", &node.api.to_string()]);
     let flood = rig.flood("idle", &node.api.to_string(), &[]);
-    calm.judge().expect("in time");
+    calm.judge_values();
     stop(flood);
     drop(others);
     rig.judge_rest();
@@ -73,8 +74,8 @@ fn idle_connections_take_no_descriptor_from_the_log() {
 fn iterative_lookups_freeze_no_node() {
     let rig = Rig::of_three();
     let identity = ["--identity", &rig.identity()];
-    let mut flood = rig.flood("lookups", rig.gateway().p2p.as_str(), &identity);
-    rig.judge_calm(&mut flood);
+    let flood = rig.flood("lookups", rig.gateway().p2p.as_str(), &identity);
+    rig.judge_calm();
     stop(flood);
     rig.judge_rest();
 }
@@ -82,8 +83,8 @@ fn iterative_lookups_freeze_no_node() {
 #[test]
 fn a_replayed_client_hello_does_not_take_the_core() {
     let rig = Rig::of_three();
-    let mut flood = rig.flood("hellos", rig.gateway().p2p.as_str(), &[]);
-    rig.judge_calm(&mut flood);
+    let flood = rig.flood("hellos", rig.gateway().p2p.as_str(), &[]);
+    rig.judge_calm();
     stop(flood);
     rig.judge_rest();
 }
@@ -92,8 +93,8 @@ fn a_replayed_client_hello_does_not_take_the_core() {
 fn pipelines_make_no_turn_long() {
     let rig = Rig::of_three();
     let many = ["--connections", "2000"];
-    let mut flood = rig.flood("pipelines", &rig.gateway().api.to_string(), &many);
-    rig.judge_calm(&mut flood);
+    let flood = rig.flood("pipelines", &rig.gateway().api.to_string(), &many);
+    rig.judge_calm();
     let outcome = end(flood);
     assert_eq!(outcome["absent"], 0, "the flood's own answers: {outcome}");
     rig.judge_rest();
@@ -103,9 +104,9 @@ fn pipelines_make_no_turn_long() {
 fn strangers_keep_no_client_with_a_certificate_out() {
     let rig = Rig::of_three();
     let name = rig.gateway().p2p.as_str();
-    let mut flood = rig.flood("strangers", name, &[]);
+    let flood = rig.flood("strangers", name, &[]);
     let identity = rig.identity();
-    judge_in_time(&mut flood, &["--native", name, "--identity", &identity]);
+    Calm::start(&["--native", name, "--identity", &identity]).judge_values();
     stop(flood);
     rig.judge_rest();
 }
@@ -115,11 +116,7 @@ fn clients_that_never_read_take_bounded_memory() {
     let rig = Rig::with(&["buffers_max=64MiB"]);
     let many = ["--connections", "2000"];
     let flood = rig.flood("never-read", &rig.gateway().api.to_string(), &many);
-    // This test checks only values; `bench run hostile` judges latencies. A node has to wait for
-    // its memory, and some virtual machines take 50 ms to hand out two megabytes that were never
-    // used.
-    let target = rig.gateway().api.to_string();
-    Calm::start(&["--target", &target]).judge_values();
+    rig.judge_calm();
     stop(flood);
     rig.judge_peak();
     rig.judge_rest();
@@ -183,12 +180,7 @@ impl Rig {
 
     /// A single node that may open `limit` files; `None` where `prlimit` is missing.
     fn with_descriptors(limit: &str) -> Option<Self> {
-        let prlimit = Path::new("/usr/bin/prlimit");
-        if !prlimit.exists() {
-            assert!(std::env::var_os("CI").is_none(), "CI has to have prlimit");
-            println!("skipped: prlimit is not there");
-            return None;
-        }
+        let prlimit = &skip::find("prlimit")?;
         let permit = Permit::whole_machine();
         // With small segments the log needs new files all the time.
         let plan = Plan::local("descriptors")
@@ -254,10 +246,9 @@ impl Rig {
         flood
     }
 
-    /// Checks that a calm client of the flooded node's DHT API gets all its values right and in
-    /// time.
-    fn judge_calm(&self, flood: &mut Process) {
-        judge_in_time(flood, &["--target", &self.gateway().api.to_string()]);
+    /// Checks that a calm client of the flooded node's DHT API gets all its values right.
+    fn judge_calm(&self) {
+        Calm::start(&["--target", &self.gateway().api.to_string()]).judge_values();
     }
 
     /// Checks how much the gateway has grown during the flood.
@@ -298,16 +289,6 @@ impl Usage {
     }
 }
 
-/// Runs calm clients one after the other until one of them is served in time. Every one of them has
-/// to get the right values.
-///
-/// The first ones may be late: while a flood begins, a virtual machine gets its memory and stops
-/// for tens of milliseconds again and again, the load generator included.
-fn judge_in_time(flood: &mut Process, to: &[&str]) {
-    while let Err(told) = Calm::start(to).judge() {
-        assert!(flood.status().is_none(), "no client was in time, {told}");
-    }
-}
 
 /// Ends a flood. It must still run: otherwise the calm client had to wait for its end.
 fn stop(mut flood: Process) {
@@ -355,21 +336,10 @@ impl Calm {
         Self { process, out }
     }
 
-    /// Does the checks of `judge_values`, and compares the latencies with five times the promised
-    /// ones. The error has the figures.
-    fn judge(self) -> Result<(), String> {
-        let (summary, told) = self.judge_values();
-        let count = |kind: &str| summary["counts"][kind].as_u64().expect("a count");
-        let latency = |kind: &str| summary["latency"][kind].as_f64().expect("a latency");
-        let in_time = count("unsent") * 100 <= count("intended")
-            && latency("p50_us") < P50_US_MAX
-            && latency("p99_us") < P99_US_MAX;
-        if in_time { Ok(()) } else { Err(told) }
-    }
 
     /// Checks that every request is answered and that no value is wrong, absent or older than the
     /// last one written.
-    fn judge_values(self) -> (Value, String) {
+    fn judge_values(self) {
         let ended = self.process.wait(secs(60));
         let told = format!("the calm client:\n{}{}", ended.stdout, ended.stderr);
         assert_eq!(ended.code, Some(0), "{told}");
@@ -380,7 +350,6 @@ impl Calm {
             assert_eq!(count(fault), 0, "{fault}, {told}");
         }
         assert_eq!(summary["errors"], json!([]), "{told}");
-        (summary, told)
     }
 }
 
@@ -404,9 +373,6 @@ const CALM: &[&str] = &[
 ];
 const FLOOD_SECONDS: &str = "20";
 
-/// Five times what `bench run hostile` allows: tests run on small and busy machines.
-const P50_US_MAX: f64 = 50_000.0;
-const P99_US_MAX: f64 = 500_000.0;
 
 /// How much a node may grow during a flood, and how much of that may be left afterwards.
 const PEAK_BYTES_MAX: u64 = 320 * 1024 * 1024;

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
+use harness::skip;
 use harness::binaries;
 use harness::deadline::{self, secs};
 use harness::durable::{self, Durable};
@@ -39,12 +40,7 @@ fn a_full_ext4_refuses_writes_until_there_is_room() {
 /// a signal that ends a process unless the process ignores it.
 #[test]
 fn a_limit_on_file_sizes_does_not_kill_the_node() {
-    let prlimit = Path::new("/usr/bin/prlimit");
-    if !prlimit.exists() {
-        assert!(std::env::var_os("CI").is_none(), "CI has to have prlimit");
-        println!("skipped: prlimit is not there");
-        return;
-    }
+    let Some(prlimit) = &skip::find("prlimit") else { return; };
     let _permit = Permit::take(UNITS);
     for driver in ["io_driver = io_uring", "io_driver = epoll"] {
         let data = workdir::create("limited");

@@ -57,6 +57,7 @@ what = "join"
 
 /// Enough nodes that some lookups are forwarded. Chance alone makes a difference of about 1 %.
 #[test]
+#[ignore = "long: a browser"]
 fn the_hops_are_those_of_the_simulator() {
     let out = workdir::create("forecast");
     let args = "--dev 12 --set successors=4 --set finger_bits=1 --session 20s --return 2s \

@@ -1,7 +1,6 @@
-//! The sources as the tidy test reads them: lines, sentences, functions and imports.
+//! The sources as the tidy test reads them: lines, types and imports.
 //!
-//! The reading relies on rustfmt: a function ends at the first closing brace with its own
-//! indentation, and the tests of a file follow its production code.
+//! The reading relies on rustfmt, and on the tests of a file following its production code.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,15 +17,6 @@ pub(crate) struct Source {
     only_for_tests: bool,
 }
 
-/// One function.
-pub(crate) struct Function {
-    /// Its name.
-    pub(crate) name: String,
-    /// Its first line, counted from 1.
-    pub(crate) start: usize,
-    /// How many lines it has.
-    pub(crate) lines: usize,
-}
 
 /// Every Rust file of the workspace.
 pub(crate) fn all() -> Vec<Source> {
@@ -81,7 +71,7 @@ impl Source {
             || self.path.contains("/benches/")
     }
 
-    /// Whether docs/STYLE.md wants it pure.
+    /// Whether it has to be pure.
     pub(crate) fn is_pure(&self) -> bool {
         self.path.starts_with("proto/src") || self.path.starts_with("node/engine/src")
     }
@@ -123,33 +113,6 @@ impl Source {
         numbered(self.production(), code_of, broken)
     }
 
-    /// The sentences of all comments, each with the number of its first line. Fenced parts are left
-    /// out.
-    pub(crate) fn sentences(&self) -> Vec<(usize, String)> {
-        let (mut found, mut words, mut start) = (Vec::new(), Vec::new(), 0);
-        let mut is_fenced = false;
-        for (at, line) in self.lines.iter().enumerate() {
-            let comment = comment_of(line);
-            let is_fence = comment.is_some_and(|text| text.starts_with("```"));
-            is_fenced = comment.is_some() && is_fenced != is_fence;
-            let text = comment.filter(|_| !is_fenced && !is_fence).unwrap_or("");
-            let is_item = text.starts_with("- ") || text.starts_with("* ");
-            if text.is_empty() || is_item {
-                end_sentence(&mut found, &mut words, start);
-            }
-            for word in text.trim_start_matches(['-', '*', ' ']).split_whitespace() {
-                if words.is_empty() {
-                    start = at + 1;
-                }
-                words.push(word);
-                if word.ends_with(['.', '!', '?', ':']) {
-                    end_sentence(&mut found, &mut words, start);
-                }
-            }
-        }
-        end_sentence(&mut found, &mut words, start);
-        found
-    }
 
     /// The module of the file, as a path from the root of its crate.
     pub(crate) fn module(&self) -> Vec<String> {
@@ -198,33 +161,6 @@ impl Source {
         names.collect()
     }
 
-    /// Every function with a body.
-    pub(crate) fn functions(&self) -> Vec<Function> {
-        let mut found = Vec::new();
-        for (at, line) in self.lines.iter().enumerate() {
-            let Some(name) = function_name(line) else {
-                continue;
-            };
-            let indent = &line[..line.len() - line.trim_start().len()];
-            let close = format!("{indent}}}");
-            let bodiless = format!("{indent})");
-            let ends = self.lines[at..].iter().position(|line| {
-                *line == close || (line.starts_with(&bodiless) && line.ends_with(';'))
-            });
-            let one_line = line.ends_with('}') || line.ends_with(';');
-            let lines = if one_line {
-                1
-            } else {
-                ends.map_or(1, |end| end + 1)
-            };
-            found.push(Function {
-                name,
-                start: at + 1,
-                lines,
-            });
-        }
-        found
-    }
 }
 
 fn numbered(
@@ -245,38 +181,8 @@ fn code_of(line: &str) -> &str {
     line.split("//").next().unwrap_or(line)
 }
 
-fn function_name(line: &str) -> Option<String> {
-    let mut rest = code_of(line).trim_start();
-    for word in [
-        "pub(crate) ",
-        "pub(super) ",
-        "pub ",
-        "const ",
-        "async ",
-        "unsafe ",
-    ] {
-        rest = rest.strip_prefix(word).unwrap_or(rest);
-    }
-    let name = rest.strip_prefix("fn ")?;
-    Some(
-        name.chars()
-            .take_while(|c| c.is_alphanumeric() || *c == '_')
-            .collect(),
-    )
-}
 
-/// The text of a line that is a comment.
-fn comment_of(line: &str) -> Option<&str> {
-    let text = line.trim_start().strip_prefix("//")?;
-    Some(text.trim_start_matches(['/', '!']).trim())
-}
 
-fn end_sentence(found: &mut Vec<(usize, String)>, words: &mut Vec<&str>, start: usize) {
-    if !words.is_empty() {
-        found.push((start, words.join(" ")));
-        words.clear();
-    }
-}
 
 /// Adds the paths with which `code` begins to `found`, as continuations of `base`, and returns the
 /// code after them.

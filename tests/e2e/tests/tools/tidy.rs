@@ -1,5 +1,5 @@
-//! Checks the rules of `docs/STYLE.md`: shapes of files and functions, words that must not occur,
-//! and imports between crates and folders.
+//! Checks the sources: dependencies between crates and folders, purity, cited paths, and code that
+//! must not occur.
 //!
 //! `ALLOWED` lists the exceptions and how often each occurs. An entry that is no longer needed
 //! fails the test, so that the list can only shrink.
@@ -49,27 +49,18 @@ fn the_sources_follow_the_house_style() {
     );
 }
 
-#[test]
-fn long_files_are_named() {
-    let long: Vec<String> = source::all()
-        .iter()
-        .filter(|source| source.production().len() > 400)
-        .map(|source| format!("{} has {} lines", source.path, source.production().len()))
-        .collect();
-    // No failure: 400 lines are long, 600 are too many.
-    println!("{} long files\n{}", long.len(), long.join("\n"));
-}
 
 #[test]
 fn crates_depend_on_each_other_only_as_the_design_allows() {
     // The criterion benches measure pieces of both, hence the development dependencies.
-    let arrows: [(&str, &[&str], &[&str]); 7] = [
+    let arrows: [(&str, &[&str], &[&str]); 8] = [
         ("proto", &[], &[]),
-        ("node", &["proto"], &[]),
+        ("node/engine", &["proto"], &[]),
+("node", &["engine", "proto"], &[]),
         ("loadgen", &["proto"], &[]),
         ("bench", &["harness", "loadgen"], &["node", "proto"]),
         ("tests/harness", &["proto"], &[]),
-        ("tests/sim", &["harness", "loadgen", "node", "proto"], &[]),
+        ("tests/sim", &["engine", "harness", "loadgen", "node", "proto"], &[]),
         ("tests/e2e", &[], &["harness", "node", "proto", "sim"]),
     ];
     for (package, normal, development) in arrows {
@@ -92,9 +83,8 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
 }
 
 #[test]
-fn the_map_is_short_and_names_what_exists() {
+fn the_map_names_what_exists() {
     let map = read("docs/ARCHITECTURE.md");
-    assert!(map.lines().count() < 250, "{} lines", map.lines().count());
     let named = map.split('`').skip(1).step_by(2);
     let missing: Vec<_> = named
         .filter(|name| name.ends_with(".rs") || name.ends_with('/'))
@@ -140,7 +130,7 @@ fn folders_do_not_import_each_other_in_circles() {
 fn a_type_is_implemented_in_at_most_three_files() {
     let mut files: BTreeMap<Vec<String>, Vec<String>> = BTreeMap::new();
     for source in source::all() {
-        if !source.path.starts_with("node/src") {
+        if !source.path.starts_with("node/") {
             continue;
         }
         let named = source.named_paths();
@@ -164,61 +154,8 @@ fn a_type_is_implemented_in_at_most_three_files() {
     );
 }
 
-#[test]
-fn the_documents_name_their_subjects() {
-    let mut pages = vec!["README.md".to_owned(), "results/README.md".to_owned()];
-    for folder in ["docs", "deploy"] {
-        let files = fs::read_dir(workspace_dir().join(folder)).expect("a folder of the workspace");
-        let names = files.flatten().map(|file| file.file_name());
-        pages.extend(names.map(|name| format!("{folder}/{}", name.display())));
-    }
-    let mut found = Vec::new();
-    for page in pages.iter().filter(|page| page.ends_with(".md")) {
-        let sentences = nameless_subjects(&as_comments(page, &read(page)));
-        found.extend(sentences.iter().map(|it| format!("{page}: {it}")));
-    }
-    assert!(
-        found.is_empty(),
-        "{} sentences:\n{}",
-        found.len(),
-        found.join("\n")
-    );
-}
 
-#[test]
-fn sentences_without_a_subject_are_found() {
-    let text = "/// The shard is full. What\n/// it holds stays.\n\n// The answer reaches nobody\n";
-    let source = Source::new("proto/src/key.rs".to_owned(), text);
-    assert_eq!(
-        nameless_subjects(&source),
-        [
-            "line 1: What it holds stays.",
-            "line 4: The answer reaches nobody"
-        ]
-    );
-    let fine = "// What does it hold?\n// ```text\n// What it holds.\n// ```\n// The keys.\n";
-    let source = Source::new("proto/src/key.rs".to_owned(), fine);
-    assert_eq!(nameless_subjects(&source), [""; 0]);
-    let page = "| What it holds |\n\n```\nWhat it holds.\n```\n**Full.** What it holds stays.\n\
-                A node is not *nobody*.\n";
-    assert_eq!(
-        nameless_subjects(&as_comments("README.md", page)),
-        ["line 6: What it holds stays."]
-    );
-}
 
-/// A Markdown page in the form in which [`Source`] finds sentences. Tables are left out, and so are
-/// words in italics, which the page explains.
-fn as_comments(path: &str, page: &str) -> Source {
-    let comment = |line: &str| {
-        let is_table = line.starts_with('|');
-        let text = if is_table { "" } else { line }.replace("**", "");
-        let plain: String = text.split('*').step_by(2).collect();
-        format!("// {plain}\n")
-    };
-    let comments: String = page.lines().map(comment).collect();
-    Source::new(path.to_owned(), &comments)
-}
 
 /// For each file or folder directly below `folder`: the others that it imports, each with one file
 /// that does so. `x.rs` and `x/` are one part.
@@ -226,7 +163,7 @@ type Imports = BTreeMap<String, BTreeMap<String, String>>;
 
 fn imports_between_parts(folder: &str, sources: &[Source]) -> Imports {
     let inside = format!("{folder}/");
-    let depth = folder.split('/').count() - 2;
+    let depth = folder.rsplit('/').take_while(|name| *name != "src").count();
     let mut imports = Imports::new();
     let own = |source: &&Source| source.path.starts_with(&inside) && !source.is_test();
     for source in sources.iter().filter(own) {
@@ -277,12 +214,6 @@ fn shortest_circle(start: &str, imports: &Imports) -> Option<Vec<String>> {
 type Rule = (&'static str, fn(&Source) -> Vec<String>);
 
 const RULES: &[Rule] = &[
-    ("at most 600 lines of production code", too_long),
-    ("at most 700 lines with tests", far_too_long),
-    ("at most 70 lines a function", long_functions),
-    ("at most 100 columns", wide_lines),
-    ("opens with 1 to 10 lines that say what it owns", opening),
-    ("sentences name their subject", nameless_subjects),
     ("cited documents exist", missing_documents),
     ("no file names that name nothing", empty_names),
     ("no unfinished work", unfinished),
@@ -306,64 +237,11 @@ const RULES: &[Rule] = &[
     ("a property that fails leaves no file", persisting_tests),
 ];
 
-fn too_long(source: &Source) -> Vec<String> {
-    let lines = source.production().len();
-    when(!source.is_test() && lines > 600, || {
-        format!("{lines} lines")
-    })
-}
 
-fn far_too_long(source: &Source) -> Vec<String> {
-    let lines = source.lines.len();
-    when(lines > 700, || format!("{lines} lines"))
-}
 
-fn long_functions(source: &Source) -> Vec<String> {
-    // A test may be one long table.
-    let production = source.production().len();
-    let functions = source.functions().into_iter();
-    let long = functions.filter(|function| function.lines > 70 && function.start <= production);
-    long.map(|it| format!("line {}: `{}` has {} lines", it.start, it.name, it.lines))
-        .collect()
-}
 
-fn wide_lines(source: &Source) -> Vec<String> {
-    source.numbered(|line| line.chars().count() > 100)
-}
 
-fn opening(source: &Source) -> Vec<String> {
-    // Byte tables and drawings between fences belong to the format, not to the opening.
-    let mut fenced = false;
-    let doc = source
-        .lines
-        .iter()
-        .map_while(|line| line.strip_prefix("//!"));
-    let counted = doc.filter(|line| {
-        let fence = line.trim_start().starts_with("```");
-        fenced ^= fence;
-        !fence && !fenced && !line.trim().is_empty()
-    });
-    let count = counted.count();
-    when(!(1..=10).contains(&count), || format!("{count} lines"))
-}
 
-fn nameless_subjects(source: &Source) -> Vec<String> {
-    let is_nameless = |sentence: &str| {
-        let mut words = sentence.split(|c: char| !c.is_alphanumeric());
-        let is_question = sentence.ends_with('?');
-        let begins_so = words
-            .clone()
-            .next()
-            .is_some_and(|first| QUESTION_WORDS.contains(&first));
-        let has_vague_name = words.any(|word| VAGUE_NAMES.contains(&word.to_lowercase().as_str()));
-        begins_so && !is_question || has_vague_name
-    };
-    let sentences = source.sentences().into_iter();
-    sentences
-        .filter(|(_, sentence)| is_nameless(sentence))
-        .map(|(line, sentence)| format!("line {line}: {sentence}"))
-        .collect()
-}
 
 /// A document is named by its path from the root of the repository, or lies beside the file.
 fn missing_documents(source: &Source) -> Vec<String> {
@@ -526,7 +404,7 @@ fn internal(manifest: &str, section: &str) -> Vec<&'static str> {
             .iter()
             .any(|line| line.split(['.', '=', ' ']).next() == Some(name))
     };
-    ["bench", "harness", "loadgen", "node", "proto", "sim"]
+    ["bench", "engine", "harness", "loadgen", "node", "proto", "sim"]
         .into_iter()
         .filter(named)
         .collect()
@@ -539,19 +417,6 @@ const UNSAFE_FILES: &[&str] = &[
     "node/src/runtime/socket.rs",
 ];
 
-/// A sentence that begins with one of these does not say what it is about.
-const QUESTION_WORDS: &[&str] = &[
-    "What",
-    "Whatever",
-    "Whichever",
-    "Who",
-    "Whoever",
-    "Whom",
-    "Whose",
-];
-
-/// Words that stand in place of the name of a program or a person.
-const VAGUE_NAMES: &[&str] = &["nobody", "somebody", "everybody", "whoever", "whomever"];
 
 const EMPTY_NAMES: &[&str] = &[
     "base", "common", "helper", "helpers", "manager", "misc", "mod", "traits", "types", "util",

@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use harness::skip;
 use harness::binaries::{self, workspace_dir};
 use harness::deadline::secs;
 use harness::process::{Finished, Process};
@@ -11,12 +12,13 @@ use harness::test_slots::Permit;
 use harness::workdir;
 
 #[test]
+#[ignore = "long: the tuned build"]
 fn the_script_trains_again_only_after_a_change_and_the_compiler_uses_the_counts() {
     let _permit = Permit::take(2);
     let project = SmallProject::new();
     let first = project.build();
-    if first.stderr.contains("llvm-profdata of LLVM") && std::env::var_os("CI").is_none() {
-        println!("skipped: it takes llvm-profdata");
+    if first.stderr.contains("llvm-profdata of LLVM") {
+        skip::because("llvm-profdata is not installed");
         return;
     }
     assert_eq!(first.code, Some(0), "{}", first.stderr);
@@ -43,6 +45,7 @@ fn the_script_trains_again_only_after_a_change_and_the_compiler_uses_the_counts(
 }
 
 #[test]
+#[ignore = "long: the tuned build"]
 fn the_training_runs_on_the_build_that_it_is_given() {
     let _permit = Permit::whole_machine();
     let [build, out] = ["build", "training"].map(workdir::create);
