@@ -1,3 +1,11 @@
 //! The one integration binary: all tests that need real processes, and the tidy test. To run one
 //! subject: `cargo test -p chordite-e2e ring_`. Heavy tests wait for a `Permit`, so that not too
 //! many run at once.
+
+mod api;
+mod cli;
+mod redis;
+mod ring;
+mod security;
+mod storage;
+mod tools;

@@ -51,4 +51,3 @@ fn show(value: &Value) -> String {
         other => format!("{other:?}"),
     }
 }
-

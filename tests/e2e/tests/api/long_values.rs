@@ -10,7 +10,7 @@ use harness::usage;
 use proto::limits::VALUE_BYTES_MAX;
 
 use crate::api::every_front::{Clients, Front};
-use crate::redis::{connect};
+use crate::redis::connect;
 
 #[test]
 fn long_values_are_the_same_through_every_node_and_protocol() {

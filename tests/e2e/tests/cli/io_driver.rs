@@ -1,12 +1,11 @@
 //! The I/O driver: io_uring where the kernel allows it, otherwise epoll, with the reason in one log
 //! line. The nodes here run under a seccomp filter that refuses io_uring, as that of Docker does.
 
-use harness::skip::{has_module};
 use harness::certs::Authority;
 use harness::deadline::secs;
 use harness::dht;
 use harness::serve::{Plan, Serve};
-
+use harness::skip::has_module;
 
 #[test]
 fn a_node_that_is_refused_io_uring_says_why_and_serves_on_epoll() {

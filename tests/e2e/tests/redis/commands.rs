@@ -2,17 +2,16 @@
 //! redis-py.
 
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use harness::binaries;
 use harness::deadline::{self, millis, secs};
-use harness::process::{Finished, Process};
-use harness::skip::{has_module, program};
 use harness::ring::Ring;
 use harness::serve::Serve;
-use redis::{Connection, Value};
+use harness::skip::{has_module, program};
+use redis::Value;
 
 use crate::redis::{connect, run};
 
@@ -343,7 +342,6 @@ fn a_password_gives_a_role() {
     }
 }
 
-
 #[test]
 fn the_programs_of_redis_work() {
     let node = Serve::single("redis", &["data_dir = data"]);
@@ -401,7 +399,6 @@ except redis.ResponseError as error:
     assert "unknown command" in str(error)
 print("ok")
 "#;
-
 
 #[test]
 fn redis_py_works() {

@@ -1,8 +1,8 @@
 //! `FLUSHDB`, which removes all values of a ring that `chordite dev` has started.
 
-use harness::skip::{program};
 use harness::ring::Ring;
 use harness::serve::Serve;
+use harness::skip::program;
 
 use crate::redis::{connect, run};
 

@@ -4,14 +4,14 @@
 //! `node_clients/clients.mjs` is the program that uses them.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
 use std::time::Duration;
-use std::fs;
 
-use harness::skip;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::ring::Ring;
+use harness::skip;
 use harness::{binaries, workdir};
 
 /// They ask for Node.js 20, but work with version 18 of Debian 12 as well.
@@ -27,7 +27,9 @@ fn fetch(folder: &Path) -> bool {
     let is_fetched = fetched.code == Some(0);
     let error = fetched.stderr;
     if !is_fetched {
-        skip::because(format_args!("npm cannot fetch the clients of Node.js: {error}"));
+        skip::because(format_args!(
+            "npm cannot fetch the clients of Node.js: {error}"
+        ));
     }
     is_fetched
 }

@@ -9,13 +9,14 @@ use std::time::Instant;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::ring::Ring;
+use harness::skip::{has_module, program};
 use harness::{dht, http, workdir};
 use proto::slot::Slot;
 use redis::cluster::{ClusterClient, ClusterConnection, cluster_pipe};
 use redis::cluster_routing::{MultipleNodeRoutingInfo, RoutingInfo};
 use redis::{AsyncCommands as _, Connection, RedisResult};
 
-use super::redis::{connect, has_module, program, run};
+use crate::redis::{connect, run};
 
 /// The first and the last slot of each range, with the port of its node.
 type Ranges = Vec<(u16, u16, u16)>;

@@ -5,11 +5,11 @@
 use std::env;
 use std::path::Path;
 
-use harness::skip::{self, has_module, program};
 use harness::deadline::secs;
 use harness::process::{Finished, Process};
 use harness::ring::Ring;
 use harness::serve::Serve;
+use harness::skip::{self, has_module, program};
 use harness::{binaries, workdir};
 
 use crate::redis::{connect, run};
@@ -19,7 +19,9 @@ const VERSION: &str = "redis==8.2.1";
 
 /// Fetches the source of redis-py and the programs that its tests need.
 pub(crate) fn fetch(folder: &Path) -> bool {
- if !has_module("pip") { return false; }
+    if !has_module("pip") {
+        return false;
+    }
     let folder = folder.to_str().expect("a folder of ours");
     let site = format!("{folder}/site");
     let pip = |args: &[&str]| {

@@ -118,9 +118,8 @@ fn simulation_of_seeds_that_once_failed() {
     }
 }
 
-
 fn run(from: u64, count: u64) -> Totals {
- let _permit = Permit::whole_machine();
+    let _permit = Permit::whole_machine();
     let threads = thread::available_parallelism().map_or(2, usize::from);
     let campaign = Campaign {
         from,

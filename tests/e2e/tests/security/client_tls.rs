@@ -5,7 +5,6 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::PathBuf;
 
-use harness::skip::{has_module, program};
 use harness::binaries;
 use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
@@ -13,7 +12,7 @@ use harness::http;
 use harness::ports;
 use harness::process::{Finished, Process};
 use harness::serve::{Plan, Serve};
-
+use harness::skip::{has_module, program};
 
 /// A node whose clients have to use TLS.
 struct Secure {

@@ -6,7 +6,6 @@
 use std::fs;
 use std::path::PathBuf;
 
-use harness::skip;
 use harness::certs::Authority;
 use harness::circle::Node;
 use harness::deadline::{self, secs};
@@ -14,6 +13,7 @@ use harness::dht::{self, Client};
 use harness::process::Process;
 use harness::ring::Ring;
 use harness::serve::{Plan, Serve};
+use harness::skip;
 use harness::test_slots::Permit;
 use harness::{binaries, http, usage, workdir};
 use serde_json::{Value, json};
@@ -289,7 +289,6 @@ impl Usage {
     }
 }
 
-
 /// Ends a flood. It must still run: otherwise the calm client had to wait for its end.
 fn stop(mut flood: Process) {
     judge_running(&mut flood);
@@ -336,7 +335,6 @@ impl Calm {
         Self { process, out }
     }
 
-
     /// Checks that every request is answered and that no value is wrong, absent or older than the
     /// last one written.
     fn judge_values(self) {
@@ -372,7 +370,6 @@ const CALM: &[&str] = &[
     "2s",
 ];
 const FLOOD_SECONDS: &str = "20";
-
 
 /// How much a node may grow during a flood, and how much of that may be left afterwards.
 const PEAK_BYTES_MAX: u64 = 320 * 1024 * 1024;

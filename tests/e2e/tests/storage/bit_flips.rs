@@ -11,6 +11,7 @@ use std::thread;
 use std::time::Instant;
 
 use harness::rounds;
+use harness::test_slots::Permit;
 use node::engine::wal::buffer::BLOCK_BYTES;
 use node::engine::wal::disk::{DiskDone, DiskOp};
 use node::engine::wal::entry::Entry;
@@ -34,6 +35,7 @@ fn every_flipped_bit_is_noticed() {
     assert_eq!(log.files[0].1.len() * 8, 524_288);
     let bits = log.bits(rounds::count(1));
     assert!(bits.len() > 65_536, "{} bits", bits.len());
+    let _permit = Permit::whole_machine();
     let (started, threads) = (
         Instant::now(),
         thread::available_parallelism().map_or(2, usize::from),

@@ -14,6 +14,7 @@ use std::thread;
 use std::time::Instant;
 
 use harness::random::Dice;
+use harness::test_slots::Permit;
 use proto::time::Now;
 use sim::disk::crash::{CrashChoice, CrashKind, Fate};
 use sim::disk::fault::Lie;
@@ -37,6 +38,7 @@ fn crash_images_lose_nothing_and_invent_nothing() {
         return replay_one(&replay);
     }
     let scripts = catalogue();
+    let _permit = Permit::whole_machine();
     let started = Instant::now();
     let (next, found) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let counts = Mutex::new(Counts::default());

@@ -12,6 +12,7 @@ use std::thread;
 use std::time::Instant;
 
 use harness::random::Dice;
+use harness::test_slots::Permit;
 use node::engine::wal::disk::DiskErrorKind;
 use node::engine::wal::log::AppendError;
 use proto::time::Now;
@@ -48,6 +49,7 @@ fn every_operation_may_fail() {
         };
         return case.run(&mut Seen::default()).expect("the case passes");
     }
+    let _permit = Permit::whole_machine();
     let started = Instant::now();
     let cases: Vec<Case> = scripts().into_iter().flat_map(cases_of).collect();
     let (next, found) = (AtomicUsize::new(0), Mutex::new(Vec::new()));

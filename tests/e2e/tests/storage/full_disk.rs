@@ -2,15 +2,15 @@
 //! acknowledged write. Once there is space again, it takes writes again by itself.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
 
-use harness::skip;
 use harness::binaries;
 use harness::deadline::{self, secs};
 use harness::durable::{self, Durable};
 use harness::mounts::{self, Disk, Mount};
 use harness::process::Process;
+use harness::skip;
 use harness::test_slots::Permit;
 use harness::workdir;
 use harness::writer::{Mix, Writer};
@@ -40,7 +40,9 @@ fn a_full_ext4_refuses_writes_until_there_is_room() {
 /// a signal that ends a process unless the process ignores it.
 #[test]
 fn a_limit_on_file_sizes_does_not_kill_the_node() {
-    let Some(prlimit) = &skip::find("prlimit") else { return; };
+    let Some(prlimit) = &skip::find("prlimit") else {
+        return;
+    };
     let _permit = Permit::take(UNITS);
     for driver in ["io_driver = io_uring", "io_driver = epoll"] {
         let data = workdir::create("limited");

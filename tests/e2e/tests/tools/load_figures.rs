@@ -3,15 +3,14 @@
 
 use std::fs;
 
-use harness::skip::{has_module, program};
 use harness::deadline::{self, millis, secs};
 use harness::http;
 use harness::process::{self, Process};
 use harness::serve::Serve;
+use harness::skip::{has_module, program};
 use harness::{binaries, workdir};
 use rustix::process::Signal;
 use serde_json::Value;
-
 
 const RATE: u64 = 10_000;
 

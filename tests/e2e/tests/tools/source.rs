@@ -17,7 +17,6 @@ pub(crate) struct Source {
     only_for_tests: bool,
 }
 
-
 /// Every Rust file of the workspace.
 pub(crate) fn all() -> Vec<Source> {
     let mut found = Vec::new();
@@ -113,7 +112,6 @@ impl Source {
         numbered(self.production(), code_of, broken)
     }
 
-
     /// The module of the file, as a path from the root of its crate.
     pub(crate) fn module(&self) -> Vec<String> {
         let below = self.path.split_once("/src/").map_or("", |(_, below)| below);
@@ -160,7 +158,6 @@ impl Source {
         });
         names.collect()
     }
-
 }
 
 fn numbered(
@@ -180,9 +177,6 @@ fn numbered(
 fn code_of(line: &str) -> &str {
     line.split("//").next().unwrap_or(line)
 }
-
-
-
 
 /// Adds the paths with which `code` begins to `found`, as continuations of `base`, and returns the
 /// code after them.

@@ -49,18 +49,21 @@ fn the_sources_follow_the_house_style() {
     );
 }
 
-
 #[test]
 fn crates_depend_on_each_other_only_as_the_design_allows() {
     // The criterion benches measure pieces of both, hence the development dependencies.
     let arrows: [(&str, &[&str], &[&str]); 8] = [
         ("proto", &[], &[]),
         ("node/engine", &["proto"], &[]),
-("node", &["engine", "proto"], &[]),
+        ("node", &["engine", "proto"], &[]),
         ("loadgen", &["proto"], &[]),
         ("bench", &["harness", "loadgen"], &["node", "proto"]),
         ("tests/harness", &["proto"], &[]),
-        ("tests/sim", &["engine", "harness", "loadgen", "node", "proto"], &[]),
+        (
+            "tests/sim",
+            &["engine", "harness", "loadgen", "node", "proto"],
+            &[],
+        ),
         ("tests/e2e", &[], &["harness", "node", "proto", "sim"]),
     ];
     for (package, normal, development) in arrows {
@@ -154,9 +157,6 @@ fn a_type_is_implemented_in_at_most_three_files() {
     );
 }
 
-
-
-
 /// For each file or folder directly below `folder`: the others that it imports, each with one file
 /// that does so. `x.rs` and `x/` are one part.
 type Imports = BTreeMap<String, BTreeMap<String, String>>;
@@ -236,12 +236,6 @@ const RULES: &[Rule] = &[
     ("tests wait in harness::deadline only", sleeping_tests),
     ("a property that fails leaves no file", persisting_tests),
 ];
-
-
-
-
-
-
 
 /// A document is named by its path from the root of the repository, or lies beside the file.
 fn missing_documents(source: &Source) -> Vec<String> {
@@ -404,10 +398,12 @@ fn internal(manifest: &str, section: &str) -> Vec<&'static str> {
             .iter()
             .any(|line| line.split(['.', '=', ' ']).next() == Some(name))
     };
-    ["bench", "engine", "harness", "loadgen", "node", "proto", "sim"]
-        .into_iter()
-        .filter(named)
-        .collect()
+    [
+        "bench", "engine", "harness", "loadgen", "node", "proto", "sim",
+    ]
+    .into_iter()
+    .filter(named)
+    .collect()
 }
 
 /// Files that exist for the sake of an operation the compiler cannot check, and say what it gains.
@@ -416,7 +412,6 @@ const UNSAFE_FILES: &[&str] = &[
     "node/src/runtime/return_memory.rs",
     "node/src/runtime/socket.rs",
 ];
-
 
 const EMPTY_NAMES: &[&str] = &[
     "base", "common", "helper", "helpers", "manager", "misc", "mod", "traits", "types", "util",

@@ -4,10 +4,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use harness::skip;
 use harness::binaries::{self, workspace_dir};
 use harness::deadline::secs;
 use harness::process::{Finished, Process};
+use harness::skip;
 use harness::test_slots::Permit;
 use harness::workdir;
 
