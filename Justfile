@@ -6,15 +6,19 @@ _list:
 # Everything compiles, is formatted and has no lint
 check:
     cargo fmt --all --check
-    cargo clippy --release --workspace --all-targets --features chordite-sim/planted -- -D warnings
+    cargo clippy --workspace --all-targets --all-features -- -D warnings
 
 # Format all sources
 fmt:
     cargo fmt --all
 
-# All tests
+# The quick tier of the tests
 test:
-    cargo test --workspace --release
+    cargo test --workspace
+
+# The long tier: papers, tuned build, planted bugs, browser, instruction counts, long runs (needs root)
+test-long:
+    .ci/long
 
 # Replay one seed of the simulator: a readable trace (--until, --since, --node, --key narrow it)
 sim seed *options:
@@ -50,19 +54,19 @@ churn *options:
 
 # kill -9 under load, restart, read everything back; cut networks for 30 s (needs root)
 torture rounds="2500":
-    CHORDITE_ROUNDS={{rounds}} cargo test --release -p chordite-e2e -- --nocapture kill_rounds ring_kills ring_partition
+    CHORDITE_ROUNDS={{rounds}} cargo test --release -p chordite-e2e -- --include-ignored --nocapture kill_rounds ring_kills ring_partition
 
 # The same with a power cut of a loop-mounted disk (needs root)
 power-cut rounds="1000":
-    CHORDITE_ROUNDS={{rounds}} cargo test --release -p chordite-e2e -- --nocapture power_cut
+    CHORDITE_ROUNDS={{rounds}} cargo test --release -p chordite-e2e -- --include-ignored --nocapture power_cut
 
 # Kill all nodes of a ring at once, then cut their power (needs root)
 ring-power rounds="200":
-    CHORDITE_ROUNDS={{rounds}} cargo test --release -p chordite-e2e -- --nocapture ring_power
+    CHORDITE_ROUNDS={{rounds}} cargo test --release -p chordite-e2e -- --include-ignored --nocapture ring_power
 
 # Disks that are full or fail (needs root)
 disks:
-    cargo test --release -p chordite-e2e -- --nocapture full_disk failing_disk
+    cargo test --release -p chordite-e2e -- --include-ignored --nocapture full_disk failing_disk
 
 # Recover arbitrary bytes, read `requests` in them, or ask for `pages` (needs nightly and cargo-fuzz)
 fuzz target="recovery" seconds="600":
