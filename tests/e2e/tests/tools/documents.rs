@@ -1,4 +1,4 @@
-//! Runs the commands of README.md and of the operator's guide exactly as they are written: commands
+//! Runs the commands of README.md and of the pages in docs/ exactly as they are written: commands
 //! that a reader copies have to work. The guide also has to explain all alarms.
 
 use std::fs;
@@ -124,7 +124,8 @@ fn a_run_while_nodes_come_and_go_loses_nothing() {
     }
     let _permit = Permit::whole_machine();
     let hosts = Hosts::new("churn", 1);
-    let [churn] = &blocks(&document("README.md"), "## Nodes that come and go")[..] else {
+    let page = document("docs/MEASURING.md");
+    let [churn] = &blocks(&page, "## Nodes that come and go")[..] else {
         panic!("the chapter has one block of commands");
     };
     hosts.run(0, &hosts.home(0), churn);
