@@ -1,5 +1,5 @@
 //! Deliberate bugs that the simulator must find, as a test of the simulator itself
-//! (docs/RELIABILITY.md). `tests/sim/src/planted.rs` switches them on and counts the seeds that it
+//! (docs/MEASURING.md). `tests/sim/src/planted.rs` switches them on and counts the seeds that it
 //! takes.
 //!
 //! Without the feature `planted`, [`is`] is a constant `false` and the compiler removes the code of

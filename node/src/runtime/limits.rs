@@ -64,6 +64,10 @@ pub(crate) const WORK_PER_LOOK: usize = 64;
 
 /// Work after which received requests wait for the next turn, however fast it was done: answers are
 /// only sent when the turn is over.
+///
+/// Measured with logged PUTs at depth 64: half the length costs 4 %. Turns and slices of twice the
+/// length are slower too, because their data leave the processor's cache. Four times the length
+/// with unchanged batches saves 2 to 5 %, but other clients wait longer.
 pub(crate) const WORK_PER_TURN: usize = 2048;
 
 /// Bytes received or sent that take as long as a GET of a small value.

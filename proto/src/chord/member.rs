@@ -1,4 +1,4 @@
-//! One virtual node in the ring: its state (docs/CHORD.md) and its timers. `inbox` passes incoming
+//! One virtual node in the ring: its state (docs/DESIGN.md) and its timers. `inbox` passes incoming
 //! messages to the operations, which are in `join`, `stabilise`, `rectify`, `fingers`, `merge` and
 //! `departure`. Each operation makes one local change after at most one remote answer.
 

@@ -1,5 +1,5 @@
 //! The successor list of a member: ordered clockwise, without duplicates or the member itself, at
-//! most s long and never padded (docs/CHORD.md).
+//! most s long and never padded (docs/DESIGN.md).
 
 use crate::id::Id;
 use crate::peer::{NodeName, Peer};

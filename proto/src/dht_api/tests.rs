@@ -1,4 +1,4 @@
-//! Tests of the exact bytes of messages, and of the rows in the behaviour table of docs/DHT_API.md
+//! Tests of the exact bytes of messages, and of the rows in the behaviour table of docs/CLIENTS.md
 //! that the codec decides.
 
 use proptest::collection::vec;

@@ -1,4 +1,4 @@
-//! Checks a crawled ring: whether the invariant of docs/CHORD.md holds, and whether the ring is
+//! Checks a crawled ring: whether the invariant of docs/DESIGN.md holds, and whether the ring is
 //! ideal.
 //!
 //! The invariant must hold at every moment. A ring is ideal once it has dealt with all joins and

@@ -318,6 +318,7 @@ fn documents_and_alarms_name_metrics_that_exist() {
     let there: Vec<&str> = there.iter().filter_map(|it| it.split('{').next()).collect();
     let files = [
         "docs/OPERATING.md",
+        "docs/REFERENCE.md",
         "deploy/prometheus-rules.yml",
         "deploy/grafana-dashboard.json",
     ];

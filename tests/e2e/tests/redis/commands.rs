@@ -169,7 +169,7 @@ fn a_pipeline_is_answered_in_its_order_by_every_node() {
 
 #[test]
 fn the_document_lists_all_commands() {
-    let page = std::fs::read_to_string(binaries::workspace_dir().join("docs/REDIS.md"));
+    let page = std::fs::read_to_string(binaries::workspace_dir().join("docs/CLIENTS.md"));
     let page = page.expect("a page");
     let rows = page.lines().filter(|line| line.starts_with("| "));
     let rows = rows.skip_while(|line| !line.starts_with("| for |")).take(9);

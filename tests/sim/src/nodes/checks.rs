@@ -128,7 +128,7 @@ impl Run {
         Ok(())
     }
 
-    /// Checks the invariant of docs/CHORD.md after a change of the ring, once all nodes have been
+    /// Checks the invariant of docs/DESIGN.md after a change of the ring, once all nodes have been
     /// in it.
     pub(super) fn look_at_calm_ring(&mut self) -> Result<(), String> {
         let members = self.members();

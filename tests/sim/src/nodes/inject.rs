@@ -173,5 +173,5 @@ impl World {
     }
 }
 
-/// The clock skew that docs/REPLICATION.md allows for, in milliseconds.
+/// The clock skew that docs/GUARANTEES.md allows for, in milliseconds.
 const SKEW_MS_MAX: u64 = 500;
