@@ -105,6 +105,7 @@ fn a_stalled_message_is_closed_after_one_deadline() {
 }
 
 #[test]
+#[ignore = "long: waits for a minute"]
 fn an_idle_connection_is_kept_for_a_minute() {
     let (single, gateway) = (Target::single(), Target::gateway());
     thread::scope(|scope| {

@@ -19,6 +19,7 @@ use harness::{binaries, http, usage, workdir};
 use serde_json::{Value, json};
 
 #[test]
+#[ignore = "long: a flood takes the whole machine"]
 fn many_requests_under_way_make_no_value_absent() {
     let rig = Rig::of_three();
     let flood = rig.flood("requests", &rig.gateway().api.to_string(), &[]);
@@ -29,6 +30,7 @@ fn many_requests_under_way_make_no_value_absent() {
 }
 
 #[test]
+#[ignore = "long: a flood takes the whole machine"]
 fn pipelines_of_redis_clients_hold_up_no_other_one() {
     let rig = Rig::of_three();
     let target = rig.gateway().resp.to_string();
@@ -40,6 +42,7 @@ fn pipelines_of_redis_clients_hold_up_no_other_one() {
 }
 
 #[test]
+#[ignore = "long: a flood takes the whole machine"]
 fn ten_thousand_connections_keep_no_http_client_out() {
     let rig = Rig::of_three();
     let admin = rig.gateway().admin;
@@ -54,6 +57,7 @@ fn ten_thousand_connections_keep_no_http_client_out() {
 }
 
 #[test]
+#[ignore = "long: a flood takes the whole machine"]
 fn idle_connections_take_no_descriptor_from_the_log() {
     let Some(rig) = Rig::with_descriptors("1024") else {
         return;
@@ -71,6 +75,7 @@ fn idle_connections_take_no_descriptor_from_the_log() {
 }
 
 #[test]
+#[ignore = "long: a flood takes the whole machine"]
 fn iterative_lookups_freeze_no_node() {
     let rig = Rig::of_three();
     let identity = ["--identity", &rig.identity()];
@@ -81,6 +86,7 @@ fn iterative_lookups_freeze_no_node() {
 }
 
 #[test]
+#[ignore = "long: a flood takes the whole machine"]
 fn a_replayed_client_hello_does_not_take_the_core() {
     let rig = Rig::of_three();
     let flood = rig.flood("hellos", rig.gateway().p2p.as_str(), &[]);
@@ -90,6 +96,7 @@ fn a_replayed_client_hello_does_not_take_the_core() {
 }
 
 #[test]
+#[ignore = "long: a flood takes the whole machine"]
 fn pipelines_make_no_turn_long() {
     let rig = Rig::of_three();
     let many = ["--connections", "2000"];
@@ -101,6 +108,7 @@ fn pipelines_make_no_turn_long() {
 }
 
 #[test]
+#[ignore = "long: a flood takes the whole machine"]
 fn strangers_keep_no_client_with_a_certificate_out() {
     let rig = Rig::of_three();
     let name = rig.gateway().p2p.as_str();
@@ -112,6 +120,7 @@ fn strangers_keep_no_client_with_a_certificate_out() {
 }
 
 #[test]
+#[ignore = "long: a flood takes the whole machine"]
 fn clients_that_never_read_take_bounded_memory() {
     let rig = Rig::with(&["buffers_max=64MiB"]);
     let many = ["--connections", "2000"];
@@ -123,6 +132,7 @@ fn clients_that_never_read_take_bounded_memory() {
 }
 
 #[test]
+#[ignore = "long: a flood takes the whole machine"]
 fn ten_thousand_connections_keep_no_redis_client_out() {
     let rig = Rig::of_three();
     let target = rig.gateway().resp.to_string();

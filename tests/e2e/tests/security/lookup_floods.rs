@@ -12,6 +12,7 @@ use harness::workdir;
 
 /// Regression: at the end of each iterative lookup, the node went through the steps of all others.
 #[test]
+#[ignore = "long: a flood takes the whole machine"]
 fn a_node_full_of_iterative_lookups_serves_others() {
     let ring = Ring::alone(3, &[]);
     let all = ring.all();

@@ -87,7 +87,7 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
 
 #[test]
 fn the_map_names_what_exists() {
-    let map = read("docs/ARCHITECTURE.md");
+    let map = read("docs/DESIGN.md");
     let named = map.split('`').skip(1).step_by(2);
     let missing: Vec<_> = named
         .filter(|name| name.ends_with(".rs") || name.ends_with('/'))
