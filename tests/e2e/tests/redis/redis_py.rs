@@ -71,7 +71,7 @@ fn pytest(folder: &Path, url: &str, protocol: &str) -> Finished {
         "tests/test_pipeline.py",
         "tests/test_encoding.py",
     ];
-    let rules = binaries::workspace_dir().join("tests/e2e/tests/redis_py");
+    let rules = binaries::workspace_dir().join("tests/e2e/tests/redis/redis_py");
     let paths = [folder, &folder.join("site"), &rules];
     let paths = env::join_paths(paths).expect("folders without colons");
     let tests = Process::start_with(Path::new("/usr/bin/python3"), &args, |command| {
