@@ -9,6 +9,7 @@ pub(crate) mod lane;
 pub(crate) mod progress;
 pub(crate) mod recorder;
 pub mod run;
+pub(crate) mod runtime;
 pub(crate) mod signal;
 pub(crate) mod socket;
 pub(crate) mod source;

@@ -109,6 +109,9 @@ fn show(arguments: &LoadArgs, outcome: &Outcome) -> ExitCode {
         .map_or(counts.lost, |churn| churn.kept.missing());
     let failed = counts.wrong + lost > 0;
     let strictly = arguments.strict && outcome.summary.errors_total() + counts.unsent > 0;
+    if let Some(why) = &outcome.summary.failure {
+        return fail(if failed { EXIT_FINDINGS } else { EXIT_NETWORK }, why);
+    }
     if failed || strictly {
         ExitCode::from(EXIT_FINDINGS)
     } else {

@@ -10,6 +10,7 @@ use proto::peer::NodeName;
 
 use crate::commands::churn::owners::Owners;
 use crate::protocol::homes::Homes;
+use crate::protocol::login::Credentials;
 use crate::workload::keyspace::Popularity;
 use crate::workload::payload::ValueSizes;
 use crate::workload::schedule::Arrivals;
@@ -20,6 +21,7 @@ pub struct Plan {
     pub protocol: Protocol,
     /// With TLS: the file with the authorities that sign the certificates of the targets.
     pub tls_ca: Option<PathBuf>,
+    pub(crate) credentials: Option<Credentials>,
     /// Connections are spread over the targets round-robin.
     pub targets: Vec<Target>,
     /// Whether each request goes to the host that serves its key. The targets then tell all hosts.

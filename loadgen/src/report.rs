@@ -78,6 +78,12 @@ pub struct Summary {
     pub generator: Generator,
     /// Whether the generator limited the run.
     pub bottleneck: Bottleneck,
+    /// `io_uring` or `epoll`; both if the threads differ. Empty in reports of earlier builds.
+    #[serde(default)]
+    pub io_driver: String,
+    /// Why the run as a whole failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
 }
 
 /// The load that was requested.

@@ -1,5 +1,6 @@
 //! Parses the command line into a plan and reports every mistake in it before anything starts.
 
+use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use proto::message::LookupMode;
 use crate::SetupError;
 use crate::commands::find_max::Limit;
 use crate::plan::{Confirm, Data, Load, Mix, Plan, Protocol, Target};
+use crate::protocol::login::{Credentials, PASSWORD_VARIABLE};
 use crate::quantity::{count, duration, rate, share};
 use crate::workload::keyspace::{KeyPicker, Popularity};
 use crate::workload::payload::ValueSizes;
@@ -172,6 +174,10 @@ pub struct RunArgs {
     /// targets' certificates may come from
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
+    /// Log in as this user, with --protocol resp or memcached. The password comes from the variable
+    /// CHORDITE_PASSWORD. With resp, a password alone logs in as the default user
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
     /// Send each request straight to the host that serves its key. One target is enough: it tells
     /// all hosts, once before the run. Without --rate, each host gets requests as fast as it
     /// answers, whatever its share of the keys. Only for --native, and for --protocol resp at the
@@ -360,13 +366,15 @@ impl RunArgs {
                        other protocols never do";
             return Err(SetupError(why.to_owned()));
         }
-        let has_hosts = is_native || protocol == Protocol::Resp && self.tls_ca.is_none();
+        let has_hosts = is_native || protocol == Protocol::Resp;
         if self.direct && !has_hosts {
-            let why = "--direct needs --native or --protocol resp, and no --tls-ca";
+            let why = "--direct needs --native or --protocol resp";
             return Err(SetupError(why.to_owned()));
         }
         let mut plan = self.load.plan(protocol, names, command)?;
         plan.tls_ca = self.tls_ca.clone();
+        let password = std::env::var_os(PASSWORD_VARIABLE).map(OsStringExt::into_vec);
+        plan.credentials = Credentials::new(&plan.protocol, self.user.clone(), password)?;
         plan.is_direct = self.direct;
         let has_new_keys = plan.mix.ycsb.map(Ycsb::writes) == Some(Writes::Insert);
         if self.direct && has_new_keys && plan.load == Load::Closed {
@@ -446,6 +454,7 @@ impl LoadArgs {
             preload: self.data.preload && !matches!(protocol, Protocol::Echo { .. }),
             protocol,
             tls_ca: None,
+            credentials: None,
             load,
             connections,
             depth,
@@ -607,6 +616,7 @@ mod tests {
             ),
             ("-t 127.0.0.1:1 --deadline 0", "--deadline"),
             ("-t 127.0.0.1:1 --tls-ca ca.pem", "--protocol resp"),
+            ("-t 127.0.0.1:1 --user ann", "--user is only"),
             ("-t 127.0.0.1:1 --direct", "--direct"),
             (
                 "-t 127.0.0.1:1 --protocol resp --direct --mix ycsb-d",

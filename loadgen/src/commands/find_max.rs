@@ -127,6 +127,9 @@ pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Fo
         let (answered, latency, is_good) = (step.answered, step.latency, step.is_good);
         let (percent, verdict) = (step.failed * 100.0, if is_good { "good" } else { "bad" });
         println!("{rate:>10.0} {answered:>10.0} {latency:>10.1?} {percent:>9.1} %  {verdict}");
+        if let Some(why) = &outcome.summary.failure {
+            eprintln!("loadgen: {why}");
+        }
         if answered > 0.0 {
             points.push((answered, latency.as_secs_f64() * 1e6));
         }

@@ -104,6 +104,8 @@ pub fn merge(out: &Path, runs: &[PathBuf], command: Vec<String>) -> Result<Outco
         churn: None,
         generator: generator(&summaries),
         bottleneck: bottleneck(&parts),
+        io_driver: digest::io_driver(summaries.iter().flat_map(|it| it.io_driver.split(", "))),
+        failure: summaries.iter().find_map(|it| it.failure.clone()),
     };
     summary.metrics = digest::metrics(&summary);
     let outcome = Outcome { summary, latency };

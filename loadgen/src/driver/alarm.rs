@@ -1,7 +1,7 @@
 //! A timer with microsecond precision.
 //!
 //! The runtime's own timers tick once a millisecond, which would add half a millisecond to every
-//! latency in an open loop. This timer reads a timer descriptor through the ring instead.
+//! latency in an open loop. This timer reads a timer descriptor instead.
 
 use std::fs::File as StdFile;
 use std::io;
@@ -12,20 +12,32 @@ use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
     timerfd_settime,
 };
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
 use tokio_uring::fs::File;
 
+use crate::driver::runtime::IoDriver;
+
 pub(crate) struct Alarm {
-    /// Two descriptors of the same timer: one sets it, the other is read through the ring.
+    /// Two descriptors of the same timer: one sets it, the other is read by the event loop.
     setter: OwnedFd,
-    reader: File,
+    reader: Reader,
     fired: Vec<u8>,
 }
 
 impl Alarm {
     /// Must be called inside a runtime.
-    pub(crate) fn new() -> io::Result<Self> {
+    pub(crate) fn new(driver: IoDriver) -> io::Result<Self> {
         let setter = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?;
-        let reader = File::from_std(StdFile::from(setter.try_clone()?));
+        let timer = setter.try_clone()?;
+        let reader = match driver {
+            IoDriver::IoUring => Reader::IoUring(File::from_std(StdFile::from(timer))),
+            #[expect(deprecated, reason = "its successor is unsafe; an OwnedFd stays open")]
+            IoDriver::Epoll => {
+                rustix::io::ioctl_fionbio(&timer, true)?;
+                Reader::Epoll(AsyncFd::with_interest(timer, Interest::READABLE)?)
+            }
+        };
         Ok(Self {
             setter,
             reader,
@@ -50,10 +62,23 @@ impl Alarm {
             },
         };
         timerfd_settime(&self.setter, TimerfdTimerFlags::empty(), &once)?;
-        let mut fired = std::mem::take(&mut self.fired);
-        fired.clear();
-        let (result, fired) = self.reader.read_at(fired, 0).await;
-        self.fired = fired;
-        result.map(drop)
+        match &self.reader {
+            Reader::IoUring(file) => {
+                let mut fired = std::mem::take(&mut self.fired);
+                fired.clear();
+                let (result, fired) = file.read_at(fired, 0).await;
+                self.fired = fired;
+                result.map(drop)
+            }
+            Reader::Epoll(timer) => {
+                let read = |timer: &OwnedFd| Ok(rustix::io::read(timer, &mut [0; 8])?);
+                timer.async_io(Interest::READABLE, read).await.map(drop)
+            }
+        }
     }
+}
+
+enum Reader {
+    IoUring(File),
+    Epoll(AsyncFd<OwnedFd>),
 }

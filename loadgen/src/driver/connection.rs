@@ -7,12 +7,15 @@
 //! queued up with one write.
 
 use std::cell::{Cell, RefCell};
-use std::net::{Shutdown, SocketAddr};
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
+use rustix::net::Shutdown;
+
 use crate::driver::lane::Lane;
 use crate::driver::recorder::ErrorKind;
+use crate::driver::runtime::IoDriver;
 use crate::driver::signal::Signal;
 use crate::driver::socket::Socket;
 use crate::driver::source::Due;
@@ -82,7 +85,7 @@ impl<D: Dialect> Connection<D> {
     pub(crate) async fn keep(self: Rc<Self>, lane: Rc<Lane<D>>) {
         let mut backoff = BACKOFF_MIN;
         while !lane.closing.get() {
-            let fault = match dial(self.target.address).await {
+            let fault = match dial(self.target.address, lane.io_driver).await {
                 Ok(stream) => self.clone().live(&lane, Rc::new(stream)).await,
                 Err(fault) => fault,
             };
@@ -182,7 +185,7 @@ impl<D: Dialect> Connection<D> {
         *self.stream.borrow_mut() = Some(stream.clone());
         self.silent_since_ns.set(None);
         self.ending.set(false);
-        let mut writer = tokio_uring::spawn(self.clone().write(lane.clone(), stream.clone()));
+        let mut writer = tokio::task::spawn_local(self.clone().write(lane.clone(), stream.clone()));
         let fault = match self.took(lane, &[], lane.clock.now_ns()) {
             Ok(_) => self.read(lane, &stream).await,
             Err(fault) => fault,
@@ -318,20 +321,13 @@ impl<D: Dialect> Wire<D> {
 
 /// Connects without io_uring, because this attempt must be able to time out and an operation of the
 /// ring cannot be cancelled.
-async fn dial(address: SocketAddr) -> Result<Socket, Fault> {
+async fn dial(address: SocketAddr, driver: IoDriver) -> Result<Socket, Fault> {
     let connecting = tokio::net::TcpStream::connect(address);
     let stream = tokio::time::timeout(CONNECT_MAX, connecting)
         .await
         .map_err(|_| Fault::Io(format!("no connection within {} s", CONNECT_MAX.as_secs())))?
         .map_err(|error| Fault::Io(error.to_string()))?;
-    let blocking = stream.into_std().and_then(|stream| {
-        stream.set_nodelay(true)?;
-        stream.set_nonblocking(false)?;
-        Ok(stream)
-    });
-    blocking
-        .map(Socket)
-        .map_err(|error| Fault::Io(error.to_string()))
+    Socket::new(stream, driver).map_err(|error| Fault::Io(error.to_string()))
 }
 
 const READ_BYTES: usize = 64 * 1024;

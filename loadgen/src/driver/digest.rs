@@ -1,5 +1,6 @@
 //! Computes the summary of a run from the results of its threads.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use hdrhistogram::Histogram;
@@ -7,6 +8,7 @@ use hdrhistogram::Histogram;
 use crate::driver::recorder::{ErrorKind, HopTable, Interval, Way};
 use crate::driver::worker::Finding;
 use crate::plan::{Load, Plan};
+use crate::protocol::login::PASSWORD_VARIABLE;
 use crate::report::bottleneck::{Signs, judge};
 use crate::report::{
     Counts, ErrorCount, Generator, Hops, IntervalStats, Metric, OperationStats, Percentiles,
@@ -73,7 +75,10 @@ impl Digest<'_> {
             churn: None,
             generator,
             bottleneck,
+            io_driver: io_driver(self.findings.iter().map(|it| it.io_driver.name())),
+            failure: None,
         };
+        summary.failure = unanswered(&summary);
         summary.metrics = metrics(&summary);
         summary
     }
@@ -86,6 +91,30 @@ impl Digest<'_> {
         }
         counts
     }
+}
+
+/// Names each driver once.
+pub(crate) fn io_driver<'a>(names: impl Iterator<Item = &'a str>) -> String {
+    let names: BTreeSet<_> = names.filter(|name| !name.is_empty()).collect();
+    Vec::from_iter(names).join(", ")
+}
+
+/// Explains a run without one good answer by its most frequent error.
+fn unanswered(summary: &Summary) -> Option<String> {
+    if summary.counts.completed > 0 {
+        return None;
+    }
+    let Some(error) = summary.errors.iter().max_by_key(|error| error.count) else {
+        return Some("no request was sent in the measured part".to_owned());
+    };
+    let mut why = format!("no request succeeded: {} {}", error.count, error.kind);
+    if let Some(example) = &error.example {
+        why += &format!(" ({example})");
+        if example.starts_with("NOAUTH") {
+            why += &format!("; put the password into {PASSWORD_VARIABLE}");
+        }
+    }
+    Some(why)
 }
 
 fn workload(plan: &Plan) -> Workload {
@@ -238,6 +267,7 @@ mod tests {
             cpu: crate::driver::cpu::CpuTime::of(Duration::from_millis(cpu_ms)),
             spun: Duration::from_millis(spun_ms),
             wall: Duration::from_secs(1),
+            ..Finding::default()
         };
         let generator = generator(&[finding(900, 500), finding(600, 0)], 1_000);
         assert!((generator.busy - 0.6).abs() < 1e-9);

@@ -1,8 +1,8 @@
 //! The open loop of one thread: sends requests at their scheduled times.
 //!
 //! Due requests go into the backlog and from there to the connections, round-robin. The thread
-//! sleeps until shortly before the next arrival and then spins. Each spin awaits a no-op of the
-//! ring, so that the operations of the connections are submitted and completed as well. Spins
+//! sleeps until shortly before the next arrival and then spins. Each spin is one turn of the event
+//! loop, so that the operations of the connections are submitted and completed as well. Spins
 //! during which nothing else happened are counted as idle time.
 
 use std::io;
@@ -23,7 +23,7 @@ pub(crate) async fn dispatch<D: Dialect>(
     end_ns: u64,
 ) -> io::Result<()> {
     let mut wait = Wait {
-        alarm: Alarm::new()?,
+        alarm: Alarm::new(lane.io_driver)?,
         spin_ns: lane.plan.spin.as_nanos() as u64,
     };
     let mut turn = 0;
@@ -44,7 +44,7 @@ pub(crate) async fn dispatch<D: Dialect>(
         }
         if batch == BATCH_MAX {
             // The schedule is behind, but the connections need time to run.
-            tokio_uring::no_op().await?;
+            lane.io_driver.turn().await?;
         } else {
             wait.until(&lane, due_ns).await?;
         }
@@ -103,7 +103,7 @@ impl Wait {
         let mut now_ns = lane.clock.now_ns();
         while now_ns < due_ns {
             let activity = lane.activity.get();
-            tokio_uring::no_op().await?;
+            lane.io_driver.turn().await?;
             let after_ns = lane.clock.now_ns();
             if lane.activity.get() == activity {
                 let pass_ns = (after_ns - now_ns).min(PASS_NS_MAX);

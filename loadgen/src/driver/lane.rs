@@ -11,6 +11,7 @@ use proto::id::Id;
 
 use crate::driver::connection::Connection;
 use crate::driver::recorder::{ErrorKind, Recorder};
+use crate::driver::runtime::IoDriver;
 use crate::driver::source::{Due, Source};
 use crate::driver::window::{Match, Pending, Window};
 use crate::plan::Plan;
@@ -39,6 +40,7 @@ impl Clock {
 pub(crate) struct Lane<D: Dialect> {
     pub(crate) plan: Arc<Plan>,
     pub(crate) setup: D::Setup,
+    pub(crate) io_driver: IoDriver,
     pub(crate) clock: Clock,
     pub(crate) data: Arc<Dataset>,
     pub(crate) source: RefCell<Source>,

@@ -64,8 +64,8 @@ pub enum RunError {
     },
     #[error("interrupted before anything was measured")]
     Interrupted,
-    /// io_uring is not available or failed.
-    #[error("the io_uring runtime failed: {0}")]
+    /// A thread or its event loop failed.
+    #[error("the I/O runtime failed: {0}")]
     Runtime(io::Error),
     #[error("{}: {error}", path.display())]
     Output { path: PathBuf, error: io::Error },

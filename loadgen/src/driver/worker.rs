@@ -12,7 +12,7 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, spawn_local};
 
 use crate::driver::connection::{Connection, Status};
 use crate::driver::cpu::CpuTime;
@@ -20,6 +20,7 @@ use crate::driver::dispatch::dispatch;
 use crate::driver::lane::{Clock, Lane};
 use crate::driver::recorder::{INTERVAL_NS, Interval, Recorder};
 use crate::driver::run::RunError;
+use crate::driver::runtime::{IoDriver, Runtime};
 use crate::driver::source::{Source, Span};
 use crate::plan::{Load, Plan};
 use crate::protocol::dialect::Dialect;
@@ -58,19 +59,22 @@ pub(crate) struct Finding {
     pub(crate) spun: Duration,
     /// Length of the measured part.
     pub(crate) wall: Duration,
+    pub(crate) io_driver: IoDriver,
 }
 
 impl Worker {
     /// Runs all phases on the calling thread. Returns `None` if the run failed or was cancelled.
     pub(crate) fn run<D: Dialect>(self, setup: D::Setup) -> Option<Finding> {
         let reports = self.reports.clone();
-        let result = runtime().map_err(RunError::Runtime).and_then(|runtime| {
-            let lane = Rc::new(self.lane::<D>(setup));
-            let finding = runtime.block_on(self.phases(lane.clone()));
-            let lane = Rc::into_inner(lane).expect("every task has ended");
-            lane.recorder.into_inner().finish();
-            finding
-        });
+        let result = Runtime::new()
+            .map_err(RunError::Runtime)
+            .and_then(|runtime| {
+                let lane = Rc::new(self.lane::<D>(setup, runtime.driver()));
+                let finding = runtime.block_on(self.phases(lane.clone()));
+                let lane = Rc::into_inner(lane).expect("every task has ended");
+                lane.recorder.into_inner().finish();
+                finding
+            });
         match result {
             Ok(finding) => finding,
             Err(error) => {
@@ -81,7 +85,7 @@ impl Worker {
         }
     }
 
-    fn lane<D: Dialect>(&self, setup: D::Setup) -> Lane<D> {
+    fn lane<D: Dialect>(&self, setup: D::Setup, io_driver: IoDriver) -> Lane<D> {
         let is_open = matches!(self.plan.load, Load::Open { .. });
         let connections = self.plan.connections_of(self.thread);
         let connections = connections.map(|number| {
@@ -91,6 +95,7 @@ impl Worker {
         Lane {
             plan: self.plan.clone(),
             setup,
+            io_driver,
             clock: self.clock,
             data: self.data.clone(),
             source: Source::new(&self.plan, &self.data, self.thread).into(),
@@ -109,12 +114,9 @@ impl Worker {
         let connections = lane.connections.borrow().clone();
         let mut tasks: Vec<JoinHandle<()>> = Vec::with_capacity(connections.len() + 1);
         for connection in &connections {
-            tasks.push(tokio_uring::spawn(connection.clone().keep(lane.clone())));
+            tasks.push(spawn_local(connection.clone().keep(lane.clone())));
         }
-        tasks.push(tokio_uring::spawn(sweep(
-            lane.clone(),
-            self.interrupt.clone(),
-        )));
+        tasks.push(spawn_local(sweep(lane.clone(), self.interrupt.clone())));
         let finding = self.take_part(&lane).await;
         lane.halted.set(true);
         lane.closing.set(true);
@@ -226,7 +228,7 @@ async fn measure<D: Dialect>(
             arrivals,
         } => {
             let schedule = Schedule::new(arrivals, rate_per_s, plan.seed, thread, plan.threads);
-            Some(tokio_uring::spawn(dispatch(
+            Some(spawn_local(dispatch(
                 lane.clone(),
                 schedule,
                 start_ns,
@@ -263,7 +265,12 @@ async fn measure<D: Dialect>(
         ended_ns
     };
     let wall = Duration::from_nanos(until_ns.saturating_sub(begin_ns).max(1));
-    Ok(Finding { cpu, spun, wall })
+    Ok(Finding {
+        cpu,
+        spun,
+        wall,
+        io_driver: lane.io_driver,
+    })
 }
 
 /// Waits until the time is over or, with a limited number of requests, until none is left.
@@ -328,21 +335,6 @@ async fn pause_until(limit: Duration, condition: impl Fn() -> bool) {
         tokio::time::sleep(POLL).await;
     }
 }
-
-/// COOP_TASKRUN and SINGLE_ISSUER save interrupts. DEFER_TASKRUN would hang, because the runtime
-/// waits for the ring's descriptor to become readable and not inside the ring. 256 entries stay
-/// well below RLIMIT_MEMLOCK.
-fn runtime() -> io::Result<tokio_uring::Runtime> {
-    let mut ring = tokio_uring::uring_builder();
-    ring.setup_coop_taskrun().setup_single_issuer();
-    tokio_uring::Runtime::new(
-        tokio_uring::builder()
-            .entries(RING_ENTRIES)
-            .uring_builder(&ring),
-    )
-}
-
-const RING_ENTRIES: u32 = 256;
 
 /// How often requests are checked for timeouts.
 const SWEEP: Duration = Duration::from_millis(10);

@@ -11,7 +11,7 @@ use thiserror::Error;
 
 use crate::driver::recorder::ErrorKind;
 use crate::plan::{Plan, Target};
-use crate::protocol::homes::HostOfSlots;
+use crate::protocol::homes::{Call, HostOfSlots};
 use crate::workload::Request;
 use crate::workload::dataset::Dataset;
 
@@ -25,7 +25,11 @@ pub(crate) trait Dialect: Sized + 'static {
     fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<Self::Setup, SetupError>;
 
     /// Asks `target` for the hosts of its ring and the slots that each serves.
-    fn hosts(_setup: &Self::Setup, _target: &Target) -> Result<Vec<HostOfSlots>, Fault> {
+    fn hosts(
+        _setup: &Self::Setup,
+        _target: &Target,
+        _call: Call,
+    ) -> Result<Vec<HostOfSlots>, Fault> {
         Err(Fault::violation(
             "this protocol does not tell which host serves a key",
         ))
@@ -98,7 +102,7 @@ pub(crate) enum Fault {
     Io(String),
     #[error("protocol violation: {0}")]
     Violation(String),
-    /// The TLS link could not be set up or was refused.
+    /// The TLS link could not be set up, or the link or the login was refused.
     #[error("{0}")]
     Link(String),
 }

@@ -2,7 +2,7 @@
 //! its key, as clients of Redis Cluster send theirs.
 
 use std::collections::BTreeMap;
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use proto::key::Key;
 use proto::slot::{SLOTS, Slot};
+use rustls::{ClientConnection, Stream};
 
 use crate::driver::run::RunError;
 use crate::plan::{Plan, Target};
@@ -98,16 +99,15 @@ fn survey<D: Dialect>(
     known: &[Target],
     setup: &D::Setup,
 ) -> Result<Option<(Vec<Target>, Homes)>, String> {
-    let ask = |target| D::hosts(setup, target).map_err(|fault| format!("{}: {fault}", target.name));
     let mut hosts = BTreeMap::<String, Served>::new();
     for target in known {
-        hosts.extend(ask(target)?);
+        hosts.extend(ask::<D>(setup, target)?);
     }
     let is_native = known.iter().any(|target| target.node.is_some());
     let targets = hosts.keys().map(|name| Target::parse(name, is_native));
     let targets: Vec<_> = targets.collect::<Result<_, _>>()?;
     for target in &targets {
-        let mut told = ask(target)?.into_iter();
+        let mut told = ask::<D>(setup, target)?.into_iter();
         if told.any(|(name, slots)| hosts.get(&name) != Some(&slots)) {
             return Ok(None);
         }
@@ -116,25 +116,42 @@ fn survey<D: Dialect>(
     Ok(Homes::new(&served, is_native).map(|homes| (targets, homes)))
 }
 
-/// A connection for a few questions before the run. It blocks.
-pub(crate) struct Call(TcpStream);
+/// The hosts and their slots, as one target knows them.
+pub(crate) fn ask<D: Dialect>(
+    setup: &D::Setup,
+    target: &Target,
+) -> Result<Vec<HostOfSlots>, String> {
+    let hosts = Call::dial(target).and_then(|call| D::hosts(setup, target, call));
+    hosts.map_err(|fault| format!("{}: {fault}", target.name))
+}
+
+/// A connection for a few questions beside the load. It blocks.
+pub(crate) struct Call {
+    stream: TcpStream,
+    tls: Option<ClientConnection>,
+}
 
 impl Call {
-    pub(crate) fn dial(target: &Target) -> Result<Self, Fault> {
+    fn dial(target: &Target) -> Result<Self, Fault> {
         let stream = TcpStream::connect_timeout(&target.address, ANSWER_MAX).and_then(|stream| {
             stream.set_read_timeout(Some(ANSWER_MAX))?;
             Ok(stream)
         });
-        Ok(Self(stream.map_err(|error| Fault::Io(error.to_string()))?))
+        let stream = stream.map_err(|error| Fault::Io(error.to_string()))?;
+        Ok(Self { stream, tls: None })
+    }
+
+    pub(crate) fn encrypt(&mut self, tls: ClientConnection) {
+        self.tls = Some(tls);
     }
 
     /// Sends these bytes, and returns the next ones that arrive.
     pub(crate) fn exchange(&mut self, bytes: &[u8]) -> Result<Vec<u8>, Fault> {
-        let Self(stream) = self;
         let mut received = vec![0; 64 * 1024];
-        let read = stream
-            .write_all(bytes)
-            .and_then(|()| stream.read(&mut received));
+        let read = match &mut self.tls {
+            Some(tls) => round_trip(Stream::new(tls, &mut self.stream), bytes, &mut received),
+            None => round_trip(&self.stream, bytes, &mut received),
+        };
         match read {
             Ok(0) => return Err(Fault::Closed),
             Ok(read) => received.truncate(read),
@@ -146,6 +163,11 @@ impl Call {
         }
         Ok(received)
     }
+}
+
+fn round_trip(mut stream: impl Read + Write, bytes: &[u8], into: &mut [u8]) -> io::Result<usize> {
+    stream.write_all(bytes)?;
+    stream.read(into)
 }
 
 /// The hosts in an answer to `CLUSTER NODES`: lines of words, of which the second is the address,

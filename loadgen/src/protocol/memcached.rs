@@ -10,6 +10,7 @@ use std::sync::Arc;
 use crate::driver::recorder::ErrorKind;
 use crate::plan::{Plan, Target};
 use crate::protocol::dialect::{Answer, Body, Dialect, Fault, SetupError};
+use crate::protocol::login::{Credentials, Login};
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
 
@@ -22,6 +23,7 @@ pub(crate) struct Memcached {
 pub(crate) struct MemcachedSetup {
     data: Arc<Dataset>,
     ttl_s: u16,
+    login: Login,
 }
 
 impl Dialect for Memcached {
@@ -33,6 +35,7 @@ impl Dialect for Memcached {
         Ok(MemcachedSetup {
             data: data.clone(),
             ttl_s: plan.data.ttl_s,
+            login: Login::new(plan.credentials.as_ref().map(auth)),
         })
     }
 
@@ -44,7 +47,7 @@ impl Dialect for Memcached {
     }
 
     fn is_ready(&self) -> bool {
-        true
+        self.setup.login.is_done()
     }
 
     fn ask(&mut self, _id: u64, request: &Request, out: &mut Vec<u8>) -> bool {
@@ -70,7 +73,8 @@ impl Dialect for Memcached {
         true
     }
 
-    fn flush(&mut self, _out: &mut Vec<u8>) -> bool {
+    fn flush(&mut self, out: &mut Vec<u8>) -> bool {
+        self.setup.login.flush(out);
         false
     }
 
@@ -82,10 +86,22 @@ impl Dialect for Memcached {
         let mut used = 0;
         while let Some((body, consumed)) = parse(bytes.get(used..).unwrap_or_default())? {
             used += consumed;
-            each(Answer { id: None, body })?;
+            if self.is_ready() {
+                each(Answer { id: None, body })?;
+            } else {
+                self.setup.login.handle_answer(&body)?;
+            }
         }
         Ok(used)
     }
+}
+
+/// A server with an auth file takes the user and the password as the value of the first `set`.
+fn auth(credentials: &Credentials) -> Vec<u8> {
+    let user = credentials.user.as_deref().unwrap_or_default();
+    let bytes = user.len() + 1 + credentials.password.len();
+    let head = format!("set auth 0 0 {bytes}\r\n{user} ");
+    [head.as_bytes(), &credentials.password, LINE_END].concat()
 }
 
 fn digits(out: &mut Vec<u8>, key: &[u8]) {
@@ -216,5 +232,14 @@ mod tests {
             assert!(parse(bytes).is_err(), "{}", bytes.escape_ascii());
         }
         assert!(parse(&[b'E'; LINE_BYTES_MAX + 1]).is_err());
+    }
+
+    #[test]
+    fn the_login_is_a_set_of_user_and_password() {
+        let credentials = Credentials {
+            user: Some("ann".to_owned()),
+            password: b"pw".to_vec(),
+        };
+        assert_eq!(auth(&credentials), b"set auth 0 0 6\r\nann pw\r\n");
     }
 }

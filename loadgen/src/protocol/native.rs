@@ -55,9 +55,12 @@ impl Dialect for Native {
 
     /// Looks up the owner of the first slot, then that of the first slot after its own ones, and so
     /// on.
-    fn hosts(setup: &NativeSetup, target: &Target) -> Result<Vec<HostOfSlots>, Fault> {
+    fn hosts(
+        setup: &NativeSetup,
+        target: &Target,
+        mut call: Call,
+    ) -> Result<Vec<HostOfSlots>, Fault> {
         let mut node = Self::open(setup, target)?;
-        let mut call = Call::dial(target)?;
         while !node.is_ready() {
             node.exchange(&mut call, |_| Ok(()))?;
         }

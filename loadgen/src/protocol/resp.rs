@@ -10,6 +10,7 @@ use crate::driver::recorder::ErrorKind;
 use crate::plan::{Plan, Target};
 use crate::protocol::dialect::{Answer, Body, Dialect, Fault, SetupError};
 use crate::protocol::homes::{self, Call, HostOfSlots};
+use crate::protocol::login::{Credentials, Login};
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
 
@@ -22,6 +23,7 @@ pub(crate) struct Resp {
 pub(crate) struct RespSetup {
     data: Arc<Dataset>,
     ttl_s: u16,
+    login: Login,
 }
 
 impl Dialect for Resp {
@@ -33,15 +35,26 @@ impl Dialect for Resp {
         Ok(RespSetup {
             data: data.clone(),
             ttl_s: plan.data.ttl_s,
+            login: Login::new(plan.credentials.as_ref().map(auth)),
         })
     }
 
-    fn hosts(_setup: &RespSetup, target: &Target) -> Result<Vec<HostOfSlots>, Fault> {
-        let mut call = Call::dial(target)?;
-        let mut answer = call.exchange(b"CLUSTER NODES\r\n")?;
+    fn hosts(
+        setup: &RespSetup,
+        _target: &Target,
+        mut call: Call,
+    ) -> Result<Vec<HostOfSlots>, Fault> {
+        let (mut login, mut out) = (setup.login.clone(), Vec::new());
+        login.flush(&mut out);
+        out.extend_from_slice(b"*2\r\n$7\r\nCLUSTER\r\n$5\r\nNODES\r\n");
+        let mut answer = call.exchange(&out)?;
         loop {
             match parse(&answer)? {
                 None => answer.extend(call.exchange(b"")?),
+                Some((body, used)) if !login.is_done() => {
+                    login.handle_answer(&body)?;
+                    answer.drain(..used);
+                }
                 Some((Body::Value { value, .. }, _)) => {
                     return homes::parse_nodes(&String::from_utf8_lossy(value));
                 }
@@ -59,7 +72,7 @@ impl Dialect for Resp {
     }
 
     fn is_ready(&self) -> bool {
-        true
+        self.setup.login.is_done()
     }
 
     fn ask(&mut self, _id: u64, request: &Request, out: &mut Vec<u8>) -> bool {
@@ -80,7 +93,8 @@ impl Dialect for Resp {
         true
     }
 
-    fn flush(&mut self, _out: &mut Vec<u8>) -> bool {
+    fn flush(&mut self, out: &mut Vec<u8>) -> bool {
+        self.setup.login.flush(out);
         false
     }
 
@@ -92,10 +106,26 @@ impl Dialect for Resp {
         let mut used = 0;
         while let Some((body, consumed)) = parse(bytes.get(used..).unwrap_or_default())? {
             used += consumed;
-            each(Answer { id: None, body })?;
+            if self.is_ready() {
+                each(Answer { id: None, body })?;
+            } else {
+                self.setup.login.handle_answer(&body)?;
+            }
         }
         Ok(used)
     }
+}
+
+/// `AUTH [user] password`.
+fn auth(credentials: &Credentials) -> Vec<u8> {
+    let words = 2 + usize::from(credentials.user.is_some());
+    let mut out = format!("*{words}\r\n").into_bytes();
+    bulk(&mut out, b"AUTH");
+    if let Some(user) = &credentials.user {
+        bulk(&mut out, user.as_bytes());
+    }
+    bulk(&mut out, &credentials.password);
+    out
 }
 
 /// `SET key value`, with `EX seconds` if values have a lifetime.

@@ -13,6 +13,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 use crate::plan::{Plan, Target};
 use crate::protocol::dialect::{Answer, Dialect, Fault, SetupError};
+use crate::protocol::homes::{Call, HostOfSlots};
 use crate::workload::Request;
 use crate::workload::dataset::Dataset;
 
@@ -48,12 +49,17 @@ impl<D: Dialect> Dialect for Tls<D> {
         })
     }
 
+    fn hosts(
+        setup: &Self::Setup,
+        target: &Target,
+        mut call: Call,
+    ) -> Result<Vec<HostOfSlots>, Fault> {
+        call.encrypt(link(&setup.config, target)?);
+        D::hosts(&setup.inner, target, call)
+    }
+
     fn open(setup: &Self::Setup, target: &Target) -> Result<Self, Fault> {
-        let host = target.name.rsplit_once(':').map_or("", |(host, _)| host);
-        let host = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
-        let host = host.map_err(|error| Fault::Link(error.to_string()))?;
-        let link = ClientConnection::new(setup.config.clone(), host);
-        let mut link = link.map_err(|error| Fault::Link(error.to_string()))?;
+        let mut link = link(&setup.config, target)?;
         // The number of requests in flight is limited already.
         link.set_buffer_limit(None);
         Ok(Self {
@@ -107,6 +113,14 @@ impl<D: Dialect> Dialect for Tls<D> {
         self.inner.close();
         self.link.send_close_notify();
     }
+}
+
+fn link(config: &Arc<ClientConfig>, target: &Target) -> Result<ClientConnection, Fault> {
+    let host = target.name.rsplit_once(':').map_or("", |(host, _)| host);
+    let host = ServerName::try_from(host.trim_matches(['[', ']']).to_owned());
+    let host = host.map_err(|error| Fault::Link(error.to_string()))?;
+    let link = ClientConnection::new(config.clone(), host);
+    link.map_err(|error| Fault::Link(error.to_string()))
 }
 
 /// Trusts the authorities in a file.

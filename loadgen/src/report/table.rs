@@ -264,6 +264,12 @@ impl Page {
             generator.cpu_per_request_us,
             generator.busy * 100.0,
         );
+        if !summary.io_driver.is_empty() {
+            line!(self, "I/O driver: {}", summary.io_driver);
+        }
+        if let Some(why) = &summary.failure {
+            line!(self, "FAILED: {why}");
+        }
         for reason in &summary.bottleneck.reasons {
             line!(self, "BOTTLENECK: the generator limited this run: {reason}");
         }

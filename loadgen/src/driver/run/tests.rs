@@ -1,6 +1,8 @@
 //! Whole runs against small servers in threads of the test: an echo server, a DHT API server that
 //! can misbehave on purpose, a RESP server (`resp`) and a server with the native protocol (`node`).
 
+mod epoll;
+mod login;
 mod node;
 mod resp;
 
@@ -88,13 +90,21 @@ fn honest(_number: u64, key: &Key, value: Option<&Vec<u8>>, out: &mut Vec<u8>) -
 }
 
 fn run_with_arguments(arguments: &str) -> Result<Outcome, RunError> {
+    run(plan(arguments), &Arc::default())
+}
+
+/// The plan ignores a password in the environment of the test.
+fn plan(arguments: &str) -> Plan {
     let words = ["loadgen", "run", "-q"]
         .into_iter()
         .chain(arguments.split_whitespace());
     let Command::Run(arguments) = Cli::try_parse_from(words).unwrap().command else {
         panic!("the command is `run`")
     };
-    run(arguments.plan(Vec::new()).unwrap(), &Arc::default())
+    Plan {
+        credentials: None,
+        ..arguments.plan(Vec::new()).unwrap()
+    }
 }
 
 fn summary(arguments: &str) -> Summary {

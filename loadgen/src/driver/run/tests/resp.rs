@@ -35,6 +35,28 @@ fn resp_server(answer_set: &'static [u8]) -> String {
     })
 }
 
+/// Answers the requests of a connection, until `answer` returns `None`.
+pub(super) fn converse(
+    mut stream: impl Read + Write,
+    mut answer: impl FnMut(&[Vec<u8>]) -> Option<String>,
+) {
+    let (mut input, mut buffer) = (Vec::new(), vec![0; 65_536]);
+    while let Ok(read @ 1..) = stream.read(&mut buffer) {
+        input.extend_from_slice(&buffer[..read]);
+        while let Some((words, used)) = request(&input) {
+            input.drain(..used);
+            let Some(line) = answer(&words) else { return };
+            let _ = stream.write_all(format!("{line}\r\n").as_bytes());
+        }
+    }
+}
+
+/// The answer to `CLUSTER NODES` if `host` serves all slots.
+pub(super) fn nodes(host: &str) -> String {
+    let line = format!("a {host}@1 master - 0 0 1 connected 0-16383\n");
+    format!("${}\r\n{line}", line.len())
+}
+
 /// The words of the request at the start of `input` and its length; `None` while it is incomplete.
 fn request(input: &[u8]) -> Option<(Vec<Vec<u8>>, usize)> {
     let mut at = 0;
