@@ -189,6 +189,9 @@ pub struct Counts {
     /// owner.
     #[serde(default)]
     pub repeated: u64,
+    /// With churn: failed dials to nodes that the run itself had ended. They are not errors.
+    #[serde(default)]
+    pub dials_to_ended: u64,
 }
 
 /// A distribution of times in microseconds.

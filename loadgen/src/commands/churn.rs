@@ -15,6 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::thread;
+use std::time::Duration;
 
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
@@ -41,7 +42,8 @@ pub fn run(
         .enable_all()
         .build()
         .map_err(RunError::Ring)?;
-    let found = find_nodes(arguments.nodes(), &runtime);
+    let timeout = arguments.timeout();
+    let found = find_nodes(arguments.nodes(), timeout, &runtime);
     let (fleet, dev) = found.map_err(RunError::Ring)?;
     let fleet = Arc::new(fleet);
     let length = arguments.load.length();
@@ -71,7 +73,7 @@ pub fn run(
             let Some(events) = sessions.run(begun, ended).await else {
                 return Ok(Churn::default());
             };
-            fleet.bring_back().await?;
+            fleet.bring_back(timeout).await?;
             let kept = check::read_all(fleet.nodes(), &stored, stored.inserts.written()).await?;
             Ok(Churn {
                 course: told,
@@ -99,12 +101,16 @@ pub fn run(
 }
 
 /// Finds the nodes of a run, after it has started a ring of its own if that is wanted.
-fn find_nodes(nodes: Nodes, runtime: &Runtime) -> io::Result<(Fleet, Option<DevRing>)> {
+fn find_nodes(
+    nodes: Nodes,
+    timeout: Option<Duration>,
+    runtime: &Runtime,
+) -> io::Result<(Fleet, Option<DevRing>)> {
     Ok(match nodes {
         Nodes::Fleet(page) => (runtime.block_on(Fleet::find(page))?, None),
         Nodes::Elsewhere(commands) => (runtime.block_on(Fleet::elsewhere(commands))?, None),
         Nodes::Dev(count, settings) => {
-            let dev = DevRing::start(count, &settings)?;
+            let dev = DevRing::start(count, &settings, timeout)?;
             (runtime.block_on(Fleet::find(dev.page))?, Some(dev))
         }
     })

@@ -96,16 +96,24 @@ impl<D: Dialect> Connection<D> {
             if was_up {
                 backoff = BACKOFF_MIN;
             }
-            let example = format!("{}: {fault}", self.target.name);
-            lane.recorder
-                .borrow_mut()
-                .disconnected(&fault, was_up, example);
+            self.record_fault(&lane, &fault, was_up);
             tokio::time::sleep(backoff).await;
             backoff = (backoff * 2).min(BACKOFF_MAX);
             if !lane.closing.get() {
                 lane.recorder.borrow_mut().counts().reconnects += 1;
             }
         }
+    }
+
+    fn record_fault(&self, lane: &Lane<D>, fault: &Fault, was_up: bool) {
+        let mut recorder = lane.recorder.borrow_mut();
+        let is_dial = !was_up && !matches!(fault, Fault::Violation(_));
+        let owners = lane.plan.owners.as_ref();
+        if is_dial && owners.is_some_and(|owners| owners.is_away(self.number)) {
+            recorder.counts().dials_to_ended += 1;
+            return;
+        }
+        recorder.disconnected(fault, was_up, format!("{}: {fault}", self.target.name));
     }
 
     /// Sends as many requests as the window has room for. Called whenever there may be room or

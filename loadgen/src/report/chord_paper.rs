@@ -113,7 +113,8 @@ fn rows<'a>(summary: &'a Summary, churn: &Churn, nodes: f64) -> Option<Vec<Row<'
     let ring = churn.ring.as_ref()?;
     let ends = churn.events.iter().filter(|event| event.is_end()).count();
     let counts = &summary.counts;
-    let missed = counts.misdirected + counts.intended.saturating_sub(counts.completed);
+    let missed = counts.misdirected + counts.unanswered_lookups;
+    let asked = summary.lookups() + counts.unanswered_lookups;
     let lookups = summary.hops.iter().filter(|hops| hops.way != "requests");
     let ours = lookups.map(|hops| Row {
         name: &hops.way,
@@ -122,7 +123,7 @@ fn rows<'a>(summary: &'a Summary, churn: &Churn, nodes: f64) -> Option<Vec<Row<'
         round_s: ring.stabilize_interval_ms as f64 / 1e3,
         path: hops.forwards_mean,
         timeouts: hops.dead_met as f64 / hops.count() as f64,
-        failures: missed as f64 * 1e4 / counts.intended.max(1) as f64,
+        failures: missed as f64 * 1e4 / asked.max(1) as f64,
     });
     let papers = TABLE_3.map(|(leaves_per_s, path, timeouts, failures)| Row {
         name: "paper",
@@ -139,7 +140,7 @@ fn rows<'a>(summary: &'a Summary, churn: &Churn, nodes: f64) -> Option<Vec<Row<'
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::{ChurnEvent, IntervalStats, RingSettings};
+    use crate::report::{ChurnEvent, IntervalStats, OperationStats, RingSettings};
 
     #[test]
     fn a_run_stands_beside_the_paper_and_the_simulator() {
@@ -179,5 +180,30 @@ mod tests {
             text.lines().all(|line| line.chars().count() <= 100),
             "{text}"
         );
+    }
+
+    #[test]
+    fn only_lookups_count_as_failures() {
+        let churn = Churn {
+            ring: Some(RingSettings::default()),
+            ..Churn::default()
+        };
+        let mut lookups = OperationStats {
+            kind: "lookup".to_owned(),
+            ..OperationStats::default()
+        };
+        lookups.latency.count = 965;
+        let mut summary = Summary {
+            hops: vec![Hops::of("cached", &[965], 0, 0).unwrap()],
+            operations: vec![lookups],
+            ..Summary::default()
+        };
+        (summary.counts.intended, summary.counts.completed) = (2_000, 1_995);
+        assert_eq!(rows(&summary, &churn, 8.0).unwrap()[0].failures, 0.0);
+        (
+            summary.counts.unanswered_lookups,
+            summary.counts.misdirected,
+        ) = (35, 5);
+        assert_eq!(rows(&summary, &churn, 8.0).unwrap()[0].failures, 400.0);
     }
 }

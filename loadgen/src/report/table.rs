@@ -253,6 +253,13 @@ impl Page {
                 .map_or(String::new(), |text| format!(" ({text})"));
             line!(self, "  {} {}{example}", error.count, error.kind);
         }
+        if counts.dials_to_ended > 0 {
+            line!(
+                self,
+                "{} dials to nodes that this run had ended (not errors)",
+                counts.dials_to_ended
+            );
+        }
         let generator = &summary.generator;
         line!(
             self,

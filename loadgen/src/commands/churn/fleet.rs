@@ -36,7 +36,11 @@ pub(super) struct DevRing {
 
 impl DevRing {
     /// Starts `chordite dev`, which has to lie beside this program, and waits until it is ready.
-    pub(super) fn start(nodes: u16, settings: &[String]) -> io::Result<Self> {
+    pub(super) fn start(
+        nodes: u16,
+        settings: &[String],
+        limit: Option<Duration>,
+    ) -> io::Result<Self> {
         let program = std::env::current_exe()?.with_file_name("chordite");
         let dir = std::env::temp_dir().join(format!("loadgen-churn-{}", std::process::id()));
         let mut command = Command::new(&program);
@@ -44,6 +48,9 @@ impl DevRing {
         // Ctrl-C reaches only this program, which ends the ring when the result is there.
         command.arg(&dir).stdout(Stdio::piped()).process_group(0);
         command.args(["--parent-pid", &std::process::id().to_string()]);
+        if let Some(limit) = limit {
+            command.args(["--timeout", &format!("{}ms", limit.as_millis())]);
+        }
         for setting in settings {
             command.args(["--set", setting]);
         }
@@ -301,15 +308,16 @@ impl Fleet {
     }
 
     /// Starts all nodes that are not running, and waits until all values have their copies.
-    pub(super) async fn bring_back(&self) -> io::Result<()> {
+    pub(super) async fn bring_back(&self, limit: Option<Duration>) -> io::Result<()> {
+        let limit = limit.unwrap_or(BACK_MAX);
         let back = async {
             while !self.are_all_back().await? {
                 sleep(POLL).await;
             }
             Ok(())
         };
-        timeout(BACK_MAX, back).await.unwrap_or_else(|_| {
-            let why = format!("not all nodes have all copies after {BACK_MAX:?}");
+        timeout(limit, back).await.unwrap_or_else(|_| {
+            let why = format!("not all nodes have all copies after {limit:?}; see --timeout");
             Err(io::Error::other(why))
         })
     }

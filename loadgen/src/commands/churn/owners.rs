@@ -25,7 +25,7 @@ struct Ring {
 
 /// The state of a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Life {
+pub(crate) enum Life {
     /// A member of the ring since then; `None` if it was one from the start.
     Up(Option<Instant>),
     /// It starts or ends.
@@ -35,7 +35,7 @@ pub(super) enum Life {
 }
 
 impl Owners {
-    pub(super) fn new(name: &str, members: &[(Id, usize)], nodes: usize) -> Self {
+    pub(crate) fn new(name: &str, members: &[(Id, usize)], nodes: usize) -> Self {
         let mut members = members.to_vec();
         members.sort_unstable();
         let lives = vec![Life::Up(None); nodes];
@@ -53,7 +53,7 @@ impl Owners {
         self.ring.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn set(&self, node: usize, life: Life) {
+    pub(crate) fn set(&self, node: usize, life: Life) {
         self.ring_mut().lives[node] = life;
     }
 
@@ -83,6 +83,14 @@ impl Owners {
         let living = ring.lives.iter().enumerate();
         let living = living.filter(|(_, life)| matches!(life, Life::Up(_)));
         living.map(|(node, _)| node).collect()
+    }
+
+    /// Whether the run has ended this node, and it is not ready again yet.
+    pub(crate) fn is_away(&self, node: usize) -> bool {
+        matches!(
+            self.ring().lives.get(node),
+            Some(Life::Changing | Life::Gone(_))
+        )
     }
 
     /// Whether the member `named` owned the key at `position` at some time since `asked`.

@@ -30,6 +30,10 @@ struct NodeArgs {
     /// Set a configuration key of these nodes, such as `finger_bits=1`
     #[arg(long = "set", value_name = "KEY=VALUE", requires = "dev")]
     settings: Vec<String>,
+    /// Give up if the ring is not ready after this time [default: 60s for the start of --dev, 120s
+    /// for the return of all nodes after the run]
+    #[arg(long, value_parser = timeout, value_name = "TIME")]
+    timeout: Option<Duration>,
     /// The page of a running `chordite dev`
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7600")]
     fleet: SocketAddr,
@@ -84,6 +88,11 @@ pub(crate) enum Nodes {
     Elsewhere(Commands),
 }
 
+fn timeout(text: &str) -> Result<Duration, String> {
+    let timeout = Some(duration(text)?).filter(|timeout| timeout.as_millis() > 0);
+    timeout.ok_or_else(|| "must be at least 1ms".to_owned())
+}
+
 /// The mean of a Weibull distribution with this median.
 fn mean_session(median: Duration, shape: f64) -> Duration {
     let scale = median.as_secs_f64() / std::f64::consts::LN_2.powf(1.0 / shape);
@@ -109,6 +118,10 @@ impl ChurnArgs {
     /// The folder with the identity of a client of a running ring.
     pub(crate) fn identity(&self) -> Option<&Path> {
         self.nodes.identity.as_deref()
+    }
+
+    pub(crate) const fn timeout(&self) -> Option<Duration> {
+        self.nodes.timeout
     }
 
     pub(crate) fn course(&self) -> Result<Course, SetupError> {
@@ -210,5 +223,16 @@ mod tests {
     fn the_half_life_is_the_median_of_the_sessions() {
         let mean = |shape| mean_session(Duration::from_secs(100), shape).as_secs();
         assert_eq!([0.5, 1.0, 2.0].map(mean), [416, 144, 106]);
+    }
+
+    #[test]
+    fn the_ring_may_get_more_time() {
+        let timeout = |arguments| parse(arguments).map(|churn| churn.timeout());
+        assert_eq!(timeout("--dev 3"), Ok(None));
+        assert_eq!(
+            timeout("--dev 3 --timeout 300s"),
+            Ok(Some(Duration::from_secs(300)))
+        );
+        assert!(timeout("--dev 3 --timeout 0").is_err());
     }
 }

@@ -4,6 +4,7 @@
 mod epoll;
 mod login;
 mod node;
+mod outage;
 mod resp;
 
 use std::collections::HashMap;
