@@ -84,6 +84,23 @@ pub struct Summary {
     /// Why the run as a whole failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// Without those of nodes that a run with churn has ended itself.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outages: Vec<Outage>,
+}
+
+/// A time during which a target could not be reached.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Outage {
+    pub target: String,
+    /// Seconds since the measured part began.
+    pub start_s: f64,
+    /// Until the target was back, its slots had moved, or the run ended.
+    pub length_s: f64,
+    /// Why the first dial failed.
+    pub reason: String,
+    /// Whether requests had to wait, because no other target could take them.
+    pub held_requests: bool,
 }
 
 /// The load that was requested.

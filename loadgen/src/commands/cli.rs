@@ -237,7 +237,8 @@ struct PaceArgs {
     /// Length of the measurement [default: 10s, unless --requests is given]
     #[arg(long, value_parser = duration)]
     duration: Option<Duration>,
-    /// Number of requests to measure
+    /// Number of requests to measure. Without --duration, the run fails if its targets do not
+    /// answer for twice --deadline
     #[arg(short = 'n', long, value_parser = count)]
     requests: Option<u64>,
     /// Seed of arrivals, key choice and request mix

@@ -9,14 +9,15 @@ use std::time::{Duration, SystemTime};
 use thiserror::Error;
 
 use crate::driver::digest;
+use crate::driver::outages;
 use crate::driver::recorder::{ErrorKind, Interval, Way};
 use crate::driver::run::{Outcome, RunError, begin_log, make_dir, output};
 use crate::driver::timeline::Timeline;
 use crate::report::conditions::differences;
 use crate::report::folder::{Folder, FolderError};
 use crate::report::{
-    Bottleneck, Generator, HLOG_FILE, IntervalStats, Percentiles, SCHEMA, SUMMARY_FILE, Summary,
-    Workload,
+    Bottleneck, Generator, HLOG_FILE, IntervalStats, Outage, Percentiles, SCHEMA, SUMMARY_FILE,
+    Summary, Workload,
 };
 
 /// Why runs cannot be merged.
@@ -106,6 +107,7 @@ pub fn merge(out: &Path, runs: &[PathBuf], command: Vec<String>) -> Result<Outco
         bottleneck: bottleneck(&parts),
         io_driver: digest::io_driver(summaries.iter().flat_map(|it| it.io_driver.split(", "))),
         failure: summaries.iter().find_map(|it| it.failure.clone()),
+        outages: outages::join(parts.iter().flat_map(Part::outages)),
     };
     summary.metrics = digest::metrics(&summary);
     let outcome = Outcome { summary, latency };
@@ -174,6 +176,13 @@ fn add_seconds(parts: &[Part], timeline: &mut Timeline, out: &Path) -> Result<()
 }
 
 impl Part {
+    fn outages(&self) -> impl Iterator<Item = Outage> {
+        self.folder.summary.outages.iter().map(|outage| Outage {
+            start_s: outage.start_s + self.delay_s as f64,
+            ..outage.clone()
+        })
+    }
+
     fn end_s(&self) -> u64 {
         self.delay_s + self.folder.summary.intervals.len() as u64
     }

@@ -14,6 +14,7 @@ use std::time::Duration;
 use rustix::net::Shutdown;
 
 use crate::driver::lane::Lane;
+use crate::driver::outages::Gap;
 use crate::driver::recorder::ErrorKind;
 use crate::driver::runtime::IoDriver;
 use crate::driver::signal::Signal;
@@ -46,6 +47,8 @@ pub(crate) struct Connection<D: Dialect> {
     ending: Cell<bool>,
     /// Time of the first timeout since the target last sent anything.
     silent_since_ns: Cell<Option<u64>>,
+    /// A request has timed out or broken since the last answer. Outlasts a reconnect.
+    is_failing: Cell<bool>,
 }
 
 /// State that exists only while the socket is open.
@@ -66,11 +69,17 @@ impl<D: Dialect> Connection<D> {
             to_write: Signal::default(),
             ending: Cell::new(false),
             silent_since_ns: Cell::new(None),
+            is_failing: Cell::new(false),
         }
     }
 
     pub(crate) fn status(&self) -> Status {
         self.status.get()
+    }
+
+    /// Whether the connection is down, or waits for a target that has stopped answering.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.status() != Status::Up || self.is_failing.get() && self.under_way() > 0
     }
 
     /// Number of requests that wait for an answer.
@@ -114,6 +123,17 @@ impl<D: Dialect> Connection<D> {
             return;
         }
         recorder.disconnected(fault, was_up, format!("{}: {fault}", self.target.name));
+        let connections = lane.connections.borrow();
+        let up = || connections.iter().filter(|it| it.status() == Status::Up);
+        if is_dial && up().all(|it| it.number != self.number) {
+            let gap = Gap {
+                target: self.target.name.clone(),
+                since_ns: lane.clock.now_ns(),
+                reason: fault.to_string(),
+                held_requests: lane.plan.is_direct || up().next().is_none(),
+            };
+            lane.outages.borrow_mut().begin(self.number, gap);
+        }
     }
 
     /// Sends as many requests as the window has room for. Called whenever there may be room or
@@ -152,6 +172,7 @@ impl<D: Dialect> Connection<D> {
             let limit_ns = now_ns.saturating_sub(deadline_ns);
             wire.window.expire(limit_ns, |pending| {
                 lane.fail(pending, ErrorKind::Timeout);
+                self.is_failing.set(true);
                 let since = self.silent_since_ns.get().unwrap_or(now_ns);
                 self.silent_since_ns.set(Some(since));
             });
@@ -211,8 +232,10 @@ impl<D: Dialect> Connection<D> {
         self.cut();
         self.stream.borrow_mut().take();
         if let Some(mut wire) = self.wire.borrow_mut().take() {
-            wire.window
-                .abandon(|pending| lane.fail(pending, ErrorKind::Broken));
+            wire.window.abandon(|pending| {
+                lane.fail(pending, ErrorKind::Broken);
+                self.is_failing.set(true);
+            });
         }
         fault
     }
@@ -254,11 +277,14 @@ impl<D: Dialect> Connection<D> {
                 return Err(Fault::Closed);
             };
             let window = &mut wire.window;
-            let used = wire
-                .dialect
-                .receive(bytes, |answer| lane.settle(window, &answer, now_ns))?;
+            let used = wire.dialect.receive(bytes, |answer| {
+                self.is_failing.set(false);
+                lane.settle(window, &answer, now_ns)
+            })?;
             if wire.dialect.is_ready() {
-                self.status.set(Status::Up);
+                if self.status.replace(Status::Up) != Status::Up {
+                    lane.outages.borrow_mut().end(self.number, now_ns);
+                }
             } else {
                 self.to_write.raise();
             }

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use hdrhistogram::Histogram;
 
+use crate::driver::outages;
 use crate::driver::recorder::{ErrorKind, HopTable, Interval, Way};
 use crate::driver::worker::Finding;
 use crate::plan::{Load, Plan};
@@ -38,11 +39,15 @@ impl Digest<'_> {
         let generator = generator(self.findings, counts.completed);
         let is_open = matches!(self.plan.load, Load::Open { .. });
         let lag = Percentiles::of(&self.totals.lag);
+        let outages = outages::join(self.findings.iter().flat_map(|it| it.outages.clone()));
+        let abandoned = self.findings.iter().find_map(|it| it.abandoned.clone());
+        // Requests that waited for a dead target say nothing about the generator.
+        let were_held = abandoned.is_some() || outages.iter().any(|it| it.held_requests);
         let bottleneck = judge(&Signs {
             busy: generator.busy,
-            lag_p99: is_open.then(|| Duration::from_secs_f64(lag.p99_us / 1e6)),
+            lag_p99: (is_open && !were_held).then(|| Duration::from_secs_f64(lag.p99_us / 1e6)),
             lag_max: self.plan.lag_max,
-            unsent: counts.unsent,
+            unsent: if were_held { 0 } else { counts.unsent },
             intended: counts.intended,
         });
         let epoch = self
@@ -77,8 +82,9 @@ impl Digest<'_> {
             bottleneck,
             io_driver: io_driver(self.findings.iter().map(|it| it.io_driver.name())),
             failure: None,
+            outages,
         };
-        summary.failure = unanswered(&summary);
+        summary.failure = abandoned.or_else(|| unanswered(&summary));
         summary.metrics = metrics(&summary);
         summary
     }

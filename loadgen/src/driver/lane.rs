@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use proto::id::Id;
 
 use crate::driver::connection::Connection;
+use crate::driver::outages::Outages;
 use crate::driver::recorder::{ErrorKind, Recorder};
 use crate::driver::runtime::IoDriver;
 use crate::driver::source::{Due, Source};
@@ -45,6 +46,7 @@ pub(crate) struct Lane<D: Dialect> {
     pub(crate) data: Arc<Dataset>,
     pub(crate) source: RefCell<Source>,
     pub(crate) recorder: RefCell<Recorder>,
+    pub(crate) outages: RefCell<Outages>,
     pub(crate) connections: RefCell<Vec<Rc<Connection<D>>>>,
     /// The run is over or was interrupted: start nothing new.
     pub(crate) halted: Cell<bool>,

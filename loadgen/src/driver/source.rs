@@ -256,6 +256,11 @@ impl Source {
         }
     }
 
+    /// Whether the last of a limited number of requests has become due.
+    pub(crate) fn is_all_due(&self) -> bool {
+        matches!(&self.phase, Phase::Closed(span) | Phase::Open(span) if span.left == Some(0))
+    }
+
     /// Whether all measured requests have been taken; false if their number is not limited.
     pub(crate) fn is_spent(&self) -> bool {
         match &self.phase {

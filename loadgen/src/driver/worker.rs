@@ -18,12 +18,14 @@ use crate::driver::connection::{Connection, Status};
 use crate::driver::cpu::CpuTime;
 use crate::driver::dispatch::dispatch;
 use crate::driver::lane::{Clock, Lane};
+use crate::driver::outages::Outages;
 use crate::driver::recorder::{INTERVAL_NS, Interval, Recorder};
 use crate::driver::run::RunError;
 use crate::driver::runtime::{IoDriver, Runtime};
 use crate::driver::source::{Source, Span};
 use crate::plan::{Load, Plan};
 use crate::protocol::dialect::Dialect;
+use crate::report::Outage;
 use crate::workload::dataset::Dataset;
 use crate::workload::schedule::Schedule;
 
@@ -51,8 +53,8 @@ pub(crate) enum Report {
     Failed(RunError),
 }
 
-/// Resources that a thread used in the measured part.
-#[derive(Clone, Copy, Debug, Default)]
+/// Resources that a thread used in the measured part, and the outages that it saw.
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Finding {
     pub(crate) cpu: CpuTime,
     /// CPU time spent spinning while there was nothing to do; part of `cpu`.
@@ -60,6 +62,9 @@ pub(crate) struct Finding {
     /// Length of the measured part.
     pub(crate) wall: Duration,
     pub(crate) io_driver: IoDriver,
+    pub(crate) outages: Vec<Outage>,
+    /// Why the thread gave up before its last request.
+    pub(crate) abandoned: Option<String>,
 }
 
 impl Worker {
@@ -101,6 +106,7 @@ impl Worker {
             source: Source::new(&self.plan, &self.data, self.thread).into(),
             recorder: Recorder::new(self.intervals.clone(), is_open).into(),
             connections: connections.collect::<Vec<_>>().into(),
+            outages: Outages::default().into(),
             halted: false.into(),
             closing: false.into(),
             full: false.into(),
@@ -240,7 +246,7 @@ async fn measure<D: Dialect>(
     sleep_until(lane, begin_ns).await;
     lane.spun_ns.set(0);
     let cpu_before = CpuTime::of_thread();
-    await_end(lane, end_ns).await;
+    let abandoned = await_end(lane, end_ns).await.err();
     let ended_ns = lane.clock.now_ns().min(end_ns);
     let cpu = CpuTime::of_thread().since(&cpu_before);
     let spun = Duration::from_nanos(lane.spun_ns.get());
@@ -270,21 +276,46 @@ async fn measure<D: Dialect>(
         spun,
         wall,
         io_driver: lane.io_driver,
+        outages: lane.outages.borrow().within(begin_ns, ended_ns),
+        abandoned,
     })
 }
 
 /// Waits until the time is over or, with a limited number of requests, until none is left.
-async fn await_end<D: Dialect>(lane: &Lane<D>, end_ns: u64) {
+/// A run that only its number of requests can end gives up when its targets stay away.
+async fn await_end<D: Dialect>(lane: &Lane<D>, end_ns: u64) -> Result<(), String> {
+    let patience = (lane.plan.deadline * 2).max(PATIENCE_MIN);
+    // The nodes of a run with churn come back.
+    let may_give_up = lane.plan.duration.is_none() && lane.plan.owners.is_none();
+    let mut alive_ns = lane.clock.now_ns();
     let by_number = lane.plan.requests.is_some();
     loop {
         let left_ns = end_ns.saturating_sub(lane.clock.now_ns());
         let spent = by_number && lane.source.borrow().is_spent() && under_way(lane) == 0;
         if left_ns == 0 || spent || lane.halted.get() {
-            return;
+            return Ok(());
+        }
+        let now_ns = lane.clock.now_ns();
+        alive_ns = alive_ns.max(lane.last_answer_ns.get());
+        if !may_give_up || !is_stalled(lane) {
+            alive_ns = now_ns;
+        } else if Duration::from_nanos(now_ns - alive_ns) > patience {
+            lane.halted.set(true);
+            let why = lane.outages.borrow().current();
+            let why = why.as_deref().unwrap_or("the targets are silent");
+            return Err(format!(
+                "gave up after {patience:?} without an answer: {why}"
+            ));
         }
         let nap = if by_number { POLL } else { SWEEP };
         tokio::time::sleep(nap.min(Duration::from_nanos(left_ns))).await;
     }
+}
+
+/// Whether no target answers, or the remaining requests all wait for a target that is down.
+fn is_stalled<D: Dialect>(lane: &Lane<D>) -> bool {
+    let is_stranded = lane.source.borrow().is_all_due() && under_way(lane) == 0;
+    is_stranded || lane.connections.borrow().iter().all(|it| it.is_stalled())
 }
 
 /// Runs every few milliseconds: times out old requests, hands over completed seconds and checks for
@@ -344,6 +375,9 @@ const POLL: Duration = Duration::from_millis(1);
 
 /// How long to wait until the connections are ready for the first time.
 const OPEN_MAX: Duration = Duration::from_secs(10);
+
+/// Longer than the pause between two dials, however short the deadline is.
+const PATIENCE_MIN: Duration = Duration::from_secs(1);
 
 /// How long the targets may take to close their connections.
 const CLOSE_MAX: Duration = Duration::from_millis(300);

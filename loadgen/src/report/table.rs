@@ -274,6 +274,16 @@ impl Page {
         if !summary.io_driver.is_empty() {
             line!(self, "I/O driver: {}", summary.io_driver);
         }
+        for outage in &summary.outages {
+            line!(
+                self,
+                "OUTAGE: {} was unreachable for {:.1} s, from second {:.1}: {}",
+                outage.target,
+                outage.length_s,
+                outage.start_s,
+                outage.reason
+            );
+        }
         if let Some(why) = &summary.failure {
             line!(self, "FAILED: {why}");
         }

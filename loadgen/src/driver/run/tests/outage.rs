@@ -6,6 +6,7 @@ use super::resp::converse;
 use super::*;
 use crate::commands::churn::owners::{Life, Owners};
 use crate::protocol::login::Credentials;
+use crate::report::table;
 
 /// With a login, a server can make a dial fail without giving up its port.
 fn writes(arguments: &str) -> Plan {
@@ -45,4 +46,34 @@ fn dials_to_a_node_that_churn_has_ended_are_counted_apart() {
             wanted
         );
     }
+}
+
+#[test]
+fn a_counted_run_ends_with_the_reason_when_its_only_target_dies() {
+    for pace in ["", "--rate 1k"] {
+        let target = failing_server(10..u64::MAX);
+        let plan = writes(&format!(
+            "-t {target} -c 1 -n 1000000 --deadline 500ms {pace}"
+        ));
+        let why = carry_out(plan).failure.unwrap();
+        assert!(why.contains("gave up") && why.contains(&target), "{why}");
+    }
+}
+
+#[test]
+fn a_counted_run_ends_when_its_only_target_is_silent() {
+    let target = serve(|mut stream| while let Ok(1..) = stream.read(&mut [0; 1_000]) {});
+    let summary = summary(&format!("-t {target} -w 0 -n 1000000 --deadline 100ms"));
+    assert!(summary.failure.unwrap().contains("silent"));
+}
+
+#[test]
+fn an_outage_is_named_and_not_blamed_on_the_generator() {
+    let target = failing_server(10..14);
+    let plan = writes(&format!("-t {target} -c 1 --depth 1 -n 100 --rate 1k"));
+    let Outcome { summary, latency } = run(plan, &Arc::default()).unwrap();
+    assert_eq!((summary.outages.len(), &summary.failure), (1, &None));
+    let text = table::render(&summary, &latency);
+    assert!(text.contains(&format!("OUTAGE: {target} was")), "{text}");
+    assert!(!text.contains("the generator limited"), "{text}");
 }
