@@ -12,6 +12,7 @@ pub(crate) mod recorder;
 pub mod run;
 pub(crate) mod runtime;
 pub(crate) mod signal;
+pub(crate) mod slot_map;
 pub(crate) mod socket;
 pub(crate) mod source;
 pub(crate) mod timeline;

@@ -209,6 +209,9 @@ pub struct Counts {
     /// With churn: failed dials to nodes that the run itself had ended. They are not errors.
     #[serde(default)]
     pub dials_to_ended: u64,
+    /// With `--direct`: answers MOVED or ASK, after which the request was sent again.
+    #[serde(default)]
+    pub redirected: u64,
 }
 
 /// A distribution of times in microseconds.

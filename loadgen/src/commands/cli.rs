@@ -179,9 +179,9 @@ pub struct RunArgs {
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     /// Send each request straight to the host that serves its key. One target is enough: it tells
-    /// all hosts, once before the run. Without --rate, each host gets requests as fast as it
-    /// answers, whatever its share of the keys. Only for --native, and for --protocol resp at the
-    /// ports for Redis Cluster
+    /// all hosts, and the run follows slots that move. Without --rate, each host gets requests as
+    /// fast as it answers, whatever its share of the keys. Only for --native, and for --protocol
+    /// resp at the ports for Redis Cluster
     #[arg(long)]
     direct: bool,
     /// Size of a frame, for --protocol echo

@@ -39,6 +39,8 @@ pub(crate) struct Connection<D: Dialect> {
     /// The number of the target in the plan.
     pub(crate) number: usize,
     target: Target,
+    /// The target has lost all its slots: it gets no requests and is not dialled.
+    pub(crate) is_spare: Cell<bool>,
     status: Cell<Status>,
     wire: RefCell<Option<Wire<D>>>,
     stream: RefCell<Option<Rc<Socket>>>,
@@ -63,6 +65,7 @@ impl<D: Dialect> Connection<D> {
         Self {
             number,
             target,
+            is_spare: Cell::new(false),
             status: Cell::new(Status::Opening),
             wire: RefCell::new(None),
             stream: RefCell::new(None),
@@ -77,9 +80,10 @@ impl<D: Dialect> Connection<D> {
         self.status.get()
     }
 
-    /// Whether the connection is down, or waits for a target that has stopped answering.
+    /// Whether the connection is unused, or waits for a target that has stopped answering.
     pub(crate) fn is_stalled(&self) -> bool {
-        self.status() != Status::Up || self.is_failing.get() && self.under_way() > 0
+        let is_unused = self.status() != Status::Up || self.is_spare.get();
+        is_unused || self.is_failing.get() && self.under_way() > 0
     }
 
     /// Number of requests that wait for an answer.
@@ -94,6 +98,10 @@ impl<D: Dialect> Connection<D> {
     pub(crate) async fn keep(self: Rc<Self>, lane: Rc<Lane<D>>) {
         let mut backoff = BACKOFF_MIN;
         while !lane.closing.get() {
+            if self.is_spare.get() {
+                tokio::time::sleep(BACKOFF_MIN).await;
+                continue;
+            }
             let fault = match dial(self.target.address, lane.io_driver).await {
                 Ok(stream) => self.clone().live(&lane, Rc::new(stream)).await,
                 Err(fault) => fault,
@@ -104,6 +112,12 @@ impl<D: Dialect> Connection<D> {
             let was_up = self.status.replace(Status::Down) == Status::Up;
             if was_up {
                 backoff = BACKOFF_MIN;
+            }
+            if self.is_spare.get() {
+                continue;
+            }
+            if let Some(tracker) = &lane.tracker {
+                tracker.refresh(None);
             }
             self.record_fault(&lane, &fault, was_up);
             tokio::time::sleep(backoff).await;
@@ -139,7 +153,7 @@ impl<D: Dialect> Connection<D> {
     /// Sends as many requests as the window has room for. Called whenever there may be room or
     /// work.
     pub(crate) fn fill(&self, lane: &Lane<D>, now_ns: u64) {
-        if self.status.get() != Status::Up {
+        if self.status.get() != Status::Up || self.is_spare.get() {
             return;
         }
         let mut wire = self.wire.borrow_mut();

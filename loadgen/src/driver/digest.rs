@@ -89,11 +89,11 @@ impl Digest<'_> {
         summary
     }
 
-    /// In a closed loop every request that was sent counts as intended.
+    /// In a closed loop every request that was sent counts as intended, but only once.
     fn counts(&self) -> Counts {
         let mut counts = self.totals.counts;
         if self.plan.load == Load::Closed {
-            counts.intended = counts.sent;
+            counts.intended = counts.sent.saturating_sub(counts.redirected);
         }
         counts
     }

@@ -13,10 +13,12 @@ use crate::driver::connection::Connection;
 use crate::driver::outages::Outages;
 use crate::driver::recorder::{ErrorKind, Recorder};
 use crate::driver::runtime::IoDriver;
+use crate::driver::slot_map::Tracker;
 use crate::driver::source::{Due, Source};
 use crate::driver::window::{Match, Pending, Window};
 use crate::plan::Plan;
 use crate::protocol::dialect::{Answer, Body, Dialect, Fault};
+use crate::protocol::resp::redirection;
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
 
@@ -43,6 +45,7 @@ pub(crate) struct Lane<D: Dialect> {
     pub(crate) setup: D::Setup,
     pub(crate) io_driver: IoDriver,
     pub(crate) clock: Clock,
+    pub(crate) tracker: Option<Tracker>,
     pub(crate) data: Arc<Dataset>,
     pub(crate) source: RefCell<Source>,
     pub(crate) recorder: RefCell<Recorder>,
@@ -110,6 +113,24 @@ impl<D: Dialect> Lane<D> {
             measured: pending.measured,
         });
         self.recorder.borrow_mut().counts().repeated += u64::from(is_taken && pending.measured);
+        is_taken
+    }
+
+    /// Sends a request again whose slot has moved, until its deadline. This is safe for writes too,
+    /// because the target has not applied them.
+    fn redirect(&self, pending: &Pending, reason: &str, now_ns: u64) -> bool {
+        let (Some(tracker), Some(host)) = (&self.tracker, redirection(reason)) else {
+            return false;
+        };
+        tracker.refresh(Some(host));
+        let age = Duration::from_nanos(now_ns.saturating_sub(pending.intended_ns));
+        let due = Due {
+            request: pending.request,
+            intended_ns: pending.intended_ns,
+            measured: pending.measured,
+        };
+        let is_taken = age < self.plan.deadline && self.source.borrow_mut().redirect(due);
+        self.recorder.borrow_mut().counts().redirected += u64::from(is_taken && pending.measured);
         is_taken
     }
 
@@ -182,6 +203,9 @@ impl<D: Dialect> Lane<D> {
                 self.record(pending, now_ns, None);
             }
             (_, Body::Failed(kind, reason)) => {
+                if self.redirect(pending, reason, now_ns) {
+                    return Ok(());
+                }
                 self.fail(pending, kind);
                 self.recorder.borrow_mut().explain(kind, reason);
             }

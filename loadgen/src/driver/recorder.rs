@@ -236,6 +236,7 @@ impl Counts {
         self.misdirected += other.misdirected;
         self.unanswered_lookups += other.unanswered_lookups;
         self.repeated += other.repeated;
+        self.redirected += other.redirected;
         self.dials_to_ended += other.dials_to_ended;
     }
 }

@@ -17,6 +17,7 @@ use crate::driver::digest::Digest;
 use crate::driver::lane::Clock;
 use crate::driver::progress::Progress;
 use crate::driver::recorder::Interval;
+use crate::driver::slot_map::Tracker;
 use crate::driver::timeline::Timeline;
 use crate::driver::worker::{Finding, Report, Worker};
 use crate::plan::{Plan, Protocol};
@@ -116,6 +117,7 @@ fn run_with<D: Dialect>(
         .as_deref()
         .map(|dir| make_dir(dir).map(|()| dir))
         .transpose()?;
+    let tracker = Tracker::start::<D>(plan, &setup).map_err(RunError::Runtime)?;
     let clock = Clock::start();
     let mut progress = Progress::new(plan);
     let (to_intervals, intervals) = mpsc::channel();
@@ -129,6 +131,7 @@ fn run_with<D: Dialect>(
             plan: plan.clone(),
             data: data.clone(),
             clock,
+            tracker: tracker.clone(),
             intervals: to_intervals.clone(),
             reports: to_reports.clone(),
             start: started,

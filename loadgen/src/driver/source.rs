@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use crate::driver::slot_map::SlotMap;
 use crate::plan::{Load, Plan};
 use crate::protocol::homes::Homes;
 use crate::workload::dataset::Dataset;
@@ -108,6 +109,24 @@ impl Source {
         is_load
     }
 
+    /// Like [`Source::again`], but also in a preload and in a closed loop.
+    pub(crate) fn redirect(&mut self, due: Due) -> bool {
+        let is_running = !matches!(self.phase, Phase::Idle);
+        if is_running {
+            self.later.push(due);
+        }
+        is_running
+    }
+
+    /// Moves the waiting requests to the queues of their new targets.
+    pub(crate) fn reroute(&mut self, map: &SlotMap) {
+        self.homes = Some(map.homes.clone());
+        let queues = vec![VecDeque::new(); map.targets.len()];
+        let waiting = std::mem::replace(&mut self.backlogs, queues);
+        self.later.extend(waiting.into_iter().flatten());
+        self.resume();
+    }
+
     /// Makes `due` the next request. Refuses it when the run is over.
     pub(crate) fn follow(&mut self, due: Due) -> bool {
         let is_load = matches!(self.phase, Phase::Open(_) | Phase::Closed(_));
@@ -144,6 +163,8 @@ impl Source {
         }
         let (request, measured) = match &self.phase {
             Phase::Idle | Phase::Open(_) => return None,
+            // Redirected requests come first, or a closed loop would pile them up without bound.
+            _ if !self.later.is_empty() => return None,
             Phase::Preload(_) => (self.next_stored(queue, now_ns)?, false),
             Phase::Closed(span) => {
                 let mut span = *span;

@@ -22,6 +22,7 @@ use crate::driver::outages::Outages;
 use crate::driver::recorder::{INTERVAL_NS, Interval, Recorder};
 use crate::driver::run::RunError;
 use crate::driver::runtime::{IoDriver, Runtime};
+use crate::driver::slot_map::{SlotMap, Tracker};
 use crate::driver::source::{Source, Span};
 use crate::plan::{Load, Plan};
 use crate::protocol::dialect::Dialect;
@@ -34,6 +35,7 @@ pub(crate) struct Worker {
     pub(crate) plan: Arc<Plan>,
     pub(crate) data: Arc<Dataset>,
     pub(crate) clock: Clock,
+    pub(crate) tracker: Option<Tracker>,
     pub(crate) intervals: Sender<Box<Interval>>,
     pub(crate) reports: Sender<Report>,
     /// Receives the start time of the warm-up on the run's clock. The sender is dropped if the run
@@ -102,6 +104,7 @@ impl Worker {
             setup,
             io_driver,
             clock: self.clock,
+            tracker: self.tracker.clone(),
             data: self.data.clone(),
             source: Source::new(&self.plan, &self.data, self.thread).into(),
             recorder: Recorder::new(self.intervals.clone(), is_open).into(),
@@ -126,14 +129,12 @@ impl Worker {
         let finding = self.take_part(&lane).await;
         lane.halted.set(true);
         lane.closing.set(true);
+        // A new slot map may have added connections.
+        let connections = lane.connections.borrow().clone();
         connections.iter().for_each(|connection| connection.close());
         pause_until(CLOSE_MAX, || tasks.iter().all(JoinHandle::is_finished)).await;
         connections.iter().for_each(|connection| connection.cut());
-        for task in tasks {
-            if let Err(error) = task.await {
-                std::panic::resume_unwind(error.into_panic());
-            }
-        }
+        join_all(tasks).await;
         lane.connections.borrow_mut().clear();
         finding
     }
@@ -319,9 +320,13 @@ fn is_stalled<D: Dialect>(lane: &Lane<D>) -> bool {
 }
 
 /// Runs every few milliseconds: times out old requests, hands over completed seconds and checks for
-/// an interrupt.
+/// an interrupt and for a new slot map.
 async fn sweep<D: Dialect>(lane: Rc<Lane<D>>, interrupt: Arc<AtomicBool>) {
+    let (mut tracker, mut added) = (lane.tracker.clone(), Vec::new());
     while !lane.closing.get() {
+        if let Some(map) = tracker.as_mut().and_then(Tracker::poll_map) {
+            adopt(&lane, &map, &mut added);
+        }
         tokio::time::sleep(SWEEP).await;
         if interrupt.load(Ordering::Relaxed) {
             lane.halted.set(true);
@@ -333,6 +338,38 @@ async fn sweep<D: Dialect>(lane: Rc<Lane<D>>, interrupt: Arc<AtomicBool>) {
             connection.sweep(&lane, now_ns);
         }
         lane.recorder.borrow_mut().advance(now_ns);
+    }
+    join_all(added).await;
+}
+
+/// Routes by a new slot map. A new host gets as many connections as each of the first ones has.
+fn adopt<D: Dialect>(lane: &Rc<Lane<D>>, map: &SlotMap, tasks: &mut Vec<JoinHandle<()>>) {
+    let plan = &lane.plan;
+    let each = (plan.connections / plan.threads) as usize / plan.targets.len();
+    lane.source.borrow_mut().reroute(map);
+    let mut connections = lane.connections.borrow_mut();
+    for (number, target) in map.targets.iter().enumerate() {
+        let present = connections.iter().filter(|it| it.number == number).count();
+        for _ in present..each {
+            let connection = Rc::new(Connection::new(number, target.clone()));
+            tasks.push(spawn_local(connection.clone().keep(lane.clone())));
+            connections.push(connection);
+        }
+        let is_spare = !map.homes.has_slots(number);
+        for connection in connections.iter().filter(|it| it.number == number) {
+            connection.is_spare.set(is_spare);
+        }
+        if is_spare {
+            lane.outages.borrow_mut().end(number, lane.clock.now_ns());
+        }
+    }
+}
+
+async fn join_all(tasks: Vec<JoinHandle<()>>) {
+    for task in tasks {
+        if let Err(error) = task.await {
+            std::panic::resume_unwind(error.into_panic());
+        }
     }
 }
 

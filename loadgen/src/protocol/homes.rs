@@ -21,6 +21,8 @@ use crate::protocol::dialect::{Dialect, Fault};
 pub(crate) struct Homes {
     targets: Vec<usize>,
     is_native: bool,
+    /// Whether several hosts claim the same slot.
+    pub(crate) is_shared: bool,
 }
 
 impl Homes {
@@ -34,8 +36,12 @@ impl Homes {
         self.targets[usize::from(slot.number())]
     }
 
+    pub(crate) fn has_slots(&self, target: usize) -> bool {
+        self.targets.contains(&target)
+    }
+
     /// Shares the slots of hosts that serve the same ones, such as those of separate rings.
-    fn new(served: &[Served], is_native: bool) -> Option<Self> {
+    pub(crate) fn new(served: &[Served], is_native: bool) -> Option<Self> {
         let mut hosts = vec![Vec::new(); usize::from(SLOTS)];
         for (target, slots) in served.iter().enumerate() {
             for slot in slots {
@@ -47,6 +53,7 @@ impl Homes {
         Some(Self {
             targets: homes.collect::<Option<_>>()?,
             is_native,
+            is_shared: hosts.iter().any(|of| of.len() > 1),
         })
     }
 }

@@ -200,6 +200,13 @@ fn length(digits: &[u8]) -> Result<usize, Fault> {
     length.ok_or_else(|| Fault::violation("an invalid value length"))
 }
 
+/// The host in the errors `MOVED slot host` and `ASK slot host`.
+pub(crate) fn redirection(reason: &str) -> Option<&str> {
+    let (code, rest) = reason.split_once(' ')?;
+    let (_slot, host) = rest.split_once(' ')?;
+    matches!(code, "MOVED" | "ASK").then_some(host)
+}
+
 /// Classifies an error by its first word, which redis uses as an error code.
 fn kind(reason: &str) -> ErrorKind {
     match reason.split(' ').next() {

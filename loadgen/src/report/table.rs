@@ -253,6 +253,9 @@ impl Page {
                 .map_or(String::new(), |text| format!(" ({text})"));
             line!(self, "  {} {}{example}", error.count, error.kind);
         }
+        if counts.redirected > 0 {
+            line!(self, "{} redirections followed", counts.redirected);
+        }
         if counts.dials_to_ended > 0 {
             line!(
                 self,

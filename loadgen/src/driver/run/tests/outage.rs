@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::resp::converse;
+use super::resp::{converse, nodes};
 use super::*;
 use crate::commands::churn::owners::{Life, Owners};
 use crate::protocol::login::Credentials;
@@ -76,4 +76,47 @@ fn an_outage_is_named_and_not_blamed_on_the_generator() {
     let text = table::render(&summary, &latency);
     assert!(text.contains(&format!("OUTAGE: {target} was")), "{text}");
     assert!(!text.contains("the generator limited"), "{text}");
+}
+
+/// Serves all slots for ten writes, then names an heir for them and gives writes the answer `after`.
+fn retiring_server(after: fn(heir: &str) -> Option<String>) -> String {
+    let heir = serve(|stream| {
+        let host = stream.local_addr().unwrap().to_string();
+        converse(stream, |words| match &words[0][..] {
+            b"CLUSTER" => Some(nodes(&host)),
+            _ => Some("+OK".to_owned()),
+        });
+    });
+    let sets = Arc::new(AtomicU64::new(0));
+    serve(move |stream| {
+        let host = stream.local_addr().unwrap().to_string();
+        converse(stream, |words| match &words[0][..] {
+            b"CLUSTER" if sets.load(Ordering::Relaxed) < 10 => Some(nodes(&host)),
+            b"CLUSTER" => Some(nodes(&heir)),
+            b"SET" if sets.fetch_add(1, Ordering::Relaxed) >= 10 => after(&heir),
+            _ => Some("+OK".to_owned()),
+        });
+    })
+}
+
+#[test]
+fn direct_requests_follow_moved_to_a_new_host() {
+    for pace in ["", "--rate 2k", "--preload --keys 50"] {
+        let target = retiring_server(|heir| Some(format!("-MOVED 1 {heir}")));
+        let summary = carry_out(writes(&format!(
+            "-t {target} --direct --threads 2 -n 200 {pace}"
+        )));
+        let counts = summary.counts;
+        assert_eq!((counts.intended, counts.completed), (200, 200), "{pace}");
+        assert_eq!(summary.errors, [], "{pace}");
+        assert_eq!(counts.redirected == 0, summary.workload.preload, "{pace}");
+    }
+}
+
+#[test]
+fn a_broken_connection_renews_the_slot_map() {
+    let target = retiring_server(|_| None);
+    let summary = carry_out(writes(&format!("-t {target} --direct -c 1 -n 1k")));
+    assert!(summary.counts.completed > 10, "{summary:?}");
+    assert_eq!(summary.failure, None);
 }
