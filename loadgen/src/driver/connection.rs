@@ -351,6 +351,7 @@ impl<D: Dialect> Connection<D> {
 impl<D: Dialect> Wire<D> {
     fn ask(&mut self, lane: &Lane<D>, due: &Due) {
         let mut pending = Pending::new(due.request, due.intended_ns, due.measured);
+        pending.is_repeat = due.is_repeat;
         if due.request.kind == Kind::Get {
             pending.stored_before = lane.data.must_exist(due.request.key);
             pending.last_write = lane.data.last_write(due.request.key);

@@ -111,6 +111,7 @@ impl<D: Dialect> Lane<D> {
             request: pending.request,
             intended_ns: pending.intended_ns,
             measured: pending.measured,
+            is_repeat: true,
         });
         self.recorder.borrow_mut().counts().repeated += u64::from(is_taken && pending.measured);
         is_taken
@@ -128,6 +129,7 @@ impl<D: Dialect> Lane<D> {
             request: pending.request,
             intended_ns: pending.intended_ns,
             measured: pending.measured,
+            is_repeat: true,
         };
         let is_taken = age < self.plan.deadline && self.source.borrow_mut().redirect(due);
         self.recorder.borrow_mut().counts().redirected += u64::from(is_taken && pending.measured);
@@ -223,6 +225,7 @@ impl<D: Dialect> Lane<D> {
             request,
             intended_ns: now_ns,
             measured: read.measured,
+            is_repeat: false,
         });
         self.recorder.borrow_mut().counts().intended += u64::from(is_taken && read.measured);
     }

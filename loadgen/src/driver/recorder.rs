@@ -245,6 +245,7 @@ impl Counts {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Times {
     kind: Kind,
+    is_repeat: bool,
     intended_ns: u64,
     sent_ns: u64,
     now_ns: u64,
@@ -269,6 +270,7 @@ impl Recorder {
         let current = Box::new(Interval::new(0));
         let none = Times {
             kind: Kind::Get,
+            is_repeat: false,
             intended_ns: 0,
             sent_ns: 0,
             now_ns: 0,
@@ -337,6 +339,7 @@ impl Recorder {
     pub(crate) fn answered(&mut self, pending: &Pending, now_ns: u64, route: Option<Route>) {
         let times = Times {
             kind: pending.request.kind,
+            is_repeat: pending.is_repeat,
             intended_ns: pending.intended_ns,
             sent_ns: pending.sent_ns,
             now_ns,
@@ -366,7 +369,7 @@ impl Recorder {
         interval.latency[times.kind.index()].saturating_record_n(latency, count);
         let service = times.now_ns.saturating_sub(times.sent_ns);
         interval.service.saturating_record_n(service, count);
-        if self.with_lag {
+        if self.with_lag && !times.is_repeat {
             let lag = times.sent_ns.saturating_sub(times.intended_ns);
             interval.lag.saturating_record_n(lag, count);
         }

@@ -18,6 +18,8 @@ pub(crate) struct Due {
     pub(crate) intended_ns: u64,
     /// Whether it belongs to the measured part.
     pub(crate) measured: bool,
+    /// Whether it was sent before. Its delay is then not the generator's send lag.
+    pub(crate) is_repeat: bool,
 }
 
 pub(crate) struct Source {
@@ -180,6 +182,7 @@ impl Source {
             request,
             intended_ns: now_ns,
             measured,
+            is_repeat: false,
         })
     }
 
@@ -199,6 +202,7 @@ impl Source {
                 request,
                 intended_ns: now_ns,
                 measured: false,
+                is_repeat: false,
             });
         }
         None
@@ -314,6 +318,7 @@ impl Source {
             request,
             intended_ns: at_ns,
             measured,
+            is_repeat: false,
         });
         Some(Arrival {
             measured,

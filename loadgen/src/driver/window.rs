@@ -17,6 +17,8 @@ pub(crate) struct Pending {
     pub(crate) sent_ns: u64,
     /// Whether it belongs to the measured part.
     pub(crate) measured: bool,
+    /// Whether it was sent before. Its delay is then not the generator's send lag.
+    pub(crate) is_repeat: bool,
     /// Whether a write of the key was confirmed before, so that "absent" means lost.
     pub(crate) stored_before: bool,
     /// With churn: the write that a read has to find, or 0.
@@ -40,6 +42,7 @@ impl Pending {
             intended_ns,
             sent_ns: u64::MAX,
             measured,
+            is_repeat: false,
             stored_before: false,
             last_write: 0,
             answered: true,

@@ -78,7 +78,7 @@ fn an_outage_is_named_and_not_blamed_on_the_generator() {
     assert!(!text.contains("the generator limited"), "{text}");
 }
 
-/// Serves all slots for ten writes, then names an heir for them and gives writes the answer `after`.
+/// Serves all slots for ten writes, then names an heir and gives writes the answer `after`.
 fn retiring_server(after: fn(heir: &str) -> Option<String>) -> String {
     let heir = serve(|stream| {
         let host = stream.local_addr().unwrap().to_string();
@@ -108,6 +108,7 @@ fn direct_requests_follow_moved_to_a_new_host() {
         )));
         let counts = summary.counts;
         assert_eq!((counts.intended, counts.completed), (200, 200), "{pace}");
+        assert!(summary.send_lag.count < 200, "a repeat has no send lag");
         assert_eq!(summary.errors, [], "{pace}");
         assert_eq!(counts.redirected == 0, summary.workload.preload, "{pace}");
     }
