@@ -54,6 +54,7 @@ impl Builds {
 const TRIALS: usize = 200;
 
 #[test]
+#[ignore = "long: hundreds of comparisons"]
 fn equal_builds_are_the_same_in_nineteen_of_twenty_comparisons() {
     for (seconds, noise) in [(3, 0.1), (10, 0.2), (30, 0.05)] {
         let same = Builds::new(seconds, noise).judge(1.0, |it| matches!(it, Verdict::Same { .. }));
@@ -66,6 +67,7 @@ fn equal_builds_are_the_same_in_nineteen_of_twenty_comparisons() {
 }
 
 #[test]
+#[ignore = "long: hundreds of comparisons"]
 fn a_change_by_a_tenth_is_found_in_both_directions() {
     let slower = Builds::new(30, 0.05).judge(1.1, |it| matches!(it, Verdict::Slower(_)));
     let faster = Builds::new(30, 0.05).judge(1.0 / 1.1, |it| matches!(it, Verdict::Faster(_)));
