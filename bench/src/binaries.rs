@@ -1,14 +1,15 @@
 //! Finds the programs under test beside this executable and builds them in the same profile.
 //!
-//! Cargo itself decides what is stale, so it always runs. Without cargo (an installed `bench`), the
-//! existing programs are used as they are.
+//! In a checkout cargo decides what is stale, so it always runs. An installed `bench` uses the
+//! programs as they are, and needs neither cargo nor the sources.
 
 use std::env;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
-use harness::binaries::build_into;
+use harness::binaries::{build_into, workspace_dir};
+use harness::machine::Revision;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Binaries {
@@ -27,6 +28,12 @@ impl Binaries {
         let binaries = Self::present()?;
         let folder = binaries.bench.parent().unwrap_or(Path::new("."));
         let there = binaries.chordite.exists() && binaries.loadgen.exists();
+        if binaries.target().is_none() {
+            return match there {
+                true => Ok(binaries),
+                false => Err(BinariesError::NotInstalled(folder.to_owned())),
+            };
+        }
         match build(folder) {
             Err(BinariesError::NoCargo(_)) if there => Ok(binaries),
             Err(error) => Err(error),
@@ -47,6 +54,33 @@ impl Binaries {
             sim: folder.join("sim"),
             bench,
         })
+    }
+
+    /// The target folder in which cargo has built this executable. `None` if the executable is an
+    /// installed copy, or if its sources are gone.
+    #[must_use]
+    pub fn target(&self) -> Option<&Path> {
+        let profile = self.bench.parent()?;
+        let has_sources = workspace_dir().join("Cargo.toml").is_file();
+        let is_built_here = profile.join(".cargo-lock").exists();
+        profile.parent().filter(|_| has_sources && is_built_here)
+    }
+
+    /// The revision of the sources. Installed programs know only their version.
+    pub(crate) fn revision(&self) -> Revision {
+        match self.target() {
+            Some(_) => Revision::of(workspace_dir()),
+            None => Revision {
+                commit: env!("CARGO_PKG_VERSION").to_owned(),
+                modified: false,
+            },
+        }
+    }
+
+    /// The default parent of results that the repository does not keep.
+    pub(crate) fn results(&self) -> PathBuf {
+        self.target()
+            .map_or_else(|| "bench-results".into(), |target| target.join("bench"))
     }
 
     /// The same paths, but with the `chordite` in the folder `build`.
@@ -75,6 +109,8 @@ pub enum BinariesError {
     Elsewhere(PathBuf),
     #[error("there is no chordite in {0}")]
     NoBuild(PathBuf),
+    #[error("chordite and loadgen must be installed in {0}, the folder of bench")]
+    NotInstalled(PathBuf),
 }
 
 fn build(folder: &Path) -> Result<(), BinariesError> {
@@ -90,5 +126,26 @@ fn build(folder: &Path) -> Result<(), BinariesError> {
     match built.map_err(BinariesError::NoCargo)? {
         status if status.success() => Ok(()),
         status => Err(BinariesError::Build(status)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_installed_copy_writes_below_the_working_folder() {
+        let prefix = tempfile::tempdir().unwrap();
+        let folder = prefix.path().join("bin");
+        std::fs::create_dir(&folder).unwrap();
+        let binaries = Binaries {
+            bench: folder.join("bench"),
+            ..Binaries::present().unwrap()
+        };
+        assert_eq!(binaries.results(), Path::new("bench-results"));
+        assert_eq!(binaries.revision().commit, env!("CARGO_PKG_VERSION"));
+
+        std::fs::write(folder.join(".cargo-lock"), "").unwrap();
+        assert_eq!(binaries.results(), prefix.path().join("bench"));
     }
 }

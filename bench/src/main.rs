@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use bench::binaries::Binaries;
 use bench::flood::{self, Flood};
 use bench::floors::disk::{self, DiskWork};
 use bench::floors::gateway_echo::End;
@@ -30,17 +31,18 @@ struct Arguments {
 enum Command {
     /// Check the whole system in under 20 seconds: five nodes under load, every value verified
     Smoke {
-        /// Folder in which the result folder is created [default: target/bench]
+        /// Folder in which the result folder is created [default: target/bench; bench-results if
+        /// bench is installed]
         #[arg(long)]
         out: Option<PathBuf>,
     },
     /// Run a scenario in alternating rounds and write a result
     Run {
-        /// Name of a scenario in bench/scenarios, or path of a .toml file
+        /// Name of a built-in scenario, or path of a .toml file
         #[arg(default_value = "default")]
         scenario: String,
         /// Folder in which the result folder is created [default: results, or target/bench if the
-        /// sources have uncommitted changes]
+        /// sources have uncommitted changes; bench-results if bench is installed]
         #[arg(long)]
         out: Option<PathBuf>,
         /// Keep the load generator's histograms of every turn in this folder
@@ -235,6 +237,10 @@ fn carry_out(command: Command) -> Result<()> {
             folder: Some(folder),
         } => print!("{}", report::page(&ResultFile::read(&folder)?)),
         Command::Report { folder: None } => {
+            ensure!(
+                Binaries::present()?.target().is_some(),
+                "name the folder of a result: an installed bench has no stored results to sum up"
+            );
             let results = workspace_dir().join("results");
             story::write(&results)?;
             println!("written: {}/README.md", results.display());

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use harness::binaries::workspace_dir;
-use harness::machine::{Machine, Revision};
+use harness::machine::Machine;
 use time::UtcDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -29,14 +29,14 @@ use crate::report;
 use crate::report::result::{ResultFile, Rounds, SCHEMA};
 use crate::run::steps::Steps;
 use crate::run::turn::{Findings, Given, Turns};
-use crate::scenario::{Cell, Load, Scenario, Subject};
+use crate::scenario::{Cell, Load, Scenario, Subject, built_in};
 use crate::subjects::subject::{self, Running};
 
 /// Changes to a scenario from the command line.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct RunOptions {
     /// Parent of the result's folder. The default is `results/` of the sources, or `target/bench`
-    /// if they have uncommitted changes.
+    /// if they have uncommitted changes. An installed `bench` uses `bench-results`.
     pub out: Option<PathBuf>,
     /// Folder for the load generator's files of every turn; `None` discards them.
     pub raw: Option<PathBuf>,
@@ -65,15 +65,15 @@ pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf
         subject.build = subject.build.take().or_else(|| options.build.clone());
     }
     let binaries = Binaries::ready()?;
-    let revision = Revision::of(workspace_dir());
+    let revision = binaries.revision();
     let started = UtcDateTime::now().truncate_to_second();
     let parent = match &options.out {
         Some(parent) => parent.clone(),
-        None if revision.modified => target_folder(&binaries).join("bench"),
+        None if revision.modified || binaries.target().is_none() => binaries.results(),
         None => workspace_dir().join("results"),
     };
     // The work folder holds private keys and logs, which do not belong in a result.
-    let work = work_folder(&binaries, "run-")?;
+    let work = work_folder(&binaries, &parent, "run-")?;
     let files = work.path().join("runs");
     let rounds = Round::all(&scenario, &binaries, work.path(), &files);
     let rounds = match rounds {
@@ -105,17 +105,9 @@ pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf
     Ok((result, folder))
 }
 
-/// Names of the scenarios in `bench/scenarios`.
+/// Names of the built-in scenarios.
 pub fn stored() -> Result<Vec<String>> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(folder())? {
-        let path = entry?.path();
-        if let Some(name) = path.file_stem() {
-            names.push(name.to_string_lossy().into_owned());
-        }
-    }
-    names.sort();
-    Ok(names)
+    Ok(built_in::names())
 }
 
 /// The state of a running scenario.
@@ -321,36 +313,40 @@ fn batch_of(load: &Load, found: &BTreeMap<Cell, Figures>) -> Result<Option<u32>>
 
 /// Creates a folder for private keys, data and logs of processes; dropping it removes it. It lies
 /// in the build's target folder, because that is on a disk and a temporary folder often is not.
-pub(crate) fn work_folder(binaries: &Binaries, prefix: &str) -> Result<tempfile::TempDir> {
-    let parent = target_folder(binaries).join("bench-work");
-    fs::create_dir_all(&parent).with_context(|| parent.display().to_string())?;
-    let folder = tempfile::Builder::new().prefix(prefix).tempdir_in(parent)?;
+/// An installed `bench` has no target folder and uses `results`, the parent of its result.
+pub(crate) fn work_folder(
+    binaries: &Binaries,
+    results: &Path,
+    prefix: &str,
+) -> Result<tempfile::TempDir> {
+    let parent = match binaries.target() {
+        Some(target) => target.join("bench-work"),
+        None => std::path::absolute(results)?,
+    };
+    let folder = fs::create_dir_all(&parent)
+        .and_then(|()| tempfile::Builder::new().prefix(prefix).tempdir_in(&parent))
+        .with_context(|| format!("cannot write to {}", parent.display()))?;
     process::clean_up_after(&binaries.bench, folder.path())?;
     Ok(folder)
 }
 
-/// The folder that cargo builds into.
-pub(crate) fn target_folder(binaries: &Binaries) -> &Path {
-    binaries.bench.ancestors().nth(2).unwrap_or(Path::new("."))
-}
-
 pub(crate) fn load_scenario(name: &str) -> Result<Scenario> {
-    let path = match name.ends_with(".toml") {
-        true => PathBuf::from(name),
-        false => folder().join(format!("{name}.toml")),
+    let text = match built_in::text(name) {
+        Some(text) => text.to_owned(),
+        None => fs::read_to_string(scenario_file(name)).with_context(|| {
+            let names = built_in::names().join(", ");
+            format!("cannot read scenario {name} (available: {names})")
+        })?,
     };
-    let text = fs::read_to_string(&path).with_context(|| {
-        let stored = stored().unwrap_or_default().join(", ");
-        format!(
-            "cannot read scenario {} (available: {stored})",
-            path.display()
-        )
-    })?;
-    Scenario::parse(&text).with_context(|| path.display().to_string())
+    Scenario::parse(&text).with_context(|| name.to_owned())
 }
 
-fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios")
+/// A plain name that is not built in may still be a new file of a checkout.
+fn scenario_file(name: &str) -> PathBuf {
+    match name.ends_with(".toml") {
+        true => PathBuf::from(name),
+        false => workspace_dir().join(format!("bench/scenarios/{name}.toml")),
+    }
 }
 
 /// Copies the subfolders of `from` with their files.

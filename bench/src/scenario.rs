@@ -86,6 +86,7 @@ use crate::measure::Measure;
 use crate::verdict::Bound;
 
 mod beside;
+pub(crate) mod built_in;
 mod load;
 
 pub use load::{Confirm, Distribution, GeneratorKind, Load, LoadKind, Protocol, Through};
@@ -501,7 +502,7 @@ mod tests {
     }
 
     #[test]
-    fn every_stored_scenario_parses() {
+    fn every_stored_scenario_parses_and_is_built_in() {
         let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
         let mut count = 0;
         for entry in std::fs::read_dir(folder).unwrap() {
@@ -510,6 +511,11 @@ mod tests {
             let scenario = scenario.unwrap_or_else(|error| panic!("{}: {error}", path.display()));
             assert_eq!(path.file_stem().unwrap().to_str(), Some(&*scenario.name));
             assert!(scenario.rounds >= 1 && !scenario.load.is_empty());
+            assert!(
+                built_in::text(&scenario.name).is_some(),
+                "add {} to built_in.rs",
+                scenario.name
+            );
             count += 1;
         }
         assert!(count >= 8, "scenarios are stored beside the crate");

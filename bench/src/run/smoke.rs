@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use harness::binaries::workspace_dir;
-use harness::machine::{Machine, Revision};
+use harness::machine::Machine;
 use harness::usage::Cpu;
 use time::UtcDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -20,22 +19,21 @@ use crate::measure;
 use crate::report;
 use crate::report::result::{ResultFile, Rounds, SCHEMA};
 use crate::run::steps::Steps;
-use crate::run::{kept, target_folder, work_folder};
+use crate::run::{kept, work_folder};
 use crate::scenario::{Cell, Confirm, Distribution};
 use crate::subjects::ring::{Ring, RingOptions};
 
 /// Runs all checks. `out` is the parent of the result folder, which is returned.
 pub fn run(out: Option<&Path>, command: String) -> Result<PathBuf> {
-    println!("building chordite and loadgen if they are stale");
     let binaries = Binaries::ready()?;
-    let revision = Revision::of(workspace_dir());
+    let revision = binaries.revision();
     let started = UtcDateTime::now().truncate_to_second();
     let parent = match out {
         Some(parent) => parent.to_owned(),
-        None => target_folder(&binaries).join("bench"),
+        None => binaries.results(),
     };
+    let work = work_folder(&binaries, &parent, "smoke-")?;
     let folder = revision.new_folder(&parent, &started.date().to_string(), "smoke")?;
-    let work = work_folder(&binaries, "smoke-")?;
     let start = Instant::now();
     let rounds = match everything(&binaries, work.path(), &folder) {
         Ok(rounds) => rounds,
