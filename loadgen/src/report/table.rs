@@ -26,8 +26,8 @@ pub fn render(summary: &Summary, latency: &Histogram<u64>) -> String {
 }
 
 #[derive(Default)]
-struct Page {
-    text: String,
+pub struct Page {
+    pub text: String,
 }
 
 /// Appends a line to the page.
@@ -130,7 +130,7 @@ impl Page {
 
     /// Bars on a logarithmic scale with three steps a decade, from the first to the last step that
     /// holds a sample.
-    fn histogram(&mut self, latency: &Histogram<u64>) {
+    pub fn histogram(&mut self, latency: &Histogram<u64>) {
         let total = latency.len();
         if total == 0 {
             return;
@@ -155,7 +155,7 @@ impl Page {
         line!(self);
     }
 
-    fn hops(&mut self, hops: &Hops) {
+    pub fn hops(&mut self, hops: &Hops) {
         let total: u64 = hops.rpcs.iter().map(|entry| entry.count).sum();
         line!(
             self,
@@ -296,14 +296,14 @@ impl Page {
     }
 }
 
-struct Bar {
-    from_ns: u64,
-    to_ns: u64,
-    count: u64,
+pub(crate) struct Bar {
+    pub(crate) from_ns: u64,
+    pub(crate) to_ns: u64,
+    pub(crate) count: u64,
 }
 
 /// Counts every sample in the step that contains its recorded value.
-fn bars(latency: &Histogram<u64>) -> Vec<Bar> {
+pub(crate) fn bars(latency: &Histogram<u64>) -> Vec<Bar> {
     let mut edges = edges();
     let mut bars: Vec<Bar> = Vec::new();
     for step in latency.iter_recorded() {
@@ -352,7 +352,7 @@ pub(crate) fn micros(us: f64) -> String {
     }
 }
 
-fn time(ns: u64) -> String {
+pub(crate) fn time(ns: u64) -> String {
     match ns {
         0 => "0".to_owned(),
         ns if ns < 1_000_000 => format!("{} us", ns / 1_000),
