@@ -1,6 +1,7 @@
 //! The result of a run as a page for browsers: one file that loads nothing else. The benchmark
 //! harness makes its pages of the same parts.
 
+mod document;
 mod seconds;
 
 use std::fmt::Write as _;
@@ -13,43 +14,69 @@ use crate::report::plot::{Axis, Plot, Series};
 use crate::report::table;
 use crate::report::{Hops, Percentiles, Summary};
 
+pub use document::{Document, percentile_rows};
+
 /// Renders the figures and plots of a run. `latency` is the histogram behind the summary, in
 /// nanoseconds.
 ///
 /// # Errors
 /// If a plot cannot be drawn.
 pub fn render(summary: &Summary, latency: &Histogram<u64>) -> Result<String> {
-    let plots = plots(summary, latency);
-    let drawings: Vec<String> = plots.iter().map(drawing).collect::<Result<_>>()?;
-    Ok(page(
-        &summary.protocol_and_targets(),
-        &summary.command.join(" "),
-        &drawings,
-        &table::render(summary, latency),
-    ))
+    let mut page = Document::new(&summary.protocol_and_targets());
+    let (is_good, verdict) = verdict(summary);
+    page.verdict(is_good, &verdict);
+    for reason in &summary.bottleneck.reasons {
+        page.element("p", &format!("Caution: {reason}"));
+    }
+    page.element("code", &summary.command.join(" "));
+    if !latency.is_empty() {
+        page.element("h2", "Histograms");
+        let kinds = summary
+            .operations
+            .iter()
+            .map(|it| (it.kind.clone(), it.latency));
+        page.table(&percentile_rows(kinds));
+        page.histogram("Latency of all requests", latency);
+    }
+    for hops in &summary.hops {
+        page.hops(&format!("Nodes contacted, {}", hops.way), hops);
+    }
+    for plot in plots(summary, latency) {
+        page.drawing(&drawing(&plot)?);
+    }
+    page.element("h2", "Figures");
+    page.element("pre", &table::render(summary, latency));
+    Ok(page.finish())
+}
+
+/// Whether the run had answers and no faults, and the counts that show it.
+fn verdict(summary: &Summary) -> (bool, String) {
+    let (counts, errors) = (&summary.counts, summary.errors_total());
+    let missing = summary.churn.as_ref().map_or(0, |it| it.kept.missing());
+    let faults = counts.wrong + counts.lost + counts.old + counts.misdirected + missing;
+    let text = format!(
+        "{} of {} requests answered; {errors} errors; {faults} results wrong, old or lost.",
+        table::round(counts.completed as f64),
+        table::round(counts.intended as f64)
+    );
+    (
+        counts.completed > 0 && errors + faults + counts.unsent == 0,
+        text,
+    )
 }
 
 /// A page with `drawings`, which are SVG, above a text with all figures. `command` has made the
 /// result.
 #[must_use]
 pub fn page(title: &str, command: &str, drawings: &[String], text: &str) -> String {
-    let mut page = format!(
-        "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
-         <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <title>Chordite: {title}</title>\n<style>{STYLE}</style>\n<h1>{title}</h1>\n\
-         <p><code>{}</code></p>\n",
-        escape(command),
-        title = escape(title),
-    );
+    let mut page = Document::new(title);
+    page.element("code", command);
     for drawing in drawings {
-        let _ = writeln!(page, "<figure>{drawing}</figure>");
+        page.drawing(drawing);
     }
-    let _ = writeln!(
-        page,
-        "<h2>Figures</h2>\n<pre>{}</pre>\n</html>",
-        escape(text)
-    );
-    page
+    page.element("h2", "Figures");
+    page.element("pre", text);
+    page.finish()
 }
 
 /// Draws a plot as SVG. Its points show their figures under the pointer.
@@ -68,22 +95,37 @@ pub fn percentile_plot(title: &str) -> Plot {
     Plot::new("percentiles", title, across, up)
 }
 
+/// The points of a histogram of nanoseconds for a [`percentile_plot`], up to its slowest request.
+pub fn percentile_curve(latency: &Histogram<u64>) -> impl Iterator<Item = (f64, f64)> {
+    let steps = latency.iter_quantiles(TICKS_PER_HALF_DISTANCE);
+    steps.map(|step| {
+        let rarity = 1.0 / (1.0 - step.quantile_iterated_to());
+        // The axis is logarithmic and has no place for a latency of zero.
+        let us = step.value_iterated_to().max(1) as f64 / 1e3;
+        (rarity.min(latency.len() as f64), us)
+    })
+}
+
+/// The plots of each second of a run. The first one shows the latency.
+#[must_use]
+pub fn second_plots(summary: &Summary) -> Vec<Plot> {
+    seconds::plots(summary)
+}
+
 /// The plots that have points.
 fn plots(summary: &Summary, latency: &Histogram<u64>) -> Vec<Plot> {
     let mut plots = Vec::new();
     if !latency.is_empty() {
-        let steps = latency.iter_quantiles(TICKS_PER_HALF_DISTANCE);
-        let points = steps
-            .filter(|step| step.quantile_iterated_to() < 1.0)
-            .map(|step| {
-                let rarity = 1.0 / (1.0 - step.quantile_iterated_to());
-                (rarity, step.value_iterated_to() as f64 / 1e3)
-            });
+        let points = percentile_curve(latency);
         let plot = percentile_plot("Latency: one request in … takes longer");
         plots.push(plot.with(Series::measured("latency", points)));
     }
     plots.extend(phases(summary));
-    plots.extend(seconds_and_hops(summary));
+    // The bars show the hops already. With churn, a plot compares them with the simulator's.
+    plots.extend(match summary.churn {
+        Some(_) => seconds_and_hops(summary),
+        None => second_plots(summary),
+    });
     plots
 }
 
@@ -160,10 +202,6 @@ pub fn escape(text: &str) -> String {
         .replace('>', "&gt;")
 }
 
-const STYLE: &str = "body { font: 16px/1.45 system-ui, sans-serif; margin: 1rem auto; \
-    max-width: 64rem; padding: 0 1rem } figure { margin: 1rem 0 } \
-    svg { max-width: 100%; height: auto } pre { overflow-x: auto }";
-
 const TICKS_PER_HALF_DISTANCE: u32 = 5;
 
 #[cfg(test)]
@@ -198,10 +236,15 @@ mod tests {
             ..Summary::default()
         };
         let page = render(&summary, &latency).unwrap();
-        assert_eq!(page.matches("<figure>").count(), 4);
-        assert!(page.contains("<title>cached: 1, 100.0</title>"), "{page}");
+        assert_eq!(page.matches("<figure>").count(), 3);
+        assert!(
+            page.contains("<td>1 node</td><td>3</td><td>100.00 %</td>"),
+            "{page}"
+        );
         assert!(page.contains("loadgen &lt;run&gt;"));
+        assert!(page.contains("<title>latency: 1999, "), "{page}");
         let idle = render(&Summary::default(), &Histogram::new(3).unwrap()).unwrap();
+        assert!(idle.contains("</h1>\n<p class=\"bad\">0 of 0 requests"));
         assert_eq!(idle.matches("<figure>").count(), 0);
     }
 }

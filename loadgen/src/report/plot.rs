@@ -265,6 +265,12 @@ impl Plot {
         );
         if is_logarithmic {
             ensure!(low > 0.0, "{}: {low} on a logarithmic axis", self.name);
+            // Only powers of ten are sure to get a label, so the axis has to span two of them.
+            let (from, to) = (low.log10(), high.log10());
+            if to.floor() - from.ceil() < 1.0 {
+                let to = to.ceil().max(from.floor() + 1.0);
+                return Ok(10f64.powf(from.floor()) / 1.2..10f64.powf(to) * 1.2);
+            }
             return Ok(low / 1.2..high * 1.2);
         }
         let low = low.min(0.0);
@@ -335,6 +341,17 @@ mod tests {
         ] {
             assert!(svg.contains(word), "{word} in\n{svg}");
         }
+    }
+
+    #[test]
+    fn a_short_logarithmic_axis_has_numbers() {
+        let plot = Plot::new("p", "", Axis::linear("x"), Axis::logarithmic("y"));
+        let plot = plot.with(Series::line("a", [(1.0, 310.0), (2.0, 380.0)]));
+        let svg = plot.svg().unwrap();
+        assert!(
+            svg.contains("\n100\n") && svg.contains("\n1,000\n"),
+            "{svg}"
+        );
     }
 
     #[test]
