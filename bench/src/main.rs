@@ -225,7 +225,7 @@ fn carry_out(command: Command) -> Result<()> {
                 command: own_command(),
             };
             let (result, folder) = run::scenario(&scenario, &options)?;
-            print!("{}", report::page(&result));
+            print!("{}", report::full_page(&result, &folder)?);
             let (missed, judged) = (result.misses(), result.judged());
             if judged > 0 {
                 println!("\n{missed} of {judged} goals missed");
@@ -235,7 +235,10 @@ fn carry_out(command: Command) -> Result<()> {
         }
         Command::Report {
             folder: Some(folder),
-        } => print!("{}", report::page(&ResultFile::read(&folder)?)),
+        } => print!(
+            "{}",
+            report::full_page(&ResultFile::read(&folder)?, &folder)?
+        ),
         Command::Report { folder: None } => {
             ensure!(
                 Binaries::present()?.target().is_some(),

@@ -2,6 +2,7 @@
 //! writes the files of a result.
 
 pub mod goal_bars;
+pub(crate) mod histograms;
 pub mod html;
 pub mod result;
 pub mod story;
@@ -13,9 +14,12 @@ use std::path::Path;
 
 use anyhow::Result;
 use loadgen::report::HTML_FILE;
+use loadgen::report::html::percentile_rows;
 use loadgen::report::stats::Spread;
+use loadgen::report::table::Page;
 
 use crate::measure::Measure;
+use crate::report::histograms::Latency;
 use crate::report::result::{GoalOutcome, Measurement, ResultFile};
 use crate::report::table::{Table, figure};
 
@@ -25,9 +29,51 @@ use crate::report::table::{Table, figure};
 /// If a file cannot be written, or a plot cannot be drawn.
 pub fn write(result: &ResultFile, turns: &Path, folder: &Path) -> Result<()> {
     result.write(folder)?;
-    fs::write(folder.join("README.md"), page(result))?;
-    fs::write(folder.join(HTML_FILE), html::render(result, turns)?)?;
+    let latencies = histograms::read(result, folder)?;
+    fs::write(
+        folder.join("README.md"),
+        page(result) + &bars(result, &latencies),
+    )?;
+    fs::write(
+        folder.join(HTML_FILE),
+        html::page(result, &latencies, turns)?,
+    )?;
     Ok(())
+}
+
+/// The [`page`] of the result in `folder`, followed by its histograms. They come last so that they
+/// stay on the screen of a terminal.
+///
+/// # Errors
+/// If a histogram log is damaged.
+pub fn full_page(result: &ResultFile, folder: &Path) -> Result<String> {
+    Ok(page(result) + &bars(result, &histograms::read(result, folder)?))
+}
+
+/// The histograms of latency and hops as the load generator prints them, and their percentiles.
+fn bars(result: &ResultFile, latencies: &[Latency]) -> String {
+    if latencies.is_empty() {
+        return String::new();
+    }
+    let mut page = Page::default();
+    for latency in latencies {
+        let _ = writeln!(
+            page.text,
+            "{}: latency, share, cumulative share",
+            latency.name()
+        );
+        page.histogram(&latency.histogram);
+    }
+    for it in &result.hops {
+        let _ = writeln!(page.text, "{}", String::from(it.cell.clone()));
+        page.hops(&it.hops);
+    }
+    let rows = percentile_rows(latencies.iter().map(Latency::percentiles));
+    format!(
+        "\n## Histograms\n\nAll rounds merged.\n\n```text\n{}\n```\n\n{}",
+        page.text.trim_end(),
+        Table { rows }
+    )
 }
 
 /// One result: its origin, goals and figures.
@@ -45,7 +91,8 @@ pub fn page(result: &ResultFile) -> String {
     }
     let _ = write!(
         page,
-        "\n## Figures\n\nMedian and range of all rounds.\n\n{}",
+        "\n## Figures\n\n{}\n\n{}",
+        method(result),
         figures(result)
     );
     if !result.notes.is_empty() {
@@ -158,8 +205,17 @@ fn source(result: &ResultFile) -> String {
     )
 }
 
+fn method(result: &ResultFile) -> &'static str {
+    if result.measurements.iter().any(|it| it.is_merged) {
+        "Median and range of all rounds. The load generator's percentiles are not medians: they \
+         come from the merged histogram. Goals judge the median of the rounds."
+    } else {
+        "Median and range of all rounds."
+    }
+}
+
 fn figures(result: &ResultFile) -> Table {
-    let mut table = Table::new(&["where", "what", "median", "range", "unit", "note"]);
+    let mut table = Table::new(&["where", "what", "value", "range", "unit", "note"]);
     for measurement in &result.measurements {
         // The inverse of the processor time adds nothing to a page. The plots of `report.html` show
         // the other percentiles.
@@ -198,7 +254,7 @@ mod tests {
     use crate::scenario::{Cell, Goal};
     use harness::machine::{Machine, Revision};
 
-    fn result(p50: f64) -> ResultFile {
+    pub(super) fn result(p50: f64) -> ResultFile {
         let mut rounds = Rounds::default();
         let cell = Cell::try_from("node/get".to_owned()).unwrap();
         rounds.add(&cell, &Figures::from([(Measure::P50, p50)]));
@@ -225,6 +281,7 @@ mod tests {
             }],
             subjects: vec!["node: fsync = always, data on ext4 (/dev/vda)".to_owned()],
             skipped: vec!["redis: redis-server is not installed".to_owned()],
+            hops: Vec::new(),
         }
     }
 

@@ -86,7 +86,7 @@ pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf
         let folder = folder.file_name().unwrap_or_default();
         copy_folder(&files, &raw.join(folder))?;
     }
-    let result = ResultFile {
+    let mut result = ResultFile {
         schema: SCHEMA,
         name: scenario.name.clone(),
         about: scenario.about.clone(),
@@ -100,7 +100,13 @@ pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf
         notes: rounds.notes().to_vec(),
         subjects: rounds.subjects().to_vec(),
         skipped: rounds.skipped(),
+        hops: Vec::new(),
     };
+    let turns = |cell: &Cell| {
+        let folders = (1..=scenario.rounds).map(|round| files.join(cell.folder(round)));
+        folders.collect()
+    };
+    report::histograms::keep(&mut result, turns, &folder)?;
     report::write(&result, &files, &folder)?;
     Ok((result, folder))
 }

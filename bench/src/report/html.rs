@@ -1,132 +1,155 @@
 //! A result as a page for browsers: one file that loads nothing else.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::Result;
-use loadgen::report::html;
+use loadgen::report::html::{self, Document};
 use loadgen::report::plot::Series;
 use loadgen::report::{SUMMARY_FILE, Summary};
 
-use crate::measure::Measure;
 use crate::report;
-use crate::report::goal_bars;
+use crate::report::histograms::{self, Latency};
 use crate::report::result::ResultFile;
 
-/// Renders the verdicts, a plot of latencies for each load, and all figures. `turns` has a
-/// folder with the files of the load generator for each turn.
+/// Renders the verdict, histograms, percentile curves, hops and all figures. `turns` has the
+/// result's `histograms` and a folder with the files of the load generator for each turn; the page
+/// leaves out the parts whose files are missing.
 ///
 /// # Errors
-/// If a plot cannot be drawn.
+/// If a file is damaged, or a plot cannot be drawn.
 pub fn render(result: &ResultFile, turns: &Path) -> Result<String> {
-    let goals = result.goals.iter().filter_map(|goal| {
-        let distance = goal.bound?.distance(goal.value?.median);
-        Some((goal.name.as_str(), distance))
-    });
-    let goals: Vec<_> = goals.collect();
-    let mut drawings = Vec::new();
-    if !goals.is_empty() {
-        drawings.push(goal_bars::draw(goals));
-    }
-    for (load, subjects) in latencies(result) {
-        let mut plot = html::percentile_plot(&format!("{load}: one request in … takes longer"));
-        for (subject, points) in subjects {
-            plot = plot.with(Series::measured(subject, points));
-        }
-        drawings.push(html::drawing(&plot)?);
-    }
-    drawings.extend(first_round(result, turns)?);
-    let text = report::page(result);
-    Ok(html::page(&result.name, &result.command, &drawings, &text))
+    page(result, &histograms::read(result, turns)?, turns)
 }
 
-/// Draws the seconds and the hops of the first round. Turns of a few seconds are left out, unless
-/// they have hops.
-fn first_round(result: &ResultFile, turns: &Path) -> Result<Vec<String>> {
+pub(super) fn page(result: &ResultFile, latencies: &[Latency], turns: &Path) -> Result<String> {
+    let mut page = Document::new(&format!("Scenario {}", result.name));
+    verdict(&mut page, result);
+    if !latencies.is_empty() {
+        page.element("h2", "Latency, all rounds merged");
+        page.table(&html::percentile_rows(
+            latencies.iter().map(Latency::percentiles),
+        ));
+        for latency in latencies {
+            page.histogram(&latency.name(), &latency.histogram);
+        }
+        curves(&mut page, latencies)?;
+    }
+    if !result.hops.is_empty() {
+        page.element("h2", "Hops: nodes contacted, including the owner");
+    }
+    for it in &result.hops {
+        let cell = String::from(it.cell.clone());
+        page.hops(&format!("{cell}, {}", it.hops.way), &it.hops);
+    }
+    page.element("h2", "Figures");
+    page.element("p", report::method(result));
+    page.table(&report::figures(result).rows);
+    conditions(&mut page, result);
+    first_round(&mut page, result, turns)?;
+    Ok(page.finish())
+}
+
+fn verdict(page: &mut Document, result: &ResultFile) {
+    let mut text = match (result.misses(), result.judged()) {
+        (_, 0) => "No goal was judged.".to_owned(),
+        (0, judged) => format!("{judged} of {judged} goals met."),
+        (missed, judged) => format!("{missed} of {judged} goals missed."),
+    };
+    if !result.notes.is_empty() {
+        text += " Some turns were disturbed: see the notes below.";
+    }
+    page.verdict(result.misses() == 0, &text);
+    page.element("p", &result.about);
+    if !result.goals.is_empty() {
+        page.table(&report::goals(&result.goals).rows);
+    }
+}
+
+/// Draws a few curves in one plot, and more of them in a plot for each load.
+fn curves(page: &mut Document, latencies: &[Latency]) -> Result<()> {
+    let title = |latency: &Latency| match latencies.len() {
+        ..=CURVES_MAX => "Latency by percentile".to_owned(),
+        _ => format!("{}: latency by percentile", latency.cell.load),
+    };
+    for name in latencies.iter().map(title).collect::<BTreeSet<_>>() {
+        let mut plot = html::percentile_plot(&name);
+        for latency in latencies.iter().filter(|it| title(it) == name) {
+            let points = html::percentile_curve(&latency.histogram);
+            plot = plot.with(Series::line(&latency.name(), points));
+        }
+        page.drawing(&plot.svg()?);
+    }
+    Ok(())
+}
+
+fn conditions(page: &mut Document, result: &ResultFile) {
+    page.element("h2", "Conditions and notes");
+    page.element("code", &result.command);
+    page.element("p", &report::source(result));
+    page.element("p", &result.machine.line());
+    for line in result.subjects.iter().chain(&result.skipped) {
+        page.element("p", line);
+    }
+    for note in &result.notes {
+        let cell = String::from(note.cell.clone());
+        page.element("p", &format!("{cell}, round {}: {}", note.round, note.text));
+    }
+}
+
+/// Draws the seconds of the first round. Turns of a few seconds are left out.
+fn first_round(page: &mut Document, result: &ResultFile, turns: &Path) -> Result<()> {
     let cells: BTreeSet<_> = result.measurements.iter().map(|it| &it.cell).collect();
-    let mut drawings = Vec::new();
     for cell in cells {
         let file = turns.join(cell.folder(1)).join(SUMMARY_FILE);
         if !file.exists() {
             continue;
         }
         let summary = Summary::read(&file)?;
-        if summary.intervals.len() < SECONDS_MIN && summary.hops.is_empty() {
+        if summary.intervals.len() < SECONDS_MIN {
             continue;
         }
-        let name = html::escape(&format!("{} at {}, round 1", cell.subject, cell.load));
-        for plot in html::seconds_and_hops(&summary) {
-            drawings.push(format!(
-                "<figcaption>{name}</figcaption>{}",
-                html::drawing(&plot)?
-            ));
+        page.element("h2", &format!("{} at {}, round 1", cell.subject, cell.load));
+        for plot in html::second_plots(&summary) {
+            page.drawing(&html::drawing(&plot)?);
         }
     }
-    Ok(drawings)
+    Ok(())
 }
 
 /// The fewest seconds that are worth a plot.
 const SECONDS_MIN: usize = 5;
 
-/// A load and the percentiles of each subject. One request in so many takes longer than the
-/// microseconds beside it.
-type Latencies<'a> = BTreeMap<&'a str, BTreeMap<&'a str, Vec<(f64, f64)>>>;
-
-fn latencies(result: &ResultFile) -> Latencies<'_> {
-    let mut loads = Latencies::new();
-    for measurement in &result.measurements {
-        let one_in = match measurement.name {
-            Measure::P50 => 2.0,
-            Measure::P90 => 10.0,
-            Measure::P99 => 100.0,
-            Measure::P99_9 => 1_000.0,
-            Measure::P99_99 => 10_000.0,
-            _ => continue,
-        };
-        // The axis is logarithmic and has no place for a latency of zero.
-        if measurement.value.median > 0.0 {
-            let subjects = loads.entry(&measurement.cell.load).or_default();
-            let points = subjects.entry(&measurement.cell.subject).or_default();
-            points.push((one_in, measurement.value.median));
-        }
-    }
-    loads
-}
+/// A plot has this many colours.
+const CURVES_MAX: usize = 6;
 
 #[cfg(test)]
 mod tests {
-    use harness::binaries::workspace_dir;
-
     use super::*;
 
     #[test]
-    fn a_stored_result_has_its_verdicts_and_a_plot_for_each_load() {
-        let stored = workspace_dir().join("results/2026-11-22-floor-6e62751");
-        let mut result = ResultFile::read(&stored).unwrap();
-        let page = render(&result, &stored).unwrap();
-        let loads = latencies(&result);
-        assert_eq!((loads.len(), loads["get-d1"].len()), (6, 2));
-        assert_eq!(page.matches("<figure>").count(), 1 + loads.len());
-        for part in ["GET over the floor, depth 1", "| met", "<title>echo: 100, "] {
-            assert!(page.contains(part), "{part} is not in the page");
+    fn the_verdict_comes_first_then_histograms_curves_hops_and_tables() {
+        let folder = tempfile::tempdir().unwrap();
+        let result = histograms::tests::two_rounds(folder.path());
+        let page = render(&result, folder.path()).unwrap();
+        let parts = [
+            "1 of 1 goals missed",
+            "<td>1 µs – 2 µs</td><td>15 000</td>",
+            "<svg",
+            "<td>1 node</td><td>20 000</td>",
+            "<td>p99</td>",
+        ];
+        assert!(parts.map(|part| page.find(part).expect(part)).is_sorted());
+        for unwanted in ["src=", "href=", "@import", "url(", "|--", "## "] {
+            assert!(!page.contains(unwanted), "the page has {unwanted}");
         }
-        for elsewhere in ["src=", "href=", "@import", "url("] {
-            assert!(!page.contains(elsewhere), "the page loads {elsewhere}");
-        }
-        // The repository keeps these pages.
-        assert!(page.len() < 150_000, "{} bytes", page.len());
-
-        result.measurements.clear();
-        result.goals.clear();
-        assert!(!render(&result, &stored).unwrap().contains("<figure>"));
     }
 
     #[test]
     fn a_long_turn_has_a_plot_of_its_seconds() {
-        let stored = workspace_dir().join("results/2026-11-22-floor-6e62751");
-        let result = ResultFile::read(&stored).unwrap();
+        let result = report::tests::result(3.0);
         let turns = tempfile::tempdir().unwrap();
-        let folder = turns.path().join("echo-get-d1-1");
+        let folder = turns.path().join("node-get-1");
         let second = |start: u8| loadgen::report::IntervalStats {
             start_s: start.into(),
             completed: 1,
@@ -145,8 +168,6 @@ mod tests {
         )
         .unwrap();
         let page = render(&result, turns.path()).unwrap();
-        assert!(
-            page.contains("echo at get-d1, round 1") && page.contains("Latency in each second")
-        );
+        assert!(page.contains("node at get, round 1") && page.contains("Latency in each second"));
     }
 }

@@ -15,6 +15,7 @@ use crate::measure::{Figures, Measure};
 use crate::ratio;
 use crate::scenario::{Cell, Goal, Scenario};
 use crate::verdict::{Bound, Verdict};
+use loadgen::report::Hops;
 use loadgen::report::stats::Spread;
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -48,6 +49,16 @@ pub struct ResultFile {
     /// The subjects that were left out on this machine, each with its reason.
     #[serde(default)]
     pub skipped: Vec<String>,
+    /// Results of earlier builds lack this field.
+    #[serde(default)]
+    pub hops: Vec<CellHops>,
+}
+
+/// The hops of one way of routing, summed over all rounds of a cell.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub struct CellHops {
+    pub cell: Cell,
+    pub hops: Hops,
 }
 
 /// A reason not to trust the figures of one turn.
@@ -67,6 +78,9 @@ pub struct Measurement {
     pub unit: String,
     /// Median and range.
     pub value: Spread,
+    /// Whether `value` has the percentile of the merged histogram in place of the median.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_merged: bool,
     /// One figure for each round.
     pub rounds: Vec<f64>,
 }
@@ -163,6 +177,7 @@ impl Rounds {
                         name: *name,
                         unit: name.unit().to_owned(),
                         value,
+                        is_merged: false,
                         rounds: rounds.clone(),
                     });
                 }
@@ -242,6 +257,16 @@ impl ResultFile {
         self.verdicts()
             .filter(|verdict| *verdict != Verdict::Met)
             .count()
+    }
+
+    /// Replaces the medians of `cell` by the figures of its merged histogram.
+    pub(crate) fn replace_medians(&mut self, cell: &Cell, merged: &Figures) {
+        for measurement in self.measurements.iter_mut().filter(|it| it.cell == *cell) {
+            if let Some(figure) = merged.get(&measurement.name) {
+                measurement.value.median = *figure;
+                measurement.is_merged = true;
+            }
+        }
     }
 
     fn verdicts(&self) -> impl Iterator<Item = Verdict> {
@@ -336,6 +361,7 @@ mod tests {
             notes: vec![],
             subjects: vec![],
             skipped: vec![],
+            hops: vec![],
         };
         assert_eq!((result.misses(), result.judged()), (1, 2));
         result.write(&first).unwrap();

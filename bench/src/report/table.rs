@@ -6,7 +6,7 @@ use std::fmt;
 /// A head and rows of the same width.
 #[derive(Clone, Debug)]
 pub struct Table {
-    rows: Vec<Vec<String>>,
+    pub(super) rows: Vec<Vec<String>>,
 }
 
 impl Table {

@@ -40,7 +40,7 @@ pub fn run(out: Option<&Path>, command: String) -> Result<PathBuf> {
         Err(error) => return Err(error.context(kept(work))),
     };
     println!("\n{}", duration_line(start.elapsed()));
-    let result = ResultFile {
+    let mut result = ResultFile {
         schema: SCHEMA,
         name: "smoke".to_owned(),
         about: "Five nodes, puts and gets through every one of them, hop counts.".to_owned(),
@@ -54,7 +54,9 @@ pub fn run(out: Option<&Path>, command: String) -> Result<PathBuf> {
         notes: Vec::new(),
         subjects: rounds.subjects().to_vec(),
         skipped: Vec::new(),
+        hops: Vec::new(),
     };
+    report::histograms::keep(&mut result, |cell| vec![folder.join(&cell.load)], &folder)?;
     report::write(&result, &folder, &folder)?;
     Ok(folder)
 }
