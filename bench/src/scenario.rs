@@ -38,7 +38,9 @@
 //!                                # (nodes are killed and come back 5 s later), `replace` (the last
 //!                                # node is lost with its disk, and an empty one takes its place),
 //!                                # `overload` (errors are counted and do not end it)
-//! session = 60.0                 # churn: mean seconds that a node stays
+//! session = 60.0                 # churn: mean seconds that a node stays. Without `rate`, `puts` or
+//!                                # `lookups`, the defaults of `loadgen churn` hold
+//! kill_every = 10                # churn: seconds between two kills, in place of `session`
 //! subjects = ["node"]            # left out: all subjects
 //! generator = "loadgen"          # or `minimal` (bench minimal-client; only for echo subjects)
 //! protocol = "dht"               # or `native`, `resp`; other servers than rings speak their own
@@ -485,6 +487,18 @@ mod tests {
         assert!(fits("puts = 1.0\nconfirm = \"each\""));
         assert!(!fits("puts = 0.5\nconfirm = \"each\"") && !fits("puts = 1.0"));
         assert!(!fits("puts = 1.0\nconfirm = \"each\"\nvalue_bytes = 9000"));
+    }
+
+    #[test]
+    fn the_default_is_an_open_loop_on_durable_rings_at_rest_and_under_churn() {
+        let scenario = Scenario::parse(built_in::text("default").unwrap()).unwrap();
+        for ring in &scenario.subject {
+            assert_eq!(ring.settings["fsync"], "always");
+            assert_eq!(ring.settings["replication"], "3");
+        }
+        let loads = || scenario.load.iter();
+        assert!(loads().all(|it| it.rate.is_some() && it.protocol == Protocol::Native));
+        assert!(loads().any(|it| it.kind == LoadKind::Churn));
     }
 
     fn node_only() -> String {

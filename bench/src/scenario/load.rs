@@ -1,6 +1,8 @@
 //! The load of one turn, with its defaults. The documentation of `scenario` explains all fields
 //! with an example.
 
+use std::num::NonZeroU32;
+
 use serde::Deserialize;
 
 use super::Cell;
@@ -81,6 +83,8 @@ pub struct Load {
     /// Mean seconds that a node stays during a `churn` load.
     #[serde(default = "sixty_seconds")]
     pub session: f64,
+    /// Seconds between two kills of a `churn` load, in place of random sessions.
+    pub kill_every: Option<NonZeroU32>,
     /// Watches the size of the log during the turn.
     #[serde(default)]
     pub watch: bool,
