@@ -14,15 +14,15 @@
 //! [[subject]]
 //! name = "node"
 //! kind = "ring"                  # `ring` (chordite dev), `echo` (the floor, bench echo), `disk`
-//!                                # (the disk's own limit, bench disk), `redis` and `memcached`
+//!                                # (the disk's own limit, bench disk), `valkey`, `redis`, `memcached`
 //!                                # (left out if they are not installed); the floors
 //!                                # `durable_floor` (bench durable-floor; only writes, each
 //!                                # confirmed), `durable_tls_floor` (only SETs, inside TLS) and
 //!                                # `gateway_echo` (several processes, for one connection)
 //! copies = 0                     # gateway_echo: its far end and `copies` − 1 followers write to
-//!                                # the disk; 0: nothing is written
+//!                                # the disk; 0: nothing is written. valkey: a primary and its replicas
 //! settings = { fsync = "never" } # ring: `--set key=value`; other programs: `--key value`
-//! nodes = 1                      # only for a ring, like all following fields
+//! nodes = 1                      # valkey: primaries. The following fields are only for a ring
 //! build = "../old/target/release" # folder with another `chordite` than the run's
 //! shards = 1                     # 0: the node's own default
 //! apart = false                  # true: each node is alone in a ring of its own
@@ -122,12 +122,13 @@ pub struct Scenario {
 pub struct Subject {
     pub name: String,
     pub kind: SubjectKind,
-    /// For a gateway echo: the number of its processes that write to the disk.
+    /// For a gateway echo: the number of its processes that write to the disk. For Valkey: a
+    /// primary and its replicas.
     #[serde(default)]
     pub copies: u8,
     /// For a ring: folder with the programs of another build.
     pub build: Option<PathBuf>,
-    /// Number of nodes of a ring.
+    /// Number of nodes of a ring, or of primaries of Valkey.
     #[serde(default = "one")]
     pub nodes: u16,
     /// Shards of each node; 0: the node decides.
@@ -171,13 +172,18 @@ pub enum SubjectKind {
     Redis,
     /// `memcached` from `PATH`.
     Memcached,
+    /// `valkey-server` from `PATH`, or else `redis-server`. Several `nodes` form a cluster.
+    Valkey,
 }
 
 impl SubjectKind {
     /// Whether the subject keeps values for later reads.
     #[must_use]
     pub const fn has_store(self) -> bool {
-        matches!(self, Self::Ring | Self::Redis | Self::Memcached)
+        matches!(
+            self,
+            Self::Ring | Self::Redis | Self::Valkey | Self::Memcached
+        )
     }
 }
 
@@ -279,7 +285,9 @@ impl Scenario {
     fn check(&self) -> Result<(), ScenarioError> {
         let subjects = distinct("subject", self.subject.iter().map(|subject| &subject.name))?;
         let loads = distinct("load", self.load.iter().map(|load| &load.name))?;
-        let is_misplaced = |it: &&Subject| it.copies > 0 && it.kind != SubjectKind::GatewayEcho;
+        let is_misplaced = |it: &&Subject| {
+            it.copies > 0 && !matches!(it.kind, SubjectKind::GatewayEcho | SubjectKind::Valkey)
+        };
         if let Some(subject) = self.subject.iter().find(is_misplaced) {
             return Err(ScenarioError::Copies(subject.name.clone()));
         }
@@ -321,6 +329,7 @@ impl Scenario {
                 (LoadKind::Churn | LoadKind::Replace | LoadKind::Overload, kind) => {
                     kind == SubjectKind::Ring && subject.nodes > 1 && !subject.apart
                 }
+                (_, SubjectKind::Valkey) => (subject.nodes > 1) == (load.through == Through::Owner),
                 (_, SubjectKind::GatewayEcho) => load.connections == 1,
                 (_, SubjectKind::DurableFloor) => is_short_write && load.confirm == Confirm::Each,
                 (_, SubjectKind::DurableTlsFloor) => is_short_write,
@@ -363,7 +372,9 @@ pub enum ScenarioError {
     },
     #[error("`{subject}` cannot take a turn at `{load}`")]
     Misfit { subject: String, load: String },
-    #[error("`{0}` has copies, but is no gateway_echo; a ring takes the setting replication")]
+    #[error(
+        "`{0}` has copies, but is no gateway_echo or valkey; a ring takes the setting replication"
+    )]
     Copies(String),
     #[error("goal `{0}` has both at_most and at_least")]
     TwoBounds(String),
@@ -468,12 +479,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_gateway_echo_has_copies() {
+    fn only_a_gateway_echo_and_valkey_have_copies() {
         let with = |kind: &str| {
             let subject = format!("[[subject]]\nname = \"x\"\nkind = \"{kind}\"\ncopies = 3");
             Scenario::parse(&format!("{}\n{subject}", node_only()))
         };
-        assert!(with("gateway_echo").is_ok());
+        assert!(with("gateway_echo").is_ok() && with("valkey").is_ok());
         assert!(matches!(with("ring"), Err(ScenarioError::Copies(_))));
     }
 

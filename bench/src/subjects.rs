@@ -4,3 +4,4 @@ pub mod admin;
 pub mod ring;
 pub mod rival;
 pub mod subject;
+mod valkey;

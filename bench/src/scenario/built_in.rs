@@ -34,6 +34,7 @@ const ALL: &[(&str, &str)] = scenarios![
     "tls",
     "training",
     "two_shards",
+    "valkey",
 ];
 
 pub(crate) fn names() -> Vec<String> {

@@ -1,4 +1,4 @@
-//! Servers of other projects for comparison: redis-server and memcached from `PATH`.
+//! Servers of other projects for comparison: Valkey, Redis and memcached from `PATH`.
 //!
 //! Each server runs on a free port with its files in its own folder. If a server is not installed,
 //! the scenario reports that and skips its turns.
@@ -18,6 +18,8 @@ pub enum Brand {
     Redis,
     /// memcached with one thread, which speaks its text protocol.
     Memcached,
+    /// valkey-server, which takes the options of redis-server.
+    Valkey,
 }
 
 /// A running server; dropping it kills it.
@@ -34,6 +36,7 @@ impl Brand {
     pub const fn program(self) -> &'static str {
         match self {
             Self::Redis => "redis-server",
+            Self::Valkey => "valkey-server",
             Self::Memcached => "memcached",
         }
     }
@@ -41,7 +44,7 @@ impl Brand {
     #[must_use]
     pub const fn language(self) -> Language {
         match self {
-            Self::Redis => Language::Resp,
+            Self::Redis | Self::Valkey => Language::Resp,
             Self::Memcached => Language::Memcached,
         }
     }
@@ -52,7 +55,7 @@ impl Brand {
         let port = port.to_string();
         let folder = folder.display().to_string();
         let flags: &[&str] = match self {
-            Self::Redis => &[
+            Self::Redis | Self::Valkey => &[
                 "--bind",
                 "127.0.0.1",
                 "--port",

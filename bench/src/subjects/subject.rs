@@ -20,6 +20,7 @@ use crate::process::{self, Process, Program};
 use crate::scenario::{Protocol, Subject, SubjectKind, Through};
 use crate::subjects::ring::{Ring, RingNode, RingOptions};
 use crate::subjects::rival::{Brand, Rival};
+use crate::subjects::valkey::{self, Valkey};
 
 /// A running subject; dropping it kills its processes.
 #[derive(Debug)]
@@ -40,6 +41,7 @@ enum Server {
     },
     Ring(Ring),
     Rival(Rival),
+    Valkey(Valkey),
     /// No process runs between the turns. The folder holds the segments of the disk program.
     Disk(PathBuf),
 }
@@ -66,6 +68,7 @@ pub fn absence(subject: &Subject) -> Option<String> {
 fn brand(kind: SubjectKind) -> Option<Brand> {
     match kind {
         SubjectKind::Redis => Some(Brand::Redis),
+        SubjectKind::Valkey => Some(valkey::brand()),
         SubjectKind::Memcached => Some(Brand::Memcached),
         SubjectKind::Echo
         | SubjectKind::DurableFloor
@@ -99,6 +102,7 @@ impl Running {
                 }
             },
             SubjectKind::Disk => Server::Disk(folder.to_owned()),
+            SubjectKind::Valkey => Server::Valkey(Valkey::start(folder, subject, core)?),
             SubjectKind::Redis => start_rival(Brand::Redis, folder, subject, core)?,
             SubjectKind::Memcached => start_rival(Brand::Memcached, folder, subject, core)?,
         };
@@ -147,6 +151,7 @@ impl Running {
                 }
             }
             Server::Floor { .. } => "echo server".to_owned(),
+            Server::Valkey(valkey) => format!("{}{settings}, {}", valkey.about()?, kept()),
             Server::Disk(_) => format!("bench disk, {}", kept()),
             Server::Rival(rival) if rival.brand == Brand::Redis => {
                 format!("{}{settings}, {}", rival.brand.program(), kept())
@@ -162,6 +167,10 @@ impl Running {
             Server::Floor { processes, .. } => processes.iter().map(Process::pid).collect(),
             Server::Ring(ring) => ring.pids(),
             Server::Rival(rival) => vec![rival.process.pid()],
+            Server::Valkey(valkey) => {
+                let servers = valkey.primaries.iter().chain(&valkey.replicas);
+                servers.map(|server| server.process.pid()).collect()
+            }
             Server::Disk(_) => Vec::new(),
         }
     }
@@ -172,7 +181,7 @@ impl Running {
         match &self.server {
             Server::Ring(ring) => ring.admins(),
             Server::Floor { metrics, .. } => metrics.iter().copied().collect(),
-            Server::Rival(_) | Server::Disk(_) => Vec::new(),
+            Server::Rival(_) | Server::Valkey(_) | Server::Disk(_) => Vec::new(),
         }
     }
 
@@ -181,7 +190,7 @@ impl Running {
     pub const fn ring(&self) -> Option<&Ring> {
         match &self.server {
             Server::Ring(ring) => Some(ring),
-            Server::Floor { .. } | Server::Rival(_) | Server::Disk(_) => None,
+            Server::Floor { .. } | Server::Rival(_) | Server::Valkey(_) | Server::Disk(_) => None,
         }
     }
 
@@ -190,7 +199,7 @@ impl Running {
     pub const fn ring_mut(&mut self) -> Option<&mut Ring> {
         match &mut self.server {
             Server::Ring(ring) => Some(ring),
-            Server::Floor { .. } | Server::Rival(_) | Server::Disk(_) => None,
+            Server::Floor { .. } | Server::Rival(_) | Server::Valkey(_) | Server::Disk(_) => None,
         }
     }
 
@@ -199,7 +208,7 @@ impl Running {
     pub fn segments(&self) -> Option<&Path> {
         match &self.server {
             Server::Disk(folder) => Some(folder),
-            Server::Floor { .. } | Server::Ring(_) | Server::Rival(_) => None,
+            Server::Floor { .. } | Server::Ring(_) | Server::Rival(_) | Server::Valkey(_) => None,
         }
     }
 
@@ -208,7 +217,7 @@ impl Running {
     pub fn restart(&mut self) -> Result<Duration> {
         match &mut self.server {
             Server::Ring(ring) => Ok(ring.restart()?),
-            Server::Floor { .. } | Server::Rival(_) | Server::Disk(_) => {
+            Server::Floor { .. } | Server::Rival(_) | Server::Valkey(_) | Server::Disk(_) => {
                 bail!("only a node can be restarted")
             }
         }
@@ -239,7 +248,9 @@ impl Running {
     pub fn metric(&self, name: &str) -> Result<Option<f64>> {
         match &self.server {
             Server::Ring(ring) => Ok(ring.metric(name)?),
-            Server::Floor { .. } | Server::Rival(_) | Server::Disk(_) => Ok(None),
+            Server::Floor { .. } | Server::Rival(_) | Server::Valkey(_) | Server::Disk(_) => {
+                Ok(None)
+            }
         }
     }
 
@@ -263,6 +274,10 @@ impl Running {
             } => return Ok((vec![address.clone()], language.clone())),
             Server::Rival(rival) => {
                 return Ok((vec![rival.address.clone()], rival.brand.language()));
+            }
+            Server::Valkey(valkey) => {
+                let addresses = valkey.primaries.iter().map(|it| it.address.clone());
+                return Ok((addresses.collect(), Language::Resp));
             }
             Server::Disk(_) => bail!("a disk takes no requests"),
             Server::Ring(ring) => ring,
@@ -295,6 +310,7 @@ impl Running {
         match self.server {
             Server::Floor { processes, .. } => drop(processes),
             Server::Rival(Rival { process, .. }) => drop(process),
+            Server::Valkey(valkey) => drop(valkey),
             Server::Ring(ring) => ring.stop()?,
             Server::Disk(_) => {}
         }
