@@ -51,6 +51,9 @@ pub fn render(summary: &Summary, latency: &Histogram<u64>) -> Result<String> {
 
 /// Whether the run had answers and no faults, and the counts that show it.
 fn verdict(summary: &Summary) -> (bool, String) {
+    if let Some(failure) = &summary.failure {
+        return (false, format!("The run failed: {failure}"));
+    }
     let (counts, errors) = (&summary.counts, summary.errors_total());
     let missing = summary.churn.as_ref().map_or(0, |it| it.kept.missing());
     let faults = counts.wrong + counts.lost + counts.old + counts.misdirected + missing;
