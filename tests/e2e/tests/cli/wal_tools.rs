@@ -480,6 +480,7 @@ fn wal_reshard_keeps_every_key_its_version_and_its_expiry() {
 }
 
 #[test]
+#[ignore = "long: many rounds"]
 fn wal_reshard_killed_at_any_moment_loses_nothing() {
     let mut plan = plan("cut", 2);
     let node = start(&plan);

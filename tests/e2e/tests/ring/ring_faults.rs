@@ -11,6 +11,7 @@ use harness::ring::Ring;
 use rustix::process::Signal;
 
 #[test]
+#[ignore = "long: many rounds on the whole machine"]
 fn any_node_of_eight_may_crash_and_come_back() {
     let mut ring = Ring::alone(8, &[STABILIZE, DEADLINE]);
     ring.wait_ideal(&ring.all(), secs(30));

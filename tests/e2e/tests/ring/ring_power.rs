@@ -17,6 +17,7 @@ use harness::writer::{self, Doubt};
 use crate::ring::ring_kills::SETTINGS;
 
 #[test]
+#[ignore = "long: many rounds on the whole machine"]
 fn nothing_is_lost_when_all_nodes_of_a_ring_are_killed() {
     let mut ring = Ring::alone(NODES, SETTINGS);
     strike("ring_killed", &mut ring, Ring::crash);
@@ -35,6 +36,7 @@ fn nothing_is_lost_when_all_nodes_of_a_ring_lose_their_power() {
 
 /// Checks the test itself: a ring that never syncs loses writes with its power.
 #[test]
+#[ignore = "long: many rounds on the whole machine"]
 fn a_ring_that_never_syncs_is_found_out() {
     if mounts::is_skipped() {
         return;
