@@ -82,6 +82,8 @@ pub enum Measure {
     UnansweredLookups,
     /// Values that are not as they were left when all nodes are back.
     LostValues,
+    /// Reads under churn that found a wrong or replaced value, or none for a stored key.
+    WrongReads,
     /// Time from the loss of a node until the others have all copies again.
     RepairSeconds,
     /// Records that were sent to fill a new node, over those that it holds then.
@@ -142,7 +144,7 @@ impl Measure {
             Self::LostValues => "values",
             Self::UnansweredLookups => "lookups",
             Self::MovedSlots => "slots",
-            Self::Faults | Self::FloodAbsent => "answers",
+            Self::Faults | Self::FloodAbsent | Self::WrongReads => "answers",
             Self::FloodMemory => "MiB",
             Self::RecordsPerBatch => "records",
             Self::StartSeconds | Self::SettleSeconds | Self::RepairSeconds => "s",
@@ -187,6 +189,7 @@ impl Measure {
             Self::WrongOwnerShare => "wrong_owner_share",
             Self::UnansweredLookups => "unanswered_lookups",
             Self::LostValues => "lost_values",
+            Self::WrongReads => "wrong_reads",
             Self::RepairSeconds => "repair_seconds",
             Self::MovedRecords => "moved_records",
             Self::MovedSlots => "moved_slots",
@@ -263,6 +266,10 @@ pub fn of_churn(summary: &Summary) -> Figures {
         (Measure::UnansweredShare, unanswered * 100.0),
         (Measure::UnansweredLookups, counts.unanswered_lookups as f64),
         (Measure::LostValues, lost),
+        (
+            Measure::WrongReads,
+            (counts.wrong + counts.old + counts.lost) as f64,
+        ),
     ]);
     figures.extend(percentiles(&summary.latency));
     figures.extend(rpcs_mean(summary).map(|mean| (Measure::RpcsMean, mean)));
@@ -352,6 +359,14 @@ const KEY_BYTES: u32 = 32;
 mod tests {
     use super::*;
     use loadgen::report::{HopCount, Hops, OperationStats};
+
+    #[test]
+    fn reads_under_churn_are_judged_although_no_value_stays_lost() {
+        let mut summary = Summary::default();
+        let counts = &mut summary.counts;
+        (counts.wrong, counts.old, counts.lost, counts.absent) = (1, 2, 4, 12);
+        assert_eq!(of_churn(&summary)[&Measure::WrongReads], 7.0);
+    }
 
     #[test]
     fn server_time_is_spread_over_the_answers() {

@@ -1,4 +1,4 @@
-//! The client sides of the protocols. They encode and parse, and do no I/O.
+//! The client sides of the protocols.
 
 pub(crate) mod dht;
 pub(crate) mod dialect;

@@ -59,7 +59,10 @@ fn verdict(page: &mut Document, result: &ResultFile) {
     if !result.notes.is_empty() {
         text += " Some turns were disturbed: see the notes below.";
     }
-    page.verdict(result.misses() == 0, &text);
+    if !result.skipped.is_empty() {
+        text += &format!(" Skipped: {}.", result.skipped.join("; "));
+    }
+    page.verdict(result.misses() == 0 && result.skipped.is_empty(), &text);
     page.element("p", &result.about);
     if !result.goals.is_empty() {
         page.table(&report::goals(&result.goals).rows);
@@ -143,6 +146,16 @@ mod tests {
         for unwanted in ["src=", "href=", "@import", "url(", "|--", "## "] {
             assert!(!page.contains(unwanted), "the page has {unwanted}");
         }
+    }
+
+    #[test]
+    fn the_verdict_names_a_missing_peer() {
+        let mut result = report::tests::result(3.0);
+        result.goals.clear();
+        result.notes.clear();
+        result.skipped = vec!["valkey-server is not installed".to_owned()];
+        let page = render(&result, tempfile::tempdir().unwrap().path()).unwrap();
+        assert!(page.contains("No goal was judged. Skipped: valkey-server is not installed."));
     }
 
     #[test]

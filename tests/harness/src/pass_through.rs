@@ -393,7 +393,7 @@ mod tests {
     #[test]
     fn what_is_written_is_there_and_what_fails_is_not() {
         if !rustix::process::geteuid().is_root() || obstacle().is_some() {
-            println!("skipped: no file system in user space here");
+            crate::skip::because("no file system in user space here");
             return;
         }
         let backing = workdir::create("backing");

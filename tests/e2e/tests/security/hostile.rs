@@ -97,7 +97,7 @@ fn a_replayed_client_hello_does_not_take_the_core() {
 
 #[test]
 #[ignore = "long: a flood takes the whole machine"]
-fn pipelines_make_no_turn_long() {
+fn pipelines_make_no_value_wrong_or_absent() {
     let rig = Rig::of_three();
     let many = ["--connections", "2000"];
     let flood = rig.flood("pipelines", &rig.gateway().api.to_string(), &many);
