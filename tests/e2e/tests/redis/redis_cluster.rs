@@ -287,7 +287,13 @@ while (other in [node.port for node in client.get_nodes()]) != wanted:
         work()
     except redis.RedisError as error:
         print(repr(error), flush=True)
-work()
+# The map changes before all slots are claimed, and a claim ends the writes in flight with TIMEOUT.
+while True:
+    try:
+        work()
+        break
+    except redis.ResponseError as error:
+        assert "TIMEOUT too few hosts" in str(error), error
 print("done", flush=True)
 "#;
 
