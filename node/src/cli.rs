@@ -18,6 +18,7 @@ mod leave;
 mod listener;
 mod lookup;
 mod pages;
+mod preset;
 mod print;
 mod reload;
 mod ring;

@@ -29,6 +29,7 @@ use plan::Plan;
 use readiness::Readiness;
 
 use super::failure::Failure;
+use super::preset::Preset;
 use super::{duration, http, print, serve, signals};
 
 /// Run a local ring until it is interrupted, with its own CA and one process for each node
@@ -64,6 +65,9 @@ pub(crate) struct Dev {
     /// Set a configuration key of all nodes; may be given several times
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
+    /// Start from a named set of settings; --set overrides them
+    #[arg(long, value_enum, value_name = "NAME")]
+    preset: Option<Preset>,
     /// Give up if the ring is not ready after this time
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration::parse)]
     timeout: Duration,
@@ -75,7 +79,10 @@ pub(crate) struct Dev {
 impl Dev {
     pub(crate) fn run(self) -> Result<Exit, Failure> {
         self.parent_pid.map_or(Ok(()), serve::end_with_parent)?;
-        let flags = serve::parse_set(&self.set)?;
+        let mut flags = serve::parse_set(&self.set)?;
+        if let Some(preset) = self.preset {
+            preset.complete(&mut flags);
+        }
         let first = [
             self.api_port,
             self.p2p_port,

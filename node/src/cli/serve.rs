@@ -12,6 +12,7 @@ use node::trust::Identity;
 use rustix::process::{Pid, Signal};
 
 use super::failure::Failure;
+use super::preset::Preset;
 use super::print;
 
 /// Run a node
@@ -39,6 +40,9 @@ pub(crate) struct SettingArgs {
     /// Set any configuration key; may be given several times
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
+    /// Start from a named set of settings; --set overrides them
+    #[arg(long, value_enum, value_name = "NAME")]
+    preset: Option<Preset>,
     /// Address of the DHT API
     #[arg(long, value_name = "ADDRESS")]
     api_address: Option<String>,
@@ -129,6 +133,9 @@ impl SettingArgs {
             ("log_level", &self.log_level),
         ];
         let mut flags = parse_set(&self.set)?;
+        if let Some(preset) = self.preset {
+            preset.complete(&mut flags);
+        }
         let given = named
             .into_iter()
             .filter_map(|(key, value)| Some((key, value.as_deref()?)));

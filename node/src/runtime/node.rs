@@ -358,7 +358,7 @@ fn core_config(config: &Config, core: u8, seed: u64, hash_seed: u64) -> CoreConf
             bootstrap: config.bootstrapper.clone(),
             cluster_port: port_for_others(config),
         },
-        router: RouterConfig::new(params.clone(), config.advertise.clone()),
+        router: router_config(config),
         shard: ShardConfig {
             memory_max: core_memory(config),
             tombstone_age_ms: u64::try_from(config.tombstone_age.as_millis()).unwrap_or(u64::MAX),
@@ -388,6 +388,14 @@ fn core_config(config: &Config, core: u8, seed: u64, hash_seed: u64) -> CoreConf
         }),
         seed,
     }
+}
+
+fn router_config(config: &Config) -> RouterConfig {
+    let mut router = RouterConfig::new(config.ring_params(), config.advertise.clone());
+    if !config.lookup_shortcuts {
+        (router.direct, router.arcs_max) = (false, 0);
+    }
+    router
 }
 
 /// A random seed, which has to differ from other nodes' seeds and stay secret: it is used for hash

@@ -242,6 +242,16 @@ pub const KEYS: &[Key] = &[
         "Bits of an id that one finger hop resolves: 1 is base 2, 4 is base 16",
     ),
     dht(
+        "lookup_shortcuts",
+        Some("on"),
+        Kind::Word {
+            words: &["off", "on"],
+            set: |c, i| c.lookup_shortcuts = i == 1,
+        },
+        "Cache the owners of arcs, and ask an owner in the successor list directly. The Chord \
+         papers do neither",
+    ),
+    dht(
         "stabilize_interval",
         Some("1s"),
         duration(Duration::from_millis(10), seconds(600), |c, v| {

@@ -1,0 +1,40 @@
+//! Named sets of settings, for `--preset`.
+
+use clap::ValueEnum;
+use node::config::Flag;
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum Preset {
+    /// The routing of the Chord papers: finger_bits=1, successors=2, lookup_shortcuts=off
+    Paper,
+}
+
+impl Preset {
+    /// Adds the settings that `flags` leaves open.
+    pub(crate) fn complete(self, flags: &mut Vec<Flag>) {
+        let settings = match self {
+            // Two successors are the fewest that allow three copies.
+            Self::Paper => ["finger_bits=1", "successors=2", "lookup_shortcuts=off"],
+        };
+        for setting in settings.into_iter().filter_map(Flag::set) {
+            if flags.iter().all(|flag| flag.key() != setting.key()) {
+                flags.push(setting);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use node::config::Config;
+
+    #[test]
+    fn a_flag_overrides_the_preset() {
+        let mut flags = Vec::from_iter(Flag::set("successors=20"));
+        Preset::Paper.complete(&mut flags);
+        let config = Config::load(None, [], &flags).unwrap();
+        assert_eq!((config.finger_bits, config.successors), (1, 20));
+        assert!(!config.lookup_shortcuts);
+    }
+}
