@@ -256,6 +256,15 @@ pub struct Hops {
     /// With churn: the hops that the simulator counts for the same nodes and the same events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub simulated: Option<Box<Hops>>,
+    /// Latency for each number of contacted nodes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub latency: Vec<HopLatency>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct HopLatency {
+    pub rpcs: u64,
+    pub latency: Percentiles,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -342,6 +351,9 @@ pub struct RingSettings {
     pub successors: u8,
     /// Bits of a finger digit.
     pub finger_bits: u8,
+    /// The nodes have `lookup_shortcuts = off`.
+    #[serde(default)]
+    pub without_shortcuts: bool,
     pub stabilize_interval_ms: u64,
     /// The start of its first node in milliseconds since 1970.
     pub started_unix_ms: u64,
@@ -414,7 +426,32 @@ impl Hops {
             cached,
             dead_met,
             simulated: None,
+            latency: Vec::new(),
         })
+    }
+
+    /// Adds the latencies. `histogram` has those of the answers that contacted so many nodes.
+    #[must_use]
+    pub fn timed<'a>(mut self, histogram: impl Fn(u64) -> Option<&'a Histogram<u64>>) -> Self {
+        let time = |bar: &HopCount| {
+            Some(HopLatency {
+                rpcs: bar.hops,
+                latency: Percentiles::of(histogram(bar.hops)?),
+            })
+        };
+        self.latency = self.rpcs.iter().filter_map(time).collect();
+        self
+    }
+
+    /// The tag of a histogram log for the answers that contacted so many nodes.
+    #[must_use]
+    pub fn tag(way: &str, rpcs: u64) -> String {
+        format!("{way}-rpcs-{rpcs}")
+    }
+
+    pub(crate) fn parse_tag(tag: &str) -> Option<(&str, u64)> {
+        let (way, rpcs) = tag.split_once("-rpcs-")?;
+        Some((way, rpcs.parse().ok()?))
     }
 
     /// The number of answers.

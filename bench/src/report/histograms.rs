@@ -64,7 +64,7 @@ pub(crate) fn keep(
             cell: cell.clone(),
             hops,
         };
-        result.hops.extend(hops(&summaries).map(of_cell));
+        result.hops.extend(hops(&summaries, &sums).map(of_cell));
     }
     Ok(())
 }
@@ -156,7 +156,7 @@ fn log_of_rounds(turns: &[PathBuf], summaries: &[Summary]) -> Result<Vec<u8>> {
 }
 
 /// Adds up the hops of all rounds, for each way of routing.
-fn hops(summaries: &[Summary]) -> impl Iterator<Item = Hops> {
+fn hops(summaries: &[Summary], sums: &Sums) -> impl Iterator<Item = Hops> {
     let all = move || summaries.iter().flat_map(|summary| &summary.hops);
     let ways: BTreeSet<_> = all().map(|hops| &hops.way).collect();
     ways.into_iter().filter_map(move |way| {
@@ -168,7 +168,8 @@ fn hops(summaries: &[Summary]) -> impl Iterator<Item = Hops> {
             cached += hops.cached;
             dead_met += hops.dead_met;
         }
-        Hops::of(way, &counts, cached, dead_met)
+        let hops = Hops::of(way, &counts, cached, dead_met)?;
+        Some(hops.timed(|rpcs| sums.0.get(&Some(Hops::tag(way, rpcs)))))
     })
 }
 

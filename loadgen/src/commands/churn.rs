@@ -109,8 +109,8 @@ fn find_nodes(
     Ok(match nodes {
         Nodes::Fleet(page) => (runtime.block_on(Fleet::find(page))?, None),
         Nodes::Elsewhere(commands) => (runtime.block_on(Fleet::elsewhere(commands))?, None),
-        Nodes::Dev(count, settings) => {
-            let dev = DevRing::start(count, &settings, timeout)?;
+        Nodes::Dev(count, arguments) => {
+            let dev = DevRing::start(count, &arguments, timeout)?;
             (runtime.block_on(Fleet::find(dev.page))?, Some(dev))
         }
     })

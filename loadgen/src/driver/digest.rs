@@ -194,7 +194,8 @@ pub(crate) fn hops(totals: &Interval) -> Vec<Hops> {
 }
 
 fn hops_of(way: &str, table: &HopTable) -> Option<Hops> {
-    Hops::of(way, &*table.rpcs, table.cached, table.dead_met)
+    let hops = Hops::of(way, &*table.rpcs, table.cached, table.dead_met)?;
+    Some(hops.timed(|rpcs| table.latency.get(&rpcs)))
 }
 
 pub(crate) fn errors(totals: &Interval) -> Vec<ErrorCount> {

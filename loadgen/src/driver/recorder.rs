@@ -4,6 +4,7 @@
 //! second ends; `timeline` merges the threads. Only requests of the measured part are recorded.
 //! Answers that arrive after its end count for its last second.
 
+use std::collections::BTreeMap;
 use std::sync::mpsc::Sender;
 
 use hdrhistogram::{AdditionError, Histogram};
@@ -11,7 +12,7 @@ use proto::message::{LookupMode, Route};
 
 use crate::driver::window::Pending;
 use crate::protocol::dialect::Fault;
-use crate::report::Counts;
+use crate::report::{Counts, Hops};
 use crate::workload::Kind;
 
 /// How a request or a connection attempt can fail.
@@ -103,6 +104,14 @@ pub(crate) struct HopTable {
     pub(crate) cached: u64,
     /// Dead nodes met on the way.
     pub(crate) dead_met: u64,
+    /// By the number of nodes contacted.
+    pub(crate) latency: BTreeMap<u64, Histogram<u64>>,
+}
+
+impl HopTable {
+    fn latency_mut(&mut self, rpcs: u64) -> &mut Histogram<u64> {
+        self.latency.entry(rpcs).or_insert_with(histogram)
+    }
 }
 
 impl Default for HopTable {
@@ -111,6 +120,7 @@ impl Default for HopTable {
             rpcs: Box::new([0; 256]),
             cached: 0,
             dead_met: 0,
+            latency: BTreeMap::new(),
         }
     }
 }
@@ -166,6 +176,11 @@ impl Interval {
                 .for_each(|(a, b)| *a += b);
             mine.cached += theirs.cached;
             mine.dead_met += theirs.dead_met;
+            for (rpcs, latency) in &theirs.latency {
+                mine.latency_mut(*rpcs)
+                    .add(latency)
+                    .expect("all histograms have the same bounds");
+            }
         }
         self.errors
             .iter_mut()
@@ -196,6 +211,11 @@ impl Interval {
         tag: Option<&str>,
         histogram: &Histogram<u64>,
     ) -> Result<(), AdditionError> {
+        if let Some((way, rpcs)) = tag.and_then(Hops::parse_tag)
+            && let Some(way) = Way::NAMES.iter().position(|name| *name == way)
+        {
+            return self.hops[way].latency_mut(rpcs).add(histogram);
+        }
         let kind = Kind::NAMES.iter().position(|name| tag == Some(name));
         let times = match (kind, tag) {
             (Some(kind), _) => &mut self.latency[kind],
@@ -207,10 +227,22 @@ impl Interval {
     }
 
     /// The histograms that have samples, with their names in the histogram log.
-    pub(crate) fn histograms(&self) -> impl Iterator<Item = (&'static str, &Histogram<u64>)> {
+    pub(crate) fn histograms(&self) -> impl Iterator<Item = (String, &Histogram<u64>)> {
         let kinds = Kind::NAMES.into_iter().zip(&self.latency);
         let more = [(SERVICE, &self.service), (SEND_LAG, &self.lag)];
-        kinds.chain(more).filter(|(_, times)| !times.is_empty())
+        let hops = Way::NAMES
+            .into_iter()
+            .zip(&self.hops)
+            .flat_map(|(way, table)| {
+                table
+                    .latency
+                    .iter()
+                    .map(|(rpcs, times)| (Hops::tag(way, *rpcs), times))
+            });
+        let named = kinds
+            .chain(more)
+            .map(|(tag, times)| (tag.to_owned(), times));
+        named.chain(hops).filter(|(_, times)| !times.is_empty())
     }
 
     pub(crate) fn errors_total(&self) -> u64 {
@@ -354,6 +386,10 @@ impl Recorder {
             table.rpcs[usize::from(route.rpcs)] += 1;
             table.cached += u64::from(route.cached);
             table.dead_met += u64::from(route.timeouts);
+            let latency = now_ns.saturating_sub(pending.intended_ns);
+            table
+                .latency_mut(route.rpcs.into())
+                .saturating_record(latency);
         }
     }
 
@@ -468,6 +504,12 @@ mod tests {
         assert!(interval.service.equivalent(interval.service.max(), 10_000));
         assert!(interval.lag.equivalent(interval.lag.max(), 50_000));
         assert_eq!(interval.hops[0].rpcs[2], 1);
+        let mut logged = Interval::new(0);
+        for (tag, histogram) in interval.histograms() {
+            logged.add_histogram(Some(&tag), histogram).unwrap();
+        }
+        assert_eq!(logged.hops[0].latency[&2].len(), 1);
+        assert_eq!(logged.hops[0].latency, interval.hops[0].latency);
         assert_eq!((interval.hops[0].cached, interval.hops[0].dead_met), (1, 1));
     }
 }

@@ -90,7 +90,7 @@ impl Timeline {
         if let Some(log) = &mut self.log {
             log.append(None, &latency, start, length)?;
             for (tag, histogram) in interval.histograms() {
-                log.append(Some(tag), histogram, start, length)?;
+                log.append(Some(&tag), histogram, start, length)?;
             }
         }
         self.stats.push(IntervalStats {

@@ -1,12 +1,12 @@
-//! Shows the hops of a run with churn beside ½·log2 N, those of the simulator, and Table III of the
-//! Chord paper.
+//! Shows the hops of a run with churn beside those of the simulator and of the Chord paper. A figure
+//! of the paper appears only if the ring routes as the paper's did for that figure.
 //!
 //! Reference: Stoica et al., *Chord: a scalable peer-to-peer lookup protocol for Internet
 //! applications*, 2003, section VI-E.
 
 use std::fmt::Write as _;
 
-use crate::report::{Churn, Hops, Summary};
+use crate::report::{Churn, Hops, RingSettings, Summary};
 
 /// Table III: joins a second, which are as many as leaves; mean path; mean timeouts; failures out
 /// of 10,000 lookups.
@@ -36,12 +36,26 @@ pub fn nodes_mean(summary: &Summary) -> f64 {
     living.map(f64::from).sum::<f64>() / count
 }
 
+/// ½·log2 N, if it applies to this ring. Long successor lists shorten the path.
+pub(crate) fn path(summary: &Summary, churn: &Churn) -> Option<f64> {
+    let ring = plain_ring(churn)?;
+    (ring.successors <= SHORT_LIST_MAX).then(|| path_expected(nodes_mean(summary)))
+}
+
+/// The ring's settings, if it has fingers at powers of 2 and no shortcuts.
+fn plain_ring(churn: &Churn) -> Option<&RingSettings> {
+    let ring = churn.ring.as_ref()?;
+    (ring.finger_bits == 1 && ring.without_shortcuts).then_some(ring)
+}
+
 /// The hops of a run with churn as text.
 pub(crate) fn render(summary: &Summary, churn: &Churn) -> String {
     let nodes = nodes_mean(summary);
-    let expected = path_expected(nodes);
+    let expected = path(summary, churn).map_or_else(String::new, |path| {
+        format!("; ½·log2 N is {path:.2} forwards")
+    });
     let mut text = format!(
-        "\nhops with {nodes:.1} nodes on average; ½·log2 N is {expected:.2} forwards\n\
+        "\nhops with {nodes:.1} nodes on average{expected}\n\
          {:<12} {:>9} {:>9} {:>10} {:>9}\n",
         "mean", "forwards", "rpcs", "simulated", "differs",
     );
@@ -61,7 +75,8 @@ pub(crate) fn render(summary: &Summary, churn: &Churn) -> String {
         text.push('\n');
     }
     if let Some(rows) = rows(summary, churn, nodes) {
-        text += "\nbeside Table III of the Chord paper, whose nodes stabilise every 30 s\n";
+        text += "\nbeside Table III of the Chord paper, whose nodes stabilise every 30 s and do not \
+                 retry\n";
         let _ = writeln!(
             text,
             "{:<12} {:>5} {:>9} {:>15} {:>6} {:>13} {:>9} {:>13}",
@@ -108,9 +123,9 @@ impl Row<'_> {
     }
 }
 
-/// The lookups of the run, then the paper's. `None` if the ring has not told its settings.
+/// The lookups of the run, then the paper's. `None` if the ring routes in another way.
 fn rows<'a>(summary: &'a Summary, churn: &Churn, nodes: f64) -> Option<Vec<Row<'a>>> {
-    let ring = churn.ring.as_ref()?;
+    let ring = plain_ring(churn).filter(|ring| ring.successors == TABLE_3_SUCCESSORS)?;
     let ends = churn.events.iter().filter(|event| event.is_end()).count();
     let counts = &summary.counts;
     let missed = counts.misdirected + counts.unanswered_lookups;
@@ -137,10 +152,44 @@ fn rows<'a>(summary: &'a Summary, churn: &Churn, nodes: f64) -> Option<Vec<Row<'
     Some(ours.chain(papers).collect())
 }
 
+const SHORT_LIST_MAX: u8 = 2;
+const TABLE_3_SUCCESSORS: u8 = 20;
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::{ChurnEvent, IntervalStats, OperationStats, RingSettings};
+    use crate::report::{ChurnEvent, IntervalStats, OperationStats};
+
+    fn ring(finger_bits: u8, successors: u8, without_shortcuts: bool) -> RingSettings {
+        RingSettings {
+            finger_bits,
+            successors,
+            without_shortcuts,
+            stabilize_interval_ms: 1_000,
+            ..RingSettings::default()
+        }
+    }
+
+    #[test]
+    fn a_figure_of_the_paper_needs_its_routing() {
+        for (ring, shown) in [
+            (ring(1, 2, true), [true, false]),
+            (ring(1, 20, true), [false, true]),
+            (ring(1, 2, false), [false, false]),
+            (ring(4, 20, true), [false, false]),
+        ] {
+            let churn = Churn {
+                ring: Some(ring),
+                ..Churn::default()
+            };
+            let text = render(&Summary::default(), &churn);
+            assert_eq!(
+                ["½·log2 N is", "Table III"].map(|it| text.contains(it)),
+                shown,
+                "{churn:?}"
+            );
+        }
+    }
 
     #[test]
     fn a_run_stands_beside_the_paper_and_the_simulator() {
@@ -152,10 +201,7 @@ mod tests {
         };
         let churn = Churn {
             events: vec![kill],
-            ring: Some(RingSettings {
-                stabilize_interval_ms: 1_000,
-                ..RingSettings::default()
-            }),
+            ring: Some(ring(1, 20, true)),
             ..Churn::default()
         };
         let summary = Summary {
@@ -169,7 +215,6 @@ mod tests {
         };
         let text = render(&summary, &churn);
         for part in [
-            "½·log2 N is 2.00 forwards",
             "recursive        0.600     1.500      1.400    +7.1 %",
             "recursive       16     0.100         0.00625   0.60          0.30     0.050",
             "paper         1000     0.400         0.01200   4.06          0.81     0.460",
@@ -185,7 +230,7 @@ mod tests {
     #[test]
     fn only_lookups_count_as_failures() {
         let churn = Churn {
-            ring: Some(RingSettings::default()),
+            ring: Some(ring(1, 20, true)),
             ..Churn::default()
         };
         let mut lookups = OperationStats {

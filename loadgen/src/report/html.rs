@@ -165,8 +165,8 @@ pub fn seconds_and_hops(summary: &Summary) -> Vec<Plot> {
                 plot = plot.with(Series::line(&label, shares(simulated)));
             }
         }
-        if summary.churn.is_some() {
-            let forwards = chord_paper::path_expected(chord_paper::nodes_mean(summary));
+        let churn = summary.churn.as_ref();
+        if let Some(forwards) = churn.and_then(|churn| chord_paper::path(summary, churn)) {
             let label = "½·log2 N, and the owner";
             plot = plot.with(Series::points(label, [(forwards + 1.0, 0.0)]));
         }

@@ -87,6 +87,21 @@ impl Page {
             round(throughput),
         );
         line!(self);
+        self.percentile_head();
+        self.percentiles("latency", &summary.latency);
+        if summary.operations.len() > 1 {
+            for operation in &summary.operations {
+                self.percentiles(&format!("  {}", operation.kind), &operation.latency);
+            }
+        }
+        self.percentiles("service", &summary.service);
+        if summary.send_lag.count > 0 {
+            self.percentiles("send lag", &summary.send_lag);
+        }
+        line!(self);
+    }
+
+    fn percentile_head(&mut self) {
         line!(
             self,
             "{:<10} {:>11} {:>9} {:>9} {:>9} {:>9} {:>9} {:>9} {:>9}",
@@ -100,17 +115,6 @@ impl Page {
             "p99.99",
             "max"
         );
-        self.percentiles("latency", &summary.latency);
-        if summary.operations.len() > 1 {
-            for operation in &summary.operations {
-                self.percentiles(&format!("  {}", operation.kind), &operation.latency);
-            }
-        }
-        self.percentiles("service", &summary.service);
-        if summary.send_lag.count > 0 {
-            self.percentiles("send lag", &summary.send_lag);
-        }
-        line!(self);
     }
 
     fn percentiles(&mut self, name: &str, p: &Percentiles) {
@@ -178,6 +182,13 @@ impl Page {
                 percent(entry.count, total),
                 "#".repeat(width),
             );
+        }
+        if !hops.latency.is_empty() {
+            self.percentile_head();
+        }
+        for row in &hops.latency {
+            let unit = if row.rpcs == 1 { "rpc" } else { "rpcs" };
+            self.percentiles(&format!("{:>3} {unit}", row.rpcs), &row.latency);
         }
         line!(self);
     }

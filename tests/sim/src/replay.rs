@@ -63,13 +63,16 @@ impl Replay {
     /// Starts the nodes that were there from the beginning. They have the age of the real ones when
     /// the measured part begins.
     fn new(summary: &Summary, ring: &RingSettings, nodes: Vec<NodeName>, seed: u64) -> Self {
-        let plan = Plan {
+        let mut plan = Plan {
             successors: ring.successors,
             finger_bits: ring.finger_bits,
             interval: Duration::from_millis(ring.stabilize_interval_ms),
             delay: Delay::Uniform(DELAY),
             ..Plan::production(seed)
         };
+        if ring.without_shortcuts {
+            (plan.direct, plan.arcs_max) = (false, 0);
+        }
         let count = u32::try_from(summary.targets.len()).unwrap_or(u32::MAX);
         let mut net = RingNet::named(plan, &ring.name, nodes);
         let age_ms = summary.started_unix_ms.saturating_sub(ring.started_unix_ms);
@@ -243,6 +246,7 @@ mod tests {
                     name: "dev".to_owned(),
                     successors: 4,
                     finger_bits: 1,
+                    without_shortcuts: false,
                     stabilize_interval_ms: 1_000,
                     started_unix_ms: 0,
                 }),

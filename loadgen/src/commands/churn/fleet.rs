@@ -38,7 +38,7 @@ impl DevRing {
     /// Starts `chordite dev`, which has to lie beside this program, and waits until it is ready.
     pub(super) fn start(
         nodes: u16,
-        settings: &[String],
+        arguments: &[String],
         limit: Option<Duration>,
     ) -> io::Result<Self> {
         let program = std::env::current_exe()?.with_file_name("chordite");
@@ -51,9 +51,7 @@ impl DevRing {
         if let Some(limit) = limit {
             command.args(["--timeout", &format!("{}ms", limit.as_millis())]);
         }
-        for setting in settings {
-            command.args(["--set", setting]);
-        }
+        command.args(arguments);
         for port in ["api", "p2p", "admin", "resp", "cluster", "page"] {
             command.args([format!("--{port}-port"), "0".to_owned()]);
         }
@@ -172,6 +170,7 @@ struct Status {
     ring: String,
     successors: u8,
     finger_bits: Option<u8>,
+    lookup_shortcuts: Option<bool>,
     stabilize_interval_ms: Option<u64>,
     uptime_s: u64,
 }
@@ -266,6 +265,7 @@ impl Fleet {
             name: status.ring,
             successors: status.successors,
             finger_bits,
+            without_shortcuts: status.lookup_shortcuts == Some(false),
             stabilize_interval_ms,
             started_unix_ms: started.as_millis() as u64,
         }))

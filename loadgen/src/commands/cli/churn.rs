@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use proto::message::LookupMode;
 
 use super::{LoadArgs, OPEN_DEPTH};
 use crate::SetupError;
@@ -30,6 +31,10 @@ struct NodeArgs {
     /// Set a configuration key of these nodes, such as `finger_bits=1`
     #[arg(long = "set", value_name = "KEY=VALUE", requires = "dev")]
     settings: Vec<String>,
+    /// Give these nodes the routing of the Chord papers: fingers at powers of 2, two successors,
+    /// no cache
+    #[arg(long, value_parser = ["paper"], value_name = "NAME", requires = "dev")]
+    preset: Option<String>,
     /// Give up if the ring is not ready after this time [default: 60s for the start of --dev, 120s
     /// for the return of all nodes after the run]
     #[arg(long, value_parser = timeout, value_name = "TIME")]
@@ -80,7 +85,7 @@ struct NodeArgs {
 /// The nodes of a run with churn.
 #[derive(Debug)]
 pub(crate) enum Nodes {
-    /// A new local ring of this many nodes, with these settings.
+    /// A new local ring of this many nodes, with these arguments of `chordite dev`.
     Dev(u16, Vec<String>),
     /// Those of the `chordite dev` with its page at this address.
     Fleet(SocketAddr),
@@ -104,7 +109,11 @@ impl ChurnArgs {
     pub(crate) fn nodes(&self) -> Nodes {
         let nodes = &self.nodes;
         match (nodes.dev, nodes.ring.clone()) {
-            (Some(count), _) => Nodes::Dev(count, nodes.settings.clone()),
+            (Some(count), _) => {
+                let preset = nodes.preset.iter().map(|name| format!("--preset={name}"));
+                let settings = nodes.settings.iter().map(|it| format!("--set={it}"));
+                Nodes::Dev(count, preset.chain(settings).collect())
+            }
             (None, None) => Nodes::Fleet(nodes.fleet),
             (None, Some(ring)) => Nodes::Elsewhere(Commands::new(
                 ring,
@@ -161,6 +170,10 @@ impl ChurnArgs {
             .plan(Protocol::Native { identity }, names, command)?;
         plan.preload = true;
         plan.mix.lookup_ratio = self.load.data.lookups.unwrap_or(LOOKUPS);
+        if self.nodes.preset.is_some() && plan.mix.lookup_modes == [LookupMode::Cached] {
+            // These nodes have no cache.
+            plan.mix.lookup_modes = vec![LookupMode::Recursive];
+        }
         if plan.load == Load::Closed {
             plan.load = Load::Open {
                 rate_per_s: RATE_PER_S,

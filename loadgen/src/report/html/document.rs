@@ -62,14 +62,19 @@ impl Document {
         self.bars(title, &steps.collect::<Vec<_>>());
     }
 
-    /// Appends a bar for each number of contacted nodes.
+    /// Appends a bar and the latency for each number of contacted nodes.
     pub fn hops(&mut self, title: &str, hops: &Hops) {
-        let steps = hops.rpcs.iter().map(|bar| {
-            let unit = if bar.hops == 1 { "node" } else { "nodes" };
-            (format!("{} {unit}", bar.hops), bar.count)
-        });
+        let nodes = |count| format!("{count} {}", if count == 1 { "node" } else { "nodes" });
+        let steps = hops.rpcs.iter().map(|bar| (nodes(bar.hops), bar.count));
         let title = format!("{title}: mean {:.2}", hops.rpcs_mean);
         self.bars(&title, &steps.collect::<Vec<_>>());
+        if !hops.latency.is_empty() {
+            let rows = hops
+                .latency
+                .iter()
+                .map(|row| (nodes(row.rpcs), row.latency));
+            self.table(&percentile_rows(rows));
+        }
     }
 
     #[must_use]

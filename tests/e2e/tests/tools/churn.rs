@@ -75,10 +75,35 @@ fn the_hops_are_those_of_the_simulator() {
         "{cold}"
     );
     let page = fs::read_to_string(out.join("report.html")).expect("a page");
-    for part in ["recursive, simulated", "½·log2 N", "Table III"] {
-        assert!(page.contains(part), "{part} is not in the page");
+    assert!(page.contains("recursive, simulated"));
+    for part in ["½·log2 N", "Table III"] {
+        assert!(!page.contains(part), "{part} is for another routing");
     }
     look_at(&out);
+}
+
+#[test]
+#[ignore = "long: 32 nodes"]
+fn with_the_preset_paper_the_mean_path_is_half_of_log2_n() {
+    let out = workdir::create("paper");
+    let args = "--dev 32 --preset paper --session 100h --duration 20s --timeout 120s";
+    churn(&args.split(' ').collect::<Vec<_>>(), &out);
+    let summary = fs::read_to_string(out.join("summary.json")).expect("a summary");
+    let summary: Value = serde_json::from_str(&summary).expect("JSON");
+    let lookups = &summary["hops"][1];
+    assert_eq!(lookups["way"], "recursive");
+    let path = lookups["forwards_mean"].as_f64().expect("a mean");
+    assert!((path / 2.5 - 1.0).abs() <= 0.2, "{lookups}");
+    assert_eq!(summary["hops"][0]["cached"], 0);
+    for (at, bar) in lookups["rpcs"].as_array().expect("bars").iter().enumerate() {
+        let row = &lookups["latency"][at];
+        assert_eq!(
+            (&row["rpcs"], &row["latency"]["count"]),
+            (&bar["hops"], &bar["count"])
+        );
+    }
+    let page = fs::read_to_string(out.join("report.html")).expect("a page");
+    assert!(page.contains("½·log2 N is 2.50 forwards"));
 }
 
 /// Opens the page of a result in a browser, as its reader does.
