@@ -39,7 +39,8 @@ pub fn render(summary: &Summary, latency: &Histogram<u64>) -> Result<String> {
         page.histogram("Latency of all requests", latency);
     }
     for hops in &summary.hops {
-        page.hops(&format!("Nodes contacted, {}", hops.way), hops);
+        page.element("h2", &format!("Hops, {}", hops.way));
+        page.hops("Nodes contacted", hops);
     }
     for plot in plots(summary, latency) {
         page.drawing(&drawing(&plot)?);

@@ -86,7 +86,8 @@ fn the_hops_are_those_of_the_simulator() {
 #[ignore = "long: 32 nodes"]
 fn with_the_preset_paper_the_mean_path_is_half_of_log2_n() {
     let out = workdir::create("paper");
-    let args = "--dev 32 --preset paper --session 100h --duration 20s --timeout 120s";
+    let args = "--dev 32 --preset paper --connections 32 --session 100h --duration 20s \
+                --timeout 120s";
     churn(&args.split(' ').collect::<Vec<_>>(), &out);
     let summary = fs::read_to_string(out.join("summary.json")).expect("a summary");
     let summary: Value = serde_json::from_str(&summary).expect("JSON");
