@@ -112,6 +112,10 @@ micro-smoke:
 ring nodes="5":
     cargo run --release -p chordite-node -- dev --nodes {{nodes}}
 
+# Generate the tables of settings and metrics in docs/REFERENCE.md
+reference:
+    CHORDITE_WRITE_REFERENCE=1 cargo test --workspace --test all the_reference_agrees
+
 # Public documentation
 doc:
     cargo doc --workspace --no-deps

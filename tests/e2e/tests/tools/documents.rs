@@ -1,6 +1,8 @@
 //! Runs the commands of README.md and of the pages in docs/ exactly as they are written: commands
 //! that a reader copies have to work. The guide also has to explain all alarms.
 
+mod reference;
+
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
