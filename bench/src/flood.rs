@@ -203,7 +203,8 @@ impl Flood {
             value_bytes,
             connections: 8,
             preload: true,
-            length: Duration::from_millis(1),
+            // A short time could pass before the first request, and such a run fails.
+            length: Duration::ZERO,
             ..self.run(self.language(), keys)
         };
         self.generate(&run)

@@ -44,7 +44,7 @@ pub struct Run {
     pub rate: Option<f64>,
     /// Whether every key is written first.
     pub preload: bool,
-    /// Length of the measured part.
+    /// Length of the measured part. Zero: one request, however long it takes.
     pub length: Duration,
     /// Load before the measured part, excluded from its figures.
     pub warmup: Duration,
@@ -150,7 +150,10 @@ impl Run {
             ("--data-seed", self.data_seed.to_string()),
             ("--value-size", self.value_bytes.to_string()),
             ("--puts", self.puts.to_string()),
-            ("--duration", format!("{}ms", self.length.as_millis())),
+            match self.length {
+                Duration::ZERO => ("--requests", "1".to_owned()),
+                length => ("--duration", format!("{}ms", length.as_millis())),
+            },
             ("--warmup", format!("{}ms", self.warmup.as_millis())),
         ];
         if let Some((share, modes)) = &self.lookups {

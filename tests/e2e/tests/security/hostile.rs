@@ -249,8 +249,13 @@ impl Rig {
             "--seconds",
             FLOOD_SECONDS,
         ];
-        let flood = Process::start(&binaries::bench(), &[&args, more].concat());
+        let mut flood = Process::start(&binaries::bench(), &[&args, more].concat());
         deadline::until("the flood has its full strength", secs(60), || {
+            assert!(
+                flood.status().is_none(),
+                "the flood ended: {}",
+                flood.stderr()
+            );
             flood.stdout().contains("ready").then_some(())
         });
         flood
