@@ -40,6 +40,8 @@ pub enum Kind {
     Commands,
     /// Redis port: one connection that reads and writes ten values of 1 MiB a second each
     LongValues,
+    /// DHT API: one connection with 256 PUTs of 60 kB in flight
+    Puts,
 }
 
 /// The port of a node that a flood attacks.
@@ -68,13 +70,14 @@ impl Kind {
             Self::NeverRead => "never-read",
             Self::Commands => "commands",
             Self::LongValues => "long-values",
+            Self::Puts => "puts",
         }
     }
 
     #[must_use]
     pub const fn port(self) -> Port {
         match self {
-            Self::Requests | Self::Pipelines | Self::NeverRead => Port::Api,
+            Self::Requests | Self::Pipelines | Self::NeverRead | Self::Puts => Port::Api,
             Self::Lookups | Self::Hellos | Self::Strangers => Port::P2p,
             Self::Commands | Self::LongValues => Port::Resp,
             Self::Idle => Port::All,
@@ -92,7 +95,7 @@ impl Kind {
             Self::Pipelines => 300,
             Self::Strangers => 5_000,
             Self::NeverRead => 8_000,
-            Self::LongValues => 1,
+            Self::LongValues | Self::Puts => 1,
         }
     }
 }
@@ -147,6 +150,10 @@ impl Flood {
                 ready();
                 return self.generate(&self.long_values());
             }
+            Kind::Puts => {
+                ready();
+                return self.generate(&self.puts());
+            }
             Kind::Pipelines => self.write_values(connection::KEYS, 1)?,
             Kind::NeverRead => self.write_values(connection::KEYS, LARGE_BYTES)?,
             Kind::Idle | Kind::Hellos | Kind::Strangers => {}
@@ -185,6 +192,17 @@ impl Flood {
             puts: 0.5,
             rate: Some(20.0),
             ..self.run(Language::Resp, LONG_KEYS)
+        }
+    }
+
+    fn puts(&self) -> Run {
+        Run {
+            connections: self.count(),
+            depth: 256,
+            value_bytes: LARGE_BYTES,
+            puts: 1.0,
+            confirm: Confirm::Turn,
+            ..self.run(Language::Dht, connection::KEYS)
         }
     }
 

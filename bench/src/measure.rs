@@ -30,6 +30,8 @@ pub enum Measure {
     P99_9,
     /// One request in 10,000 takes longer.
     P99_99,
+    /// The longest latency of a turn.
+    Slowest,
     /// The 99th percentile of the latency over its median.
     P99OverP50,
     /// Mean number of nodes that a request or lookup contacted, including the owner.
@@ -121,6 +123,7 @@ impl Measure {
             | Self::P99
             | Self::P99_9
             | Self::P99_99
+            | Self::Slowest
             | Self::GetP50
             | Self::GetP99
             | Self::PutP50
@@ -164,6 +167,7 @@ impl Measure {
             Self::P99 => "p99",
             Self::P99_9 => "p99_9",
             Self::P99_99 => "p99_99",
+            Self::Slowest => "slowest",
             Self::P99OverP50 => "p99_over_p50",
             Self::RpcsMean => "rpcs_mean",
             Self::ForecastRpcsMean => "forecast_rpcs_mean",

@@ -31,7 +31,8 @@ pub(super) fn keep(flood: &Flood, connections: u32, ready: impl FnOnce()) -> Res
         | Kind::Requests
         | Kind::Lookups
         | Kind::Commands
-        | Kind::LongValues => Vec::new(),
+        | Kind::LongValues
+        | Kind::Puts => Vec::new(),
     };
     let client = Rc::new(Client {
         kind: flood.kind,
@@ -131,7 +132,8 @@ impl Client {
             | Kind::Requests
             | Kind::Lookups
             | Kind::Commands
-            | Kind::LongValues => {
+            | Kind::LongValues
+            | Kind::Puts => {
                 self.read(&mut reader).await;
                 true
             }

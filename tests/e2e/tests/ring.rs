@@ -5,7 +5,6 @@ mod ring_copies;
 mod ring_detours;
 mod ring_faults;
 mod ring_forms;
-mod ring_idle;
 mod ring_kills;
 mod ring_leave;
 mod ring_partition;

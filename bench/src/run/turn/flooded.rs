@@ -99,6 +99,7 @@ fn of_calm(summary: &Summary) -> Figures {
     ]);
     if counts.completed > 0 {
         figures.extend(measure::percentiles(&summary.latency));
+        figures.insert(Measure::Slowest, summary.latency.max_us);
     }
     figures
 }

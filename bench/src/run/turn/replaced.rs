@@ -64,6 +64,7 @@ impl Course {
         );
         Ok(Figures::from([
             (Measure::RepairSeconds, self.repair.as_secs_f64()),
+            (Measure::Slowest, summary.latency.max_us),
             (Measure::MovedRecords, self.moved / self.held),
             (Measure::Rate, rate(&summary.intervals, from, until)),
         ]))

@@ -1,5 +1,7 @@
 //! Clients that never read their answers, and clients that send without end. The node stops reading
 //! from them, its memory stays bounded, and it serves other clients as usual.
+//!
+//! `bench run hostile` judges the latency of those clients.
 
 use std::io::{ErrorKind, Write as _};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -97,27 +99,23 @@ fn beside_a_good_client(target: &Target, abuse: impl FnOnce()) {
         let watched = scope.spawn(|| watch_memory(&done, target, &before));
         let abused = std::panic::catch_unwind(std::panic::AssertUnwindSafe(abuse));
         done.store(true, Ordering::Relaxed);
-        let (slowest, answers) = good.join().expect("the good client is served");
+        let answers = good.join().expect("the good client is served");
         let grown = watched.join().expect("reading /proc");
         abused.expect("the abuse goes as planned");
         assert!(grown < GROWTH_BYTES_MAX, "a node grew by {grown} bytes");
-        println!("grown {grown} bytes, slowest answer {slowest:?} of {answers}");
-        assert!(slowest < secs(1), "the good client once waited {slowest:?}");
         assert!(answers >= 10, "the good client got only {answers} answers");
     });
 }
 
-fn ask_until(done: &AtomicBool, mut client: Client, key: &KeyBytes) -> (Duration, u32) {
-    let (mut slowest, mut answers) = (Duration::ZERO, 0);
+fn ask_until(done: &AtomicBool, mut client: Client, key: &KeyBytes) -> u32 {
+    let mut answers = 0;
     while !done.load(Ordering::Relaxed) || answers < 10 {
-        let asked = Instant::now();
         assert_eq!(client.read(key).as_deref(), Some(&b"good"[..]));
-        slowest = slowest.max(asked.elapsed());
         answers += 1;
         // Pause between requests: no bytes arrive, so this returns after 5 ms.
         client.watch(millis(5));
     }
-    (slowest, answers)
+    answers
 }
 
 /// Watches the memory of all nodes and returns the largest growth of any of them.

@@ -1,41 +1,37 @@
 //! Clients read existing values all the time while nodes of the ring die, join and leave. Reads may
-//! pause for a moment only, and no value may be missing.
+//! pause, but no value may be missing afterwards. `bench run repair` judges the pause.
 
 use std::cmp::Reverse;
 use std::sync::mpsc::{self, TryRecvError};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use harness::deadline::{self, millis, secs};
 use harness::dht::{self, Client, KeyBytes};
 use harness::http;
 use harness::ring::Ring;
 
-/// Other programs may delay any of the three pauses on a busy machine, so the median counts.
 #[test]
-fn reads_pause_for_less_than_a_second_when_a_node_is_killed() {
+fn reads_find_every_value_again_after_a_node_is_killed() {
     let ring = Ring::alone(8, &[]);
     let keys = write_values(&ring, 1_000);
     ring.wait_whole(&ring.all());
     let victims = victims(&ring, &keys);
     let via = ring.all_but(&victims)[0];
-    let pause_of = |victim: &usize| {
-        let is_served = |key: &&KeyBytes| ring.owner(&ring.all(), key) == *victim;
+    for victim in victims {
+        let is_served = |key: &&KeyBytes| ring.owner(&ring.all(), key) == victim;
         let served: Vec<_> = keys.iter().filter(is_served).copied().collect();
-        let (killed, rounds) = read_during(ring.client(via), &served, || {
+        let rounds = read_during(ring.client(via), &served, || {
             deadline::pass(millis(100));
-            let killed = Instant::now();
-            ring.kill(*victim);
+            ring.kill(victim);
             deadline::pass(AFTER_KILL);
-            killed
+            let mut client = ring.client(via);
+            deadline::until("reads find every value", secs(30), || {
+                read_values(&mut client, &served).then_some(())
+            });
         });
-        let pause = longest_pause(killed, &rounds);
-        println!("node {victim} with {} keys: {pause:?}", served.len());
-        pause
-    };
-    let mut pauses = victims.each_ref().map(pause_of);
-    pauses.sort_unstable();
-    assert!(pauses[pauses.len() / 2] < secs(1), "{pauses:?}");
+        assert_eq!(rounds.last(), Some(&true), "after the end of node {victim}");
+    }
 }
 
 /// There is one copy of each value, which has to move while clients read it.
@@ -43,7 +39,7 @@ fn reads_pause_for_less_than_a_second_when_a_node_is_killed() {
 fn single_copies_can_be_read_while_a_node_joins_and_another_one_leaves() {
     let ring = Ring::resizable(2, 3, SINGLE_COPIES);
     let keys = write_values(&ring, 1_000);
-    let ((), rounds) = read_during(ring.client(0), &keys, || {
+    let rounds = read_during(ring.client(0), &keys, || {
         let joiner = http::send(ring.page(), "POST /fleet", "\r\n").json();
         let admin = joiner["admin"].as_str().expect("the state of the new node");
         let admin = admin.parse().expect("an address");
@@ -56,7 +52,7 @@ fn single_copies_can_be_read_while_a_node_joins_and_another_one_leaves() {
         assert!(served > Some(500), "{}", status.body);
         ring.leave(1);
     });
-    assert!(rounds.iter().all(|round| round.is_complete));
+    assert!(!rounds.contains(&false));
 }
 
 /// Writes this many values through node 0, and returns their keys.
@@ -66,7 +62,7 @@ fn write_values(ring: &Ring, count: usize) -> Vec<KeyBytes> {
     for key in &keys {
         client.send(&dht::put(key, &value(key)));
     }
-    assert!(read_values(&mut client, &keys).is_complete);
+    assert!(read_values(&mut client, &keys));
     keys
 }
 
@@ -74,14 +70,8 @@ fn value(key: &KeyBytes) -> Vec<u8> {
     key.repeat(50)
 }
 
-/// One round of reads, which asks for all values at once.
-struct Round {
-    ended: Instant,
-    /// Whether every read has found its value.
-    is_complete: bool,
-}
-
-fn read_values(client: &mut Client, keys: &[KeyBytes]) -> Round {
+/// Asks for all values at once. Returns whether every read has found its value.
+fn read_values(client: &mut Client, keys: &[KeyBytes]) -> bool {
     client.send(&keys.iter().flat_map(dht::get).collect::<Vec<_>>());
     let mut is_complete = true;
     for key in keys {
@@ -89,16 +79,12 @@ fn read_values(client: &mut Client, keys: &[KeyBytes]) -> Round {
         assert!(found.is_none() || found == Some(value(key)), "{found:?}");
         is_complete &= found.is_some();
     }
-    let ended = Instant::now();
-    Round { ended, is_complete }
+    is_complete
 }
 
-/// Reads all values again and again until `event` is over, and once more after it.
-fn read_during<T>(
-    mut client: Client,
-    keys: &[KeyBytes],
-    event: impl FnOnce() -> T,
-) -> (T, Vec<Round>) {
+/// Reads all values again and again until `event` is over, and once more after it. Returns for
+/// each round whether it has found them all.
+fn read_during(mut client: Client, keys: &[KeyBytes], event: impl FnOnce()) -> Vec<bool> {
     let (over, is_over) = mpsc::channel::<()>();
     thread::scope(|scope| {
         let reader = scope.spawn(move || {
@@ -112,22 +98,10 @@ fn read_during<T>(
                 deadline::pass(millis(10));
             }
         });
-        let result = event();
+        event();
         drop(over);
-        (result, reader.join().expect("no read fails"))
+        reader.join().expect("no read fails")
     })
-}
-
-/// The longest time after `killed` in which no round of reads found all values.
-fn longest_pause(killed: Instant, rounds: &[Round]) -> Duration {
-    let (mut since, mut longest) = (killed, Duration::ZERO);
-    for round in rounds.iter().filter(|round| round.ended > killed) {
-        longest = longest.max(round.ended - since);
-        if round.is_complete {
-            since = round.ended;
-        }
-    }
-    longest
 }
 
 /// Three nodes that serve many of the keys. No two of them are neighbours, so that each value keeps
@@ -150,7 +124,7 @@ fn victims(ring: &Ring, keys: &[KeyBytes]) -> [usize; 3] {
     [0, 1, 2].map(|rank| order[chosen[rank]])
 }
 
-/// Reads go on for this long after a node was killed.
+/// Reads go on for at least this long after a node was killed.
 const AFTER_KILL: Duration = Duration::from_millis(1_300);
 
 /// With several places for each node, a new node gets about a third of the values. A read that a

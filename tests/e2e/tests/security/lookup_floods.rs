@@ -1,8 +1,9 @@
 //! A node with tens of thousands of lookups in flight still serves other clients. The load
-//! generator makes the flood; a client of the DHT API beside it measures the answers.
+//! generator makes the flood; a client of the DHT API beside it checks the answers.
+//!
+//! `bench run hostile` judges their latency.
 
 use std::thread;
-use std::time::{Duration, Instant};
 
 use harness::binaries;
 use harness::deadline::{millis, secs};
@@ -23,15 +24,10 @@ fn a_node_full_of_iterative_lookups_serves_others() {
     calm.write(&key, b"calm");
     thread::scope(|scope| {
         let flood = scope.spawn(|| flood(&ring));
-        let mut slowest = Duration::ZERO;
         while !flood.is_finished() {
-            let asked = Instant::now();
             assert_eq!(calm.read(&key).as_deref(), Some(&b"calm"[..]));
-            slowest = slowest.max(asked.elapsed());
             calm.watch(millis(5));
         }
-        println!("slowest answer {slowest:?}");
-        assert!(slowest < secs(2), "a calm client once waited {slowest:?}");
         flood.join().expect("the generator ends");
     });
 }
