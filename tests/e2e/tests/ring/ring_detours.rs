@@ -1,9 +1,6 @@
 //! Two nodes that cannot reach each other while all others reach both: requests for each other's
-//! keys go through a third node.
+//! keys go through a third node. `bench/benches/faults.rs` judges their latency.
 
-use std::time::Instant;
-
-use harness::deadline::secs;
 use harness::dht;
 use harness::namespace;
 use harness::ring_of_hosts::RingOfHosts;
@@ -43,8 +40,7 @@ fn nodes_out_of_each_others_reach_serve_each_others_keys() {
     }
 }
 
-/// Sends a request for each key to node `via`, all at once. Each answer has to be right and to
-/// arrive within two seconds.
+/// Sends a request for each key to node `via`, all at once. Each answer has to be right.
 fn ask<'a>(
     ring: &RingOfHosts,
     via: usize,
@@ -53,16 +49,14 @@ fn ask<'a>(
     is_good: impl Fn(&Key, &Message<'_>) -> bool,
 ) {
     let mut client = ring.native(via);
-    let begun = Instant::now();
     let asked: Vec<_> = questions.map(|question| client.send(&question)).collect();
     for _ in keys {
         let answered = client.receive(|request, answer| {
             let at = asked.iter().position(|asked| *asked == request)?;
-            let took = begun.elapsed();
             let owner = ring.circle.owner(&ring.circle.all(), keys[at].as_bytes());
             assert!(
-                is_good(&keys[at], answer) && took < secs(2),
-                "node {via} says of a key of node {owner} after {took:?}: {answer:?}"
+                is_good(&keys[at], answer),
+                "node {via} says of a key of node {owner}: {answer:?}"
             );
             Some(())
         });
