@@ -75,7 +75,7 @@
 //! measure = "cpu_per_request"    # see `measure.rs`
 //! of = "node/get-d1"             # subject/load; `node/*`: a goal for each load of the subject
 //! over = "echo/get-d1"           # left out: the figure itself is judged, not a ratio
-//! at_most = 1.15                 # or `at_least`
+//! at_most = 1.15                 # or `at_least`; left out: the figure is only shown
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};

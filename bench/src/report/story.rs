@@ -15,12 +15,12 @@ use crate::report::table::{Table, figure};
 use crate::run;
 use crate::verdict::{Bound, Verdict};
 
-/// A goal and all its figures, oldest first.
+/// A goal and its latest figure.
 struct Tale {
     scenario: String,
     name: String,
     bound: Bound,
-    figures: Vec<Told>,
+    latest: Told,
 }
 
 struct Told {
@@ -44,14 +44,14 @@ pub fn write(results: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The goals that scenarios have today, with their figures from all results.
+/// The goals that scenarios have today, with their latest figures.
 fn read(results: &Path) -> Result<Vec<Tale>> {
     let mut goals = BTreeMap::new();
     for name in run::stored()? {
         for goal in run::load_scenario(&name)?.goal {
             if let Some(bound) = goal.bound() {
                 let cell = String::from(goal.of.clone());
-                goals.insert((name.clone(), goal.name, cell), (bound, Vec::new()));
+                goals.insert((name.clone(), goal.name, cell), (bound, None));
             }
         }
     }
@@ -78,8 +78,8 @@ fn read(results: &Path) -> Result<Vec<Tale>> {
         } in result.goals
         {
             let key = (result.name.clone(), name, String::from(of));
-            if let (Some((_, figures)), Some(value)) = (goals.get_mut(&key), value) {
-                figures.push(Told {
+            if let (Some((_, latest)), Some(value)) = (goals.get_mut(&key), value) {
+                *latest = Some(Told {
                     median: value.median,
                     unit,
                     folder: folder.clone(),
@@ -88,53 +88,42 @@ fn read(results: &Path) -> Result<Vec<Tale>> {
             }
         }
     }
-    let tales = goals.into_iter().map(|((scenario, name, _), told)| Tale {
-        scenario,
-        name,
-        bound: told.0,
-        figures: told.1,
-    });
-    Ok(tales.filter(|tale| !tale.figures.is_empty()).collect())
+    let tales = goals
+        .into_iter()
+        .filter_map(|((scenario, name, _), (bound, latest))| {
+            Some(Tale {
+                scenario,
+                name,
+                bound,
+                latest: latest?,
+            })
+        });
+    Ok(tales.collect())
 }
 
 impl Tale {
-    fn latest(&self) -> &Told {
-        self.figures.last().expect("each goal has a figure")
-    }
-
     fn verdict(&self) -> Verdict {
-        self.bound.judge(self.latest().median)
+        self.bound.judge(self.latest.median)
     }
 
     /// The latest figure relative to its bound. Above 1 the goal is missed.
     fn distance(&self) -> f64 {
-        self.bound.distance(self.latest().median)
-    }
-
-    /// The latest figure divided by the one before.
-    fn trend(&self) -> String {
-        match &self.figures[..] {
-            [.., before, last] if before.median != 0.0 => {
-                format!("× {}", figure(last.median / before.median))
-            }
-            _ => "first".to_owned(),
-        }
+        self.bound.distance(self.latest.median)
     }
 }
 
 fn page(tales: &[Tale]) -> String {
     let mut table = Table::new(&[
-        "goal", "scenario", "wanted", "latest", "verdict", "trend", "build", "run",
+        "goal", "scenario", "wanted", "latest", "verdict", "build", "run",
     ]);
     for tale in tales {
-        let latest = tale.latest();
+        let latest = &tale.latest;
         table.row([
             tale.name.clone(),
             tale.scenario.clone(),
             tale.bound.to_string(),
             format!("{} {}", figure(latest.median), latest.unit),
             tale.verdict().to_string(),
-            tale.trend(),
             latest.build.clone(),
             format!("[{0}]({0}/README.md)", latest.folder),
         ]);
@@ -153,9 +142,7 @@ fn page(tales: &[Tale]) -> String {
     let (met, all) = (tales.len() - missed.len(), tales.len());
     format!(
         "# Results\n\n{table}\n![How far each goal is from its bound]({PLOT})\n\n\
-         {met} of {all} goals are met. {worst} A trend compares the latest run with the one \
-         before. The two did not take turns, so small changes may come from the machine.\n\n\
-         {GUIDE}",
+         {met} of {all} goals are met. {worst}\n\n{GUIDE}",
     )
 }
 
@@ -170,9 +157,9 @@ mod tests {
 
     use super::*;
 
-    fn tale(bound: Bound, medians: &[f64]) -> Tale {
-        let told = |median: &f64| Told {
-            median: *median,
+    fn tale(bound: Bound, median: f64) -> Tale {
+        let latest = Told {
+            median,
             unit: "×".into(),
             folder: "run".into(),
             build: "plain".into(),
@@ -181,23 +168,22 @@ mod tests {
             scenario: "floor".into(),
             name: "GET".into(),
             bound,
-            figures: medians.iter().map(told).collect(),
+            latest,
         }
     }
 
     #[test]
-    fn a_goal_is_judged_by_its_latest_figure() {
-        let missed = tale(Bound::AtMost(2.0), &[1.0, 3.0]);
+    fn the_page_names_the_largest_miss() {
+        let missed = tale(Bound::AtMost(2.0), 3.0);
         assert!((missed.distance() - 1.5).abs() < 1e-9);
-        assert_eq!(missed.trend(), "× 3.00");
-        let met = tale(Bound::AtLeast(3.0), &[6.0]);
+        let met = tale(Bound::AtLeast(3.0), 6.0);
         assert!((met.distance() - 0.5).abs() < 1e-9);
         let text = page(&[missed, met]);
         assert!(
             text.contains("1 of 2 goals are met. The largest miss is 1.50 times"),
             "{text}"
         );
-        assert_eq!(tale(Bound::AtMost(0.0), &[0.0]).distance(), 0.0);
+        assert_eq!(tale(Bound::AtMost(0.0), 0.0).distance(), 0.0);
     }
 
     #[test]
