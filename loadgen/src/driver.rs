@@ -15,6 +15,7 @@ pub(crate) mod signal;
 pub(crate) mod slot_map;
 pub(crate) mod socket;
 pub(crate) mod source;
+pub(crate) mod survey;
 pub(crate) mod timeline;
 pub(crate) mod window;
 pub(crate) mod worker;

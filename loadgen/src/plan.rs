@@ -1,20 +1,25 @@
 //! A run as requested on the command line, already validated.
 
+pub(crate) mod credentials;
+pub(crate) mod homes;
+pub(crate) mod owners;
+
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::message::LookupMode;
 use proto::peer::NodeName;
 
-use crate::commands::churn::owners::Owners;
-use crate::protocol::homes::Homes;
-use crate::protocol::login::Credentials;
-use crate::workload::keyspace::Popularity;
-use crate::workload::payload::ValueSizes;
+use crate::plan::credentials::Credentials;
+use crate::plan::homes::Homes;
+use crate::plan::owners::Owners;
+use crate::workload::Workload;
+use crate::workload::dataset::Dataset;
 use crate::workload::schedule::Arrivals;
-use crate::workload::ycsb::Ycsb;
+
+pub use crate::workload::Mix;
+pub use crate::workload::dataset::Data;
 
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -139,31 +144,6 @@ pub enum Load {
     },
 }
 
-/// The keys and values that a run reads and writes.
-#[derive(Clone, PartialEq, Debug)]
-pub struct Data {
-    pub keys: u64,
-    pub popularity: Popularity,
-    /// Keys and values are computed from this seed.
-    pub data_seed: u64,
-    pub sizes: ValueSizes,
-    /// Lifetime of values; 0: the node decides.
-    pub ttl_s: u16,
-}
-
-/// Shares of the kinds of request.
-#[derive(Clone, PartialEq, Debug)]
-pub struct Mix {
-    /// Share of writes among reads and writes.
-    pub put_ratio: f64,
-    /// The standard mix to which the writes and the popularity of the keys belong, if any.
-    pub ycsb: Option<Ycsb>,
-    /// Share of lookups among all requests; native protocol only.
-    pub lookup_ratio: f64,
-    /// Lookups use these modes in rotation.
-    pub lookup_modes: Vec<LookupMode>,
-}
-
 /// How writes over the DHT API are confirmed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Confirm {
@@ -185,6 +165,14 @@ impl Confirm {
 }
 
 impl Plan {
+    pub(crate) fn workload_of(&self, thread: u32, data: &Arc<Dataset>) -> Workload {
+        let echo_bytes = match self.protocol {
+            Protocol::Echo { frame_bytes } => Some(frame_bytes),
+            Protocol::Dht | Protocol::Resp | Protocol::Memcached | Protocol::Native { .. } => None,
+        };
+        Workload::new(&self.data, &self.mix, data, echo_bytes, self.seed, thread)
+    }
+
     /// The targets of the connections of thread `thread`, by their numbers. A thread has successive
     /// connections, so that it reaches as many targets as possible.
     pub(crate) fn connections_of(&self, thread: u32) -> impl Iterator<Item = usize> {

@@ -3,6 +3,7 @@
 pub(crate) mod dht;
 pub(crate) mod dialect;
 pub(crate) mod echo;
+pub(crate) mod error_kind;
 pub(crate) mod homes;
 pub(crate) mod login;
 pub(crate) mod memcached;

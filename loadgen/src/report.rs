@@ -9,6 +9,7 @@ pub mod chord_paper;
 pub(crate) mod conditions;
 pub mod folder;
 pub mod hgrm;
+pub(crate) mod histogram;
 pub mod hlog;
 pub mod html;
 pub mod plot;

@@ -15,8 +15,7 @@ use proto::message::LookupMode;
 use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 
-use crate::plan::{Mix, Plan, Protocol};
-use crate::workload::dataset::Dataset;
+use crate::workload::dataset::{Data, Dataset};
 use crate::workload::keyspace::{KeyPicker, happens};
 use crate::workload::payload::ValueSizes;
 use crate::workload::ycsb::{Writes, Ycsb};
@@ -69,6 +68,19 @@ impl Request {
     }
 }
 
+/// Shares of the kinds of request.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Mix {
+    /// Share of writes among reads and writes.
+    pub put_ratio: f64,
+    /// The standard mix to which the writes and the popularity of the keys belong, if any.
+    pub ycsb: Option<Ycsb>,
+    /// Share of lookups among all requests; native protocol only.
+    pub lookup_ratio: f64,
+    /// Lookups use these modes in rotation.
+    pub lookup_modes: Vec<LookupMode>,
+}
+
 pub(crate) struct Workload {
     rng: Xoshiro256PlusPlus,
     picker: KeyPicker,
@@ -83,18 +95,21 @@ pub(crate) struct Workload {
 
 impl Workload {
     /// The plan has been checked, so its key space is not empty.
-    pub(crate) fn new(plan: &Plan, data: &Arc<Dataset>, thread: u32) -> Self {
-        let picker = KeyPicker::new(plan.data.keys, plan.data.popularity);
-        let echo_bytes = match plan.protocol {
-            Protocol::Echo { frame_bytes } => Some(frame_bytes),
-            Protocol::Dht | Protocol::Resp | Protocol::Memcached | Protocol::Native { .. } => None,
-        };
+    pub(crate) fn new(
+        shape: &Data,
+        mix: &Mix,
+        data: &Arc<Dataset>,
+        echo_bytes: Option<u32>,
+        seed: u64,
+        thread: u32,
+    ) -> Self {
+        let picker = KeyPicker::new(shape.keys, shape.popularity);
         Self {
-            rng: Xoshiro256PlusPlus::seed_from_u64(!plan.seed ^ (u64::from(thread) << 32)),
+            rng: Xoshiro256PlusPlus::seed_from_u64(!seed ^ (u64::from(thread) << 32)),
             picker: picker.expect("a checked plan has a key space"),
-            sizes: plan.data.sizes.clone(),
-            mix: plan.mix.clone(),
-            writes: plan.mix.ycsb.map_or(Writes::Update, Ycsb::writes),
+            sizes: shape.sizes.clone(),
+            mix: mix.clone(),
+            writes: mix.ycsb.map_or(Writes::Update, Ycsb::writes),
             data: data.clone(),
             echo_bytes,
             sequence: u64::from(thread) << THREAD_SHIFT,
@@ -174,7 +189,7 @@ mod tests {
         };
         let plan = arguments.plan(Vec::new()).unwrap();
         let data = Arc::new(Dataset::new(&plan.data));
-        let mut workload = Workload::new(&plan, &data, 0);
+        let mut workload = plan.workload_of(0, &data);
         let mut next = || {
             let request = workload.draw();
             if request.kind == Kind::Put {

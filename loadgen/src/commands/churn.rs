@@ -6,7 +6,6 @@
 mod check;
 mod fleet;
 mod forecast;
-pub(crate) mod owners;
 pub(crate) mod script;
 mod sessions;
 
@@ -23,11 +22,11 @@ use tokio::sync::oneshot;
 use crate::SetupError;
 use crate::commands::cli::{ChurnArgs, Nodes};
 use crate::driver::run::{Outcome, RunError, run_on};
+use crate::plan::owners::Owners;
 use crate::report::{Churn, Summary};
 use crate::workload::dataset::Dataset;
 pub(crate) use fleet::Commands;
 use fleet::{DevRing, Fleet};
-use owners::Owners;
 use sessions::Sessions;
 pub use sessions::{Course, End, Habits};
 

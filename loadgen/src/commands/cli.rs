@@ -10,8 +10,8 @@ use proto::message::LookupMode;
 
 use crate::SetupError;
 use crate::commands::find_max::Limit;
+use crate::plan::credentials::{Credentials, PASSWORD_VARIABLE};
 use crate::plan::{Confirm, Data, Load, Mix, Plan, Protocol, Target};
-use crate::protocol::login::{Credentials, PASSWORD_VARIABLE};
 use crate::quantity::{count, duration, rate, share};
 use crate::workload::keyspace::{KeyPicker, Popularity};
 use crate::workload::payload::ValueSizes;

@@ -10,9 +10,10 @@ use thiserror::Error;
 
 use crate::driver::digest;
 use crate::driver::outages;
-use crate::driver::recorder::{ErrorKind, Interval, Way};
+use crate::driver::recorder::{Interval, Way};
 use crate::driver::run::{Outcome, RunError, begin_log, make_dir, output};
 use crate::driver::timeline::Timeline;
+use crate::protocol::error_kind::ErrorKind;
 use crate::report::conditions::differences;
 use crate::report::folder::{Folder, FolderError};
 use crate::report::{

@@ -15,7 +15,6 @@ use rustix::net::Shutdown;
 
 use crate::driver::lane::Lane;
 use crate::driver::outages::Gap;
-use crate::driver::recorder::ErrorKind;
 use crate::driver::runtime::IoDriver;
 use crate::driver::signal::Signal;
 use crate::driver::socket::Socket;
@@ -23,6 +22,7 @@ use crate::driver::source::Due;
 use crate::driver::window::{Pending, Window};
 use crate::plan::Target;
 use crate::protocol::dialect::{Dialect, Fault};
+use crate::protocol::error_kind::ErrorKind;
 use crate::workload::Kind;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

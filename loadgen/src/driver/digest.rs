@@ -6,10 +6,11 @@ use std::time::{Duration, SystemTime};
 use hdrhistogram::Histogram;
 
 use crate::driver::outages;
-use crate::driver::recorder::{ErrorKind, HopTable, Interval, Way};
+use crate::driver::recorder::{HopTable, Interval, Way};
 use crate::driver::worker::Finding;
+use crate::plan::credentials::PASSWORD_VARIABLE;
 use crate::plan::{Load, Plan};
-use crate::protocol::login::PASSWORD_VARIABLE;
+use crate::protocol::error_kind::ErrorKind;
 use crate::report::bottleneck::{Signs, judge};
 use crate::report::{
     Counts, ErrorCount, Generator, Hops, IntervalStats, Metric, OperationStats, Percentiles,

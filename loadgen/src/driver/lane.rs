@@ -11,13 +11,14 @@ use proto::id::Id;
 
 use crate::driver::connection::Connection;
 use crate::driver::outages::Outages;
-use crate::driver::recorder::{ErrorKind, Recorder};
+use crate::driver::recorder::Recorder;
 use crate::driver::runtime::IoDriver;
 use crate::driver::slot_map::Tracker;
 use crate::driver::source::{Due, Source};
 use crate::driver::window::{Match, Pending, Window};
 use crate::plan::Plan;
 use crate::protocol::dialect::{Answer, Body, Dialect, Fault};
+use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::resp::redirection;
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};

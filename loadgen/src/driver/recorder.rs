@@ -12,61 +12,10 @@ use proto::message::{LookupMode, Route};
 
 use crate::driver::window::Pending;
 use crate::protocol::dialect::Fault;
+use crate::protocol::error_kind::ErrorKind;
+use crate::report::histogram::histogram;
 use crate::report::{Counts, Hops};
 use crate::workload::Kind;
-
-/// How a request or a connection attempt can fail.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ErrorKind {
-    /// No answer arrived before the deadline.
-    Timeout,
-    /// The connection broke while the request was in flight.
-    Broken,
-    /// A connection could not be opened.
-    Connect,
-    /// The target violated the protocol.
-    Violation,
-    /// The target calls the request invalid.
-    Invalid,
-    /// The role in the client's certificate does not allow the request.
-    Forbidden,
-    /// The target has reached its memory limit.
-    MemoryFull,
-    /// The target is too busy.
-    Overloaded,
-    /// No path to the owner was found.
-    NoRoute,
-    /// The node is not a member of the ring.
-    NotMember,
-    /// The target does not know whether the write was applied.
-    Unknown,
-    /// The owner's disk is full.
-    StorageFull,
-    /// The owner's disk failed.
-    StorageFailed,
-    /// Too few hosts are in reach to store copies.
-    TooFewHosts,
-}
-
-impl ErrorKind {
-    /// In the order of the variants.
-    pub(crate) const NAMES: [&'static str; 14] = [
-        "timeout",
-        "broken",
-        "connect",
-        "violation",
-        "invalid",
-        "forbidden",
-        "memory_full",
-        "overloaded",
-        "no_route",
-        "not_member",
-        "unknown",
-        "storage_full",
-        "storage_failed",
-        "too_few_hosts",
-    ];
-}
 
 /// Requests whose hops are counted separately.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -438,18 +387,11 @@ impl Recorder {
     }
 }
 
-/// Covers up to ten minutes in nanoseconds, with three significant digits.
-pub(crate) fn histogram() -> Histogram<u64> {
-    Histogram::new_with_bounds(1, VALUE_NS_MAX, 3).expect("the bounds are valid")
-}
-
 /// Names of [`Interval::service`] and [`Interval::lag`] in the histogram log.
 const SERVICE: &str = "service";
 const SEND_LAG: &str = "send_lag";
 
 pub(crate) const INTERVAL_NS: u64 = 1_000_000_000;
-
-const VALUE_NS_MAX: u64 = 600 * 1_000_000_000;
 
 #[cfg(test)]
 mod tests {

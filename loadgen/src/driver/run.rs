@@ -18,13 +18,13 @@ use crate::driver::lane::Clock;
 use crate::driver::progress::Progress;
 use crate::driver::recorder::Interval;
 use crate::driver::slot_map::Tracker;
+use crate::driver::survey;
 use crate::driver::timeline::Timeline;
 use crate::driver::worker::{Finding, Report, Worker};
 use crate::plan::{Plan, Protocol};
 use crate::protocol::dht::Dht;
 use crate::protocol::dialect::{Dialect, SetupError};
 use crate::protocol::echo::Echo;
-use crate::protocol::homes;
 use crate::protocol::memcached::Memcached;
 use crate::protocol::native::Native;
 use crate::protocol::resp::Resp;
@@ -108,7 +108,7 @@ fn run_with<D: Dialect>(
 ) -> Result<Outcome, RunError> {
     let setup = D::prepare(plan, data)?;
     let plan = &match plan.is_direct {
-        true => Arc::new(homes::spread::<D>(plan, &setup, interrupt)?),
+        true => Arc::new(survey::spread::<D>(plan, &setup, interrupt)?),
         false => plan.clone(),
     };
     // Create the folder now: an error should come before the run, not after it.

@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use crate::plan::homes::Homes;
 use crate::plan::{Plan, Target};
 use crate::protocol::dialect::Dialect;
-use crate::protocol::homes::{self, Homes};
+use crate::protocol::homes;
 
 #[derive(Clone, PartialEq)]
 pub(crate) struct SlotMap {

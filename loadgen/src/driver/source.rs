@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::driver::slot_map::SlotMap;
+use crate::plan::homes::Homes;
 use crate::plan::{Load, Plan};
-use crate::protocol::homes::Homes;
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request, Workload};
 
@@ -85,7 +85,7 @@ impl Source {
     pub(crate) fn new(plan: &Plan, data: &Arc<Dataset>, thread: u32) -> Self {
         let queues = plan.homes.as_ref().map_or(1, |_| plan.targets.len());
         Self {
-            workload: Workload::new(plan, data, thread),
+            workload: plan.workload_of(thread, data),
             phase: Phase::Idle,
             data: data.clone(),
             homes: plan.homes.clone(),

@@ -139,7 +139,7 @@ fn figures(interval: &Interval, latency: &Histogram<u64>) -> IntervalStats {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::driver::recorder::ErrorKind;
+    use crate::protocol::error_kind::ErrorKind;
 
     fn second(index: u64, completed: u64) -> Box<Interval> {
         let mut interval = Interval::new(index);

@@ -9,8 +9,8 @@ use proto::message::Route;
 use proto::peer::Peer;
 use thiserror::Error;
 
-use crate::driver::recorder::ErrorKind;
 use crate::plan::{Plan, Target};
+use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::homes::{Call, HostOfSlots};
 use crate::workload::Request;
 use crate::workload::dataset::Dataset;

@@ -1,127 +1,18 @@
-//! Which target serves which slots, so that each request can go straight to the host that serves
-//! its key, as clients of Redis Cluster send theirs.
+//! Asks a target for the hosts of its ring and the slots that each serves.
 
-use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use proto::key::Key;
 use proto::slot::{SLOTS, Slot};
 use rustls::{ClientConnection, Stream};
 
-use crate::driver::run::RunError;
-use crate::plan::{Plan, Target};
+use crate::plan::Target;
+use crate::plan::homes::Served;
 use crate::protocol::dialect::{Dialect, Fault};
-
-/// For each slot the number of the target that serves it.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Homes {
-    targets: Vec<usize>,
-    is_native: bool,
-    /// Whether several hosts claim the same slot.
-    pub(crate) is_shared: bool,
-}
-
-impl Homes {
-    pub(crate) fn of(&self, key: &Key) -> usize {
-        let slot = if self.is_native {
-            key.slot()
-        } else {
-            // For Redis, the bytes of the key are a name.
-            Slot::of_name(key.as_bytes())
-        };
-        self.targets[usize::from(slot.number())]
-    }
-
-    pub(crate) fn has_slots(&self, target: usize) -> bool {
-        self.targets.contains(&target)
-    }
-
-    /// Shares the slots of hosts that serve the same ones, such as those of separate rings.
-    pub(crate) fn new(served: &[Served], is_native: bool) -> Option<Self> {
-        let mut hosts = vec![Vec::new(); usize::from(SLOTS)];
-        for (target, slots) in served.iter().enumerate() {
-            for slot in slots {
-                hosts[usize::from(slot.number())].push(target);
-            }
-        }
-        let homes = hosts.iter().enumerate();
-        let homes = homes.map(|(slot, of)| of.get(slot % of.len().max(1)).copied());
-        Some(Self {
-            targets: homes.collect::<Option<_>>()?,
-            is_native,
-            is_shared: hosts.iter().any(|of| of.len() > 1),
-        })
-    }
-}
-
-/// The slots that a host serves.
-type Served = Vec<Slot>;
 
 /// Slots with the name of the host that serves them.
 pub(crate) type HostOfSlots = (String, Served);
-
-/// Asks the targets of `plan` for all hosts of their rings, and makes these the targets.
-pub(crate) fn spread<D: Dialect>(
-    plan: &Plan,
-    setup: &D::Setup,
-    interrupt: &AtomicBool,
-) -> Result<Plan, RunError> {
-    let began = Instant::now();
-    let (targets, homes) = loop {
-        let found = survey::<D>(&plan.targets, setup).map_err(RunError::Unreachable)?;
-        if let Some(found) = found {
-            break found;
-        }
-        if interrupt.load(Ordering::Relaxed) {
-            return Err(RunError::Interrupted);
-        }
-        if began.elapsed() > AGREED_WITHIN {
-            let why = "the hosts do not agree on which of them serves which slots";
-            return Err(RunError::Unreachable(why.to_owned()));
-        }
-        // A ring that has just started or changed needs a moment.
-        thread::sleep(ANOTHER_AFTER);
-    };
-    let least = u64::from(plan.threads) * targets.len() as u64;
-    if u64::from(plan.connections) < least {
-        let why = format!(
-            "--direct needs at least {least} connections here: one from each thread to each host"
-        );
-        return Err(RunError::Setup(why.into()));
-    }
-    Ok(Plan {
-        targets,
-        homes: Some(homes.into()),
-        ..plan.clone()
-    })
-}
-
-/// All hosts of the rings of these targets, and their slots. `None` if the hosts do not agree about
-/// them.
-fn survey<D: Dialect>(
-    known: &[Target],
-    setup: &D::Setup,
-) -> Result<Option<(Vec<Target>, Homes)>, String> {
-    let mut hosts = BTreeMap::<String, Served>::new();
-    for target in known {
-        hosts.extend(ask::<D>(setup, target)?);
-    }
-    let is_native = known.iter().any(|target| target.node.is_some());
-    let targets = hosts.keys().map(|name| Target::parse(name, is_native));
-    let targets: Vec<_> = targets.collect::<Result<_, _>>()?;
-    for target in &targets {
-        let mut told = ask::<D>(setup, target)?.into_iter();
-        if told.any(|(name, slots)| hosts.get(&name) != Some(&slots)) {
-            return Ok(None);
-        }
-    }
-    let served: Vec<_> = hosts.into_values().collect();
-    Ok(Homes::new(&served, is_native).map(|homes| (targets, homes)))
-}
 
 /// The hosts and their slots, as one target knows them.
 pub(crate) fn ask<D: Dialect>(
@@ -203,15 +94,12 @@ pub(crate) fn parse_nodes(answer: &str) -> Result<Vec<HostOfSlots>, Fault> {
         .collect())
 }
 
-/// How long the hosts may take to agree, and when to ask them again.
-const AGREED_WITHIN: Duration = Duration::from_secs(10);
-const ANOTHER_AFTER: Duration = Duration::from_millis(300);
-
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plan::homes::Homes;
 
     #[test]
     fn the_slots_of_an_answer_belong_to_its_hosts() {
@@ -231,12 +119,5 @@ mod tests {
         for wrong in ["a", "a b - - - - - - 1-x", "a b - - - - - - 16384"] {
             assert!(parse_nodes(wrong).is_err(), "{wrong}");
         }
-    }
-
-    #[test]
-    fn separate_rings_share_the_slots() {
-        let all: Served = Slot::all().collect();
-        let targets = Homes::new(&[all.clone(), all], true).unwrap().targets;
-        assert_eq!(targets[..4], [0, 1, 0, 1]);
     }
 }

@@ -1,43 +1,6 @@
-//! The user and password of a run, and the exchange that presents them on a new connection.
+//! The exchange that presents the user and password on a new connection.
 
-use std::fmt;
-
-use crate::plan::Protocol;
 use crate::protocol::dialect::{Body, Fault};
-
-#[derive(Clone)]
-pub(crate) struct Credentials {
-    pub(crate) user: Option<String>,
-    pub(crate) password: Vec<u8>,
-}
-
-impl Credentials {
-    /// A protocol without a login ignores the password: the variable may be set for other programs.
-    pub(crate) fn new(
-        protocol: &Protocol,
-        user: Option<String>,
-        password: Option<Vec<u8>>,
-    ) -> Result<Option<Self>, String> {
-        let password = password.filter(|password| !password.is_empty());
-        match (protocol, &user, password) {
-            (Protocol::Resp, _, Some(password))
-            | (Protocol::Memcached, Some(_), Some(password)) => Ok(Some(Self { user, password })),
-            (_, None, _) => Ok(None),
-            (Protocol::Resp | Protocol::Memcached, Some(_), None) => {
-                Err(format!("--user needs a password in {PASSWORD_VARIABLE}"))
-            }
-            (_, Some(_), _) => Err("--user is only for --protocol resp and memcached".to_owned()),
-        }
-    }
-}
-
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials")
-            .field("user", &self.user)
-            .finish_non_exhaustive()
-    }
-}
 
 /// The login of one connection: a single request before all others.
 #[derive(Clone)]
@@ -74,6 +37,3 @@ impl Login {
         Ok(())
     }
 }
-
-/// The password is not a flag, because the command line is copied into the report.
-pub(crate) const PASSWORD_VARIABLE: &str = "CHORDITE_PASSWORD";

@@ -7,10 +7,11 @@
 use std::io::Write as _;
 use std::sync::Arc;
 
-use crate::driver::recorder::ErrorKind;
+use crate::plan::credentials::Credentials;
 use crate::plan::{Plan, Target};
 use crate::protocol::dialect::{Answer, Body, Dialect, Fault, SetupError};
-use crate::protocol::login::{Credentials, Login};
+use crate::protocol::error_kind::ErrorKind;
+use crate::protocol::login::Login;
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
 

@@ -13,9 +13,9 @@ use proto::message::{self, Failed, FailureCode, Lookup, LookupMode, Message, Req
 use proto::peer::RingParams;
 use proto::slot::Slot;
 
-use crate::driver::recorder::ErrorKind;
 use crate::plan::{Plan, Protocol, Target};
 use crate::protocol::dialect::{Answer, Body, Dialect, Fault, SetupError};
+use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::homes::{Call, HostOfSlots};
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};

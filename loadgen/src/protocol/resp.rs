@@ -6,11 +6,12 @@
 
 use std::sync::Arc;
 
-use crate::driver::recorder::ErrorKind;
+use crate::plan::credentials::Credentials;
 use crate::plan::{Plan, Target};
 use crate::protocol::dialect::{Answer, Body, Dialect, Fault, SetupError};
+use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::homes::{self, Call, HostOfSlots};
-use crate::protocol::login::{Credentials, Login};
+use crate::protocol::login::Login;
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
 

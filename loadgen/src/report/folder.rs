@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use hdrhistogram::Histogram;
 use thiserror::Error;
 
-use crate::driver::recorder::histogram;
+use crate::report::histogram::histogram;
 use crate::report::hlog::{self, Logged};
 use crate::report::html;
 use crate::report::{HLOG_FILE, HTML_FILE, SUMMARY_FILE, Summary};

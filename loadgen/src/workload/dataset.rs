@@ -6,10 +6,21 @@ use std::sync::{Mutex, PoisonError};
 
 use proto::key::Key;
 
-use crate::plan::Data;
 use crate::workload::inserts::Inserts;
 use crate::workload::keyspace::{self, Popularity};
-use crate::workload::payload::{Payloads, Wrong};
+use crate::workload::payload::{Payloads, ValueSizes, Wrong};
+
+/// The keys and values that a run reads and writes.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Data {
+    pub keys: u64,
+    pub popularity: Popularity,
+    /// Keys and values are computed from this seed.
+    pub data_seed: u64,
+    pub sizes: ValueSizes,
+    /// Lifetime of values; 0: the node decides.
+    pub ttl_s: u16,
+}
 
 pub(crate) struct Dataset {
     data_seed: u64,
@@ -147,7 +158,6 @@ const INSERTS_MAX: u64 = 1 << 27;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workload::payload::ValueSizes;
 
     #[test]
     fn only_a_value_that_a_later_write_replaced_is_outdated() {

@@ -16,8 +16,8 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::fleet::{Fleet, POLL};
-use super::owners::{Life, Owners};
 use super::script::{self, Event, What};
+use crate::plan::owners::{Life, Owners};
 use crate::report::ChurnEvent;
 
 /// When nodes end.

@@ -104,7 +104,12 @@ fn the_map_names_what_exists() {
 fn folders_do_not_import_each_other_in_circles() {
     let sources = source::all();
     let mut circles = BTreeMap::new();
-    for folder in ["node/src", "node/engine/src", "node/src/runtime"] {
+    for folder in [
+        "node/src",
+        "node/engine/src",
+        "node/src/runtime",
+        "loadgen/src",
+    ] {
         let imports = imports_between_parts(folder, &sources);
         for part in imports.keys() {
             if let Some(circle) = shortest_circle(part, &imports) {

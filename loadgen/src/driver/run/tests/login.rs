@@ -5,7 +5,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use super::resp::{converse, nodes};
 use super::*;
-use crate::protocol::login::Credentials;
+use crate::plan::credentials::Credentials;
 
 /// Accepts only `login` as the words after AUTH.
 fn guard(stream: impl Read + Write, host: &str, login: &str) {

@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use super::resp::{converse, nodes};
 use super::*;
-use crate::commands::churn::owners::{Life, Owners};
-use crate::protocol::login::Credentials;
+use crate::plan::credentials::Credentials;
+use crate::plan::owners::{Life, Owners};
 use crate::report::table;
 
 /// With a login, a server can make a dial fail without giving up its port.

@@ -59,7 +59,7 @@ impl Owners {
 
     /// Notes that a node is about to join the ring, and returns its index. It has as many members
     /// as the first node.
-    pub(super) fn join(&self, name: &NodeName) -> usize {
+    pub(crate) fn join(&self, name: &NodeName) -> usize {
         let mut ring = self.ring_mut();
         let node = ring.lives.len();
         let of_first = ring.members.iter().filter(|(_, node)| *node == 0).count();
@@ -78,7 +78,7 @@ impl Owners {
     }
 
     /// The nodes that are members.
-    pub(super) fn living(&self) -> Vec<usize> {
+    pub(crate) fn living(&self) -> Vec<usize> {
         let ring = self.ring();
         let living = ring.lives.iter().enumerate();
         let living = living.filter(|(_, life)| matches!(life, Life::Up(_)));

@@ -1,0 +1,75 @@
+//! Finds the hosts and the first slot map of a run with `--direct`.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::driver::run::RunError;
+use crate::plan::homes::{Homes, Served};
+use crate::plan::{Plan, Target};
+use crate::protocol::dialect::Dialect;
+use crate::protocol::homes::ask;
+
+/// Asks the targets of `plan` for all hosts of their rings, and makes these the targets.
+pub(crate) fn spread<D: Dialect>(
+    plan: &Plan,
+    setup: &D::Setup,
+    interrupt: &AtomicBool,
+) -> Result<Plan, RunError> {
+    let began = Instant::now();
+    let (targets, homes) = loop {
+        let found = survey::<D>(&plan.targets, setup).map_err(RunError::Unreachable)?;
+        if let Some(found) = found {
+            break found;
+        }
+        if interrupt.load(Ordering::Relaxed) {
+            return Err(RunError::Interrupted);
+        }
+        if began.elapsed() > AGREED_WITHIN {
+            let why = "the hosts do not agree on which of them serves which slots";
+            return Err(RunError::Unreachable(why.to_owned()));
+        }
+        // A ring that has just started or changed needs a moment.
+        thread::sleep(ANOTHER_AFTER);
+    };
+    let least = u64::from(plan.threads) * targets.len() as u64;
+    if u64::from(plan.connections) < least {
+        let why = format!(
+            "--direct needs at least {least} connections here: one from each thread to each host"
+        );
+        return Err(RunError::Setup(why.into()));
+    }
+    Ok(Plan {
+        targets,
+        homes: Some(homes.into()),
+        ..plan.clone()
+    })
+}
+
+/// All hosts of the rings of these targets, and their slots. `None` if the hosts do not agree about
+/// them.
+fn survey<D: Dialect>(
+    known: &[Target],
+    setup: &D::Setup,
+) -> Result<Option<(Vec<Target>, Homes)>, String> {
+    let mut hosts = BTreeMap::<String, Served>::new();
+    for target in known {
+        hosts.extend(ask::<D>(setup, target)?);
+    }
+    let is_native = known.iter().any(|target| target.node.is_some());
+    let targets = hosts.keys().map(|name| Target::parse(name, is_native));
+    let targets: Vec<_> = targets.collect::<Result<_, _>>()?;
+    for target in &targets {
+        let mut told = ask::<D>(setup, target)?.into_iter();
+        if told.any(|(name, slots)| hosts.get(&name) != Some(&slots)) {
+            return Ok(None);
+        }
+    }
+    let served: Vec<_> = hosts.into_values().collect();
+    Ok(Homes::new(&served, is_native).map(|homes| (targets, homes)))
+}
+
+/// How long the hosts may take to agree, and when to ask them again.
+const AGREED_WITHIN: Duration = Duration::from_secs(10);
+const ANOTHER_AFTER: Duration = Duration::from_millis(300);
