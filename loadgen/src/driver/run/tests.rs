@@ -1,7 +1,6 @@
 //! Whole runs against small servers in threads of the test: an echo server, a DHT API server that
 //! can misbehave on purpose, a RESP server (`resp`) and a server with the native protocol (`node`).
 
-mod epoll;
 mod login;
 mod node;
 mod outage;

@@ -1,11 +1,16 @@
 //! The I/O driver: io_uring where the kernel allows it, otherwise epoll, with the reason in one log
-//! line. The nodes here run under a seccomp filter that refuses io_uring, as that of Docker does.
+//! line. The programs here run under a seccomp filter that refuses io_uring, as Docker's does.
+
+use std::net::TcpListener;
+use std::{fs, io, thread};
 
 use harness::certs::Authority;
 use harness::deadline::secs;
-use harness::dht;
+use harness::process::Process;
 use harness::serve::{Plan, Serve};
 use harness::skip::has_module;
+use harness::{binaries, dht, workdir};
+use serde_json::{Value, json};
 
 #[test]
 fn a_node_that_is_refused_io_uring_says_why_and_serves_on_epoll() {
@@ -37,6 +42,38 @@ fn a_node_that_insists_on_io_uring_does_not_start_without() {
         line.contains("io_driver") && line.contains("seccomp"),
         "{line}"
     );
+}
+
+#[test]
+fn a_generator_that_is_refused_io_uring_runs_on_epoll() {
+    if !has_module("ctypes") {
+        return;
+    }
+    let (loadgen, target) = (binaries::loadgen(), echo_server());
+    for pace in ["--depth 16 --frame-bytes 60000", "--rate 2k --threads 2"] {
+        let out = workdir::create("epoll");
+        let run = format!("run -t {target} --protocol echo -w 0 -n 200 {pace} --out");
+        let mut args = vec!["-c", WITHOUT_IO_URING, loadgen.to_str().unwrap()];
+        args.extend(run.split(' ').chain(out.to_str()));
+        let finished = Process::finish("/usr/bin/python3".as_ref(), &args, secs(60));
+        assert_eq!(finished.code, Some(0), "{}", finished.stderr);
+        let summary = fs::read(out.join("summary.json")).unwrap();
+        let summary: Value = serde_json::from_slice(&summary).unwrap();
+        assert_eq!(summary["io_driver"], "epoll");
+        assert_eq!(summary["counts"]["verified"], 200);
+        assert_eq!(summary["errors"], json!([]));
+    }
+}
+
+fn echo_server() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            thread::spawn(move || io::copy(&mut &stream, &mut &stream));
+        }
+    });
+    address
 }
 
 /// Starts a node that the kernel refuses io_uring; `None` where that is not possible.
