@@ -49,6 +49,8 @@ pub struct Plan {
     pub requests: Option<u64>,
     pub data: Data,
     pub mix: Mix,
+    /// Whether the keys are counters and every request is an INCR; RESP only.
+    pub(crate) is_incr: bool,
     /// Whether every key is written before the run.
     pub preload: bool,
     /// How writes over the DHT API are confirmed, since a PUT has no answer.

@@ -2,6 +2,7 @@
 //!
 //! Each thread has its own random generator and its own range of write numbers.
 
+pub(crate) mod counters;
 pub(crate) mod dataset;
 pub(crate) mod inserts;
 pub mod keyspace;
@@ -24,6 +25,8 @@ use crate::workload::ycsb::{Writes, Ycsb};
 pub(crate) enum Kind {
     Get,
     Put,
+    /// Add one to a counter. Reports count it as a put.
+    Incr,
     /// Ask who owns a key.
     Lookup(LookupMode),
     /// Send a frame that the server returns.
@@ -38,7 +41,7 @@ impl Kind {
     pub(crate) const fn index(self) -> usize {
         match self {
             Self::Get => 0,
-            Self::Put => 1,
+            Self::Put | Self::Incr => 1,
             Self::Lookup(_) => 2,
             Self::Echo => 3,
         }
@@ -144,6 +147,12 @@ impl Workload {
         }
         if happens(&mut self.rng, self.mix.put_ratio) {
             return match self.writes {
+                Writes::Update if !self.data.counters.is_empty() => Request {
+                    kind: Kind::Incr,
+                    key,
+                    sequence: self.sequence,
+                    bytes: 0,
+                },
                 Writes::Update => self.put(key),
                 Writes::Insert => self.put(self.data.inserts.add()),
                 Writes::Modify => Request {

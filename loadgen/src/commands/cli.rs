@@ -184,6 +184,10 @@ pub struct RunArgs {
     /// resp at the ports for Redis Cluster
     #[arg(long)]
     direct: bool,
+    /// Send only INCR, with --protocol resp. An answer is wrong if it repeats, goes back or skips a
+    /// number, so generators that run at the same time each need their own --data-seed
+    #[arg(long, conflicts_with_all = ["puts", "mix", "preload", "ttl", "value_size"])]
+    incr: bool,
     /// Size of a frame, for --protocol echo
     #[arg(long, default_value_t = 64, value_name = "BYTES")]
     frame_bytes: u32,
@@ -377,6 +381,9 @@ impl RunArgs {
         let password = std::env::var_os(PASSWORD_VARIABLE).map(OsStringExt::into_vec);
         plan.credentials = Credentials::new(&plan.protocol, self.user.clone(), password)?;
         plan.is_direct = self.direct;
+        if self.incr {
+            use_counters(&mut plan)?;
+        }
         let has_new_keys = plan.mix.ycsb.map(Ycsb::writes) == Some(Writes::Insert);
         if self.direct && has_new_keys && plan.load == Load::Closed {
             let why = "--direct with --mix ycsb-d needs --rate: in a closed loop, each connection \
@@ -451,6 +458,7 @@ impl LoadArgs {
                 .map(|name| Target::parse(name, is_native))
                 .collect::<Result<_, _>>()?,
             is_direct: false,
+            is_incr: false,
             homes: None,
             preload: self.data.preload && !matches!(protocol, Protocol::Echo { .. }),
             protocol,
@@ -536,6 +544,20 @@ impl DataArgs {
     }
 }
 
+fn use_counters(plan: &mut Plan) -> Result<(), String> {
+    if plan.protocol != Protocol::Resp {
+        let name = plan.protocol.name();
+        return Err(format!(
+            "--incr needs --protocol resp: the generator has no INCR over {name}"
+        ));
+    }
+    bounded("with --incr, --keys", plan.data.keys, COUNTERS_MAX)?;
+    plan.is_incr = true;
+    plan.mix.put_ratio = 1.0;
+    plan.data.sizes = ValueSizes::Fixed(i64::BITS / 8);
+    Ok(())
+}
+
 fn bounded(flag: &str, value: u64, max: u64) -> Result<u32, String> {
     match u32::try_from(value) {
         Ok(value) if u64::from(value) <= max => Ok(value),
@@ -549,6 +571,8 @@ const CONNECTIONS_MAX: u64 = 60_000;
 const DEPTH_MAX: u64 = 65_536;
 /// With one bit for each key, this many keys take 1.25 GB.
 const KEYS_MAX: u64 = 10_000_000_000;
+/// The check of this many counters takes 1 GB.
+const COUNTERS_MAX: u64 = 25_000_000;
 /// The same limit as for values.
 const FRAME_BYTES_MAX: u32 = proto::limits::VALUE_BYTES_MAX as u32;
 
@@ -618,6 +642,15 @@ mod tests {
             ("-t 127.0.0.1:1 --deadline 0", "--deadline"),
             ("-t 127.0.0.1:1 --tls-ca ca.pem", "--protocol resp"),
             ("-t 127.0.0.1:1 --user ann", "--user is only"),
+            ("-t 127.0.0.1:1 --incr", "no INCR over dht"),
+            (
+                "-t 127.0.0.1:1 --protocol resp --incr --preload",
+                "--preload",
+            ),
+            (
+                "-t 127.0.0.1:1 --protocol resp --incr -k 30000000",
+                "--keys",
+            ),
             ("-t 127.0.0.1:1 --direct", "--direct"),
             (
                 "-t 127.0.0.1:1 --protocol resp --direct --mix ycsb-d",

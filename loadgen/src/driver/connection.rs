@@ -359,6 +359,9 @@ impl<D: Dialect> Wire<D> {
         if due.request.kind == Kind::Put {
             lane.data.begin_write(due.request.key);
         }
+        if due.request.kind == Kind::Incr {
+            pending.last_write = lane.data.counters.lock(due.request.key).begin();
+        }
         if due.measured {
             lane.recorder.borrow_mut().counts().sent += 1;
         }

@@ -132,6 +132,7 @@ fn workload(plan: &Plan) -> Workload {
             arrivals,
         } => ("open", Some(arrivals.name()), Some(rate_per_s)),
     };
+    let mix = plan.mix.ycsb.map(|mix| mix.name().to_owned());
     Workload {
         mode: mode.to_owned(),
         arrivals: arrivals.map(str::to_owned),
@@ -145,7 +146,7 @@ fn workload(plan: &Plan) -> Workload {
         value_bytes: plan.data.sizes.to_string(),
         tls: plan.tls_ca.is_some(),
         direct: plan.is_direct,
-        mix: plan.mix.ycsb.map(|mix| mix.name().to_owned()),
+        mix: mix.or_else(|| plan.is_incr.then(|| "incr".to_owned())),
         put_ratio: plan.mix.put_ratio,
         lookup_ratio: plan.mix.lookup_ratio,
         confirm: plan.confirm.name().to_owned(),

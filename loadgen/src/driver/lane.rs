@@ -189,6 +189,12 @@ impl<D: Dialect> Lane<D> {
                 self.write_after(pending, now_ns);
             }
             (Kind::Put, Body::Stored(route)) => self.finish(pending, now_ns, route),
+            (Kind::Incr, Body::Count(count)) => {
+                let counters = &self.data.counters;
+                let right = counters.lock(request.key).verify(pending.last_write, count);
+                self.count_value(pending, right);
+                self.record(pending, now_ns, None);
+            }
             (Kind::Lookup(_), Body::Owner(route, owner)) => {
                 if !self.is_owner(pending, &owner.id()) {
                     if self.repeat(pending, now_ns) {

@@ -36,7 +36,7 @@ impl Way {
 
     const fn of(kind: Kind) -> Self {
         match kind {
-            Kind::Get | Kind::Put | Kind::Echo => Self::Requests,
+            Kind::Get | Kind::Put | Kind::Incr | Kind::Echo => Self::Requests,
             Kind::Lookup(LookupMode::Cached) => Self::Cached,
             Kind::Lookup(LookupMode::Recursive | LookupMode::Traced) => Self::Recursive,
             Kind::Lookup(LookupMode::Iterative) => Self::Iterative,

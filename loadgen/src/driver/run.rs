@@ -75,7 +75,10 @@ pub enum RunError {
 /// Executes `plan`. If `interrupt` becomes true, the run ends early with the figures measured so
 /// far.
 pub fn run(plan: Plan, interrupt: &Arc<AtomicBool>) -> Result<Outcome, RunError> {
-    let data = Arc::new(Dataset::new(&plan.data));
+    let data = Arc::new(match plan.is_incr {
+        true => Dataset::with_counters(&plan.data),
+        false => Dataset::new(&plan.data),
+    });
     run_on(plan, &data, interrupt, |_| {})
 }
 

@@ -21,7 +21,7 @@ pub(crate) struct Pending {
     pub(crate) is_repeat: bool,
     /// Whether a write of the key was confirmed before, so that "absent" means lost.
     pub(crate) stored_before: bool,
-    /// With churn: the write that a read has to find, or 0.
+    /// With churn: the write that a read has to find, or 0. For an increment: its floor.
     pub(crate) last_write: u64,
     /// Whether the request gets its own answer. Otherwise the next answer completes it too.
     pub(crate) answered: bool,

@@ -65,6 +65,7 @@ impl Dialect for Dht {
                 self.put(&key, request, out);
                 dht_api::encode_get(out, &key);
             }
+            (Kind::Incr, _) => unreachable!("a checked plan has INCR only over RESP"),
             (Kind::Get | Kind::Lookup(_) | Kind::Echo, _) => dht_api::encode_get(out, &key),
         }
         self.unconfirmed = None;

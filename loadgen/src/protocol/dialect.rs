@@ -85,6 +85,8 @@ pub(crate) enum Body<'a> {
     },
     /// A write was applied. The answer may tell the path to the owner.
     Stored(Option<Route>),
+    /// The value of a counter after an increment.
+    Count(i64),
     /// A lookup found the owner.
     Owner(Route, &'a Peer),
     /// An echo server returned this frame.

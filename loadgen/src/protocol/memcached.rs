@@ -65,6 +65,7 @@ impl Dialect for Memcached {
                 let _ = write!(out, " 0 {} {}\r\n", setup.ttl_s, value.len());
                 out.extend_from_slice(value);
             }
+            Kind::Incr => unreachable!("a checked plan has INCR only over RESP"),
             Kind::Get | Kind::Lookup(_) | Kind::Echo => {
                 out.extend_from_slice(b"get ");
                 digits(out, key.as_bytes());

@@ -124,6 +124,7 @@ impl Dialect for Native {
                 target: key.position(),
                 mode,
             }),
+            Kind::Incr => unreachable!("a checked plan has INCR only over RESP"),
             Kind::Get | Kind::Echo => Message::Request(message::Request::get(key)),
         };
         codec::encode(self.link.outbox(), RequestId(id), &message);

@@ -1,7 +1,7 @@
 //! The client side of RESP, the protocol of redis and valkey, so that the generator can measure
 //! these servers too. It sends GET and SET for the same keys and values as in the other protocols.
 //!
-//! The parser is written by hand, because only four kinds of answer occur and the generator's own
+//! The parser is written by hand, because only five kinds of answer occur and the generator's own
 //! CPU time is part of the comparison. Answers arrive in the order of the requests.
 
 use std::sync::Arc;
@@ -86,6 +86,10 @@ impl Dialect for Resp {
                 setup.data.value(value, index, sequence, request.bytes);
                 set(out, key.as_bytes(), value, setup.ttl_s);
             }
+            Kind::Incr => {
+                out.extend_from_slice(b"*2\r\n$4\r\nINCR\r\n");
+                bulk(out, key.as_bytes());
+            }
             Kind::Get | Kind::Lookup(_) | Kind::Echo => {
                 out.extend_from_slice(b"*2\r\n$3\r\nGET\r\n");
                 bulk(out, key.as_bytes());
@@ -166,6 +170,7 @@ fn parse(bytes: &[u8]) -> Result<Option<(Body<'_>, usize)>, Fault> {
     let whole = |body| Ok(Some((body, line_bytes + 1)));
     match line.split_first() {
         Some((b'+', b"OK")) => whole(Body::Stored(None)),
+        Some((b':', digits)) => whole(Body::Count(integer(digits)?)),
         Some((b'-', reason)) => {
             let reason = std::str::from_utf8(reason).unwrap_or("an error that is not valid UTF-8");
             whole(Body::Failed(kind(reason), reason))
@@ -189,8 +194,14 @@ fn parse(bytes: &[u8]) -> Result<Option<(Body<'_>, usize)>, Fault> {
             };
             Ok(Some((body, line_bytes + 1 + length + END.len())))
         }
-        _ => Err(Fault::violation("an answer that fits neither GET nor SET")),
+        _ => Err(Fault::violation("an answer that fits no request")),
     }
+}
+
+fn integer(digits: &[u8]) -> Result<i64, Fault> {
+    let text = std::str::from_utf8(digits).unwrap_or_default();
+    text.parse()
+        .map_err(|_| Fault::violation("an invalid integer"))
 }
 
 fn length(digits: &[u8]) -> Result<usize, Fault> {
@@ -243,7 +254,8 @@ mod tests {
 
     #[test]
     fn answers_are_read_when_they_are_whole() {
-        let answers: [(&[u8], &str); 4] = [
+        let answers: [(&[u8], &str); 5] = [
+            (b":12\r\n", "Count(12)"),
             (b"+OK\r\n", "Stored(None)"),
             (b"$-1\r\n", "Absent { key: None, route: None }"),
             (
@@ -268,6 +280,7 @@ mod tests {
             &b"+PONG\r\n"[..],
             b"*1\r\n",
             b"$x\r\n",
+            b":x\r\n",
             b"$-2\r\n",
             b"$99999999999\r\n",
             b"$1\r\nabc",

@@ -6,6 +6,7 @@ use std::sync::{Mutex, PoisonError};
 
 use proto::key::Key;
 
+use crate::workload::counters::Counters;
 use crate::workload::inserts::Inserts;
 use crate::workload::keyspace::{self, Popularity};
 use crate::workload::payload::{Payloads, ValueSizes, Wrong};
@@ -31,6 +32,8 @@ pub(crate) struct Dataset {
     stored: Box<[AtomicU64]>,
     /// The last write of each key; empty without churn.
     last: Box<[Mutex<LastWrite>]>,
+    /// Empty unless the writes are increments.
+    pub(crate) counters: Counters,
     /// The keys that the run adds.
     pub(crate) inserts: Inserts,
     /// Whether values never expire. A missing value counts as lost only if this is true.
@@ -57,6 +60,15 @@ impl Dataset {
         }
     }
 
+    /// Counters have keys of their own, because INCR fails on the values that other runs leave.
+    pub(crate) fn with_counters(data: &Data) -> Self {
+        Self {
+            data_seed: !data.data_seed,
+            counters: Counters::new(data.keys),
+            ..Self::new(data)
+        }
+    }
+
     pub(crate) fn new(data: &Data) -> Self {
         let room = match data.popularity {
             Popularity::Latest { .. } => INSERTS_MAX,
@@ -68,6 +80,7 @@ impl Dataset {
             payloads: Payloads::new(data.data_seed),
             stored: (0..words).map(|_| AtomicU64::new(0)).collect(),
             last: Box::default(),
+            counters: Counters::default(),
             inserts: Inserts::new(data.keys, room),
             lasting: data.ttl_s == 0,
         }

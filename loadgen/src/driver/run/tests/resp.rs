@@ -104,3 +104,22 @@ fn refusals_over_resp_are_errors_with_their_words() {
     let example = summary.errors[0].example.as_deref().unwrap();
     assert!(example.contains("OOM command not allowed"), "{example}");
 }
+
+#[test]
+fn increments_are_wrong_unless_each_adds_one() {
+    for step in [1, 0, 2, -1] {
+        let target = serve(move |stream| {
+            let mut counters = HashMap::new();
+            converse(stream, |words| {
+                assert_eq!(words[0], b"INCR");
+                let counter = counters.entry(words[1].clone()).or_insert(1_000);
+                *counter += step;
+                Some(format!(":{counter}"))
+            });
+        });
+        let load = "--protocol resp --incr -c 1 -w 0 -n 200 --keys 5";
+        let counts = summary(&format!("-t {target} {load}")).counts;
+        let wanted = if step == 1 { (200, 0) } else { (5, 195) };
+        assert_eq!((counts.verified, counts.wrong), wanted, "step {step}");
+    }
+}
