@@ -245,6 +245,7 @@ impl Flood {
             data_seed: connection::DATA_SEED,
             value_bytes: SMALL_BYTES,
             puts: 0.0,
+            is_incr: false,
             confirm: Confirm::Each,
             lookups: None,
             rate: None,

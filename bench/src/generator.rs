@@ -36,6 +36,8 @@ pub struct Run {
     pub value_bytes: u32,
     /// Share of writes.
     pub puts: f64,
+    /// Whether every request is an INCR. Then `puts` and `value_bytes` do not apply.
+    pub is_incr: bool,
     /// How writes over the DHT API are confirmed.
     pub confirm: Confirm,
     /// Share of owner lookups, and their modes.
@@ -91,7 +93,12 @@ impl Run {
             .arg("run")
             .args(self.language_flags())
             .on_core(self.core);
-        for (flag, value) in self.flags() {
+        let mut flags = self.flags();
+        if self.is_incr {
+            flags.retain(|(flag, _)| !matches!(*flag, "--puts" | "--value-size"));
+            program = program.arg("--incr");
+        }
+        for (flag, value) in flags {
             program = program.args([flag.to_owned(), value]);
         }
         if self.is_direct {

@@ -52,6 +52,7 @@
 //! keys = 10000
 //! value_bytes = 64               # also the size of an echoed frame
 //! puts = 0.0                     # share of writes
+//! incr = false                   # resp: only INCR, in place of reads and writes
 //! confirm = "turn"               # DHT API: one read confirms all writes sent together; or `each`
 //! lookups = 0.0                  # share of owner lookups (native)
 //! lookup_mode = "cached"         # `cached`, `recursive`, `iterative`, or several with commas

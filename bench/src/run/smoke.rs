@@ -161,6 +161,7 @@ fn run_load(binaries: &Binaries, ring: &Ring, load: Load, folder: &Path) -> Resu
         data_seed: 1,
         value_bytes: 64,
         puts: 0.2,
+        is_incr: false,
         confirm: Confirm::Each,
         lookups,
         rate: None,

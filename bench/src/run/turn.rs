@@ -181,6 +181,7 @@ impl Turns<'_> {
             data_seed: load.value_bytes.into(),
             value_bytes: load.value_bytes,
             puts: load.puts,
+            is_incr: load.incr,
             confirm: load.confirm,
             lookups: (load.lookups > 0.0).then(|| (load.lookups, load.lookup_mode.clone())),
             rate: given.rate,

@@ -44,6 +44,9 @@ pub struct Load {
     /// Share of writes.
     #[serde(default)]
     pub puts: f64,
+    /// Sends only INCR, in place of reads and writes; RESP only.
+    #[serde(default)]
+    pub incr: bool,
     /// How writes over the DHT API are confirmed, since a PUT has no answer.
     #[serde(default)]
     pub confirm: Confirm,
@@ -92,10 +95,10 @@ pub struct Load {
 
 impl Load {
     /// Whether the keys are written before the first turn. A load of lookups alone does not need
-    /// that, because it asks for owners and not for values.
+    /// that, because it asks for owners and not for values. INCR creates its counters.
     #[must_use]
     pub fn is_preloaded(&self) -> bool {
-        self.kind.is_preloaded() && self.lookups < 1.0
+        self.kind.is_preloaded() && self.lookups < 1.0 && !self.incr
     }
 }
 
