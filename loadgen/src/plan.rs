@@ -185,6 +185,11 @@ impl Plan {
         (before(thread)..before(thread + 1)).map(|number| number % self.targets.len())
     }
 
+    /// The connections that one thread has to each target, at least.
+    pub(crate) fn connections_each(&self) -> usize {
+        (self.connections / self.threads) as usize / self.targets.len()
+    }
+
     /// How many of the requests thread `thread` sends.
     pub(crate) fn requests_of(&self, thread: u32) -> Option<u64> {
         let (threads, thread) = (u64::from(self.threads), u64::from(thread));

@@ -80,6 +80,11 @@ impl<D: Dialect> Connection<D> {
         self.status.get()
     }
 
+    /// Whether the connection can carry a request to `host` now.
+    pub(crate) fn reaches(&self, host: &str) -> bool {
+        self.status() == Status::Up && !self.is_spare.get() && self.target.name == host
+    }
+
     /// Whether the connection is unused, or waits for a target that has stopped answering.
     pub(crate) fn is_stalled(&self) -> bool {
         let is_unused = self.status() != Status::Up || self.is_spare.get();
@@ -304,7 +309,11 @@ impl<D: Dialect> Connection<D> {
             }
             used
         };
-        self.fill(lane, now_ns);
+        if lane.forwarded.take() {
+            lane.fill_all();
+        } else {
+            self.fill(lane, now_ns);
+        }
         Ok(used)
     }
 
@@ -352,6 +361,7 @@ impl<D: Dialect> Wire<D> {
     fn ask(&mut self, lane: &Lane<D>, due: &Due) {
         let mut pending = Pending::new(due.request, due.intended_ns, due.measured);
         pending.is_repeat = due.is_repeat;
+        pending.is_asking = due.is_asking;
         if due.request.kind == Kind::Get {
             pending.stored_before = lane.data.must_exist(due.request.key);
             pending.last_write = lane.data.last_write(due.request.key);
@@ -366,6 +376,9 @@ impl<D: Dialect> Wire<D> {
             lane.recorder.borrow_mut().counts().sent += 1;
         }
         let id = self.window.push(pending);
+        if due.is_asking {
+            self.dialect.announce(id, &mut self.out);
+        }
         let answered = self.dialect.ask(id, &due.request, &mut self.out);
         self.window.set_answered(answered);
     }

@@ -63,11 +63,20 @@ pub(crate) struct Lane<D: Dialect> {
     /// No connection has room. The search for one stops until an answer arrives or the next sweep
     /// runs.
     pub(crate) full: Cell<bool>,
+    /// A redirected request waits for another connection, which may be idle.
+    pub(crate) forwarded: Cell<bool>,
     /// Time that the open loop spent spinning with nothing to do.
     pub(crate) spun_ns: Cell<u64>,
 }
 
 impl<D: Dialect> Lane<D> {
+    pub(crate) fn fill_all(&self) {
+        let now_ns = self.clock.now_ns();
+        for connection in self.connections.borrow().iter() {
+            connection.fill(self, now_ns);
+        }
+    }
+
     /// Finds the request that an answer belongs to and checks the answer.
     pub(crate) fn settle(
         &self,
@@ -113,6 +122,7 @@ impl<D: Dialect> Lane<D> {
             intended_ns: pending.intended_ns,
             measured: pending.measured,
             is_repeat: true,
+            is_asking: false,
         });
         self.recorder.borrow_mut().counts().repeated += u64::from(is_taken && pending.measured);
         is_taken
@@ -121,24 +131,42 @@ impl<D: Dialect> Lane<D> {
     /// Sends a request again whose slot has moved, until its deadline. This is safe for writes too,
     /// because the target has not applied them.
     fn redirect(&self, pending: &Pending, reason: &str, now_ns: u64) -> bool {
-        let (Some(tracker), Some(host)) = (&self.tracker, redirection(reason)) else {
+        let (Some(tracker), Some(to)) = (&self.tracker, redirection(reason)) else {
             return false;
         };
-        tracker.refresh(Some(host));
+        if to.is_ask {
+            tracker.admit(to.host);
+        } else {
+            tracker.refresh(Some(to.host));
+        }
+        // Hosts that name each other get the request only once in each sweep.
+        let is_prompt = !pending.is_repeat || to.is_ask && !pending.is_asking;
+        let connections = self.connections.borrow();
+        let named = connections.iter().find(|it| it.reaches(to.host));
+        let target = named.filter(|_| is_prompt).map(|it| it.number);
         let age = Duration::from_nanos(now_ns.saturating_sub(pending.intended_ns));
         let due = Due {
             request: pending.request,
             intended_ns: pending.intended_ns,
             measured: pending.measured,
             is_repeat: true,
+            is_asking: to.is_ask && target.is_some(),
         };
-        let is_taken = age < self.plan.deadline && self.source.borrow_mut().redirect(due);
+        let is_taken = age < self.plan.deadline && self.source.borrow_mut().redirect(due, target);
+        if target.is_some() {
+            self.forwarded.set(true);
+        }
         self.recorder.borrow_mut().counts().redirected += u64::from(is_taken && pending.measured);
         is_taken
     }
 
     /// Records a failed request. A failed preload write is retried.
     pub(crate) fn fail(&self, pending: &Pending, kind: ErrorKind) {
+        if let Some(tracker) = &self.tracker
+            && kind.suggests_partition()
+        {
+            tracker.refresh(None);
+        }
         if self.repeat(pending, self.clock.now_ns()) {
             return;
         }
@@ -233,6 +261,7 @@ impl<D: Dialect> Lane<D> {
             intended_ns: now_ns,
             measured: read.measured,
             is_repeat: false,
+            is_asking: false,
         });
         self.recorder.borrow_mut().counts().intended += u64::from(is_taken && read.measured);
     }

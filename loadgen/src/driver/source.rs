@@ -20,6 +20,8 @@ pub(crate) struct Due {
     pub(crate) measured: bool,
     /// Whether it was sent before. Its delay is then not the generator's send lag.
     pub(crate) is_repeat: bool,
+    /// Whether it follows an ASK redirection.
+    pub(crate) is_asking: bool,
 }
 
 pub(crate) struct Source {
@@ -30,11 +32,19 @@ pub(crate) struct Source {
     homes: Option<Arc<Homes>>,
     /// Requests that are due but not sent yet: those of an open loop, repeated ones, and writes
     /// that follow a read. There is one queue for all targets, or with `homes` one for each.
-    backlogs: Vec<VecDeque<Due>>,
+    backlogs: Vec<Backlog>,
     /// Requests to be repeated in a moment.
     later: Vec<Due>,
+    connections_each: usize,
     depth_max: usize,
     depth: usize,
+}
+
+#[derive(Clone, Default)]
+struct Backlog {
+    due: VecDeque<Due>,
+    /// Redirected requests for the keys of this target that are not sent yet, wherever they wait.
+    redirected: usize,
 }
 
 enum Phase {
@@ -89,7 +99,8 @@ impl Source {
             phase: Phase::Idle,
             data: data.clone(),
             homes: plan.homes.clone(),
-            backlogs: vec![VecDeque::new(); queues],
+            backlogs: vec![Backlog::default(); queues],
+            connections_each: plan.connections_each(),
             later: Vec::new(),
             depth_max: plan.depth as usize,
             depth: plan.depth as usize,
@@ -111,22 +122,35 @@ impl Source {
         is_load
     }
 
-    /// Like [`Source::again`], but also in a preload and in a closed loop.
-    pub(crate) fn redirect(&mut self, due: Due) -> bool {
-        let is_running = !matches!(self.phase, Phase::Idle);
-        if is_running {
-            self.later.push(due);
+    /// Like [`Source::again`], but also in a preload and in a closed loop. With a `target`, the
+    /// request is due there at once.
+    pub(crate) fn redirect(&mut self, due: Due, target: Option<usize>) -> bool {
+        if matches!(self.phase, Phase::Idle) {
+            return false;
         }
-        is_running
+        let home = self.queue_of(due.request.key);
+        self.backlogs[home].redirected += 1;
+        match target {
+            Some(target) => self.backlogs[target].due.push_back(due),
+            None => self.later.push(due),
+        }
+        true
     }
 
     /// Moves the waiting requests to the queues of their new targets.
     pub(crate) fn reroute(&mut self, map: &SlotMap) {
-        self.homes = Some(map.homes.clone());
-        let queues = vec![VecDeque::new(); map.targets.len()];
-        let waiting = std::mem::replace(&mut self.backlogs, queues);
-        self.later.extend(waiting.into_iter().flatten());
         self.resume();
+        self.homes = Some(map.homes.clone());
+        let queues = vec![Backlog::default(); map.targets.len()];
+        for old in std::mem::replace(&mut self.backlogs, queues) {
+            for mut due in old.due {
+                due.is_asking = false;
+                let home = self.queue_of(due.request.key);
+                let new = &mut self.backlogs[home];
+                new.redirected += usize::from(due.is_repeat);
+                new.due.push_back(due);
+            }
+        }
     }
 
     /// Makes `due` the next request. Refuses it when the run is over.
@@ -134,7 +158,7 @@ impl Source {
         let is_load = matches!(self.phase, Phase::Open(_) | Phase::Closed(_));
         if is_load {
             let queue = self.queue_of(due.request.key);
-            self.backlogs[queue].push_front(due);
+            self.backlogs[queue].due.push_front(due);
         }
         is_load
     }
@@ -152,7 +176,7 @@ impl Source {
     pub(crate) fn resume(&mut self) {
         for due in std::mem::take(&mut self.later) {
             let queue = self.queue_of(due.request.key);
-            self.backlogs[queue].push_back(due);
+            self.backlogs[queue].due.push_back(due);
         }
     }
 
@@ -160,13 +184,20 @@ impl Source {
     #[inline(always)]
     pub(crate) fn take(&mut self, now_ns: u64, target: usize) -> Option<Due> {
         let queue = self.homes.as_ref().map_or(0, |_| target);
-        if let Some(due) = self.backlogs[queue].pop_front() {
+        if let Some(due) = self.backlogs[queue].due.pop_front() {
+            if due.is_repeat {
+                let home = self.queue_of(due.request.key);
+                let redirected = &mut self.backlogs[home].redirected;
+                *redirected = redirected.saturating_sub(1);
+            }
             return Some(due);
         }
         let (request, measured) = match &self.phase {
             Phase::Idle | Phase::Open(_) => return None,
-            // Redirected requests come first, or a closed loop would pile them up without bound.
-            _ if !self.later.is_empty() => return None,
+            // A target that redirects everything would otherwise pile up requests without bound.
+            _ if self.backlogs[queue].redirected > self.connections_each * self.depth => {
+                return None;
+            }
             Phase::Preload(_) => (self.next_stored(queue, now_ns)?, false),
             Phase::Closed(span) => {
                 let mut span = *span;
@@ -183,6 +214,7 @@ impl Source {
             intended_ns: now_ns,
             measured,
             is_repeat: false,
+            is_asking: false,
         })
     }
 
@@ -198,11 +230,12 @@ impl Source {
             if home == queue {
                 return Some(request);
             }
-            self.backlogs[home].push_back(Due {
+            self.backlogs[home].due.push_back(Due {
                 request,
                 intended_ns: now_ns,
                 measured: false,
                 is_repeat: false,
+                is_asking: false,
             });
         }
         None
@@ -249,7 +282,10 @@ impl Source {
     pub(crate) fn end(&mut self) -> (u64, u64) {
         self.phase = Phase::Idle;
         self.resume();
-        let unsent = self.backlogs.iter_mut().flat_map(|queue| queue.drain(..));
+        let unsent = self
+            .backlogs
+            .iter_mut()
+            .flat_map(|it| std::mem::take(it).due);
         let unsent = unsent.filter(|due| due.measured);
         unsent.fold((0, 0), |(requests, lookups), due| {
             let is_lookup = matches!(due.request.kind, Kind::Lookup(_));
@@ -290,7 +326,7 @@ impl Source {
     pub(crate) fn is_spent(&self) -> bool {
         match &self.phase {
             Phase::Closed(span) | Phase::Open(span) => {
-                let is_sent = self.backlogs.iter().all(VecDeque::is_empty);
+                let is_sent = self.backlogs.iter().all(|it| it.due.is_empty());
                 span.left == Some(0) && is_sent && self.later.is_empty()
             }
             Phase::Idle | Phase::Preload(_) => false,
@@ -304,7 +340,7 @@ impl Source {
             return None;
         };
         let (measured, end_ns) = (span.take(at_ns)?, span.end_ns);
-        let waiting: usize = self.backlogs.iter().map(VecDeque::len).sum();
+        let waiting: usize = self.backlogs.iter().map(|it| it.due.len()).sum();
         if waiting >= BACKLOG_MAX || now_ns >= end_ns {
             return Some(Arrival {
                 measured,
@@ -314,11 +350,12 @@ impl Source {
         }
         let request = self.workload.draw();
         let queue = self.queue_of(request.key);
-        self.backlogs[queue].push_back(Due {
+        self.backlogs[queue].due.push_back(Due {
             request,
             intended_ns: at_ns,
             measured,
             is_repeat: false,
+            is_asking: false,
         });
         Some(Arrival {
             measured,

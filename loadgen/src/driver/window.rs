@@ -19,6 +19,8 @@ pub(crate) struct Pending {
     pub(crate) measured: bool,
     /// Whether it was sent before. Its delay is then not the generator's send lag.
     pub(crate) is_repeat: bool,
+    /// Whether it follows an ASK redirection.
+    pub(crate) is_asking: bool,
     /// Whether a write of the key was confirmed before, so that "absent" means lost.
     pub(crate) stored_before: bool,
     /// With churn: the write that a read has to find, or 0. For an increment: its floor.
@@ -43,6 +45,7 @@ impl Pending {
             sent_ns: u64::MAX,
             measured,
             is_repeat: false,
+            is_asking: false,
             stored_before: false,
             last_write: 0,
             answered: true,

@@ -113,6 +113,7 @@ impl Worker {
             halted: false.into(),
             closing: false.into(),
             full: false.into(),
+            forwarded: false.into(),
             last_answer_ns: 0.into(),
             activity: 0.into(),
             spun_ns: 0.into(),
@@ -159,7 +160,7 @@ impl Worker {
         lane.source
             .borrow_mut()
             .begin_preload(&self.plan, self.thread);
-        fill_all(lane);
+        lane.fill_all();
         let mut seen = (0, lane.clock.now_ns());
         loop {
             let (stored, failures) = lane.source.borrow().preload_progress();
@@ -243,7 +244,7 @@ async fn measure<D: Dialect>(
             )))
         }
     };
-    fill_all(lane);
+    lane.fill_all();
     sleep_until(lane, begin_ns).await;
     lane.spun_ns.set(0);
     let cpu_before = CpuTime::of_thread();
@@ -344,8 +345,7 @@ async fn sweep<D: Dialect>(lane: Rc<Lane<D>>, interrupt: Arc<AtomicBool>) {
 
 /// Routes by a new slot map. A new host gets as many connections as each of the first ones has.
 fn adopt<D: Dialect>(lane: &Rc<Lane<D>>, map: &SlotMap, tasks: &mut Vec<JoinHandle<()>>) {
-    let plan = &lane.plan;
-    let each = (plan.connections / plan.threads) as usize / plan.targets.len();
+    let each = lane.plan.connections_each();
     lane.source.borrow_mut().reroute(map);
     let mut connections = lane.connections.borrow_mut();
     for (number, target) in map.targets.iter().enumerate() {
@@ -355,7 +355,7 @@ fn adopt<D: Dialect>(lane: &Rc<Lane<D>>, map: &SlotMap, tasks: &mut Vec<JoinHand
             tasks.push(spawn_local(connection.clone().keep(lane.clone())));
             connections.push(connection);
         }
-        let is_spare = !map.homes.has_slots(number);
+        let is_spare = !map.homes.has_slots(number) && !map.importers.contains(&number);
         for connection in connections.iter().filter(|it| it.number == number) {
             connection.is_spare.set(is_spare);
         }
@@ -371,14 +371,6 @@ async fn join_all(tasks: Vec<JoinHandle<()>>) {
             std::panic::resume_unwind(error.into_panic());
         }
     }
-}
-
-fn fill_all<D: Dialect>(lane: &Lane<D>) {
-    let now_ns = lane.clock.now_ns();
-    lane.connections
-        .borrow()
-        .iter()
-        .for_each(|connection| connection.fill(lane, now_ns));
 }
 
 fn under_way<D: Dialect>(lane: &Lane<D>) -> usize {

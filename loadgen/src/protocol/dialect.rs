@@ -45,6 +45,9 @@ pub(crate) trait Dialect: Sized + 'static {
     /// gets its own answer.
     fn ask(&mut self, id: u64, request: &Request, out: &mut Vec<u8>) -> bool;
 
+    /// Announces that the next request, `id`, follows an ASK redirection.
+    fn announce(&mut self, _id: u64, _out: &mut Vec<u8>) {}
+
     /// Appends the remaining bytes, right before a write. Returns whether this gives the last
     /// request its own answer.
     fn flush(&mut self, out: &mut Vec<u8>) -> bool;

@@ -51,4 +51,17 @@ impl ErrorKind {
         "storage_failed",
         "too_few_hosts",
     ];
+
+    /// Whether a host that is cut off from its ring fails like this. CLUSTERDOWN is `Invalid`.
+    pub(crate) const fn suggests_partition(self) -> bool {
+        matches!(
+            self,
+            Self::Timeout
+                | Self::Invalid
+                | Self::NoRoute
+                | Self::NotMember
+                | Self::Unknown
+                | Self::TooFewHosts
+        )
+    }
 }

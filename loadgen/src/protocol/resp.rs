@@ -4,6 +4,7 @@
 //! The parser is written by hand, because only five kinds of answer occur and the generator's own
 //! CPU time is part of the comparison. Answers arrive in the order of the requests.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::plan::credentials::Credentials;
@@ -18,6 +19,10 @@ use crate::workload::{Kind, Request};
 pub(crate) struct Resp {
     setup: RespSetup,
     value: Vec<u8>,
+    /// The id of the request that is answered next. Ids count up from 0.
+    next_id: u64,
+    /// The requests whose answer comes after that of an ASKING.
+    announced: VecDeque<u64>,
 }
 
 #[derive(Clone)]
@@ -69,6 +74,8 @@ impl Dialect for Resp {
         Ok(Self {
             setup: setup.clone(),
             value: Vec::new(),
+            next_id: 0,
+            announced: VecDeque::new(),
         })
     }
 
@@ -80,7 +87,7 @@ impl Dialect for Resp {
         let key = self.setup.data.key(request.key);
         match request.kind {
             Kind::Put => {
-                let Self { setup, value } = self;
+                let Self { setup, value, .. } = self;
                 value.clear();
                 let (index, sequence) = (request.key, request.sequence);
                 setup.data.value(value, index, sequence, request.bytes);
@@ -98,6 +105,11 @@ impl Dialect for Resp {
         true
     }
 
+    fn announce(&mut self, id: u64, out: &mut Vec<u8>) {
+        out.extend_from_slice(b"*1\r\n$6\r\nASKING\r\n");
+        self.announced.push_back(id);
+    }
+
     fn flush(&mut self, out: &mut Vec<u8>) -> bool {
         self.setup.login.flush(out);
         false
@@ -111,7 +123,11 @@ impl Dialect for Resp {
         let mut used = 0;
         while let Some((body, consumed)) = parse(bytes.get(used..).unwrap_or_default())? {
             used += consumed;
-            if self.is_ready() {
+            if self.announced.front() == Some(&self.next_id) {
+                // If ASKING is refused, the request itself is redirected again.
+                self.announced.pop_front();
+            } else if self.is_ready() {
+                self.next_id += 1;
                 each(Answer { id: None, body })?;
             } else {
                 self.setup.login.handle_answer(&body)?;
@@ -212,11 +228,18 @@ fn length(digits: &[u8]) -> Result<usize, Fault> {
     length.ok_or_else(|| Fault::violation("an invalid value length"))
 }
 
-/// The host in the errors `MOVED slot host` and `ASK slot host`.
-pub(crate) fn redirection(reason: &str) -> Option<&str> {
+pub(crate) struct Redirection<'a> {
+    pub(crate) host: &'a str,
+    /// The host is still importing the slot, and serves the key only after ASKING.
+    pub(crate) is_ask: bool,
+}
+
+/// Parses the errors `MOVED slot host` and `ASK slot host`.
+pub(crate) fn redirection(reason: &str) -> Option<Redirection<'_>> {
     let (code, rest) = reason.split_once(' ')?;
     let (_slot, host) = rest.split_once(' ')?;
-    matches!(code, "MOVED" | "ASK").then_some(host)
+    let is_ask = code == "ASK";
+    (is_ask || code == "MOVED").then_some(Redirection { host, is_ask })
 }
 
 /// Classifies an error by its first word, which redis uses as an error code.

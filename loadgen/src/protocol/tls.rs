@@ -78,6 +78,10 @@ impl<D: Dialect> Dialect for Tls<D> {
         self.inner.ask(id, request, &mut self.asked)
     }
 
+    fn announce(&mut self, id: u64, _out: &mut Vec<u8>) {
+        self.inner.announce(id, &mut self.asked);
+    }
+
     fn flush(&mut self, out: &mut Vec<u8>) -> bool {
         let is_answered = self.inner.flush(&mut self.asked);
         // Writing into memory cannot fail.

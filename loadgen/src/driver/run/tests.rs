@@ -1,6 +1,7 @@
 //! Whole runs against small servers in threads of the test: an echo server, a DHT API server that
 //! can misbehave on purpose, a RESP server (`resp`) and a server with the native protocol (`node`).
 
+mod direct;
 mod login;
 mod node;
 mod outage;
