@@ -62,8 +62,8 @@ pub struct Summary {
     pub latency: Percentiles,
     /// Time from the actual send to the answer.
     pub service: Percentiles,
-    /// Time from the planned start to the actual send, without requests that were sent again;
-    /// empty in a closed loop.
+    /// Time from the planned start to the actual send, without requests that were sent again or
+    /// that an outage held up; empty in a closed loop.
     pub send_lag: Percentiles,
     /// Latency by kind of request.
     pub operations: Vec<OperationStats>,

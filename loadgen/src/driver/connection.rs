@@ -151,6 +151,9 @@ impl<D: Dialect> Connection<D> {
                 reason: fault.to_string(),
                 held_requests: lane.plan.is_direct || up().next().is_none(),
             };
+            if gap.held_requests {
+                lane.source.borrow_mut().hold(self.number);
+            }
             lane.outages.borrow_mut().begin(self.number, gap);
         }
     }
@@ -170,7 +173,7 @@ impl<D: Dialect> Connection<D> {
         while wire.window.live() < source.depth()
             && let Some(due) = source.take(now_ns, self.number)
         {
-            wire.ask(lane, &due);
+            wire.ask(lane, &due, source.is_held(self.number));
             asked = true;
         }
         if asked {
@@ -358,10 +361,11 @@ impl<D: Dialect> Connection<D> {
 }
 
 impl<D: Dialect> Wire<D> {
-    fn ask(&mut self, lane: &Lane<D>, due: &Due) {
+    fn ask(&mut self, lane: &Lane<D>, due: &Due, is_held: bool) {
         let mut pending = Pending::new(due.request, due.intended_ns, due.measured);
         pending.is_repeat = due.is_repeat;
         pending.is_asking = due.is_asking;
+        pending.is_held = is_held;
         if due.request.kind == Kind::Get {
             pending.stored_before = lane.data.must_exist(due.request.key);
             pending.last_write = lane.data.last_write(due.request.key);

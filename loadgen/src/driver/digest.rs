@@ -43,12 +43,14 @@ impl Digest<'_> {
         let outages = outages::join(self.findings.iter().flat_map(|it| it.outages.clone()));
         let abandoned = self.findings.iter().find_map(|it| it.abandoned.clone());
         // Requests that waited for a dead target say nothing about the generator.
-        let were_held = abandoned.is_some() || outages.iter().any(|it| it.held_requests);
+        let held: u64 = self.findings.iter().map(|it| it.unsent_held).sum();
+        let unsent = counts.unsent.saturating_sub(held);
+        let is_whole = abandoned.is_none();
         let bottleneck = judge(&Signs {
             busy: generator.busy,
-            lag_p99: (is_open && !were_held).then(|| Duration::from_secs_f64(lag.p99_us / 1e6)),
+            lag_p99: (is_open && is_whole).then(|| Duration::from_secs_f64(lag.p99_us / 1e6)),
             lag_max: self.plan.lag_max,
-            unsent: if were_held { 0 } else { counts.unsent },
+            unsent: if is_whole { unsent } else { 0 },
             intended: counts.intended,
         });
         let epoch = self

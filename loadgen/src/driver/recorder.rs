@@ -226,7 +226,7 @@ impl Counts {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Times {
     kind: Kind,
-    is_repeat: bool,
+    is_excused: bool,
     intended_ns: u64,
     sent_ns: u64,
     now_ns: u64,
@@ -251,7 +251,7 @@ impl Recorder {
         let current = Box::new(Interval::new(0));
         let none = Times {
             kind: Kind::Get,
-            is_repeat: false,
+            is_excused: false,
             intended_ns: 0,
             sent_ns: 0,
             now_ns: 0,
@@ -320,7 +320,7 @@ impl Recorder {
     pub(crate) fn answered(&mut self, pending: &Pending, now_ns: u64, route: Option<Route>) {
         let times = Times {
             kind: pending.request.kind,
-            is_repeat: pending.is_repeat,
+            is_excused: pending.is_repeat || pending.is_held,
             intended_ns: pending.intended_ns,
             sent_ns: pending.sent_ns,
             now_ns,
@@ -354,7 +354,7 @@ impl Recorder {
         interval.latency[times.kind.index()].saturating_record_n(latency, count);
         let service = times.now_ns.saturating_sub(times.sent_ns);
         interval.service.saturating_record_n(service, count);
-        if self.with_lag && !times.is_repeat {
+        if self.with_lag && !times.is_excused {
             let lag = times.sent_ns.saturating_sub(times.intended_ns);
             interval.lag.saturating_record_n(lag, count);
         }

@@ -36,6 +36,8 @@ pub(crate) struct Source {
     /// Requests to be repeated in a moment.
     later: Vec<Due>,
     connections_each: usize,
+    /// Measured requests that were never sent because of an outage.
+    pub(crate) unsent_held: u64,
     depth_max: usize,
     depth: usize,
 }
@@ -45,6 +47,8 @@ struct Backlog {
     due: VecDeque<Due>,
     /// Redirected requests for the keys of this target that are not sent yet, wherever they wait.
     redirected: usize,
+    /// An outage has held the requests up, and the queue has not been empty since.
+    is_held: bool,
 }
 
 enum Phase {
@@ -102,6 +106,7 @@ impl Source {
             backlogs: vec![Backlog::default(); queues],
             connections_each: plan.connections_each(),
             later: Vec::new(),
+            unsent_held: 0,
             depth_max: plan.depth as usize,
             depth: plan.depth as usize,
         }
@@ -148,9 +153,25 @@ impl Source {
                 let home = self.queue_of(due.request.key);
                 let new = &mut self.backlogs[home];
                 new.redirected += usize::from(due.is_repeat);
+                new.is_held |= old.is_held;
                 new.due.push_back(due);
             }
         }
+    }
+
+    /// Notes that the requests for this target wait for the end of an outage.
+    pub(crate) fn hold(&mut self, target: usize) {
+        let queue = self.queue_for(target);
+        self.backlogs[queue].is_held = true;
+    }
+
+    /// Whether the request that was just taken for this target has waited because of an outage.
+    pub(crate) fn is_held(&self, target: usize) -> bool {
+        self.backlogs[self.queue_for(target)].is_held
+    }
+
+    fn queue_for(&self, target: usize) -> usize {
+        self.homes.as_ref().map_or(0, |_| target)
     }
 
     /// Makes `due` the next request. Refuses it when the run is over.
@@ -183,7 +204,7 @@ impl Source {
     /// The next request for a connection that has room, to the target with this number.
     #[inline(always)]
     pub(crate) fn take(&mut self, now_ns: u64, target: usize) -> Option<Due> {
-        let queue = self.homes.as_ref().map_or(0, |_| target);
+        let queue = self.queue_for(target);
         if let Some(due) = self.backlogs[queue].due.pop_front() {
             if due.is_repeat {
                 let home = self.queue_of(due.request.key);
@@ -192,6 +213,7 @@ impl Source {
             }
             return Some(due);
         }
+        self.backlogs[queue].is_held = false;
         let (request, measured) = match &self.phase {
             Phase::Idle | Phase::Open(_) => return None,
             // A target that redirects everything would otherwise pile up requests without bound.
@@ -282,6 +304,9 @@ impl Source {
     pub(crate) fn end(&mut self) -> (u64, u64) {
         self.phase = Phase::Idle;
         self.resume();
+        let held = self.backlogs.iter().filter(|it| it.is_held);
+        let held = held.flat_map(|it| &it.due).filter(|due| due.measured);
+        self.unsent_held += held.count() as u64;
         let unsent = self
             .backlogs
             .iter_mut()
@@ -342,6 +367,8 @@ impl Source {
         let (measured, end_ns) = (span.take(at_ns)?, span.end_ns);
         let waiting: usize = self.backlogs.iter().map(|it| it.due.len()).sum();
         if waiting >= BACKLOG_MAX || now_ns >= end_ns {
+            let is_held = self.backlogs.iter().any(|it| it.is_held);
+            self.unsent_held += u64::from(measured && is_held);
             return Some(Arrival {
                 measured,
                 kept: false,

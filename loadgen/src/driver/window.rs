@@ -21,6 +21,8 @@ pub(crate) struct Pending {
     pub(crate) is_repeat: bool,
     /// Whether it follows an ASK redirection.
     pub(crate) is_asking: bool,
+    /// Whether an outage has delayed it, which is no send lag either.
+    pub(crate) is_held: bool,
     /// Whether a write of the key was confirmed before, so that "absent" means lost.
     pub(crate) stored_before: bool,
     /// With churn: the write that a read has to find, or 0. For an increment: its floor.
@@ -46,6 +48,7 @@ impl Pending {
             measured,
             is_repeat: false,
             is_asking: false,
+            is_held: false,
             stored_before: false,
             last_write: 0,
             answered: true,

@@ -65,6 +65,8 @@ pub(crate) struct Finding {
     pub(crate) wall: Duration,
     pub(crate) io_driver: IoDriver,
     pub(crate) outages: Vec<Outage>,
+    /// Requests that were never sent because of these outages.
+    pub(crate) unsent_held: u64,
     /// Why the thread gave up before its last request.
     pub(crate) abandoned: Option<String>,
 }
@@ -279,6 +281,7 @@ async fn measure<D: Dialect>(
         wall,
         io_driver: lane.io_driver,
         outages: lane.outages.borrow().within(begin_ns, ended_ns),
+        unsent_held: lane.source.borrow().unsent_held,
         abandoned,
     })
 }

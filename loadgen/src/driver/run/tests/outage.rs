@@ -70,12 +70,34 @@ fn a_counted_run_ends_when_its_only_target_is_silent() {
 #[test]
 fn an_outage_is_named_and_not_blamed_on_the_generator() {
     let target = failing_server(10..14);
-    let plan = writes(&format!("-t {target} -c 1 --depth 1 -n 100 --rate 1k"));
+    // The outage delays requests by 300 ms.
+    let plan = writes(&format!(
+        "-t {target} -c 1 --depth 1 -n 100 --rate 1k --lag-max 150ms"
+    ));
     let Outcome { summary, latency } = run(plan, &Arc::default()).unwrap();
     assert_eq!((summary.outages.len(), &summary.failure), (1, &None));
     let text = table::render(&summary, &latency);
     assert!(text.contains(&format!("OUTAGE: {target} was")), "{text}");
     assert!(!text.contains("the generator limited"), "{text}");
+}
+
+#[test]
+fn the_send_lag_is_judged_again_after_an_outage() {
+    let target = failing_server(10..12);
+    let mut plan = writes(&format!("-t {target} -c 1 -n 1k --rate 1k"));
+    plan.lag_max = Duration::ZERO;
+    let summary = carry_out(plan);
+    assert_eq!(summary.outages.len(), 1);
+    assert!((10..summary.counts.completed).contains(&summary.send_lag.count));
+    assert!(summary.bottleneck.reasons.concat().contains("ms late"));
+}
+
+#[test]
+fn requests_that_an_outage_leaves_unsent_are_not_blamed_on_the_generator() {
+    let target = failing_server(10..u64::MAX);
+    let summary = carry_out(writes(&format!("-t {target} -c 1 --duration 1s --rate 1k")));
+    assert!(summary.counts.unsent > 0);
+    assert!(!summary.bottleneck.reasons.concat().contains("never sent"));
 }
 
 /// Serves all slots for ten writes, then names an heir and gives writes the answer `after`.
