@@ -56,6 +56,8 @@ enum Phase {
     Preload(Preload),
     Closed(Span),
     Open(Span),
+    /// The load is over, but redirections are still followed.
+    Drain,
 }
 
 /// The keys that this thread still has to preload.
@@ -215,7 +217,7 @@ impl Source {
         }
         self.backlogs[queue].is_held = false;
         let (request, measured) = match &self.phase {
-            Phase::Idle | Phase::Open(_) => return None,
+            Phase::Idle | Phase::Drain | Phase::Open(_) => return None,
             // A target that redirects everything would otherwise pile up requests without bound.
             _ if self.backlogs[queue].redirected > self.connections_each * self.depth => {
                 return None;
@@ -318,6 +320,20 @@ impl Source {
         })
     }
 
+    /// Like [`Source::end`], but keeps the redirected requests, which are under way.
+    pub(crate) fn begin_drain(&mut self) -> (u64, u64) {
+        self.resume();
+        let mut kept = vec![Backlog::default(); self.backlogs.len()];
+        for (old, new) in self.backlogs.iter_mut().zip(&mut kept) {
+            if self.homes.is_some() && !old.is_held {
+                (new.due, old.due) = old.due.drain(..).partition(|due| due.is_repeat);
+            }
+        }
+        let unsent = self.end();
+        (self.phase, self.backlogs) = (Phase::Drain, kept);
+        unsent
+    }
+
     /// Records the result of a preload write. A failed write is retried.
     pub(crate) fn preloaded(&mut self, key: u64, stored: bool) {
         if let Phase::Preload(preload) = &mut self.phase {
@@ -338,7 +354,7 @@ impl Source {
     pub(crate) fn preload_progress(&self) -> (u64, u64) {
         match &self.phase {
             Phase::Preload(preload) => (preload.stored, preload.failures),
-            Phase::Idle | Phase::Closed(_) | Phase::Open(_) => (0, 0),
+            Phase::Idle | Phase::Drain | Phase::Closed(_) | Phase::Open(_) => (0, 0),
         }
     }
 
@@ -347,13 +363,12 @@ impl Source {
         matches!(&self.phase, Phase::Closed(span) | Phase::Open(span) if span.left == Some(0))
     }
 
-    /// Whether all measured requests have been taken; false if their number is not limited.
+    /// Whether all measured requests have been taken; false during a load of unlimited number.
     pub(crate) fn is_spent(&self) -> bool {
+        let is_sent = self.later.is_empty() && self.backlogs.iter().all(|it| it.due.is_empty());
         match &self.phase {
-            Phase::Closed(span) | Phase::Open(span) => {
-                let is_sent = self.backlogs.iter().all(|it| it.due.is_empty());
-                span.left == Some(0) && is_sent && self.later.is_empty()
-            }
+            Phase::Closed(span) | Phase::Open(span) => span.left == Some(0) && is_sent,
+            Phase::Drain => is_sent,
             Phase::Idle | Phase::Preload(_) => false,
         }
     }

@@ -261,9 +261,12 @@ async fn measure<D: Dialect>(
             .flatten()
             .map_err(RunError::Runtime)?;
     }
+    let (unsent, lookups) = lane.source.borrow_mut().begin_drain();
+    lane.recorder.borrow_mut().unsent(unsent, lookups);
+    let is_drained = || under_way(lane) == 0 && lane.source.borrow().is_spent();
+    pause_until(plan.deadline + SWEEP * 5, is_drained).await;
     let (unsent, lookups) = lane.source.borrow_mut().end();
     lane.recorder.borrow_mut().unsent(unsent, lookups);
-    pause_until(plan.deadline + SWEEP * 5, || under_way(lane) == 0).await;
     if ended_ns <= begin_ns {
         return Err(RunError::Interrupted);
     }

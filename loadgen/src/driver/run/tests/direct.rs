@@ -37,6 +37,10 @@ fn asking_precedes_each_request_to_a_host_that_imports_its_first_slot() {
         assert_eq!(summary.errors, [], "{pace}");
         assert_eq!((summary.counts.intended, summary.counts.absent), (200, 200));
     }
+    // A timed run ends while redirections are under way.
+    let timed = summary(&format!("-t {owner} {DIRECT} --puts 0 --duration 300ms"));
+    assert_eq!((timed.errors_total(), timed.counts.unsent), (0, 0));
+    assert_eq!(timed.counts.completed, timed.counts.intended);
 }
 
 #[test]
