@@ -170,7 +170,15 @@ impl ChurnArgs {
             .plan(Protocol::Native { identity }, names, command)?;
         plan.preload = true;
         plan.mix.lookup_ratio = self.load.data.lookups.unwrap_or(LOOKUPS);
-        if self.nodes.preset.is_some() && plan.mix.lookup_modes == [LookupMode::Cached] {
+        let may_cache = self
+            .nodes
+            .settings
+            .iter()
+            .any(|it| it.starts_with("lookup_shortcuts"));
+        if self.nodes.preset.is_some()
+            && !may_cache
+            && plan.mix.lookup_modes == [LookupMode::Cached]
+        {
             // These nodes have no cache.
             plan.mix.lookup_modes = vec![LookupMode::Recursive];
         }
