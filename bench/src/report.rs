@@ -208,7 +208,8 @@ fn source(result: &ResultFile) -> String {
 fn method(result: &ResultFile) -> &'static str {
     if result.measurements.iter().any(|it| it.is_merged) {
         "Median and range of all rounds. The load generator's percentiles are not medians: they \
-         come from the merged histogram. Goals judge the median of the rounds."
+         come from the merged histogram. Goals judge the median of the rounds, or for \
+         faults and the slowest answer the worst one."
     } else {
         "Median and range of all rounds."
     }

@@ -200,7 +200,8 @@ impl Rounds {
             true => Verdict::Skipped,
             false => Verdict::Unmeasured,
         };
-        let verdict = bound.map(|bound| value.map_or(without, |value| bound.judge(value.median)));
+        let verdict = bound
+            .map(|bound| value.map_or(without, |value| bound.judge(judged(goal.measure, value))));
         GoalOutcome {
             name: goal.name.clone(),
             measure: goal.measure,
@@ -216,6 +217,14 @@ impl Rounds {
     #[must_use]
     pub fn outcomes(&self, scenario: &Scenario) -> Vec<GoalOutcome> {
         scenario.goal.iter().map(|goal| self.judge(goal)).collect()
+    }
+}
+
+/// The figure that a goal judges. A median would hide a stall or a wrong value in one round.
+pub(super) const fn judged(measure: Measure, rounds: Spread) -> f64 {
+    match measure {
+        Measure::Slowest | Measure::Faults => rounds.high,
+        _ => rounds.median,
     }
 }
 

@@ -24,7 +24,7 @@ struct Tale {
 }
 
 struct Told {
-    median: f64,
+    value: f64,
     unit: String,
     /// The folder of the run that measured it.
     folder: String,
@@ -71,6 +71,7 @@ fn read(results: &Path) -> Result<Vec<Tale>> {
         let build = result.build.unwrap_or_else(|| "plain".into());
         for GoalOutcome {
             name,
+            measure,
             of,
             value,
             unit,
@@ -80,7 +81,7 @@ fn read(results: &Path) -> Result<Vec<Tale>> {
             let key = (result.name.clone(), name, String::from(of));
             if let (Some((_, latest)), Some(value)) = (goals.get_mut(&key), value) {
                 *latest = Some(Told {
-                    median: value.median,
+                    value: super::result::judged(measure, value),
                     unit,
                     folder: folder.clone(),
                     build: build.display().to_string(),
@@ -103,12 +104,12 @@ fn read(results: &Path) -> Result<Vec<Tale>> {
 
 impl Tale {
     fn verdict(&self) -> Verdict {
-        self.bound.judge(self.latest.median)
+        self.bound.judge(self.latest.value)
     }
 
     /// The latest figure relative to its bound. Above 1 the goal is missed.
     fn distance(&self) -> f64 {
-        self.bound.distance(self.latest.median)
+        self.bound.distance(self.latest.value)
     }
 }
 
@@ -122,7 +123,7 @@ fn page(tales: &[Tale]) -> String {
             tale.name.clone(),
             tale.scenario.clone(),
             tale.bound.to_string(),
-            format!("{} {}", figure(latest.median), latest.unit),
+            format!("{} {}", figure(latest.value), latest.unit),
             tale.verdict().to_string(),
             latest.build.clone(),
             format!("[{0}]({0}/README.md)", latest.folder),
@@ -157,9 +158,9 @@ mod tests {
 
     use super::*;
 
-    fn tale(bound: Bound, median: f64) -> Tale {
+    fn tale(bound: Bound, value: f64) -> Tale {
         let latest = Told {
-            median,
+            value,
             unit: "×".into(),
             folder: "run".into(),
             build: "plain".into(),
