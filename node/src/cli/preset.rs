@@ -27,14 +27,18 @@ impl Preset {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use node::config::Config;
 
     #[test]
     fn a_flag_overrides_the_preset() {
         let mut flags = Vec::from_iter(Flag::set("successors=20"));
         Preset::Paper.complete(&mut flags);
-        let config = Config::load(None, [], &flags).unwrap();
-        assert_eq!((config.finger_bits, config.successors), (1, 20));
-        assert!(!config.lookup_shortcuts);
+        let set: Vec<_> = flags
+            .iter()
+            .map(|it| [it.key(), it.value()].join("="))
+            .collect();
+        assert_eq!(
+            set,
+            ["successors=20", "finger_bits=1", "lookup_shortcuts=off"]
+        );
     }
 }
