@@ -250,7 +250,11 @@ impl RingNet {
             successors: (1..=listed).map(next).collect(),
             fingers: FingerTable::ideal(self.plan.finger_bits, me, peers, listed),
         };
-        let mut entrance = |_| peers[self.dice.index(count)].name().clone();
+        // A real member knows some other node, through which it finds the ring after a cut.
+        let mut entrance = |_| match self.dice.index(count) {
+            drawn if drawn == rank => next(1).name().clone(),
+            drawn => peers[drawn].name().clone(),
+        };
         let entrances = (0..ENTRANCES).map(&mut entrance).collect();
         let config = self.config(entrances);
         let ids = RequestIds::new(0, TAG_RING, 0);
