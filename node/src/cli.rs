@@ -14,6 +14,7 @@ mod duration;
 mod failure;
 mod http;
 mod key;
+mod keys;
 mod leave;
 mod listener;
 mod lookup;
@@ -28,6 +29,7 @@ mod signals;
 mod status;
 mod table;
 mod top;
+mod upgrade;
 mod wal;
 
 use std::process::ExitCode;
@@ -62,12 +64,14 @@ enum Command {
     Get(access::Get),
     Put(access::Put),
     Del(access::Del),
+    Keys(keys::Keys),
     Shell(shell::Shell),
     Status(status::Status),
     Reload(reload::Reload),
     LogLevel(reload::LogLevelArgs),
     Leave(leave::Leave),
     Repair(leave::Repair),
+    Upgrade(upgrade::Upgrade),
     Ring(ring::Ring),
     Top(top::Top),
     Lookup(lookup::Lookup),
@@ -87,12 +91,14 @@ impl Command {
             Self::Get(get) => get.run(),
             Self::Put(put) => put.run(),
             Self::Del(del) => del.run(),
+            Self::Keys(keys) => keys.run(),
             Self::Shell(shell) => shell.run(),
             Self::Status(status) => status.run(),
             Self::Reload(reload) => reload.run(),
             Self::LogLevel(level) => level.run(),
             Self::Leave(leave) => leave.run(),
             Self::Repair(repair) => repair.run(),
+            Self::Upgrade(upgrade) => upgrade.run(),
             Self::Ring(ring) => ring.run(),
             Self::Top(top) => top.run(),
             Self::Lookup(lookup) => lookup.run(),

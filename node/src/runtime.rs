@@ -18,7 +18,6 @@ mod disk;
 mod driver;
 mod error;
 mod front;
-mod glob;
 mod limits;
 mod link;
 mod listen;

@@ -20,6 +20,8 @@ mod decode;
 mod encode;
 mod error;
 pub mod kind;
+mod labelled;
+mod scan;
 
 pub use decode::decode;
 pub use encode::{encode, encode_flagged};

@@ -62,10 +62,14 @@ impl Key {
     /// The name from which the key was made; `None` if the key has only a hash of it.
     #[must_use]
     pub fn name(&self) -> Option<&[u8]> {
-        if self.0[0] == 0 && self.0 != [0; KEY_BYTES] {
-            return None;
-        }
-        Some(self.unpadded())
+        (!self.is_hashed()).then(|| self.unpadded())
+    }
+
+    /// Whether the key has only a hash of its name.
+    #[inline(always)]
+    #[must_use]
+    pub fn is_hashed(&self) -> bool {
+        self.0[0] == 0 && self.0 != [0; KEY_BYTES]
     }
 
     /// The 32 bytes.

@@ -16,6 +16,7 @@ pub mod frame;
 pub mod id;
 pub mod identity;
 pub mod key;
+pub mod label;
 pub mod limits;
 pub mod link;
 pub mod message;

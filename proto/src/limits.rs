@@ -4,6 +4,12 @@
 /// Largest value in bytes.
 pub const VALUE_BYTES_MAX: usize = 1024 * 1024;
 
+/// Longest name of a key, in bytes, that a node keeps. Of a longer one it has only the hash.
+pub const NAME_BYTES_MAX: usize = 4096;
+
+/// Longest pattern for names, in bytes.
+pub const PATTERN_BYTES_MAX: usize = 1024;
+
 /// Largest body of a frame in bytes: a value and room for the fields around it, or the longest
 /// list of peers.
 pub const FRAME_BODY_BYTES_MAX: usize = VALUE_BYTES_MAX + 64 * 1024;
@@ -38,7 +44,7 @@ pub const HELLO_BYTES_MAX: usize = 1024;
 
 const _: () = assert!(HELLO_BYTES_MAX > NODE_NAME_BYTES_MAX + RING_NAME_BYTES_MAX + 64);
 const _: () = assert!(HELLO_BYTES_MAX > REASON_BYTES_MAX + 64);
-const _: () = assert!(FRAME_BODY_BYTES_MAX > VALUE_BYTES_MAX + 1024);
+const _: () = assert!(FRAME_BODY_BYTES_MAX > VALUE_BYTES_MAX + NAME_BYTES_MAX + 1024);
 const _: () = assert!(PEERS_IN_MESSAGE_MAX > SUCCESSORS_MAX + 1);
 const _: () = assert!(FRAME_BODY_BYTES_MAX > PEERS_IN_MESSAGE_MAX * (NODE_NAME_BYTES_MAX + 64));
 const _: () = assert!(REPLICATION_MAX as usize <= SUCCESSORS_MAX + 1);

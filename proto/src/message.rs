@@ -8,6 +8,8 @@
 mod change;
 pub mod copies;
 mod data;
+pub mod level;
+pub mod scan;
 mod summary;
 
 pub use self::change::{Change, Changed, Condition, Edit, Expiry, Returned};
@@ -182,6 +184,41 @@ pub enum Message<'a> {
     GetSummary,
     /// Answer to `GetSummary`.
     Summary(Box<Summary>),
+    /// Node to node: the sender's level. Answered by `Level`.
+    Level(level::LevelReport),
+    /// Node to node: list or count keys. Answered by `Page`.
+    Scan(scan::Scan),
+    /// Answer to `Scan`.
+    Page(scan::Page),
+}
+
+impl Message<'_> {
+    /// Removes the names of keys, for a ring that does not write format 3.
+    pub fn remove_names(&mut self) {
+        if let Self::Request(request) = self {
+            request.name = None;
+        }
+        self.records_mut()
+            .iter_mut()
+            .for_each(|record| record.name = None);
+    }
+
+    /// The copies of records in the message.
+    pub(crate) const fn records(&self) -> &[copies::Copied] {
+        match self {
+            Self::CopiesAsk(copies::Ask::Store { records, .. })
+            | Self::CopiesReply(copies::Reply::Fetched { records }) => records.as_slice(),
+            _ => &[],
+        }
+    }
+
+    pub(crate) fn records_mut(&mut self) -> &mut [copies::Copied] {
+        match self {
+            Self::CopiesAsk(copies::Ask::Store { records, .. })
+            | Self::CopiesReply(copies::Reply::Fetched { records }) => records,
+            _ => &mut [],
+        }
+    }
 }
 
 /// The first message of each side of a link: who it is and which ring it belongs to.
@@ -196,7 +233,8 @@ pub struct Hello {
     pub params: RingParams,
     /// The settings of the sender's copies. Nodes warn of differences.
     pub copies: CopyRules,
-    /// Feature bits: optional abilities of the sender; unknown bits are ignored. None defined yet.
+    /// Feature bits: optional abilities of the sender; unknown bits are ignored. See
+    /// [`level::FEATURE_FORMAT_3`].
     pub features: u64,
 }
 

@@ -101,9 +101,35 @@ impl SlotSet {
         self.0.contains(usize::from(slot.0))
     }
 
+    /// The first slot of the set that is not before `slot`.
+    #[must_use]
+    pub fn first_from(&self, slot: Slot) -> Option<Slot> {
+        (slot.0..SLOTS).map(Slot).find(|slot| self.contains(*slot))
+    }
+
+    /// A hash of the set, which is the same on all hosts.
+    #[must_use]
+    pub fn fingerprint(&self) -> u64 {
+        let bytes: Vec<_> = self
+            .0
+            .as_slice()
+            .iter()
+            .flat_map(|it| it.to_le_bytes())
+            .collect();
+        Id::digest(&[&bytes]).high()
+    }
+
     /// Adds or removes a slot, for which the set must have room.
     pub fn set(&mut self, slot: Slot, is_in: bool) {
         self.0.set(usize::from(slot.0), is_in);
+    }
+}
+
+impl FromIterator<Slot> for SlotSet {
+    fn from_iter<I: IntoIterator<Item = Slot>>(slots: I) -> Self {
+        let mut set = Self::up_to(Slot(SLOTS - 1));
+        slots.into_iter().for_each(|slot| set.set(slot, true));
+        set
     }
 }
 

@@ -363,3 +363,44 @@ pub(crate) struct LookupAnswer<'a> {
     pub(crate) predecessor: Option<Peer<'a>>,
     pub(crate) path: Vec<Peer<'a>>,
 }
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Level<'a> {
+    pub(crate) level: u8,
+    /// Names of nodes, separated by spaces.
+    #[rkyv(with = InlineAsBox)]
+    pub(crate) lost: &'a str,
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Scan<'a> {
+    pub(crate) from: u64,
+    pub(crate) until: u64,
+    pub(crate) count: u32,
+    #[rkyv(with = InlineAsBox)]
+    pub(crate) pattern: &'a [u8],
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Page<'a> {
+    pub(crate) until: u64,
+    pub(crate) slots: Vec<SlotTally>,
+    pub(crate) heads: Vec<NameHead>,
+    /// All names, one after the other.
+    #[rkyv(with = InlineAsBox)]
+    pub(crate) names: &'a [u8],
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct SlotTally {
+    pub(crate) slot: u16,
+    pub(crate) values: u32,
+    pub(crate) expiring: u32,
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct NameHead {
+    pub(crate) rank: u64,
+    /// `u16::MAX` if the name is not known.
+    pub(crate) name_bytes: u16,
+}

@@ -1,5 +1,5 @@
 //! One core of a node. It passes each input to the state machine that it concerns (ring, router,
-//! gateway, owner or operators), and passes the outputs of these machines to each other and to the
+//! gateway, owner, levels, scans or operators), and passes their outputs to each other and to the
 //! outbox. `way` decides which of them gets a request.
 //!
 //! Drain rule: after any call that takes `&mut self`, call [`Core::poll_output`] until it returns
@@ -16,6 +16,8 @@ use proto::chord::{ChordConfig, Ring, Router, RouterConfig};
 use proto::copy_rules::Zone;
 use proto::id::Id;
 use proto::key::Key;
+use proto::message::level::Level;
+use proto::message::scan::Tally;
 use proto::message::{Answer, LookupMode, Request, RequestIds};
 use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::Slot;
@@ -26,13 +28,16 @@ use self::lazy::Lazy;
 use super::counters::Counters;
 pub use super::gateway::OPERATIONS_MAX;
 use super::gateway::{Gateway, GatewayConfig};
+use super::levels::{Levels, TooOld};
 use super::mail::SharedView;
-use super::operators::{AdminRequest, Operators};
+use super::operators::{AdminAnswer, AdminRequest, Operators};
 use super::outbox::Outbox;
 use super::output::Output;
 use super::owner::{LocalRead, Owner, OwnerConfig, Prepared};
 use super::replica::{CopiesReport, Replica, ReplicaConfig};
 use super::request::{Asker, AtOnce, Taker, Terms, Ticket};
+use super::scan::pager::Pager;
+use super::scan::{ScanError, ScanRequest, Scans};
 use super::shard::{Shard, ShardConfig};
 use super::wal::disk::DiskDone;
 use super::wal::recovery::FoundFile;
@@ -95,6 +100,9 @@ pub struct Core {
     gateway: Gateway,
     owner: Lazy<Owner>,
     operators: Operators,
+    levels: Levels,
+    scans: Scans,
+    pager: Pager,
     outbox: Outbox,
     view: SharedView,
     /// When the neighbours of this node in the ring have last changed, in monotonic time.
@@ -157,6 +165,9 @@ impl Core {
             gateway: Gateway::new(gateway, core, TAG_OPERATION),
             owner: Lazy::new(Owner::new(owner, replica)),
             operators: Operators::new(RequestIds::new(core, TAG_CRAWL, 0)),
+            levels: Levels::default(),
+            scans: Scans::new(RequestIds::new(core, TAG_SCAN, 0)),
+            pager: Pager::default(),
             outbox: Outbox::new(core),
             view: SharedView::default(),
             ring_changed_at: Duration::ZERO,
@@ -165,6 +176,11 @@ impl Core {
             now: Now::default(),
             config,
         }
+    }
+
+    /// Sets the level that an earlier process has stored. Call this before any input.
+    pub fn restore_level(&mut self, level: Level) {
+        self.levels = Levels::stored(level);
     }
 
     /// Begins to read the log, if there is one. `files` are the files in the folder of this core's
@@ -264,6 +280,48 @@ impl Core {
             .handle_request(ticket, request, ring, router, now);
     }
 
+    /// Handles a step of a scan, which gets an answer in `Output::Admin`.
+    pub fn handle_scan(&mut self, ticket: Ticket, request: ScanRequest, now: Now) {
+        self.now = now;
+        if !self.view.is_serving() {
+            let answer = AdminAnswer::Keys(Err(ScanError::NotMember));
+            self.outbox.push(Output::Admin { ticket, answer });
+            return;
+        }
+        let slots = if request.is_own {
+            self.view.own_slots()
+        } else {
+            self.config.slots.iter().copied().collect()
+        };
+        self.scans
+            .handle_request(ticket, request, slots, self.config.request_deadline, now);
+    }
+
+    /// A link to a node with these features is up. After an error, the shell refuses the link.
+    pub fn handle_hello(
+        &mut self,
+        name: &NodeName,
+        features: u64,
+        is_dialled: bool,
+    ) -> Result<(), TooOld> {
+        self.levels.handle_hello(name, features, is_dialled)?;
+        self.drain_levels();
+        Ok(())
+    }
+
+    /// Asks all peers for their levels, which then appear in [`Core::levels`].
+    pub fn ask_levels(&mut self) {
+        self.levels.ask_all();
+        self.drain_levels();
+    }
+
+    /// Switches the whole ring to format 3. Check [`Levels::obstacles`] first.
+    #[cold]
+    pub fn upgrade(&mut self) {
+        self.levels.raise(Level::Upgraded);
+        self.drain_levels();
+    }
+
     /// The link to a peer broke, if it `was_up`, or could not be made: requests to the peer are not
     /// answered.
     pub fn handle_unreachable(&mut self, name: &NodeName, was_up: bool, now: Now) {
@@ -272,6 +330,8 @@ impl Core {
             ring.handle_unreachable(name, now);
         }
         self.operators.handle_unreachable(name);
+        self.levels.handle_unreachable(name);
+        self.scans.handle_unreachable(name, now);
         self.router.handle_unreachable(name, now);
         self.gateway.handle_unreachable(name, was_up, now);
         self.owner.handle_unreachable(name, now);
@@ -289,6 +349,7 @@ impl Core {
     pub fn handle_pause(&mut self, now: Now) {
         self.now = now;
         self.owner.handle_pause(now);
+        self.pager.forget();
     }
 
     /// Handles the end of a job of `Output::Disk`.
@@ -310,6 +371,8 @@ impl Core {
             ring.handle_timeout(now);
         }
         self.operators.handle_timeout(now);
+        self.scans.handle_timeout(now);
+        self.pager.handle_timeout(now);
         self.router.handle_timeout(now);
         self.gateway.handle_timeout(&mut self.router, now);
         self.owner.handle_timeout(now);
@@ -322,6 +385,8 @@ impl Core {
         let parts = [
             ring.and_then(|ring| ring.timeout(Ring::poll_timeout)),
             self.operators.poll_timeout(),
+            self.scans.poll_timeout(),
+            self.pager.poll_timeout(),
             self.router.poll_timeout(),
             self.gateway.poll_timeout(),
             self.owner.timeout(Owner::poll_timeout),
@@ -402,6 +467,20 @@ impl Core {
     #[must_use]
     pub fn clock_skew_ms(&self) -> u64 {
         self.owner.clock_skew_ms(self.now)
+    }
+
+    /// The levels of this node and its peers.
+    #[must_use]
+    pub const fn levels(&self) -> &Levels {
+        &self.levels
+    }
+
+    /// The values of a slot that this core serves. Copies do not count.
+    #[must_use]
+    pub fn tally(&self, slot: Slot) -> Option<Tally> {
+        self.owner
+            .answers_for(slot)
+            .then(|| self.shard().store().tally(slot))
     }
 
     /// Whether this core serves a key now.
@@ -564,6 +643,9 @@ impl Core {
         if let Some(detour) = way::detour(&mut self.owner, &terms.asker, request, self.now) {
             return self.take_detour(detour, *terms, *request);
         }
+        if !self.levels.own().writes_format_3() {
+            request.name = None;
+        }
         let probe = at_once.as_ref().and_then(|it| it.probe);
         // The answer is not moved: the processor stalls when it copies what it has just stored.
         let answer = self.owner.handle_request(terms, request, probe, self.now);
@@ -589,3 +671,7 @@ const TAG_OPERATION: u8 = 3;
 const TAG_CRAWL: u8 = 4;
 /// Request ids about copies: the instance is the slot, and the sequence number is the exchange.
 const TAG_COPIES: u8 = 5;
+/// Request ids of levels.
+const TAG_LEVEL: u8 = 6;
+/// Request ids of scans: the instance is the slot.
+const TAG_SCAN: u8 = 7;

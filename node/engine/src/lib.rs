@@ -9,6 +9,7 @@ mod core_tests;
 pub mod counters;
 mod gateway;
 pub mod latency;
+pub mod levels;
 pub mod mail;
 #[cfg(test)]
 mod mail_tests;
@@ -19,6 +20,7 @@ pub mod owner;
 pub mod replica;
 pub mod request;
 pub mod rewind;
+pub mod scan;
 pub mod shard;
 pub mod store;
 mod sweep;

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use proto::chord::RoutingView;
 use proto::frame::Header;
 use proto::key::Key;
-use proto::message::{Answer, ReplyTo, Request, Role};
+use proto::message::level::Level;
+use proto::message::scan::{Page, Scan};
+use proto::message::{Answer, ReplyTo, Request, RequestId, Role};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
@@ -91,6 +93,12 @@ pub enum Mail {
     Later(Ticket),
     /// A host is about to leave the ring.
     Leaving(NodeName),
+    /// The level of the ring has risen.
+    Level(Level),
+    /// The core in the id wants a page of the receiving core's keys.
+    Scan(RequestId, Scan),
+    /// The answer to `Scan`.
+    Page(RequestId, Page),
     /// The routing view that core 0 publishes.
     View(SharedView),
     /// Close a link that the receiving core holds: its peer broke the rules.

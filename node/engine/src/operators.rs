@@ -15,6 +15,7 @@ use proto::time::Now;
 use self::crawl::{Crawl, named};
 use self::member::{MemberName, PeerStatus, RingMember, RingStatus};
 use super::request::Ticket;
+use super::scan::{Listing, ScanError};
 
 /// An operator's request, answered by core 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -38,6 +39,8 @@ pub enum AdminAnswer {
     Ring(Vec<RingMember>),
     /// To `Leave`.
     Left,
+    /// To `Core::handle_scan`.
+    Keys(Result<Listing, ScanError>),
 }
 
 /// Operators' requests under way.

@@ -7,6 +7,7 @@ use std::iter;
 use proto::codec;
 use proto::frame::RELAYED;
 use proto::key::Key;
+use proto::message::level::Level;
 use proto::message::{Answer, Message, ReplyTo, Request, RequestId, Stored};
 use proto::peer::NodeName;
 use proto::slot::Slot;
@@ -21,6 +22,8 @@ use super::values::{Answers, Usual};
 pub(super) struct Outbox {
     core: u8,
     queue: VecDeque<Output>,
+    /// A level to store. It overtakes the queue, whose outputs may still grow.
+    pub(super) level: Option<Level>,
     /// The number of outputs taken out so far. The indices in the maps below count these as well.
     popped: usize,
     links: BTreeMap<u64, usize>,
@@ -49,6 +52,7 @@ impl Outbox {
         Self {
             core,
             queue: VecDeque::new(),
+            level: None,
             popped: 0,
             links: BTreeMap::new(),
             peers: BTreeMap::new(),
@@ -136,7 +140,7 @@ impl Outbox {
     /// Sends a request to the core that has its key.
     pub(super) fn mail_request(&mut self, to: u8, terms: Terms, request: Request<&[u8]>) {
         let parcel = self.parcel_for_mail(to);
-        let request = request.map(|value| parcel.values.add(value));
+        let request = request.map_all(|value| parcel.values.add(value));
         parcel.mail.push(Mail::Request { terms, request });
     }
 
@@ -169,11 +173,14 @@ impl Outbox {
 
     /// Whether there is no output.
     pub(super) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
+        self.queue.is_empty() && self.level.is_none()
     }
 
     /// Takes out the next output.
     pub(super) fn pop(&mut self) -> Option<Output> {
+        if let Some(level) = self.level.take() {
+            return Some(Output::Level(level));
+        }
         let output = self.queue.pop_front()?;
         self.popped += 1;
         match &output {

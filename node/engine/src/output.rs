@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proto::message::ReplyTo;
+use proto::message::level::Level;
 use proto::peer::NodeName;
 
 use super::mail::Parcel;
@@ -59,6 +60,9 @@ pub enum Output {
     /// Carry out a job on the disk, in the folder of this core's shard, and report its end to
     /// `Core::handle_disk`.
     Disk(DiskJob),
+    /// Make this level durable before any later output is carried out, and give it to
+    /// `Core::restore_level` after a restart. If that fails, call `Core::handle_lost_log`.
+    Level(Level),
     /// Close an accepted link whose peer broke the rules, after a `Refuse` message with this
     /// reason.
     Close {

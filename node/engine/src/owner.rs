@@ -213,6 +213,13 @@ impl Owner {
         self.is_alone || self.replica.is_serving(slot())
     }
 
+    /// Whether this core answers for the keys of a slot now.
+    pub(super) fn answers_for(&self, slot: Slot) -> bool {
+        slot.core(self.config.cores) == self.config.core
+            && self.is_named(slot)
+            && self.serves(|| slot)
+    }
+
     /// Whether the ring names this host for a slot. Until it has claimed the slot, it passes
     /// requests on.
     pub(super) fn is_heir(&self, host: &NodeName, slot: Slot) -> bool {
@@ -305,7 +312,7 @@ impl Owner {
         probe: Option<Probe>,
         now: Now,
     ) -> Option<Answer<&[u8]>> {
-        let held_bytes = request.value_bytes();
+        let held_bytes = request.held_bytes();
         // A write cannot be refused any more once it is appended: first make sure that its answer
         // may wait.
         let may_wait = request.is_write() && (self.shard.has_log() || !self.is_alone);
@@ -323,7 +330,10 @@ impl Owner {
                 } => {
                     let expiry_ms = expiry_ms(ttl_s, now.wall_ms);
                     let version = self.next_version(write, now);
-                    let record = Record::new(request.key, version, expiry_ms, value);
+                    let record = Record {
+                        name: request.name,
+                        ..Record::new(request.key, version, expiry_ms, value)
+                    };
                     let written = self.write(&record, request.slot, probe, now);
                     return self.conclude(terms, written, held_bytes, now);
                 }

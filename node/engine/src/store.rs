@@ -21,6 +21,7 @@ mod wheel;
 
 use proto::key::{KEY_BYTES, Key};
 use proto::limits::VALUE_BYTES_MAX;
+use proto::message::scan::Tally;
 use proto::planted::{self, Bug};
 use proto::slot::{SLOTS, Slot};
 use proto::time::Now;
@@ -72,6 +73,9 @@ pub struct Store {
     /// Finds tombstones that are no longer needed.
     graves: Wheel,
     slots: Lists<SLOT_LINKS>,
+    /// For each slot, its values and those of them that expire. The table has a fixed size, and does
+    /// not count towards the cap.
+    tallies: Vec<[u32; 2]>,
     seed: u64,
     memory_max: u64,
     values: u64,
@@ -222,6 +226,7 @@ impl Store {
             wheel: Wheel::new(),
             graves: Wheel::new(),
             slots: Lists::new(usize::from(SLOTS)),
+            tallies: vec![[0; 2]; usize::from(SLOTS)],
             seed,
             memory_max: limits.memory_max,
             values: 0,
@@ -462,6 +467,20 @@ impl Store {
     #[inline]
     pub(crate) fn set_segment(&mut self, handle: Handle, segment: u64) {
         self.slab.write_segment(handle, segment as u16);
+    }
+
+    /// The record of a key, even if it is a tombstone or has expired.
+    #[must_use]
+    pub fn record(&self, key: &Key) -> Option<Record<'_>> {
+        let handle = self.find(self.hash(key.as_bytes()), key)?;
+        Some(self.slab.slot(handle).record())
+    }
+
+    /// The values of a slot, including expired ones that are not removed yet.
+    #[must_use]
+    pub fn tally(&self, slot: Slot) -> Tally {
+        let [values, expiring] = self.tallies[usize::from(slot.number())];
+        Tally { values, expiring }
     }
 
     /// Whether a slot has any value or tombstone.

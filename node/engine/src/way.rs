@@ -62,7 +62,7 @@ pub(super) fn detour(
 /// gateway keeps the request and the client sees no error.
 #[inline(always)]
 fn is_ready(owner: &mut Owner, request: &Request<&[u8]>, now: Now) -> bool {
-    let waits_for_log = request.is_write() && owner.shard().is_backed_up(request.value_bytes());
+    let waits_for_log = request.is_write() && owner.shard().is_backed_up(request.held_bytes());
     !waits_for_log && owner.can_change(request, now)
 }
 

@@ -3,14 +3,16 @@
 //!
 //! ```text
 //! DIR/lock                                  held by the process that uses the folder
-//! DIR/manifest.json                         {format, node, ring, shards, generation}
+//! DIR/manifest.json                         {format, node, ring, shards, generation, level}
 //! DIR/wal-<generation>/shard-<NNN>/*.wal    the segments of a shard
 //! ```
 
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 
+use proto::message::level::Level;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -19,7 +21,7 @@ use super::files::{private_file, sync_folder};
 /// The contents of `manifest.json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The version of the folder's layout, [`FORMAT`].
+    /// The version of the folder's layout: [`FORMAT`] or [`FORMAT_UPGRADED`].
     pub format: u32,
     /// The name that the node advertises.
     pub node: String,
@@ -29,6 +31,22 @@ pub struct Manifest {
     pub shards: u8,
     /// The generation in use.
     pub generation: u64,
+    /// The level of the ring. Versions without format 3 neither write nor read it.
+    #[serde(with = "LevelName", default = "compatible")]
+    pub level: Level,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Level", rename_all = "lowercase")]
+enum LevelName {
+    Joining,
+    Founding,
+    Compatible,
+    Upgraded,
+}
+
+const fn compatible() -> Level {
+    Level::Compatible
 }
 
 /// Why a manifest cannot be read or written.
@@ -64,6 +82,10 @@ fn remedy(found: u64) -> &'static str {
 /// The version of the layout that is written and read, logs included.
 pub const FORMAT: u32 = 2;
 
+/// The version of a folder whose logs may have entries of format 3. An older node would take these
+/// for damage, and refuses the folder by this number.
+pub const FORMAT_UPGRADED: u32 = 3;
+
 pub const FILE: &str = "manifest.json";
 
 impl Manifest {
@@ -76,6 +98,7 @@ impl Manifest {
             ring: ring.into(),
             shards,
             generation: 0,
+            level: Level::Joining,
         }
     }
 
@@ -88,7 +111,7 @@ impl Manifest {
         let malformed = |error: serde_json::Error| ManifestError::Malformed(error.to_string());
         // Read the format first: a newer one may have other fields.
         let Versioned { format } = serde_json::from_slice(&text).map_err(malformed)?;
-        if format != u64::from(FORMAT) {
+        if !(FORMAT.into()..=FORMAT_UPGRADED.into()).contains(&format) {
             return Err(ManifestError::OtherFormat { found: format });
         }
         let manifest: Self = serde_json::from_slice(&text).map_err(malformed)?;
@@ -122,6 +145,22 @@ impl Manifest {
     pub fn shard_path(&self, dir: &Path, shard: u16) -> PathBuf {
         shard_path(dir, self.generation, shard)
     }
+}
+
+/// Stores the level of the ring in the folder `dir`, unless it has a higher one.
+pub(crate) fn raise_level(dir: &Path, level: Level) -> Result<(), ManifestError> {
+    // Every core calls this, and may go on only when the file is durable.
+    static WRITING: Mutex<()> = Mutex::new(());
+    let _writing = WRITING.lock();
+    let mut manifest = Manifest::read(dir)?.ok_or(io::Error::from(io::ErrorKind::NotFound))?;
+    if level <= manifest.level {
+        return Ok(());
+    }
+    manifest.level = level;
+    if level.writes_format_3() {
+        manifest.format = FORMAT_UPGRADED;
+    }
+    manifest.write(dir)
 }
 
 /// The folder of a generation below `dir`.

@@ -25,6 +25,7 @@ use crate::runtime::node::control::Call;
 mod access;
 mod cluster;
 mod flush;
+mod keys;
 pub(crate) mod kv;
 mod metrics;
 pub(crate) mod own_hosts;
@@ -32,6 +33,7 @@ mod questions;
 mod readiness;
 pub(crate) mod server;
 mod status;
+mod upgrade;
 mod watch;
 
 pub(super) fn router(node: Arc<Node>) -> Router {
@@ -47,7 +49,9 @@ pub(super) fn router(node: Arc<Node>) -> Router {
         .route("/reload", post(reload))
         .route("/repair", post(repair))
         .route("/leave", post(leave))
+        .route("/upgrade", post(upgrade::post))
         .route("/log-level/{level}", post(log_level))
+        .route("/keys", get(keys::get))
         .route("/openapi.json", get(openapi))
         .fallback(not_found)
         .method_not_allowed_fallback(wrong_method)
@@ -59,8 +63,9 @@ pub(super) fn values_router(node: Arc<Node>) -> Router {
     Router::new()
         .route("/livez", get(livez))
         .route("/kv/{*key}", kv::methods())
+        .route("/keys", get(keys::get))
         .route("/openapi.json", get(openapi))
-        .fallback(async || no_page("/kv/{key} /openapi.json /livez"))
+        .fallback(async || no_page("/kv/{key} /keys /openapi.json /livez"))
         .method_not_allowed_fallback(wrong_method)
         .with_state(node)
 }
@@ -174,7 +179,12 @@ async fn status(State(node): State<Arc<Node>>) -> Result<Response, Refusal> {
 }
 
 async fn ring(State(node): State<Arc<Node>>) -> Result<Response, Refusal> {
-    let mut members = members(&node, AdminRequest::Hosts).await?;
+    Ok(json(&hosts(&node).await?))
+}
+
+/// All members of the ring, with the state of their hosts.
+async fn hosts(node: &Node) -> Result<Vec<RingMember>, NoAnswer> {
+    let mut members = members(node, AdminRequest::Hosts).await?;
     let mut summary = Summary::default();
     for core in 0..node.cores.len() {
         summary = summary.plus(&node.ask(core, Call::Summary).await?);
@@ -183,7 +193,7 @@ async fn ring(State(node): State<Arc<Node>>) -> Result<Response, Refusal> {
     if let Some(own) = members.iter_mut().find(|member| member.node == name) {
         own.host = Some(HostStatus::from(&summary));
     }
-    Ok(json(&members))
+    Ok(members)
 }
 
 /// All members of the ring, in the order of their ids.
@@ -191,7 +201,7 @@ async fn members(node: &Node, request: AdminRequest) -> Result<Vec<RingMember>, 
     let answer = node.ask(0, |reply| Call::Admin(request, reply)).await?;
     match answer {
         AdminAnswer::Ring(members) => Ok(members),
-        AdminAnswer::Status(_) | AdminAnswer::Left => Err(NoAnswer::Late),
+        AdminAnswer::Status(_) | AdminAnswer::Left | AdminAnswer::Keys(_) => Err(NoAnswer::Late),
     }
 }
 
@@ -356,8 +366,8 @@ fn json<T: Serialize>(body: &T) -> Response {
 
 async fn not_found() -> Refusal {
     no_page(
-        "/livez /readyz /status /ring /lookup/{key} /kv/{key} /metrics /openapi.json, and for POST \
-         /reload /repair /leave /log-level/{level}",
+        "/livez /readyz /status /ring /lookup/{key} /kv/{key} /keys /metrics /openapi.json, and \
+         for POST /reload /repair /leave /upgrade /log-level/{level}",
     )
 }
 
@@ -370,7 +380,7 @@ async fn wrong_method() -> Refusal {
     Refusal(
         StatusCode::METHOD_NOT_ALLOWED,
         "wrong method: pages take GET, /kv/{key} takes PUT, POST and DELETE as well, and /reload, \
-         /repair, /leave and /log-level/{level} take only POST"
+         /repair, /leave, /upgrade and /log-level/{level} take only POST"
             .into(),
     )
 }

@@ -160,6 +160,10 @@ impl Node {
             let (go_sender, go_receiver) = flume::bounded(1);
             let worker = Worker {
                 core: plan.core,
+                level: data
+                    .as_ref()
+                    .map(|it| it.manifest().level)
+                    .unwrap_or_default(),
                 choice: choice.clone(),
                 cpu: plan.cpu,
                 busy_poll: plan.busy_poll,

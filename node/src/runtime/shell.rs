@@ -7,11 +7,13 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::Future;
 use std::mem;
+use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
 use proto::key::Key;
+use proto::message::level::Level;
 use proto::peer::NodeName;
 use proto::time::Now;
 
@@ -31,6 +33,7 @@ use super::socket::FirstSends;
 use super::tasks::Tasks;
 use super::timer::Timer;
 use crate::config::Config;
+use crate::data::manifest;
 use crate::engine::core::Core;
 use crate::engine::mail::Parcel;
 use crate::engine::output::Output;
@@ -77,6 +80,7 @@ pub(crate) struct Shell {
     turns: Cell<u64>,
     /// The disk of the core's log; `None` without a log.
     pub(crate) disk: Option<Disk>,
+    data_dir: Option<PathBuf>,
     /// Notified when a job of the disk has ended.
     pub(crate) disk_moved: Notify,
     /// The last logged reason why the log refuses writes.
@@ -139,6 +143,7 @@ impl Shell {
             number,
             driver,
             disk,
+            data_dir: config.data_dir.clone(),
             disk_moved: Notify::default(),
             refusal: RefCell::default(),
             clock,
@@ -462,6 +467,7 @@ impl Shell {
         match output {
             Output::Mail { to, parcel } => self.post(to, parcel),
             Output::Disk(job) => self.begin_job(job),
+            Output::Level(level) => self.store_level(level),
             Output::Send { .. }
             | Output::EndIfStuck { .. }
             | Output::Reply { .. }
@@ -473,6 +479,21 @@ impl Shell {
                     transport.carry_out(output);
                 }
             }
+        }
+    }
+
+    /// Blocks the core for two syncs. That happens at most three times in the life of a data folder.
+    #[cold]
+    fn store_level(&self, level: Level) {
+        if self.number == 0 && level == Level::Upgraded {
+            tracing::info!("the ring is upgraded: it writes format 3");
+        }
+        if let Some(dir) = &self.data_dir
+            && let Err(error) = manifest::raise_level(dir, level)
+        {
+            let reason = format!("cannot store the level of the ring in {error}");
+            self.input(|core, now| core.handle_lost_log(&reason, now));
+            self.tell_refusal();
         }
     }
 

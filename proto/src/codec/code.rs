@@ -3,6 +3,7 @@
 //! A code never gets another meaning. An unknown code is the peer's fault, because a released
 //! version of the protocol gets no new codes.
 
+use crate::message::level::Level;
 use crate::message::{Condition, Edit, FailureCode, LookupFailure, LookupMode, Returned, Role};
 
 /// An enum whose variants have no fields, with one byte for each variant.
@@ -39,6 +40,8 @@ macro_rules! codes {
 }
 
 codes!(Role, "role", { Node = 1, Client = 2 });
+
+codes!(Level, "level", { Joining = 1, Founding = 2, Compatible = 3, Upgraded = 4 });
 
 codes!(LookupFailure, "reason of a failed lookup", {
     HopLimit = 1,

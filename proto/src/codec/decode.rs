@@ -14,11 +14,15 @@ use rkyv::vec::ArchivedVec;
 
 use super::code::Code;
 use super::error::DecodeError;
-use super::{copies, kind};
+use super::{copies, kind, labelled, scan};
 use crate::copy_rules::{CopyRules, ZONE_BYTES_MAX, Zone};
 use crate::id::Id;
 use crate::key::Key;
-use crate::limits::{PEERS_IN_MESSAGE_MAX, REASON_BYTES_MAX, RING_NAME_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::limits::{
+    PATTERN_BYTES_MAX, PEERS_IN_MESSAGE_MAX, REASON_BYTES_MAX, RING_NAME_BYTES_MAX, VALUE_BYTES_MAX,
+};
+use crate::message::level::LevelReport;
+use crate::message::scan::{Rank, Scan};
 use crate::message::{
     Action, Answer, Change, Changed, Expiry, Failed, Hello, Lookup, LookupAnswer, Message, Refuse,
     Request, Route, Stored, Summary, Value,
@@ -74,6 +78,12 @@ pub fn decode<'a>(
         kind::LEAVING => body.empty(Message::Leaving),
         kind::GET_SUMMARY => body.empty(Message::GetSummary),
         kind::SUMMARY => body.summary(),
+        kind::LEVEL => body.level(),
+        kind::SCAN => body.scan(),
+        kind::PAGE => scan::read_page(body.root()?)
+            .map(Message::Page)
+            .ok_or_else(|| body.malformed()),
+        _ if kind::is_labelled(kind) => labelled::decode(params, kind, body.body),
         _ => Err(DecodeError::UnknownKind { kind }),
     }
 }
@@ -269,6 +279,29 @@ impl<'a> Body<'_, 'a> {
             clock_skew_ms: summary.clock_skew_ms.to_native(),
             requests: summary.requests.map(rkyv::Archived::<u64>::to_native),
         })))
+    }
+
+    fn level(&self) -> Decoded<'a> {
+        let report = self.root::<wire::ArchivedLevel<'_>>()?;
+        let lost = report.lost.split_terminator(' ').take(PEERS_IN_MESSAGE_MAX);
+        Ok(Message::Level(LevelReport {
+            level: code(report.level)?,
+            lost: lost.map(NodeName::parse).collect::<Result<_, _>>()?,
+        }))
+    }
+
+    fn scan(&self) -> Decoded<'a> {
+        let scan = self.root::<wire::ArchivedScan<'_>>()?;
+        let (from, until) = (Rank(scan.from.to_native()), Rank(scan.until.to_native()));
+        if from >= until || until > Rank::END || scan.pattern.len() > PATTERN_BYTES_MAX {
+            return Err(self.malformed());
+        }
+        Ok(Message::Scan(Scan {
+            from,
+            until,
+            count: scan.count.to_native(),
+            pattern: scan.pattern.to_vec(),
+        }))
     }
 
     fn lookup(&self) -> Decoded<'a> {

@@ -11,7 +11,7 @@ use rkyv::rancor::Failure;
 use rkyv::ser::allocator::SubAllocator;
 
 use super::code::Code;
-use super::{copies, kind};
+use super::{copies, kind, labelled, scan};
 use crate::frame::{HEADER_BYTES, Header};
 use crate::limits::{
     FRAME_BODY_BYTES_MAX, PEERS_IN_MESSAGE_MAX, REASON_BYTES_MAX, SUCCESSORS_MAX, VALUE_BYTES_MAX,
@@ -20,7 +20,7 @@ use crate::message::{
     Action, Answer, Change, Changed, Expiry, FindSuccessor, Found, Hello, JoinAnswer, LookupAnswer,
     Message, Neighbours, NextHopAnswer, Request, RequestId, Route, Summary, Value,
 };
-use crate::peer::Peer;
+use crate::peer::{NodeName, Peer};
 use crate::wire;
 
 /// Appends `message` to `out` as one whole frame. Paths and lists of members to avoid are cut to
@@ -40,6 +40,9 @@ pub fn encode_flagged(out: &mut Vec<u8>, flags: u16, request: RequestId, message
         body_len: 0,
     };
     header.write(out);
+    if kind::is_labelled(header.kind) {
+        labelled::append_labels(out, message);
+    }
     append_body(out, message);
     let frame = out.get_mut(start..);
     let (header, body) = frame
@@ -59,6 +62,21 @@ fn append_body(out: &mut Vec<u8>, message: &Message<'_>) {
         | Message::NotOwner
         | Message::Leaving
         | Message::GetSummary => {}
+        Message::Level(report) => {
+            let lost: Vec<_> = report.lost.iter().map(NodeName::as_str).collect();
+            let (level, lost) = (report.level.to_byte(), &lost.join(" "));
+            append(out, &wire::Level { level, lost });
+        }
+        Message::Scan(scan) => {
+            let scan = wire::Scan {
+                from: scan.from.0,
+                until: scan.until.0,
+                count: scan.count,
+                pattern: &scan.pattern,
+            };
+            append(out, &scan);
+        }
+        Message::Page(page) => append(out, &scan::page(page, &scan::names_of(page))),
         Message::Summary(summary) => append_summary(out, summary),
         Message::CopiesAsk(ask) => {
             let values = copies::values_of_ask(ask);

@@ -13,11 +13,16 @@
 //!                                                                  41  Late
 //!
 //!  64  CopiesAsk       65  CopiesReply       66  Leaving           67  GetSummary   68  Summary
+//!
+//! Only for peers that know format 3:
+//!  80  Level           81  Scan              82  Page
+//!  83  LabelledRequest 84  LabelledAsk       85  LabelledReply
 //! ```
 //!
 //! Within one version of the protocol a number never gets another layout: a changed message gets a
 //! new number. All numbers are below 256, and so different from those of the DHT API, 500 to 689.
 
+use crate::message::copies::Copied;
 use crate::message::{Action, Answer, Message, Role};
 
 /// `Hello`.
@@ -90,11 +95,41 @@ pub const LEAVING: u8 = 66;
 pub const GET_SUMMARY: u8 = 67;
 /// `Summary`.
 pub const SUMMARY: u8 = 68;
+/// `Level`.
+pub const LEVEL: u8 = 80;
+/// `Scan`.
+pub const SCAN: u8 = 81;
+/// `Page`.
+pub const PAGE: u8 = 82;
+/// `Request` with a name.
+pub const LABELLED_REQUEST: u8 = 83;
+/// `CopiesAsk` with names.
+pub const LABELLED_ASK: u8 = 84;
+/// `CopiesReply` with names.
+pub const LABELLED_REPLY: u8 = 85;
 
 /// The kind of a message.
 #[inline]
 #[must_use]
 pub const fn of(message: &Message<'_>) -> u8 {
+    match message {
+        Message::Request(request) if request.name.is_some() => LABELLED_REQUEST,
+        Message::CopiesAsk(_) if has_name(message.records()) => LABELLED_ASK,
+        Message::CopiesReply(_) if has_name(message.records()) => LABELLED_REPLY,
+        _ => unlabelled(message),
+    }
+}
+
+const fn has_name(mut records: &[Copied]) -> bool {
+    while let [Copied { name: None, .. }, rest @ ..] = records {
+        records = rest;
+    }
+    !records.is_empty()
+}
+
+/// The kind that a message has without its names.
+#[inline]
+pub(super) const fn unlabelled(message: &Message<'_>) -> u8 {
     match message {
         Message::Hello(_) => HELLO,
         Message::Refuse(_) => REFUSE,
@@ -135,6 +170,9 @@ pub const fn of(message: &Message<'_>) -> u8 {
         Message::Leaving => LEAVING,
         Message::GetSummary => GET_SUMMARY,
         Message::Summary(_) => SUMMARY,
+        Message::Level(_) => LEVEL,
+        Message::Scan(_) => SCAN,
+        Message::Page(_) => PAGE,
     }
 }
 
@@ -177,6 +215,12 @@ pub const fn name(kind: u8) -> &'static str {
         LEAVING => "Leaving",
         GET_SUMMARY => "GetSummary",
         SUMMARY => "Summary",
+        LEVEL => "Level",
+        SCAN => "Scan",
+        PAGE => "Page",
+        LABELLED_REQUEST => "LabelledRequest",
+        LABELLED_ASK => "LabelledAsk",
+        LABELLED_REPLY => "LabelledReply",
         _ => "a message of unknown kind",
     }
 }
@@ -185,7 +229,20 @@ pub const fn name(kind: u8) -> &'static str {
 #[inline]
 #[must_use]
 pub const fn is_on_key(kind: u8) -> bool {
-    matches!(kind, PUT | GET | DELETE | CHANGE)
+    matches!(kind, PUT | GET | DELETE | CHANGE | LABELLED_REQUEST)
+}
+
+/// Whether messages of this kind have names of keys. Nodes send them only in an upgraded ring.
+#[inline]
+#[must_use]
+pub const fn is_labelled(kind: u8) -> bool {
+    matches!(kind, LABELLED_REQUEST | LABELLED_ASK | LABELLED_REPLY)
+}
+
+/// Whether a peer without format 3 would close its link at a message of this kind.
+#[must_use]
+pub const fn needs_format_3(kind: u8) -> bool {
+    kind >= LEVEL
 }
 
 /// Whether a peer of this role may send this kind of message as a request. Nodes may send

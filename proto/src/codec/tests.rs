@@ -1,6 +1,8 @@
 //! Golden bytes, round trips and hostile bytes for every message.
 //! The golden bytes are those of `golden.txt`; hostile ones are cut or changed from good ones.
 
+mod format_3;
+
 use proptest::collection::vec;
 use proptest::prelude::*;
 
@@ -195,6 +197,7 @@ fn copies() -> Vec<Message<'static>> {
         entry,
         expiry_ms: 5,
         value: value.map(<[u8]>::to_vec),
+        name: None,
     };
     let records = vec![copied(Some(b"a value")), copied(None), copied(Some(b""))];
     let (member, digest, at_ms) = (7, 0x0102_0304, 1_700_000_000_000);
@@ -297,6 +300,7 @@ fn samples() -> Vec<Message<'static>> {
     ]);
     samples.extend(answers());
     samples.extend(copies());
+    samples.extend(format_3::samples());
     samples
 }
 
@@ -348,7 +352,10 @@ fn every_truncation_is_refused() {
             let short = decode(&params(), kind::of(&message), &body[..len]);
             // The beginning of a list of records may look like a shorter message. A receiver never
             // sees it alone, because the frame's header tells the length.
-            let is_listed = matches!(message, Message::CopiesAsk(_) | Message::CopiesReply(_));
+            let is_listed = matches!(
+                message,
+                Message::CopiesAsk(_) | Message::CopiesReply(_) | Message::Page(_)
+            );
             let is_refused = match short {
                 Ok(short) => is_listed && short != message,
                 Err(_) => true,

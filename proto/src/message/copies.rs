@@ -158,4 +158,6 @@ pub struct Copied {
     pub expiry_ms: u64,
     /// The value; `None` in a tombstone.
     pub value: Option<Vec<u8>>,
+    /// The name of a value whose key is hashed, if it is known.
+    pub name: Option<Vec<u8>>,
 }

@@ -3,6 +3,8 @@
 
 use crate::id::Id;
 use crate::key::Key;
+use crate::label;
+use crate::limits::NAME_BYTES_MAX;
 use crate::peer::Peer;
 use crate::slot::Slot;
 use crate::version::{Version, WriteId};
@@ -20,6 +22,8 @@ pub struct Request<V> {
     pub slot: Option<Slot>,
     /// The operation on the key.
     pub action: Action<V>,
+    /// The name of a hashed key, which is stored with the value: see [`Request::named`].
+    pub name: Option<V>,
 }
 
 /// An operation on a key.
@@ -51,8 +55,26 @@ impl<V> Request<V> {
     /// A request whose slot is not computed yet.
     #[must_use]
     pub const fn new(key: Key, action: Action<V>) -> Self {
-        let slot = None;
-        Self { key, slot, action }
+        Self {
+            key,
+            slot: None,
+            action,
+            name: None,
+        }
+    }
+
+    /// Adds the name from which the key was made, if the owner needs it to list the key.
+    #[inline(always)]
+    #[must_use]
+    pub fn named(mut self, name: V) -> Self
+    where
+        V: AsRef<[u8]>,
+    {
+        let may_store = matches!(self.action, Action::Put { .. } | Action::Change(_));
+        if self.key.is_hashed() && may_store && name.as_ref().len() <= NAME_BYTES_MAX {
+            self.name = Some(name);
+        }
+        self
     }
 
     /// Reads a key.
@@ -120,7 +142,16 @@ impl<V> Request<V> {
         }
     }
 
-    /// The same request with its value in another form.
+    /// The same request with its value and its name in another form.
+    pub fn map_all<W>(mut self, mut form: impl FnMut(V) -> W) -> Request<W> {
+        let name = self.name.take().map(&mut form);
+        Request {
+            name,
+            ..self.map(form)
+        }
+    }
+
+    /// The same request with its value in another form, and without a name.
     pub fn map<W>(self, form: impl FnOnce(V) -> W) -> Request<W> {
         let action = match self.action {
             Action::Get => Action::Get,
@@ -139,6 +170,7 @@ impl<V> Request<V> {
         Request {
             key: self.key,
             slot: self.slot,
+            name: None,
             action,
         }
     }
@@ -148,7 +180,14 @@ impl Request<&[u8]> {
     /// The same request with an owned value.
     #[must_use]
     pub fn into_owned(self) -> Request<Vec<u8>> {
-        self.map(<[u8]>::to_vec)
+        self.map_all(<[u8]>::to_vec)
+    }
+
+    /// Bytes of the value and of the label with the name.
+    #[inline]
+    #[must_use]
+    pub fn held_bytes(&self) -> usize {
+        self.value_bytes() + label::bytes(self.name)
     }
 
     /// Bytes of the value in the request.
@@ -166,7 +205,12 @@ impl Request<Vec<u8>> {
     /// The same request with a borrowed value.
     #[must_use]
     pub fn borrowed(&self) -> Request<&[u8]> {
-        let Self { key, slot, action } = self;
+        let Self {
+            key,
+            slot,
+            action,
+            name,
+        } = self;
         let action = match action {
             Action::Get => Action::Get,
             Action::Change(change) => Action::Change(change.with(&change.operand[..])),
@@ -184,6 +228,7 @@ impl Request<Vec<u8>> {
         Request {
             key: *key,
             slot: *slot,
+            name: name.as_deref(),
             action,
         }
     }

@@ -46,7 +46,7 @@ impl Own {
                 name: name.clone(),
                 params,
                 copies: CopyRules::default(),
-                features: 0,
+                features: proto::message::level::FEATURE_FORMAT_3,
             },
         }
     }

@@ -1,13 +1,16 @@
 //! Scripts of requests for a shard and its log. A seed makes a script, and there is one theme for
 //! each thing that a log does.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use engine::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 use harness::random::Dice;
 use proto::key::Key;
+use proto::slot::Slot;
 
 /// One step of a script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -195,6 +198,37 @@ impl FromStr for Script {
 /// The key with this number.
 #[must_use]
 pub fn key_of(number: u16) -> Key {
+    NAMED
+        .get(&number)
+        .map_or_else(|| plain_key(number), |(key, _)| *key)
+}
+
+/// The long name of the key with this number, if it has one.
+pub(crate) fn name_of(number: u16) -> Option<&'static [u8]> {
+    NAMED.get(&number).map(|(_, name)| name.as_bytes())
+}
+
+/// The number of a key made by [`key_of`].
+pub(crate) fn number_of(key: &Key) -> Option<usize> {
+    let plain = u16::from_be_bytes([key.as_bytes()[0], key.as_bytes()[1]]);
+    let mut numbers = [plain].into_iter().chain(NAMED.keys().copied());
+    numbers
+        .find(|number| key_of(*number) == *key)
+        .map(usize::from)
+}
+
+/// Every fourth of the first keys is the hash of a name, in the slot of its plain key.
+static NAMED: LazyLock<BTreeMap<u16, (Key, String)>> = LazyLock::new(|| {
+    let named = |number: u16| {
+        let slot = plain_key(number).slot();
+        let tag = (0..u32::MAX).find(|tag| Slot::of_name(tag.to_string().as_bytes()) == slot)?;
+        let name = format!("{{{tag}}}{}", "n".repeat(33 + usize::from(number)));
+        Some((number, (Key::from_name(&name), name)))
+    };
+    (1..32).step_by(4).filter_map(named).collect()
+});
+
+fn plain_key(number: u16) -> Key {
     let mut bytes = [0; 32];
     bytes[..2].copy_from_slice(&number.to_be_bytes());
     Key::from_bytes(bytes)

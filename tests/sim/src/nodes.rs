@@ -28,6 +28,7 @@ mod observe;
 mod order;
 mod placement;
 pub mod run;
+mod scans;
 pub mod setup;
 pub mod swarm;
 pub mod tally;

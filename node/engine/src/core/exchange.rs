@@ -8,6 +8,8 @@ use proto::codec::{self, kind};
 use proto::frame::Frame;
 use proto::key::Key;
 use proto::message::copies::Reply;
+use proto::message::level::{Level, LevelReport};
+use proto::message::scan::{Page, Scan};
 use proto::message::{
     Action, Answer, FailureCode, LookupMode, Message, ReplyTo, Request, RequestId, Role,
 };
@@ -15,13 +17,15 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 use super::frames::Sender;
-use super::{Core, TAG_COPIES};
+use super::{Core, TAG_COPIES, TAG_LEVEL, TAG_SCAN};
 use crate::gateway::{GatewayOutput, Wanted};
+use crate::levels::{LevelOutput, Levels};
 use crate::mail::{Mail, Parcel, SharedView};
-use crate::operators::OperatorsOutput;
+use crate::operators::{AdminAnswer, OperatorsOutput};
 use crate::output::Output;
 use crate::replica::ReplicaOutput;
 use crate::request::{AHEAD_MAX, Asker, Taker, Terms, Ticket, failure};
+use crate::scan::{ScanError, ScanOutput};
 use crate::store::{Probe, to_warm};
 use crate::values::Values;
 use crate::way::{self, Detour};
@@ -123,13 +127,21 @@ impl Core {
             }
             Mail::Reply { link, frames } => self.outbox.relay(link, &frames),
             Mail::Request { terms, request } => {
-                self.serve_mailed(terms, request.map(|span| values.get(span)));
+                self.serve_mailed(terms, request.map_all(|span| values.get(span)));
             }
             Mail::Answer { asker, answer } => {
                 self.pass_answer(asker, answer.map(|span| values.get(span)));
             }
             Mail::Later(ticket) => drop(self.outbox.push(Output::Later(ticket))),
             Mail::Leaving(host) => self.owner.handle_leaving(&host, self.now),
+            Mail::Level(level) => {
+                self.levels.raise(level);
+                self.drain_levels();
+            }
+            Mail::Scan(id, scan) => self.take_own_scan(id, scan),
+            Mail::Page(id, page) => self
+                .scans
+                .handle_page(id, &self.config.name, page, self.now),
             Mail::View(view) => self.take_view(&view),
             Mail::Close { link, reason } => self.outbox.close(self.config.core, link, reason),
         }
@@ -149,16 +161,17 @@ impl Core {
             }
             Mail::Frame { reply, header, .. } => {
                 // The sender must not believe that this node has the record.
-                if header.kind == kind::COPIES_ASK {
+                if matches!(header.kind, kind::COPIES_ASK | kind::LABELLED_ASK) {
                     let refused = Message::CopiesReply(Reply::Failed);
                     self.outbox.reply(*reply, &refused);
                 }
-                false
+                header.kind == kind::LEVEL
             }
-            Mail::Reply { .. } => false,
+            Mail::Reply { .. } | Mail::Scan(..) | Mail::Page(..) => false,
             Mail::Answer { .. }
             | Mail::Later(_)
             | Mail::Leaving(_)
+            | Mail::Level(_)
             | Mail::View(_)
             | Mail::Close { .. } => true,
         });
@@ -172,7 +185,7 @@ impl Core {
     /// Passes the outputs of the state machines to each other until none of them has any left.
     pub(super) fn settle(&mut self) {
         let now = self.now;
-        while self.drain_ring() | self.drain_router() | self.drain_gateway() {}
+        while self.drain_ring() | self.drain_router() | self.drain_gateway() | self.drain_scans() {}
         if self.owner.is_changed() {
             self.drain_owner();
         }
@@ -264,11 +277,12 @@ impl Core {
                 round,
                 ask,
             } => {
-                let ask = Message::CopiesAsk(ask);
+                let ask = for_ring(Message::CopiesAsk(ask), &self.levels);
                 self.outbox.send(&to, id(slot.number(), round), &ask);
             }
             ReplicaOutput::Reply { to, reply } => {
-                self.outbox.reply(to, &Message::CopiesReply(reply));
+                self.outbox
+                    .reply(to, &for_ring(Message::CopiesReply(reply), &self.levels));
             }
             ReplicaOutput::Leaving { to } => {
                 self.outbox.send(&to, id(0, 0), &Message::Leaving);
@@ -313,6 +327,10 @@ impl Core {
         let view = ring.poll_view();
         ring.note_drained(Ring::poll_timeout);
         if let Some(view) = view {
+            if view.is_serving() && view.hops.is_empty() {
+                self.levels.raise(Level::Founding);
+                self.drain_levels();
+            }
             for core in 1..self.config.cores {
                 self.outbox.mail(core, Mail::View(Arc::clone(&view)));
             }
@@ -328,6 +346,7 @@ impl Core {
             // The pointers to distant members change often, and no key moves with them.
             if view.own != self.view.own {
                 self.gateway.handle_view(self.now);
+                self.pager.forget();
                 self.ring_changed_at = self.now.mono;
             }
             self.owner.handle_view(view, self.now);
@@ -354,8 +373,10 @@ impl Core {
                 RouterOutput::Answer { reply, message } => self.outbox.reply(reply, &message),
                 RouterOutput::Done { ticket, result } => {
                     self.counters.count_lookup(&result);
-                    if ticket & OPERATION_TICKET != 0 {
-                        let number = RequestId(ticket & !OPERATION_TICKET);
+                    let number = RequestId(ticket & !OPERATION_TICKET);
+                    if ticket & OPERATION_TICKET != 0 && number.tag() == TAG_SCAN {
+                        self.scans.handle_found(number, result, now);
+                    } else if ticket & OPERATION_TICKET != 0 {
                         self.gateway
                             .handle_found(number, result, &mut self.router, now);
                     } else if let Some(ring) = &mut self.ring {
@@ -390,13 +411,17 @@ impl Core {
                     number,
                     message,
                     is_relayed: true,
-                } => self.outbox.send_relayed(&to, number, &message),
+                } => self
+                    .outbox
+                    .send_relayed(&to, number, &for_ring(message, &self.levels)),
                 GatewayOutput::Ask {
                     to,
                     number,
                     message,
                     is_relayed: false,
-                } => self.outbox.send(&to, number, &message),
+                } => self
+                    .outbox
+                    .send(&to, number, &for_ring(message, &self.levels)),
                 GatewayOutput::EndIfStuck { peer, silence } => {
                     self.outbox.push(Output::EndIfStuck { peer, silence });
                 }
@@ -419,6 +444,83 @@ impl Core {
             }
         }
         has_moved
+    }
+
+    /// Call this right after an input to the levels: all later outputs may depend on these.
+    pub(super) fn drain_levels(&mut self) {
+        let own = self.config.core;
+        while let Some(output) = self.levels.poll_output() {
+            match output {
+                LevelOutput::Risen(level) => {
+                    self.outbox.level = Some(level);
+                    for core in (0..self.config.cores).filter(|core| *core != own) {
+                        self.outbox.mail(core, Mail::Level(level));
+                    }
+                }
+                LevelOutput::Ask(host) => {
+                    let report = LevelReport {
+                        level: self.levels.own(),
+                        lost: Vec::new(),
+                    };
+                    self.outbox.send(
+                        &host,
+                        RequestId::of(own, TAG_LEVEL, 0, 0),
+                        &Message::Level(report),
+                    );
+                }
+            }
+        }
+    }
+
+    fn drain_scans(&mut self) -> bool {
+        let Some(output) = self.scans.poll_output() else {
+            return false;
+        };
+        match output {
+            ScanOutput::Lookup(id, slot, mode, deadline) => {
+                self.router.lookup(
+                    id.0 | OPERATION_TICKET,
+                    slot.position(),
+                    mode,
+                    None,
+                    deadline,
+                    self.now,
+                );
+            }
+            ScanOutput::Ask(id, to, scan) if to == self.config.name => self.take_own_scan(id, scan),
+            ScanOutput::Ask(id, to, _) if self.levels.is_old(&to) => {
+                // If the host has restarted, a new link shows its version to the next scan.
+                self.outbox.send(&to, id, &Message::Ping);
+                self.scans.fail(id, ScanError::Old(to));
+            }
+            ScanOutput::Ask(id, to, scan) => self.outbox.send(&to, id, &Message::Scan(scan)),
+            ScanOutput::Done(ticket, result) => {
+                let answer = AdminAnswer::Keys(result);
+                self.outbox.push(Output::Admin { ticket, answer });
+            }
+        }
+        true
+    }
+
+    /// Answers a scan of this node, here or on the core that has its first slot.
+    fn take_own_scan(&mut self, id: RequestId, scan: Scan) {
+        let home = scan.from.slot().core(self.config.cores);
+        if home != self.config.core {
+            return self.outbox.mail(home, Mail::Scan(id, scan));
+        }
+        let page = self.page(&scan);
+        if id.core() == home {
+            self.scans
+                .handle_page(id, &self.config.name, page, self.now);
+        } else {
+            self.outbox.mail(id.core(), Mail::Page(id, page));
+        }
+    }
+
+    pub(super) fn page(&mut self, scan: &Scan) -> Page {
+        let serves = |slot| self.owner.answers_for(slot);
+        self.pager
+            .page(scan, self.owner.shard().store(), serves, self.now)
     }
 
     /// Sends the end of a lookup to the core of this node that began it.
@@ -445,6 +547,15 @@ impl Core {
     }
 }
 
+/// The message in a form that every node of the ring may get.
+#[inline(always)]
+fn for_ring<'a>(mut message: Message<'a>, levels: &Levels) -> Message<'a> {
+    if levels.own() != Level::Upgraded {
+        message.remove_names();
+    }
+    message
+}
+
 /// The lookup that a message ends. It is also the request id of the frame, so that the receiving
 /// node reads from the header which core began the lookup.
 const fn lookup_of(message: &Message<'_>) -> RequestId {
@@ -458,5 +569,5 @@ const fn lookup_of(message: &Message<'_>) -> RequestId {
 /// The link of a frame that this node sent to itself; the shell gives no link this number.
 const NO_LINK: u64 = u64::MAX;
 
-/// Marks the gateway's lookups among all of a router. Tickets of the ring never have this bit.
+/// Marks the lookups of the gateway and of scans. Tickets of the ring never have this bit.
 const OPERATION_TICKET: u64 = 1 << 63;

@@ -7,6 +7,7 @@
 use proto::chord::Misbehaviour;
 use proto::codec::{self, kind};
 use proto::frame::{Frame, Header, RELAYED};
+use proto::message::copies::Reply;
 use proto::message::{
     Answer, Failed, FailureCode, Message, ReplyTo, Request, RequestId, Role, Summary,
 };
@@ -16,7 +17,9 @@ use proto::time::Now;
 use smallvec::SmallVec;
 use thiserror::Error;
 
-use super::{Core, TAG_COPIES, TAG_CRAWL, TAG_OPERATION, TAG_RING, TAG_ROUTER};
+use super::{
+    Core, TAG_COPIES, TAG_CRAWL, TAG_LEVEL, TAG_OPERATION, TAG_RING, TAG_ROUTER, TAG_SCAN,
+};
 use crate::mail::Mail;
 use crate::request::{AHEAD_MAX, Asker};
 use crate::shard::Phase;
@@ -61,11 +64,14 @@ impl Sender<'_> {
 impl Core {
     /// Removes the requests that this core has given up from frames that have waited until the link
     /// to a peer was up. Another attempt may have succeeded, and the late write would replace the
-    /// writes after it.
+    /// writes after it. Also removes the messages that the peer is too old for.
     pub fn remove_given_up(&mut self, peer: &NodeName, frames: &mut Vec<u8>) {
         let mut kept = Vec::with_capacity(frames.len());
         for frame in codec::frames(frames).map_while(Result::ok) {
             let kind = frame.header.kind;
+            if kind::needs_format_3(kind) && self.levels.is_old(peer) {
+                continue;
+            }
             let is_request = kind != kind::PING && codec::allowed(Role::Client, kind);
             if !is_request || self.gateway.is_waiting_for(frame.header.request, peer) {
                 kept.extend_from_slice(frame.bytes);
@@ -116,6 +122,10 @@ impl Core {
                 name: from,
                 role,
             };
+            // Names show that the ring is upgraded, and may overtake that news.
+            if kind::is_labelled(frame.header.kind) && role == Role::Node {
+                self.upgrade();
+            }
             if let Some(request) = request {
                 self.take_sent(&sender, &frame.header, request, *probe);
             } else if let Some(home) = self.home(&frame.header) {
@@ -160,6 +170,9 @@ impl Core {
     ) -> Result<(), BrokenRule> {
         self.now = now;
         self.counters.frames_in += 1;
+        if kind::is_labelled(frame.header.kind) {
+            self.upgrade();
+        }
         let request = frame.header.request;
         let taken = match codec::decode(&self.config.params, frame.header.kind, frame.body) {
             Ok(ref message) if request.tag() == TAG_OPERATION => {
@@ -193,8 +206,21 @@ impl Core {
                 }
             }
             TAG_CRAWL => self.operators.handle_answer(request, from, message),
+            TAG_LEVEL | TAG_SCAN => match message {
+                Message::Level(report) => {
+                    self.levels.handle_answer(from, report);
+                    self.drain_levels();
+                }
+                Message::Page(page) => self.scans.handle_page(request, from, page, now),
+                _ => self.counters.stray_answers += 1,
+            },
             TAG_COPIES => match message {
-                Message::CopiesReply(reply) => self.owner.handle_reply(from, request, reply, now),
+                Message::CopiesReply(reply) => {
+                    if matches!(reply, Reply::Held { .. }) {
+                        self.pager.forget();
+                    }
+                    self.owner.handle_reply(from, request, reply, now);
+                }
                 Message::Done => self.owner.handle_told(from),
                 _ => self.counters.stray_answers += 1,
             },
@@ -208,10 +234,12 @@ impl Core {
     /// the slot, and one for a summary to the core that it names.
     fn home(&self, header: &Header) -> Option<u8> {
         let home = match header.kind {
-            kind::GET_NEIGHBOURS | kind::NOTIFY | kind::JOIN | kind::LEAVE => 0,
+            kind::GET_NEIGHBOURS | kind::NOTIFY | kind::JOIN | kind::LEAVE | kind::LEVEL => 0,
             kind::FOUND | kind::LOOKUP_FAILED => header.request.core(),
             kind::GET_SUMMARY => u8::try_from(header.request.instance()).unwrap_or(0),
-            kind::COPIES_ASK => Slot::new(header.request.instance()).core(self.config.cores),
+            kind::COPIES_ASK | kind::LABELLED_ASK | kind::SCAN => {
+                Slot::new(header.request.instance()).core(self.config.cores)
+            }
             _ => return None,
         };
         (home != self.config.core && home < self.config.cores).then_some(home)
@@ -265,6 +293,16 @@ impl Core {
                 self.outbox.reply(reply, &Message::Summary(summary));
             }
             Message::CopiesAsk(ask) => self.owner.handle_ask(from, reply, ask, now),
+            Message::Level(report) => {
+                self.levels.handle_level(report.level);
+                self.drain_levels();
+                self.outbox
+                    .reply(reply, &Message::Level(self.levels.report()));
+            }
+            Message::Scan(scan) => {
+                let page = self.page(&scan);
+                self.outbox.reply(reply, &Message::Page(page));
+            }
             Message::Leaving => self.take_leaving(reply, from),
             // The ring also refuses answers: they belong on the links that this node has dialled.
             Message::GetNeighbours(_)
@@ -282,6 +320,7 @@ impl Core {
             | Message::Answer(_)
             | Message::CopiesReply(_)
             | Message::Summary(_)
+            | Message::Page(_)
             | Message::Late { .. }
             | Message::NotOwner => {
                 if let Some(ring) = &mut self.ring {

@@ -170,7 +170,7 @@ impl Operation {
     /// Bytes of the value that the operation holds.
     pub(super) fn held_bytes(&self) -> usize {
         match &self.task {
-            Task::Request(request) => request.borrowed().value_bytes(),
+            Task::Request(request) => request.borrowed().held_bytes(),
             Task::Lookup(_) => 0,
         }
     }

@@ -96,6 +96,18 @@ impl Owner {
         if !self.replica.may_write(slot_of_key) {
             return Err(failure(FailureCode::TooFewHosts));
         }
+        // A client that sends only the hash must not remove the name.
+        let (name, named);
+        let mut record = record;
+        if record.key.is_hashed() && record.name.is_none() && record.value.is_some() {
+            let old = self.shard.store().record(&record.key);
+            name = old.and_then(|old| old.name).map(<[u8]>::to_vec);
+            named = Record {
+                name: name.as_deref(),
+                ..*record
+            };
+            record = &named;
+        }
         let written = Written::Stored(record.version);
         let probe = probe.unwrap_or_else(|| self.shard.prepare(&record.key));
         let applied = self.shard.apply_prepared(probe, record, slot, now);
@@ -178,7 +190,7 @@ impl Owner {
                 _ => 0,
             };
             let wanted = Wanted::Changed(Box::new(answer));
-            self.wait(until, terms, wanted, request.value_bytes() + returned_bytes);
+            self.wait(until, terms, wanted, request.held_bytes() + returned_bytes);
             return None;
         }
         self.counters
@@ -229,7 +241,10 @@ impl Owner {
                 if change.returned == Returned::New {
                     changed.value = Some(value.to_vec());
                 }
-                Record::new(key, version, *expiry_ms, value)
+                Record {
+                    name: request.name,
+                    ..Record::new(key, version, *expiry_ms, value)
+                }
             }
             Effect::Delete => {
                 let version = self.next_version(change.write, now);

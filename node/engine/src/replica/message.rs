@@ -22,6 +22,7 @@ pub fn copy_of(record: &Record<'_>) -> Copied {
         entry: entry_of(record),
         expiry_ms: record.expiry_ms,
         value: record.value.map(<[u8]>::to_vec),
+        name: record.name.map(<[u8]>::to_vec),
     }
 }
 
@@ -34,6 +35,7 @@ pub fn record_of(copied: &Copied) -> Record<'_> {
         expiry_ms: copied.expiry_ms,
         end_ms: copied.entry.end_ms,
         value: copied.value.as_deref(),
+        name: copied.name.as_deref(),
     }
 }
 

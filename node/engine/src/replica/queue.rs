@@ -7,6 +7,7 @@ use std::time::Duration;
 use proto::message::copies::Copied;
 use proto::slot::Slot;
 
+use super::message::record_of;
 use super::records::size;
 use super::share::{Role, Share};
 use super::talk::Stage;
@@ -58,8 +59,7 @@ impl Queue {
     /// Notes that records were sent or taken to make copies equal. `rate` is the most bytes in a
     /// second.
     pub(super) fn pace(&mut self, records: &[Copied], rate: u64, now: Duration) {
-        let values = records.iter().map(|copied| copied.value.as_deref());
-        let bytes: usize = values.map(size).sum();
+        let bytes: usize = records.iter().map(|copied| size(&record_of(copied))).sum();
         let nanos = (bytes as u64).saturating_mul(1_000_000_000) / rate.max(1);
         self.paced_until = self.paced_until.max(now) + Duration::from_nanos(nanos);
     }

@@ -67,7 +67,7 @@ pub(super) fn fetch(slot: Slot, keys: &[Key], copies: &impl Copies) -> Vec<Copie
     let mut records = Vec::new();
     let mut bytes = 0;
     copies.walk(slot, &mut |record| {
-        let size = size(record.value);
+        let size = size(record);
         let fits = records.is_empty() || bytes + size <= FETCH_BYTES_MAX;
         if fits && wanted.binary_search(&record.key).is_ok() {
             bytes += size;
@@ -77,9 +77,9 @@ pub(super) fn fetch(slot: Slot, keys: &[Key], copies: &impl Copies) -> Vec<Copie
     records
 }
 
-/// The bytes of a record with this value in a message.
-pub(super) fn size(value: Option<&[u8]>) -> usize {
-    value.map_or(0, <[u8]>::len) + RECORD_BYTES
+/// The bytes of a record in a message.
+pub(super) fn size(record: &Record<'_>) -> usize {
+    record.content_bytes() + RECORD_BYTES
 }
 
 /// The records whose keys are after the first bound, and not after the second one.

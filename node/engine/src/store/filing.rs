@@ -230,14 +230,16 @@ impl Store {
         self.schedule(handle, record, now);
         self.slots.push(&mut self.slab, list, handle);
         *self.count_mut(record.value.is_none()) += 1;
-        self.payload_bytes += payload_bytes(record.value);
+        self.payload_bytes += payload_bytes(record);
+        self.recount(slot, [0; 2], counts(record));
         handle
     }
 
     /// Returns the place of the new record.
     fn replace(&mut self, hash: u64, handle: Handle, record: &Record<'_>, now: Now) -> Handle {
         let old = self.slab.slot(handle).record();
-        let (old_expiry_ms, old_payload) = (old.expiry_ms, payload_bytes(old.value));
+        let (old_expiry_ms, old_payload) = (old.expiry_ms, payload_bytes(&old));
+        let old_counts = counts(&old);
         let (was_tombstone, is_tombstone) = (old.value.is_none(), record.value.is_none());
         let stays = was_tombstone == is_tombstone && keeps_bucket(old_expiry_ms, record.expiry_ms);
         if !stays && old_expiry_ms != 0 {
@@ -253,7 +255,10 @@ impl Store {
         *self.count_mut(was_tombstone) -= 1;
         *self.count_mut(is_tombstone) += 1;
         self.payload_bytes -= old_payload;
-        self.payload_bytes += payload_bytes(record.value);
+        self.payload_bytes += payload_bytes(record);
+        if old_counts != counts(record) {
+            self.recount(record.key.slot(), old_counts, counts(record));
+        }
         at
     }
 
@@ -326,7 +331,10 @@ impl Store {
     /// Removes a record that is in no wheel.
     pub(super) fn remove_unlinked(&mut self, hash: u64, handle: Handle) {
         let record = self.slab.slot(handle).record();
-        let (payload, is_tombstone) = (payload_bytes(record.value), record.value.is_none());
+        let (payload, is_tombstone) = (payload_bytes(&record), record.value.is_none());
+        if !is_tombstone {
+            self.recount(record.key.slot(), counts(&record), [0; 2]);
+        }
         self.payload_bytes -= payload;
         *self.count_mut(is_tombstone) -= 1;
         self.slots.unlink(&mut self.slab, handle);
@@ -373,6 +381,12 @@ impl Store {
         }
     }
 
+    /// Replaces the part of a record in the tally of its slot.
+    fn recount(&mut self, slot: Slot, old: [u32; 2], new: [u32; 2]) {
+        let tally = &mut self.tallies[usize::from(slot.number())];
+        *tally = [0, 1].map(|at| tally[at] + new[at] - old[at]);
+    }
+
     fn count_mut(&mut self, is_tombstone: bool) -> &mut u64 {
         if is_tombstone {
             &mut self.tombstones
@@ -414,8 +428,14 @@ fn hash_of(slab: &Slab, seed: u64) -> impl Fn(u32) -> u64 {
     move |handle| xxh3_64_with_seed(slab.slot(Handle(handle)).key(), seed)
 }
 
-fn payload_bytes(value: Option<&[u8]>) -> u64 {
-    (KEY_BYTES + value.map_or(0, <[u8]>::len)) as u64
+fn payload_bytes(record: &Record<'_>) -> u64 {
+    (KEY_BYTES + record.content_bytes()) as u64
+}
+
+/// Whether a record is a value, and whether it is one that expires.
+fn counts(record: &Record<'_>) -> [u32; 2] {
+    let is_value = record.value.is_some();
+    [is_value, is_value && record.expiry_ms != 0].map(u32::from)
 }
 
 /// A store expects at most one record for this many bytes of its cap. An index for these takes less

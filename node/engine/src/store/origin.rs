@@ -1,9 +1,11 @@
 //! Where a record belongs: its slot in the ring, and its segment in the log.
 //!
-//! A record keeps only the low 16 bits of the segment's number. If a log has more segments than
+//! A record keeps only the low 15 bits of the segment's number. If a log has more segments than
 //! these can tell apart, compaction moves some records earlier than necessary, which does no harm.
 
 use proto::slot::Slot;
+
+use super::record::SEGMENT_MASK;
 
 /// The facts about a record that are not among its fields.
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,7 +43,7 @@ impl Segments {
     /// Whether one of them has these low bits.
     #[inline]
     pub(super) fn contains(self, low: u16) -> bool {
-        u64::from(low.wrapping_sub(self.first)) < self.len
+        u64::from(low.wrapping_sub(self.first) & SEGMENT_MASK) < self.len
     }
 }
 

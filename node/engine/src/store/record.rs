@@ -2,6 +2,7 @@
 //! the slab.
 
 use proto::key::{KEY_BYTES, Key};
+use proto::label;
 use proto::planted::{self, Bug};
 use proto::version::Version;
 
@@ -34,6 +35,8 @@ pub struct Record<'a> {
     pub end_ms: u64,
     /// The value, at most [`proto::limits::VALUE_BYTES_MAX`] bytes; `None` in a tombstone.
     pub value: Option<&'a [u8]>,
+    /// The name of a value whose key is hashed, if it is known.
+    pub name: Option<&'a [u8]>,
 }
 
 impl<'a> Record<'a> {
@@ -46,6 +49,7 @@ impl<'a> Record<'a> {
             expiry_ms,
             end_ms: expiry_ms,
             value: Some(value),
+            name: None,
         }
     }
 
@@ -58,6 +62,7 @@ impl<'a> Record<'a> {
             expiry_ms: end_ms,
             end_ms,
             value: None,
+            name: None,
         }
     }
 
@@ -95,7 +100,12 @@ impl<'a> Record<'a> {
 
     /// Bytes of the record after its head.
     pub(crate) fn body_bytes(&self) -> usize {
-        self.value.map_or(0, <[u8]>::len) + if self.has_end() { END_BYTES } else { 0 }
+        self.content_bytes() + if self.has_end() { END_BYTES } else { 0 }
+    }
+
+    /// Bytes of the value and the label.
+    pub(crate) fn content_bytes(&self) -> usize {
+        self.value.map_or(0, <[u8]>::len) + label::bytes(self.name)
     }
 
     const fn has_end(&self) -> bool {
@@ -146,9 +156,10 @@ pub(crate) const fn later(one_ms: u64, other_ms: u64) -> u64 {
 ///     24      8  timing wheel: previous record, next record
 ///     32     32  key
 ///     64      8  records of the slot: previous record, next record
-///     72      2  the low bits of the number of its segment in the log
+///     72      2  the low 15 bits of the number of its segment in the log; 1 bit: has a name
 ///     74      n  value
 ///   74+n      8  end, when it differs from the expiry
+///         2+m+2  name, if it has one. Its length stands on both sides, to be found from either
 /// ```
 ///
 /// The slab slot may be longer than the record, unless the value has 65,535 bytes or more.
@@ -202,14 +213,38 @@ impl<'a> SlabSlot<'a> {
     #[inline]
     pub(crate) fn value_len(&self) -> usize {
         match u16::from_le_bytes([self.head[16], self.head[17]]) {
-            UP_TO_END => self.rest.len() - self.end_bytes(),
+            UP_TO_END => self.long_value_len(),
             length => usize::from(length),
         }
     }
 
     /// Bytes of the record after its head.
     pub(crate) fn body_bytes(&self) -> usize {
-        self.value_len() + self.end_bytes()
+        self.value_len() + self.end_bytes() + label::bytes(self.name())
+    }
+
+    #[cold]
+    fn long_value_len(&self) -> usize {
+        let length = self.rest.last_chunk().filter(|_| self.has_name());
+        let label_bytes = length.map_or(0, |it| {
+            label::HEAD_BYTES + usize::from(u16::from_le_bytes(*it))
+        });
+        self.rest.len() - self.end_bytes() - label_bytes
+    }
+
+    #[inline(always)]
+    fn name(&self) -> Option<&'a [u8]> {
+        if !self.has_name() {
+            return None;
+        }
+        let (length, name) =
+            self.rest[self.value_len() + self.end_bytes()..].split_first_chunk()?;
+        Some(&name[..usize::from(u16::from_le_bytes(*length))])
+    }
+
+    #[inline(always)]
+    fn has_name(&self) -> bool {
+        self.head[HEAD_BYTES - 1] & HAS_NAME != 0
     }
 
     fn end_bytes(&self) -> usize {
@@ -221,6 +256,7 @@ impl<'a> SlabSlot<'a> {
     #[inline]
     pub(crate) fn segment(&self) -> u16 {
         u16::from_le_bytes(*self.head.last_chunk().expect("the segment ends the head"))
+            & SEGMENT_MASK
     }
 
     /// The previous and the next record of the list whose links lie at `at`.
@@ -281,6 +317,7 @@ impl<'a> SlabSlot<'a> {
         let is_alike = self.word() % (1 << TIME_SHIFT) == value.len() as u64 && !record.has_end();
         let old_ms = self.expiry_ms();
         is_alike
+            && self.has_name() == record.name.is_some()
             && keeps_bucket(old_ms, record.expiry_ms)
             && !is_expired(old_ms, wall_ms)
             && self.version() < record.version
@@ -295,6 +332,7 @@ impl<'a> SlabSlot<'a> {
             expiry_ms: self.expiry_ms(),
             end_ms: self.end_ms(),
             value: (!self.is_tombstone()).then(|| &self.rest[..self.value_len()]),
+            name: self.name(),
         }
     }
 
@@ -319,9 +357,17 @@ pub(crate) fn renew_record(
     }
     let (value, (head, rest)) = (record.value.unwrap_or(&[]), slot.split_at_mut(HEAD_BYTES));
     write_version(head, record);
-    head[SEGMENT_AT..].copy_from_slice(&segment.to_le_bytes());
+    write_segment(head, segment);
     rest[..value.len()].copy_from_slice(value);
     true
+}
+
+/// Sets the low bits of the number of a record's segment.
+#[inline(always)]
+pub(crate) fn write_segment(slot: &mut [u8], segment: u16) {
+    let [low, high] = (segment & SEGMENT_MASK).to_le_bytes();
+    slot[HEAD_BYTES - 1] = high | slot[HEAD_BYTES - 1] & HAS_NAME;
+    slot[HEAD_BYTES - 2] = low;
 }
 
 /// Whether the timing wheel need not change when the expiry of a record does. A record that expires
@@ -366,6 +412,16 @@ pub(crate) fn write_record(slot: &mut [u8], record: &Record<'_>) {
     write_version(slot, record);
     slot[KEY_AT..KEY_AT + KEY_BYTES].copy_from_slice(record.key.as_bytes());
     slot[HEAD_BYTES..value_end].copy_from_slice(value);
+    slot[HEAD_BYTES - 1] &= !HAS_NAME;
+    if let Some(name) = record.name {
+        slot[HEAD_BYTES - 1] |= HAS_NAME;
+        let length = (name.len() as u16).to_le_bytes();
+        let mut at = HEAD_BYTES + record.body_bytes() - label::bytes(record.name);
+        for part in [&length, name, &length] {
+            slot[at..at + part.len()].copy_from_slice(part);
+            at += part.len();
+        }
+    }
 }
 
 #[inline]
@@ -381,8 +437,8 @@ pub(crate) const HEAD_BYTES: usize = 74;
 pub(crate) const WHEEL_LINKS: usize = 24;
 pub(crate) const SLOT_LINKS: usize = 64;
 
-/// Offset of the segment.
-pub(crate) const SEGMENT_AT: usize = HEAD_BYTES - 2;
+/// The bits of a segment's number that a record keeps.
+pub(crate) const SEGMENT_MASK: u16 = u16::MAX >> 1;
 
 /// The latest time that a record can hold, in milliseconds since 1970: the year 4199. Later times
 /// are stored as this one.
@@ -395,6 +451,8 @@ const KEY_AT: usize = 32;
 const END_BYTES: usize = 8;
 /// The value length of a record that fills its slab slot to the end.
 const UP_TO_END: u16 = u16::MAX;
+/// In the last byte of the head.
+const HAS_NAME: u8 = 0x80;
 const TOMBSTONE: u64 = 1 << 16;
 const HAS_END: u64 = 1 << 17;
 const TIME_SHIFT: u32 = 18;

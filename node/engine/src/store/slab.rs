@@ -10,7 +10,7 @@
 mod promise;
 
 use self::promise::Promised;
-use super::record::{HEAD_BYTES, Record, SEGMENT_AT, SlabSlot, write_record};
+use super::record::{HEAD_BYTES, Record, SlabSlot, write_record, write_segment};
 use super::size_class::{
     BIG, CLASSES, PAGE_BYTES, SLOT_BYTES_MAX, class_of, slot_bytes_of, slots_of,
 };
@@ -229,7 +229,7 @@ impl Slab {
     /// Sets the low bits of the number of a record's segment.
     #[inline]
     pub(crate) fn write_segment(&mut self, handle: Handle, low: u16) {
-        self.slot_mut(handle)[SEGMENT_AT..HEAD_BYTES].copy_from_slice(&low.to_le_bytes());
+        write_segment(self.slot_mut(handle), low);
     }
 
     /// Moves `cursor` past the next record that `is_it` accepts. Each record that it looks at uses

@@ -421,3 +421,44 @@ fn a_pass_finds_each_record_of_the_sought_segments_while_the_store_changes() {
     let missed = store.seek(&mut SlabCursor::default(), sought, &mut looks);
     assert_eq!(missed, None);
 }
+
+#[test]
+fn a_name_is_kept_beside_values_of_any_length_and_counted_in_its_slot() {
+    let mut store = Store::new(
+        StoreLimits {
+            memory_max: 1 << 24,
+        },
+        1,
+    );
+    let (name, value) = ([7; 300], vec![9; 70_000]);
+    let (key, now, mut version) = (Key::from_name(name), Now::default(), Version::default());
+    for bytes in [0, 1, 305, 65_534, 65_535, 70_000] {
+        for (has_name, expiry_ms, end_ms) in
+            [(true, 0, 0), (true, 0, 0), (false, 0, 0), (true, 5, 9)]
+        {
+            version.stamp += 1;
+            let record = Record {
+                end_ms,
+                name: has_name.then_some(&name[..]),
+                ..Record::new(key, version, expiry_ms, &value[..bytes])
+            };
+            store
+                .put_prepared(store.probe(&key), &record, Origin::new(None, 0xffff), now)
+                .unwrap();
+            assert!(store.record(&key) == Some(record), "{bytes} bytes");
+            let expiring = u32::from(expiry_ms != 0);
+            assert_eq!(
+                store.tally(key.slot()),
+                Tally {
+                    values: 1,
+                    expiring
+                }
+            );
+        }
+    }
+    store.remove(&key, 0);
+    assert_eq!(
+        (store.tally(key.slot()), store.payload_bytes()),
+        (Tally::default(), 0)
+    );
+}

@@ -2,7 +2,8 @@
 //! library, because the bytes outlive the version of Chordite that wrote them.
 
 use proto::key::{KEY_BYTES, Key};
-use proto::limits::VALUE_BYTES_MAX;
+use proto::label;
+use proto::limits::{NAME_BYTES_MAX, VALUE_BYTES_MAX};
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::version::Version;
@@ -22,12 +23,16 @@ use crate::store::record::Record;
 ///      0      8  checksum: XXH3 of everything after it, seeded with the segment's salt
 ///      8      4  length of the entry with this header, without the padding after it
 ///     12      1  kind: 1 commit, 2 record, 3 dropped slot
-///     13      1  flags of a record: 1 tombstone, 2 has an end
+///     13      1  flags of a record: 1 tombstone, 2 has an end, 4 has a label
 ///     14      2  zeros
 ///     16      8  lsn
 ///     24         fields of the kind
 ///            0…7 zeros up to the next multiple of 8
 /// ```
+///
+/// Format 3 adds the label to format 2. It also reserves kind 4 for a group of records that are
+/// applied together or not at all, and kind 5 for a mark of a slot. A segment of encrypted batches
+/// gets another version in its header.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Entry<'a> {
     /// The head of a batch; starts a block.
@@ -46,6 +51,7 @@ pub enum Entry<'a> {
     ///     40      8  expiry, milliseconds since 1970; 0 is never. The end of a tombstone
     ///     48     32  key
     ///     80      8  end, if it differs from the expiry
+    ///            m   label, if it has one: see `proto::label`
     ///            n   value
     /// ```
     Record(Record<'a>),
@@ -160,7 +166,9 @@ impl<'a> Entry<'a> {
         };
         let (at, length) = (out.len(), self.length());
         let has_end = record.end_ms != record.expiry_ms;
-        let flags = if record.value.is_none() { TOMBSTONE } else { 0 } | u8::from(has_end) << 1;
+        let flags = if record.value.is_none() { TOMBSTONE } else { 0 }
+            | u8::from(has_end) << 1
+            | u8::from(record.name.is_some()) << 2;
         let mut head = [0; RECORD_BYTES];
         head[..HEAD_BYTES].copy_from_slice(&entry_head([KIND_RECORD, flags], length, lsn));
         head[24..32].copy_from_slice(&record.version.stamp.to_le_bytes());
@@ -170,6 +178,10 @@ impl<'a> Entry<'a> {
         out.extend(&head);
         if has_end {
             out.extend(&record.end_ms.to_le_bytes());
+        }
+        if let Some(name) = record.name {
+            out.extend(&label::head(name));
+            out.extend(name);
         }
         out.extend(record.value.unwrap_or(&[]));
         if !length.is_multiple_of(ALIGN_BYTES) {
@@ -304,12 +316,18 @@ fn record_at(flags: u8, body: &[u8]) -> Option<Record<'_>> {
     if is_tombstone && !rest.is_empty() {
         return None;
     }
+    let mut name = None;
+    if flags & HAS_LABEL != 0 {
+        let (found, value) = label::split(rest)?;
+        (name, rest) = (Some(found), value);
+    }
     Some(Record {
         key: Key::from_bytes(*body.get(24..)?.first_chunk()?),
         version,
         expiry_ms,
         end_ms,
         value: (!is_tombstone).then_some(rest),
+        name,
     })
 }
 
@@ -320,7 +338,8 @@ pub const RECORD_BYTES: usize = HEAD_BYTES + 24 + KEY_BYTES;
 pub const COMMIT_BYTES: usize = HEAD_BYTES + 24;
 
 /// Bytes of the largest entry.
-pub const ENTRY_BYTES_MAX: usize = RECORD_BYTES + 8 + VALUE_BYTES_MAX;
+pub const ENTRY_BYTES_MAX: usize =
+    RECORD_BYTES + 8 + label::HEAD_BYTES + NAME_BYTES_MAX + VALUE_BYTES_MAX;
 
 /// Entries start on a multiple of this.
 pub const ALIGN_BYTES: usize = 8;
@@ -333,7 +352,8 @@ pub(super) const KIND_DROPPED_SLOT: u8 = 3;
 /// The flags of records.
 const TOMBSTONE: u8 = 1;
 const HAS_END: u8 = 2;
-pub(super) const FLAGS_MAX: u8 = TOMBSTONE | HAS_END;
+const HAS_LABEL: u8 = 4;
+pub(super) const FLAGS_MAX: u8 = TOMBSTONE | HAS_END | HAS_LABEL;
 
 /// Bytes of a dropped slot: as many as of a commit record, because no entry is shorter.
 pub(super) const DROPPED_SLOT_BYTES: usize = COMMIT_BYTES;

@@ -59,7 +59,8 @@ pub const SEGMENT_BYTES_MOST: u32 = 256 << 20;
 /// Shortest segment that a log accepts. Only tests use it; the setting starts higher.
 pub const SEGMENT_BYTES_MIN: u32 = 64 * 1024;
 
-/// Bytes of a segment that values cannot use: its header, and the fields of a record and a batch.
+/// Bytes of a segment that values cannot use: its header, a name, and the fields of a record and a
+/// batch.
 pub const SEGMENT_BYTES_MORE: u32 = 3 * BLOCK_BYTES as u32;
 
 /// The shortest segment with room for every record.

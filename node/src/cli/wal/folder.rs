@@ -107,6 +107,7 @@ impl FolderFacts {
             ring,
             shards,
             generation,
+            ..
         } = &self.manifest;
         let facts = [
             ("data_dir", self.data_dir.clone()),

@@ -69,7 +69,10 @@ fn role_without_password(service: Service, users: &[User], asked: &Asked<'_>) ->
 /// The role that a request needs, if it needs one.
 fn needed(asked: &Asked<'_>) -> Option<Role> {
     let is_read = matches!(*asked.method, Method::GET | Method::HEAD);
-    match (asked.path.starts_with("/kv/"), is_read) {
+    match (
+        asked.path.starts_with("/kv/") || asked.path == "/keys",
+        is_read,
+    ) {
         (true, true) => Some(Role::Read),
         (true, false) => Some(Role::Write),
         (false, true) => None,

@@ -62,9 +62,7 @@ async fn remove_own(node: &Node) -> Result<(), Refusal> {
     for core in 0..node.cores.len() {
         let mut next = Some(ScanCursor::at(0));
         while let Some(from) = next {
-            let page = node
-                .ask(core, |reply| Call::Keys(from, None, reply))
-                .await?;
+            let page = node.ask(core, |reply| Call::Keys(from, reply)).await?;
             let delete = |key: Key| kv::ask(node, Request::delete(key));
             try_join_all(page.keys.into_iter().map(delete)).await?;
             next = page.next;

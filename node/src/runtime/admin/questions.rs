@@ -1,24 +1,23 @@
-//! Answers the commands of the Redis protocol that concern the whole node.
+//! Answers the commands of the Redis protocol that concern the whole node or the ring.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
 
-use proto::key::Key;
+use axum::http::StatusCode;
 
-use super::{cluster, flush};
-use crate::engine::store::ScanCursor;
+use super::{Refusal, cluster, flush, keys};
+use crate::engine::scan::ScanRequest;
 use crate::runtime::front::resp::REDIS_VERSION;
 use crate::runtime::front::resp::question::{About, Question};
 use crate::runtime::front::resp::reply;
 use crate::runtime::node::control::{Call, CoreReport};
 use crate::runtime::node::{NoAnswer, Node, resident_bytes};
 
-/// Answers one question after the other until the node ends, so that long answers take memory only
-/// once.
+/// Answers questions until the node ends. A connection has at most one in progress.
 pub(super) async fn serve(node: Arc<Node>) {
     while let Ok(question) = node.questions.recv_async().await {
-        if matches!(question.about, About::Cluster(_) | About::Flush) {
-            // The answer is short, and may have to wait for other nodes.
+        if !matches!(question.about, About::Info(_) | About::SlotSize(_)) {
+            // The answer may have to wait for other nodes.
             let node = Arc::clone(&node);
             tokio::spawn(async move { answer(&node, question).await });
         } else {
@@ -29,9 +28,14 @@ pub(super) async fn serve(node: Arc<Node>) {
 
 async fn answer(node: &Arc<Node>, question: Question) {
     let mut out = Vec::new();
-    if let Err(error) = write_answer(node, &question, &mut out).await {
+    if let Err(Refusal(status, why)) = write_answer(node, &question, &mut out).await {
         out.clear();
-        reply::error(&mut out, &format!("TRYAGAIN {error}"));
+        let code = if status == StatusCode::BAD_REQUEST {
+            "ERR"
+        } else {
+            "TRYAGAIN"
+        };
+        reply::error(&mut out, &format!("{code} {why}"));
     }
     let _ = question.reply.send(out);
 }
@@ -40,37 +44,32 @@ async fn write_answer(
     node: &Arc<Node>,
     question: &Question,
     out: &mut Vec<u8>,
-) -> Result<(), NoAnswer> {
+) -> Result<(), Refusal> {
+    // A client of Redis Cluster asks every node itself.
+    let is_own = question.is_cluster;
     match &question.about {
-        About::Size => {
-            let reports = node.reports().await?;
-            let records: u64 = reports.iter().map(|core| core.memory.records).sum();
-            reply::integer(out, i64::try_from(records).unwrap_or(i64::MAX));
+        About::Size => reply::integer(out, keys::count(node, is_own).await?.cast_signed()),
+        About::Info(wanted) => {
+            let mut sections = sections(node, &node.reports().await?, question.is_cluster);
+            sections.push(("Keyspace", keyspace(node).await?));
+            reply::text(out, &info(sections, wanted), question.is_resp3);
         }
-        About::Info(sections) => {
-            let text = info(node, &node.reports().await?, question.is_cluster, sections);
-            reply::text(out, &text, question.is_resp3);
-        }
-        About::Keys(pattern) => {
-            let (keys, next) = scan(node, 0, pattern, RECORDS_MAX).await?;
-            if next != 0 {
-                let text = format!("ERR there are more than {RECORDS_MAX} values: use SCAN");
-                reply::error(out, &text);
-                return Ok(());
-            }
-            reply::array(out, keys.len());
-            keys.iter().for_each(|key| reply::bulk(out, name(key)));
-        }
+        About::Keys(pattern) => names(out, &keys::all(node, pattern.clone(), is_own).await?.names),
         About::Scan {
             cursor,
             pattern,
             count,
         } => {
-            let (keys, next) = scan(node, *cursor, pattern, (*count).min(RECORDS_MAX)).await?;
+            let request = ScanRequest {
+                cursor: *cursor,
+                pattern: pattern.clone(),
+                count: u32::try_from(*count).unwrap_or(u32::MAX),
+                is_own,
+            };
+            let found = keys::some(node, request).await?;
             reply::array(out, 2);
-            reply::bulk(out, next.to_string().as_bytes());
-            reply::array(out, keys.len());
-            keys.iter().for_each(|key| reply::bulk(out, name(key)));
+            reply::bulk(out, found.cursor.to_string().as_bytes());
+            names(out, &found.names);
         }
         About::Cluster(part) => {
             let map = cluster::current(node).await?;
@@ -78,8 +77,10 @@ async fn write_answer(
         }
         About::SlotSize(slot) => {
             let core = usize::from(slot.core(u8::try_from(node.cores.len()).unwrap_or(1)));
-            let size = node.ask(core, |reply| Call::SlotSize(*slot, reply)).await?;
-            reply::integer(out, i64::try_from(size).unwrap_or(i64::MAX));
+            let tally = node
+                .ask(core, |reply| Call::Tally(Some(*slot), reply))
+                .await?;
+            reply::integer(out, tally.values.into());
         }
         About::Flush => match flush::run(node, question.is_cluster).await {
             Ok(()) => reply::ok(out),
@@ -89,56 +90,13 @@ async fn write_answer(
     Ok(())
 }
 
-/// The name of a key. Only keys that have one are listed by a pattern.
-fn name(key: &Key) -> &[u8] {
-    key.name().unwrap_or_default()
+fn names(out: &mut Vec<u8>, names: &[Vec<u8>]) {
+    reply::array(out, names.len());
+    names.iter().for_each(|name| reply::bulk(out, name));
 }
-
-/// Collects keys from a cursor on, until there are `count` or many records were looked at. Returns
-/// them with the next cursor, which is 0 at the end.
-///
-/// Deleted keys leave records behind, so that a few keys may lie among many of these.
-///
-/// The lowest 8 bits of a cursor are the core, and the others the place there.
-async fn scan(
-    node: &Node,
-    cursor: u64,
-    pattern: &[u8],
-    count: usize,
-) -> Result<(Vec<Key>, u64), NoAnswer> {
-    let (mut core, mut place) = (cursor & CORE_MASK, cursor & !CORE_MASK);
-    let (mut keys, mut looked_at) = (Vec::new(), 0usize);
-    while keys.len() < count && looked_at < count.max(RECORDS_AT_ONCE) {
-        let Some(index) = usize::try_from(core)
-            .ok()
-            .filter(|at| *at < node.cores.len())
-        else {
-            return Ok((keys, 0));
-        };
-        let from = ScanCursor::at(place);
-        let call = |reply| Call::Keys(from, Some(pattern.to_vec()), reply);
-        let page = node.ask(index, call).await?;
-        keys.extend(page.keys);
-        looked_at = looked_at.saturating_add(page.records);
-        (core, place) = match page.next {
-            Some(next) => (core, next.place() & !CORE_MASK),
-            None => (core + 1, 0),
-        };
-    }
-    let has_ended = usize::try_from(core).is_ok_and(|core| core >= node.cores.len());
-    Ok((keys, if has_ended { 0 } else { place | core }))
-}
-
-const CORE_MASK: u64 = 0xff;
-
-/// Records that SCAN may always look at, in many calls to the cores.
-const RECORDS_AT_ONCE: usize = 10_000;
-
-/// The most records that one command looks at.
-const RECORDS_MAX: usize = 1 << 20;
 
 /// The text of INFO: the sections with these names, or all of them.
-fn info(node: &Node, reports: &[CoreReport], is_cluster: bool, wanted: &[String]) -> String {
+fn info(sections: Vec<Section>, wanted: &[String]) -> String {
     let is_wanted = |name: &str| {
         let is_it = |wanted: &String| {
             wanted.eq_ignore_ascii_case(name)
@@ -147,7 +105,7 @@ fn info(node: &Node, reports: &[CoreReport], is_cluster: bool, wanted: &[String]
         wanted.is_empty() || wanted.iter().any(is_it)
     };
     let mut text = String::new();
-    for (name, lines) in sections(node, reports, is_cluster) {
+    for (name, lines) in sections {
         if !is_wanted(name) {
             continue;
         }
@@ -192,7 +150,13 @@ fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Sectio
                 ("uptime_in_days", (uptime_s / 86_400).to_string()),
             ],
         ),
-        ("Clients", vec![("connected_clients", clients.to_string())]),
+        (
+            "Clients",
+            vec![
+                ("connected_clients", clients.to_string()),
+                ("blocked_clients", "0".into()),
+            ],
+        ),
         (
             "Memory",
             vec![
@@ -206,6 +170,8 @@ fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Sectio
             "Persistence",
             vec![
                 ("loading", "0".into()),
+                ("rdb_bgsave_in_progress", "0".into()),
+                ("aof_rewrite_in_progress", "0".into()),
                 ("aof_enabled", has_log.to_string()),
             ],
         ),
@@ -222,14 +188,19 @@ fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Sectio
             "Cluster",
             vec![("cluster_enabled", u8::from(is_cluster).to_string())],
         ),
-        ("Keyspace", keyspace(sum(|core| core.memory.records))),
     ]
 }
 
-/// The databases that are not empty.
-fn keyspace(keys: u64) -> Lines {
-    let database = || ("db0", format!("keys={keys},expires=0,avg_ttl=0"));
-    (keys > 0).then(database).into_iter().collect()
+/// The keys that this node serves, so that the figures of all nodes add up to those of the ring.
+async fn keyspace(node: &Node) -> Result<Lines, NoAnswer> {
+    let (mut keys, mut expires) = (0, 0);
+    for core in 0..node.cores.len() {
+        let tally = node.ask(core, |reply| Call::Tally(None, reply)).await?;
+        keys += u64::from(tally.values);
+        expires += u64::from(tally.expiring);
+    }
+    let database = || ("db0", format!("keys={keys},expires={expires},avg_ttl=0"));
+    Ok((keys > 0).then(database).into_iter().collect())
 }
 
 /// The name of a section, and its lines.

@@ -19,6 +19,8 @@ pub(super) struct NodeStatus {
     successors: u8,
     finger_bits: u8,
     lookup_shortcuts: bool,
+    /// The format of new records: 2 until the ring is upgraded.
+    format: u8,
     stabilize_interval_ms: u128,
     replication: u8,
     virtual_nodes_max: u16,
@@ -114,6 +116,7 @@ impl NodeStatus {
             successors: config.successors,
             finger_bits: config.finger_bits,
             lookup_shortcuts: config.lookup_shortcuts,
+            format: 2 + u8::from(reports.iter().all(|core| core.level.writes_format_3())),
             stabilize_interval_ms: config.stabilize_interval.as_millis(),
             replication: config.replication,
             virtual_nodes_max: config.virtual_nodes_max,

@@ -261,13 +261,21 @@ impl PeerLink {
         };
         let zone = hello.copies.zone;
         let shell = &links.shell;
+        let is_dialled = matches!(self.side, Side::Dialled(_));
+        if let Err(error) =
+            shell.input(|core, _| core.handle_hello(&hello.name, hello.features, is_dialled))
+        {
+            drop(machine);
+            self.queue.borrow_mut().edit(Vec::clear);
+            return self.refuse(&error.to_string());
+        }
         shell.input(|core, now| {
             core.handle_zone(&hello.name, zone, now);
             let mut queue = self.queue.borrow_mut();
             queue.edit(|frames| core.remove_given_up(&hello.name, frames));
         });
         // One link of the node is enough to compare the settings.
-        if shell.number == 0 && matches!(self.side, Side::Dialled(_)) {
+        if shell.number == 0 && is_dialled {
             let own = links.config.borrow().hello().copies;
             for (setting, own, theirs) in own.differences(&hello.copies) {
                 shell.warn(setting, |_| {

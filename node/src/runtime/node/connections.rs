@@ -89,7 +89,7 @@ impl Transport for Connections {
                 }
             }
             Output::Admin { ticket, answer } => self.pending.answer_admin(ticket, answer),
-            Output::Mail { .. } | Output::Disk(_) => {
+            Output::Mail { .. } | Output::Disk(_) | Output::Level(_) => {
                 unreachable!("the shell carries out what stays inside of the node")
             }
         }

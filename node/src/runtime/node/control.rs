@@ -10,6 +10,8 @@ use monoio::time;
 use proto::chord::Ring;
 use proto::id::Id;
 use proto::key::Key;
+use proto::message::level::Level;
+use proto::message::scan::Tally;
 use proto::message::{Answer, LookupMode, Request, Summary};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -21,15 +23,15 @@ use super::pending::Waiting;
 use super::worker::Listeners;
 use crate::engine::core::Core;
 use crate::engine::counters::Counters;
+use crate::engine::levels::Levels;
 use crate::engine::operators::{AdminAnswer, AdminRequest};
-use crate::engine::replica::Copies as _;
 use crate::engine::replica::CopiesReport;
+use crate::engine::scan::ScanRequest;
 use crate::engine::shard::{Phase, ShardCounters, ShardMemory};
 use crate::engine::store::ScanCursor;
 use crate::engine::wal::log::{AppendError, LogReport};
 use crate::engine::wal::recovery::RecoveryReport;
 use crate::runtime::front::connections::ApiCounts;
-use crate::runtime::glob;
 use crate::runtime::link::{Drain, LinkCounts};
 use crate::runtime::notify::race;
 use crate::runtime::shell::Shell;
@@ -43,10 +45,14 @@ pub(crate) enum Call {
     Request(Request<Vec<u8>>, oneshot::Sender<Answer<Vec<u8>>>),
     /// Look up the owner of a position.
     Lookup(Id, LookupMode, oneshot::Sender<Answer<Vec<u8>>>),
-    /// List some keys from a cursor on: those whose names match a pattern, or without one all.
-    Keys(ScanCursor, Option<Vec<u8>>, oneshot::Sender<KeyPage>),
-    /// Count the values in a slot.
-    SlotSize(Slot, oneshot::Sender<u64>),
+    /// List some of the keys that the core serves, from a cursor on.
+    Keys(ScanCursor, oneshot::Sender<KeyPage>),
+    /// Take a step of a scan.
+    Scan(ScanRequest, oneshot::Sender<AdminAnswer>),
+    /// Count the values that the core serves: in one slot, or in all.
+    Tally(Option<Slot>, oneshot::Sender<Tally>),
+    /// Report the levels of the node and its peers, perhaps after a command about them.
+    Levels(Option<fn(&mut Core)>, oneshot::Sender<Levels>),
     /// Report the core's counts and figures.
     Report(oneshot::Sender<CoreReport>),
     /// Give the core's part in the summary of the node.
@@ -109,8 +115,6 @@ impl Health {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KeyPage {
     pub(crate) keys: Vec<Key>,
-    /// The number of records that were looked at.
-    pub(crate) records: usize,
     /// Where the next page begins, unless this is the last one.
     pub(crate) next: Option<ScanCursor>,
 }
@@ -121,6 +125,7 @@ pub(crate) struct CoreReport {
     pub(crate) is_member: bool,
     /// Whether the node and its neighbours agree. Only core 0, which holds the ring, knows it.
     pub(crate) is_settled: bool,
+    pub(crate) level: Level,
     pub(crate) counters: Counters,
     pub(crate) copies: CopiesReport,
     pub(crate) clock_skew_ms: u64,
@@ -184,6 +189,7 @@ impl CoreReport {
             Self {
                 is_member: core.is_member(),
                 is_settled: core.ring().is_some_and(Ring::is_settled),
+                level: core.levels().own(),
                 counters: core.counters(),
                 copies: core.copies_report(),
                 clock_skew_ms: core.clock_skew_ms(),
@@ -255,12 +261,21 @@ pub(crate) async fn serve(
                 let ticket = pending.start(Waiting::Client(reply));
                 shell.input(|core, now| core.handle_lookup(ticket, target, mode, now));
             }
-            Call::Keys(from, pattern, reply) => {
-                let _ =
-                    reply.send(shell.input(|core, now| keys(core, from, pattern.as_deref(), now)));
+            Call::Keys(from, reply) => {
+                let _ = reply.send(shell.input(|core, now| keys(core, from, now)));
             }
-            Call::SlotSize(slot, reply) => {
-                let _ = reply.send(shell.input(|core, now| slot_size(core, slot, now)));
+            Call::Scan(request, reply) => {
+                let ticket = pending.start(Waiting::Admin(reply));
+                shell.input(|core, now| core.handle_scan(ticket, request, now));
+            }
+            Call::Tally(slot, reply) => drop(reply.send(shell.look(|core| tally(core, slot)))),
+            Call::Levels(command, reply) => {
+                if let Some(command) = command {
+                    shell.input(|core, _| command(core));
+                    // The level is stored before it is reported.
+                    shell.settle_decided();
+                }
+                let _ = reply.send(shell.look(|core| core.levels().clone()));
             }
             Call::Report(reply) => {
                 let _ = reply.send(CoreReport::of(connections));
@@ -308,31 +323,25 @@ fn open(connections: &Rc<Connections>, listeners: Option<Listeners>) -> Opened {
     Ok(())
 }
 
-/// Lists keys that this node owns. No pattern matches the keys of longer names, which are hashes.
-fn keys(core: &Core, from: ScanCursor, pattern: Option<&[u8]>, now: Now) -> KeyPage {
-    let mut page = KeyPage::default();
+fn keys(core: &Core, from: ScanCursor, now: Now) -> KeyPage {
+    let mut keys = Vec::new();
     let next = core.shard().store().scan(from, now.wall_ms, |record| {
-        page.records += 1;
-        let matches = |pattern| {
-            let name = record.key.name();
-            name.is_some_and(|name| glob::matches(pattern, name))
-        };
-        let is_meant = pattern.is_none_or(matches);
-        if is_meant && record.shown(now.wall_ms).is_some() && core.serves(&record.key) {
-            page.keys.push(record.key);
+        if record.shown(now.wall_ms).is_some() && core.serves(&record.key) {
+            keys.push(record.key);
         }
     });
-    page.next = next;
-    page
+    KeyPage { keys, next }
 }
 
-/// The number of values in a slot, copies of other nodes' values included.
-fn slot_size(core: &Core, slot: Slot, now: Now) -> u64 {
-    let mut count = 0;
-    core.shard().walk(slot, &mut |record| {
-        count += u64::from(record.shown(now.wall_ms).is_some());
-    });
-    count
+fn tally(core: &Core, slot: Option<Slot>) -> Tally {
+    if let Some(slot) = slot {
+        return core.tally(slot).unwrap_or_default();
+    }
+    let served = Slot::all().filter_map(|slot| core.tally(slot));
+    served.fold(Tally::default(), |sum, it| Tally {
+        values: sum.values + it.values,
+        expiring: sum.expiring + it.expiring,
+    })
 }
 
 /// Waits until all requests are answered and the links have sent the answers. It checks that at

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use core_affinity::CoreId;
 use monoio::{FusionRuntime, time};
+use proto::message::level::Level;
 
 use super::Current;
 use super::connections::Connections;
@@ -41,6 +42,8 @@ use crate::runtime::shell::{Ports, Shell};
 /// Everything a worker starts with.
 pub(crate) struct Worker {
     pub(crate) core: CoreConfig,
+    /// The ring's level in the data folder.
+    pub(crate) level: Level,
     /// The I/O driver that the probe found.
     pub(crate) choice: DriverChoice,
     /// The CPU to pin the thread to if it polls, which needs io_uring.
@@ -130,7 +133,8 @@ impl Worker {
                 return true;
             }
         };
-        let core = Core::new(self.core);
+        let mut core = Core::new(self.core);
+        core.restore_level(self.level);
         let ports = Ports {
             number,
             driver,

@@ -159,6 +159,7 @@ fn repair_finds_a_value_that_only_a_copy_has() {
         end_ms: 0,
     };
     let apple = Copied {
+        name: None,
         entry,
         expiry_ms: 0,
         value: Some(b"apple".to_vec()),

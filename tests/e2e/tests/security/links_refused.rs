@@ -54,7 +54,7 @@ impl Rig {
             name,
             params,
             copies: CopyRules::default(),
-            features: 0,
+            features: proto::message::level::FEATURE_FORMAT_3,
         }
     }
 

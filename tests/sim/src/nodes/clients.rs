@@ -16,7 +16,7 @@ use super::node_events::NodeState;
 use super::swarm::Load;
 use super::world::World;
 use crate::log_oracle::Found;
-use crate::log_script::key_of;
+use crate::log_script::{key_of, name_of};
 
 /// The clients with their open requests.
 pub(super) struct Clients {
@@ -109,7 +109,8 @@ impl Clients {
         let sent = sight(world, history, key);
         let id = history.put(sent.clone(), bytes, ttl_s);
         let value = history.value(id);
-        let request = Request::put(name(key), ttl_s, value);
+        let mut request = Request::put(name(key), ttl_s, value);
+        request.name = name_of(key as u16).map(<[u8]>::to_vec);
         let ticket = self.ask(world, node, Question::Key(request), What::Put(id), sent);
         if ticket.is_none() {
             history.refused(id);

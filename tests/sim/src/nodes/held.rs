@@ -102,6 +102,7 @@ mod tests {
                 entry,
                 expiry_ms: 1_000,
                 value: (tag % 2 == 0).then(Vec::new),
+                name: None,
             };
             (key(tag), copied)
         };

@@ -7,14 +7,14 @@ use std::collections::BTreeMap;
 use std::ops::AddAssign;
 use std::time::Duration;
 
-use proto::key::Key;
 use proto::version::Version;
 use serde::Serialize;
 
 use super::clock_history::ClockHistory;
 use super::held::Held;
 use crate::log_oracle::Found;
-use crate::log_script::{key_of, value_of};
+pub(super) use crate::log_script::number_of;
+use crate::log_script::value_of;
 
 /// All writes of a run.
 #[derive(Debug)]
@@ -387,12 +387,6 @@ impl History {
         let (one, other) = (self.shown(known), self.shown(id));
         Err(format!("{version:?} belongs to {one} and to {other}"))
     }
-}
-
-/// The number of a key made by [`key_of`].
-pub(super) fn number_of(key: &Key) -> Option<usize> {
-    let number = u16::from_be_bytes([key.as_bytes()[0], key.as_bytes()[1]]);
-    (key_of(number) == *key).then_some(usize::from(number))
 }
 
 /// Shortest value: it has room for the number of its write.

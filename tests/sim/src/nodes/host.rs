@@ -5,8 +5,10 @@ use engine::core::Core;
 use engine::mail::Parcel;
 use engine::operators::AdminRequest;
 use engine::request::Ticket;
+use engine::scan::ScanRequest;
 use engine::wal::disk::DiskDone;
 use proto::id::Id;
+use proto::message::level::Level;
 use proto::message::{LookupMode, Request};
 use proto::time::Now;
 
@@ -28,6 +30,8 @@ pub(super) struct Host {
     pub(super) clock: HostClock,
     /// The disk of each core.
     pub(super) drives: Vec<Drive>,
+    /// The level in its manifest.
+    pub(super) level: Level,
     pub(super) mood: DiskMood,
     pub(super) has_power: bool,
     /// Whether the host refuses connections although its node listens.
@@ -128,6 +132,8 @@ pub(super) enum Dialled {
 pub(super) enum Input {
     Ask(Ticket, Asked),
     Admin(Ticket, AdminRequest),
+    Scan(Ticket, ScanRequest),
+    Upgrade,
     Mail(Parcel),
     Disk(DiskDone),
     SynAck(LinkId),
@@ -164,6 +170,7 @@ impl Host {
             clock: HostClock::new(),
             last: drives.iter().map(|_| None).collect(),
             drives,
+            level: Level::Joining,
             mood,
             has_power: true,
             refuses_dials: false,

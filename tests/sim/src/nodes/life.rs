@@ -7,6 +7,7 @@ use std::time::Duration;
 use engine::core::Core;
 use engine::operators::{AdminAnswer, AdminRequest};
 use engine::request::Ticket;
+use proto::message::level::Level;
 
 use super::drive::Drive;
 use super::host::{Input, Place, Process, Seat, Stage};
@@ -39,7 +40,9 @@ impl World {
             let seed = self.dice.roll();
             let name = &self.names[node];
             let config = self.setup.core(name, core, names.clone(), seed);
-            seats.push(Seat::new(Core::new(config), self.setup.nodes, cores));
+            let mut core = Core::new(config);
+            core.restore_level(self.hosts[node].level);
+            seats.push(Seat::new(core, self.setup.nodes, cores));
         }
         let host = &mut self.hosts[node];
         host.process = Some(Process {
@@ -131,6 +134,7 @@ impl World {
         }
         self.tally.count(FaultKind::Wipe);
         self.note(node, None, || "loses its disks");
+        self.hosts[node].level = Level::Joining;
         for core in 0..usize::from(self.setup.cores) {
             self.hosts[node].drives[core] = Drive::new(self.dice.roll());
             self.hosts[node].last[core] = None;

@@ -16,6 +16,7 @@ use super::clients::{Clients, sight};
 use super::history::History;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
+use super::scans;
 use super::setup::Setup;
 use super::swarm::Profile;
 use super::world::World;
@@ -39,6 +40,10 @@ impl Run {
         self.check_survivors(&core)?;
         self.check_lookups(&core)?;
         self.check_records(&core)?;
+        // With little memory, records come and go during a scan.
+        if !self.is_tight() {
+            scans::check(self, &core)?;
+        }
         self.check_detour(&core)?;
         if !self.is_tight() && self.dice.one_in(4) {
             self.check_rest(&core)?;
@@ -296,7 +301,7 @@ impl Run {
     }
 
     /// Whether a node considers itself the owner of a key.
-    fn owns(&self, node: usize, key: usize) -> bool {
+    pub(super) fn owns(&self, node: usize, key: usize) -> bool {
         let position = key_of(u16::try_from(key).expect("few keys")).position();
         let ring = self.world.core(node, 0).and_then(|core| core.ring());
         ring.is_some_and(|ring| ring.view().owner_of(&position).is_some())

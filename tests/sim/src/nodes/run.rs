@@ -8,9 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::core::Core;
+use engine::operators::AdminAnswer;
+use engine::request::Ticket;
+use engine::scan::{Listing, ScanError};
 use harness::random::Dice;
 use proto::chord::Phase;
 use proto::key::Key;
+use proto::message::level::Level;
 use proto::peer::Peer;
 use proto::version::{VersionClock, WriteId};
 
@@ -20,10 +24,12 @@ use super::clients::{Clients, sight, walls};
 use super::faults::Undo;
 use super::held::{Excuse, Held, held_in};
 use super::history::{self, History, number_of};
+use super::host::Input;
 use super::marks::{Mark, Marks};
 use super::net::nanos;
 use super::node_events::{NodeEvent, NodeState};
 use super::order::check_order;
+use super::scans;
 use super::setup::Setup;
 use super::swarm::Swarm;
 use super::tally::Tally;
@@ -71,6 +77,9 @@ pub(super) struct Run {
     pub(super) seen: Seen,
     pub(super) plans: Agenda<Todo>,
     pub(super) is_liveness: bool,
+    /// The ring begins with format 2, and is upgraded amid the faults.
+    pub(super) was_compatible: bool,
+    pub(super) listings: BTreeMap<Ticket, Result<Listing, ScanError>>,
     /// The run stops at this time, even when it is not done.
     until: Duration,
 }
@@ -119,6 +128,10 @@ pub(super) enum Todo {
     Look,
     /// Compare all records of a node with the history.
     Scan(usize),
+    /// An operator upgrades the ring.
+    Upgrade,
+    /// A client lists keys amid the faults.
+    List(usize),
 }
 
 /// Runs a seed to its verdict.
@@ -166,6 +179,8 @@ impl Run {
             seen: Seen::default(),
             plans: Agenda::new(),
             is_liveness: false,
+            was_compatible: seed.is_multiple_of(3),
+            listings: BTreeMap::new(),
             until: Duration::MAX,
             world,
             swarm,
@@ -186,9 +201,17 @@ impl Run {
             self.nodes[node].is_awaited = true;
             self.plan(Duration::from_millis(after), Todo::Start(node));
             self.plan(Duration::from_millis(1_000 + after), Todo::Scan(node));
+            self.plan(self.swarm.safety / 2, Todo::List(node));
         }
         for fault in 0..self.swarm.faults.len() {
             self.plan_fault(fault, START_OF_FAULTS);
+        }
+        if self.was_compatible {
+            self.world
+                .hosts
+                .iter_mut()
+                .for_each(|host| host.level = Level::Compatible);
+            self.plan(self.swarm.safety / 2, Todo::Upgrade);
         }
         self.plan(START_OF_CLIENTS, Todo::Ask);
         self.plan(LOOK_PAUSE, Todo::Look);
@@ -239,6 +262,11 @@ impl Run {
     fn carry_out(&mut self, todo: Todo) -> Result<(), String> {
         match todo {
             Todo::Ask => self.ask(),
+            Todo::Upgrade => drop(self.world.tell(0, |_| Input::Upgrade)),
+            Todo::List(node) => {
+                self.world
+                    .tell(node, |ticket| Input::Scan(ticket, scans::request(0)));
+            }
             Todo::Fault(fault) => self.inject(fault),
             Todo::Start(node) => self.start(node),
             Todo::Undo(undo) => self.undo(undo),
@@ -358,7 +386,12 @@ impl Run {
             NodeEvent::Misbehaved { node, peer, reason } => Err(format!(
                 "node {node} closed a link because node {peer} broke the protocol: {reason}"
             )),
-            NodeEvent::Admin { .. } => Ok(()),
+            NodeEvent::Admin { ticket, answer, .. } => {
+                if let AdminAnswer::Keys(listing) = answer {
+                    self.listings.insert(ticket, listing);
+                }
+                Ok(())
+            }
         }
     }
 

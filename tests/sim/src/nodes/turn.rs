@@ -14,6 +14,7 @@ use engine::shard::Phase;
 use engine::wal::disk::DiskJob;
 use proto::codec::frames;
 use proto::key::Key;
+use proto::message::level::FEATURE_FORMAT_3;
 use proto::message::{Action, Answer, Role, Route, Value};
 use proto::time::Now;
 
@@ -163,6 +164,10 @@ impl World {
             Output::Admin { ticket, answer } => self.operated(from, ticket, answer),
             Output::Mail { to, parcel } => self.post(from, to, parcel),
             Output::Disk(job) => self.begin_job(from, job),
+            Output::Level(level) => {
+                let host = &mut self.hosts[usize::from(from.node)];
+                host.level = host.level.max(level);
+            }
         }
     }
 
@@ -187,11 +192,14 @@ impl World {
         }
     }
 
-    /// Tells a core the zone of its peer at one side of a link.
+    /// Tells a core the features and the zone of its peer at one side of a link.
     fn meet(&mut self, to: Place, link: LinkId, peer: Side, now: Now) {
+        let is_dialled = peer == Side::Acceptor;
         let peer = self.names[self.net.link(link).node(peer)].clone();
         let zone = self.setup.zone_of(&peer);
         if let Some(seat) = self.seat(to) {
+            let met = seat.core.handle_hello(&peer, FEATURE_FORMAT_3, is_dialled);
+            met.expect("all nodes have the same version");
             seat.core.handle_zone(&peer, zone, now);
         }
     }
@@ -202,6 +210,8 @@ impl World {
         let core = &mut seat.core;
         match input {
             Input::Admin(ticket, request) => core.handle_admin(ticket, request, now),
+            Input::Scan(ticket, request) => core.handle_scan(ticket, request, now),
+            Input::Upgrade => core.upgrade(),
             Input::Mail(parcel) => core.handle_mail(parcel, now),
             Input::Disk(done) => core.handle_disk(done, now),
             Input::RefuseClients => core.refuse_clients(),

@@ -249,13 +249,22 @@ impl World {
     /// Sends an operator's request to a node. The answer comes as [`NodeEvent::Admin`]. Returns
     /// `None` until the node has begun to serve.
     pub fn operate(&mut self, node: usize, request: AdminRequest) -> Option<Ticket> {
+        self.tell(node, |ticket| Input::Admin(ticket, request))
+    }
+
+    /// Gives an input to core 0 of a node, if the node serves.
+    pub(super) fn tell(
+        &mut self,
+        node: usize,
+        input: impl FnOnce(Ticket) -> Input,
+    ) -> Option<Ticket> {
         let process = self.hosts[node].process.as_ref()?;
         if process.stage < Stage::Serving {
             return None;
         }
         let place = Place::new(node, 0, process.boot);
         let ticket = self.ticket();
-        self.deliver(place, Input::Admin(ticket, request));
+        self.deliver(place, input(ticket));
         Some(ticket)
     }
 

@@ -7,8 +7,8 @@ use super::question::{About, Part};
 use super::reply;
 use super::{Done, NOT_WHOLE, Served, Stop, Turn, error};
 use crate::engine::owner::whole_number;
+use crate::engine::scan::glob;
 use crate::runtime::front::users::{DEFAULT_USER, Role};
-use crate::runtime::glob;
 
 pub(super) fn ping(turn: &mut Turn<'_>) -> Done {
     match turn.words.len() {

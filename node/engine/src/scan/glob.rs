@@ -2,7 +2,8 @@
 
 /// Whether `text` fits `pattern`. `*` stands for any bytes, `?` for one byte, `[ab-d]` for one of
 /// these and `[^ab-d]` for one of all others. `\` makes the next byte an ordinary one.
-pub(crate) fn matches(pattern: &[u8], text: &[u8]) -> bool {
+#[must_use]
+pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut pattern, mut text) = (pattern, text);
     // The pattern after the last `*`, and the text that it is tried on next.
     let mut retry: Option<(&[u8], &[u8])> = None;

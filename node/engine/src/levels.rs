@@ -1,0 +1,242 @@
+//! The level of the ring as one core knows it, and what it has heard of its peers' levels.
+//!
+//! A core tells its level on each link that it has dialled, and to all peers and cores when the
+//! level rises. After any call that takes `&mut self`, call [`Levels::poll_output`] until it returns
+//! `None`, before any other output of the core.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use proto::limits::PEERS_IN_MESSAGE_MAX;
+use proto::message::level::{FEATURE_FORMAT_3, Level, LevelReport};
+use proto::peer::NodeName;
+use thiserror::Error;
+
+/// The levels of a node and its peers.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Levels {
+    own: Level,
+    peers: BTreeMap<NodeName, PeerLevel>,
+    outputs: VecDeque<LevelOutput>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+struct PeerLevel {
+    /// Its last Hello lacked format 3.
+    is_old: bool,
+    /// The last link to it has ended.
+    is_lost: bool,
+    /// Its answer since it was last asked.
+    answer: Option<LevelReport>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum LevelOutput {
+    /// Store the level, and tell the other cores.
+    Risen(Level),
+    /// Tell a peer the level, and pass its answer to [`Levels::handle_answer`].
+    Ask(NodeName),
+}
+
+/// An old node wants a link to an upgraded ring (the operator's fault).
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+#[error(
+    "the ring is upgraded to format 3, and {0} runs an older version: install the new one there"
+)]
+pub struct TooOld(NodeName);
+
+/// Why a ring cannot be upgraded now.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+pub enum Obstacle {
+    /// A host does not know format 3.
+    #[error("{0} runs an older version: install the new one there")]
+    Old(NodeName),
+    /// A host of the ring has not told its level.
+    #[error("{0} does not answer")]
+    Silent(NodeName),
+    /// A known host is not in the ring.
+    #[error("{0} is away: start it, or if it is gone for good, add `--without {0}`")]
+    Away(NodeName),
+}
+
+impl Levels {
+    /// The level of this node.
+    #[inline]
+    #[must_use]
+    pub const fn own(&self) -> Level {
+        self.own
+    }
+
+    /// The level in the answer of a peer, if it has answered since it was last asked.
+    #[must_use]
+    pub fn of(&self, host: &NodeName) -> Option<Level> {
+        Some(self.peers.get(host)?.answer.as_ref()?.level)
+    }
+
+    /// The reasons not to upgrade a ring whose other hosts are `others`. The hosts `excused` need
+    /// not be among them.
+    #[must_use]
+    pub fn obstacles(&self, others: &[NodeName], excused: &[NodeName]) -> Vec<Obstacle> {
+        let mut found = Vec::new();
+        // All known peers count, because the link to a paused host stays up.
+        let mut lost: Vec<_> = self.peers.keys().cloned().collect();
+        for host in others {
+            match self.peers.get(host).and_then(|peer| peer.answer.as_ref()) {
+                _ if self.is_old(host) => found.push(Obstacle::Old(host.clone())),
+                Some(answer) => lost.extend_from_slice(&answer.lost),
+                None => found.push(Obstacle::Silent(host.clone())),
+            }
+        }
+        lost.retain(|host| !others.contains(host) && !excused.contains(host));
+        lost.sort();
+        lost.dedup();
+        found.extend(lost.into_iter().map(Obstacle::Away));
+        found
+    }
+
+    pub(crate) fn stored(own: Level) -> Self {
+        Self {
+            own,
+            ..Self::default()
+        }
+    }
+
+    /// Whether a peer must not get the messages of format 3.
+    #[must_use]
+    pub fn is_old(&self, host: &NodeName) -> bool {
+        self.own < Level::Upgraded && self.peers.get(host).is_some_and(|peer| peer.is_old)
+    }
+
+    /// The answer to a peer that has told its level.
+    pub(crate) fn report(&self) -> LevelReport {
+        let lost = self.peers.iter().filter(|(_, peer)| peer.is_lost);
+        let lost = lost
+            .map(|(host, _)| host.clone())
+            .take(PEERS_IN_MESSAGE_MAX);
+        LevelReport {
+            level: self.own,
+            lost: lost.collect(),
+        }
+    }
+
+    pub(crate) fn handle_hello(
+        &mut self,
+        host: &NodeName,
+        features: u64,
+        is_dialled: bool,
+    ) -> Result<(), TooOld> {
+        let is_old = features & FEATURE_FORMAT_3 == 0;
+        if is_old && self.own == Level::Upgraded {
+            return Err(TooOld(host.clone()));
+        }
+        let peer = self.peer(host);
+        (peer.is_old, peer.is_lost) = (is_old, false);
+        if is_old {
+            self.raise(Level::Compatible);
+        } else if is_dialled {
+            self.outputs.push_back(LevelOutput::Ask(host.clone()));
+        }
+        Ok(())
+    }
+
+    /// A peer has told its level.
+    pub(crate) fn handle_level(&mut self, level: Level) {
+        self.raise(self.own.meet(level));
+    }
+
+    pub(crate) fn handle_answer(&mut self, host: &NodeName, answer: LevelReport) {
+        self.handle_level(answer.level);
+        let peer = self.peer(host);
+        (peer.answer, peer.is_lost) = (Some(answer), false);
+    }
+
+    pub(crate) fn handle_unreachable(&mut self, host: &NodeName) {
+        let peer = self.peer(host);
+        (peer.answer, peer.is_lost) = (None, true);
+    }
+
+    /// Takes this level, unless the present one is higher.
+    pub(crate) fn raise(&mut self, level: Level) {
+        if level > self.own {
+            self.own = level;
+            self.outputs.push_back(LevelOutput::Risen(level));
+            self.ask_all();
+        }
+    }
+
+    /// Forgets the peers' answers, and asks again. A lost peer is asked on its next link.
+    pub(crate) fn ask_all(&mut self) {
+        for (host, peer) in &mut self.peers {
+            peer.answer = None;
+            if !peer.is_old && !peer.is_lost {
+                self.outputs.push_back(LevelOutput::Ask(host.clone()));
+            }
+        }
+    }
+
+    pub(crate) fn poll_output(&mut self) -> Option<LevelOutput> {
+        self.outputs.pop_front()
+    }
+
+    fn peer(&mut self, host: &NodeName) -> &mut PeerLevel {
+        if self.peers.len() >= PEERS_MAX && !self.peers.contains_key(host) {
+            self.peers.retain(|_, peer| !peer.is_lost);
+        }
+        self.peers.entry(host.clone()).or_default()
+    }
+}
+
+/// With so many peers, the lost ones are forgotten.
+const PEERS_MAX: usize = 4_096;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Level::{Compatible, Founding, Joining, Upgraded};
+
+    fn host(port: u16) -> NodeName {
+        NodeName::parse(&format!("host:{port}")).unwrap()
+    }
+
+    #[test]
+    fn a_new_ring_is_upgraded_and_an_older_one_stays_as_it_is() {
+        for (one, other, both) in [
+            (Joining, Joining, Joining),
+            (Joining, Founding, Upgraded),
+            (Joining, Compatible, Compatible),
+            (Founding, Compatible, Compatible),
+            (Compatible, Upgraded, Upgraded),
+        ] {
+            assert_eq!((one.meet(other), other.meet(one)), (both, both));
+        }
+        let mut founder = Levels::stored(Founding);
+        assert_eq!(founder.handle_hello(&host(1), 0, true), Ok(()));
+        assert_eq!(founder.outputs, [LevelOutput::Risen(Compatible)]);
+        assert!(
+            Levels::stored(Upgraded)
+                .handle_hello(&host(1), 0, false)
+                .is_err()
+        );
+    }
+
+    #[test]
+    fn old_silent_and_absent_hosts_prevent_an_upgrade() {
+        let mut levels = Levels::stored(Compatible);
+        for (port, features) in [(1, 0), (2, FEATURE_FORMAT_3), (3, FEATURE_FORMAT_3)] {
+            levels.handle_hello(&host(port), features, true).unwrap();
+        }
+        let lost = vec![host(2), host(4), host(5)];
+        levels.handle_answer(
+            &host(3),
+            LevelReport {
+                level: Compatible,
+                lost,
+            },
+        );
+        let wanted = [
+            Obstacle::Old(host(1)),
+            Obstacle::Silent(host(2)),
+            Obstacle::Away(host(4)),
+        ];
+        assert_eq!(levels.obstacles(&[1, 2, 3].map(host), &[host(5)]), wanted);
+    }
+}

@@ -1,0 +1,267 @@
+//! Lists or counts the keys of the ring, one step of a scan at a time.
+//!
+//! A step covers a range of ranks. It asks the owner of the first slot that no page has covered yet.
+//! The page covers all slots of that owner's core, and may shorten the range. A slot that no host
+//! serves is never skipped: the step waits for it, and then fails.
+//!
+//! After any call that takes `&mut self`, call `poll_output` until it returns `None`.
+
+mod cursor;
+pub mod glob;
+pub(crate) mod pager;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use proto::chord::LookupResult;
+use proto::message::scan::{Page, Rank, Scan};
+use proto::message::{LookupMode, RequestId, RequestIds};
+use proto::peer::NodeName;
+use proto::slot::{Slot, SlotSet};
+use proto::time::Now;
+use thiserror::Error;
+
+use crate::request::Ticket;
+
+/// A client's request for one step of a scan.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ScanRequest {
+    /// 0, or the cursor of the step before.
+    pub cursor: u64,
+    /// The pattern that names have to match.
+    pub pattern: Vec<u8>,
+    /// About how many names are wanted. With 0, all keys are counted in one step.
+    pub count: u32,
+    /// Whether only the slots count for which the ring names this node.
+    pub is_own: bool,
+}
+
+/// The result of a step.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Listing {
+    /// The cursor of the next step; 0 after the last one.
+    pub cursor: u64,
+    /// The names that match.
+    pub names: Vec<Vec<u8>>,
+    /// Keys that were left out because only the hash of their name is known.
+    pub unnamed: u64,
+    /// The number of keys, if they were only counted.
+    pub keys: u64,
+}
+
+/// Why a step has no result.
+#[derive(Clone, PartialEq, Eq, Debug, Error)]
+pub enum ScanError {
+    /// The client has changed the cursor, or the node's slots have changed.
+    #[error("invalid cursor: no scan of these slots has returned it; start again at 0")]
+    Cursor,
+    /// The same step may succeed later.
+    #[error("no host serves slot {} now, so its keys are not known", .0.number())]
+    Unserved(Slot),
+    /// The same step may succeed later.
+    #[error("this node is not a member of the ring now")]
+    NotMember,
+    /// The ring is in the middle of an upgrade.
+    #[error("{0} runs an older version, which cannot tell its keys: install the new one there")]
+    Old(NodeName),
+}
+
+/// The steps in progress, each under the id of its present attempt.
+pub(crate) struct Scans {
+    ids: RequestIds,
+    steps: BTreeMap<RequestId, Step>,
+    outputs: VecDeque<ScanOutput>,
+}
+
+#[derive(Debug)]
+pub(crate) enum ScanOutput {
+    /// Look up the owner of a slot until the deadline, for [`Scans::handle_found`].
+    Lookup(RequestId, Slot, LookupMode, Duration),
+    /// Ask a node, which may be this one, for [`Scans::handle_page`].
+    Ask(RequestId, NodeName, Scan),
+    Done(Ticket, Result<Listing, ScanError>),
+}
+
+struct Step {
+    ticket: Ticket,
+    /// The range that is left.
+    scan: Scan,
+    /// The slots that no page has covered.
+    missing: SlotSet,
+    scope: u64,
+    names: Vec<(Rank, Option<Vec<u8>>)>,
+    keys: u64,
+    /// The node whose page is awaited.
+    asked: Option<NodeName>,
+    retry_at: Duration,
+    /// The step fails if it gets no page for so long after `progress_at`.
+    patience: Duration,
+    progress_at: Duration,
+}
+
+impl Scans {
+    pub(crate) const fn new(ids: RequestIds) -> Self {
+        Self {
+            ids,
+            steps: BTreeMap::new(),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// Begins a step over `slots`.
+    pub(crate) fn handle_request(
+        &mut self,
+        ticket: Ticket,
+        request: ScanRequest,
+        slots: SlotSet,
+        patience: Duration,
+        now: Now,
+    ) {
+        let scope = slots.fingerprint();
+        let Some(from) = cursor::decode(request.cursor, scope) else {
+            return self
+                .outputs
+                .push_back(ScanOutput::Done(ticket, Err(ScanError::Cursor)));
+        };
+        let step = Step {
+            ticket,
+            scan: Scan {
+                from,
+                until: Rank::END,
+                count: request.count,
+                pattern: request.pattern,
+            },
+            missing: slots,
+            scope,
+            names: Vec::new(),
+            keys: 0,
+            asked: None,
+            retry_at: now.mono,
+            patience,
+            progress_at: now.mono,
+        };
+        self.advance(step, LookupMode::Cached, now);
+    }
+
+    pub(crate) fn handle_found(&mut self, id: RequestId, result: LookupResult, now: Now) {
+        let Some(step) = self.steps.get_mut(&id) else {
+            return;
+        };
+        let Ok(found) = result else {
+            return step.pause(now);
+        };
+        let owner = found.owner.name();
+        step.asked = Some(owner.clone());
+        self.outputs
+            .push_back(ScanOutput::Ask(id, owner.clone(), step.scan.clone()));
+    }
+
+    pub(crate) fn handle_page(&mut self, id: RequestId, from: &NodeName, page: Page, now: Now) {
+        let step = self.steps.get_mut(&id);
+        let Some(step) = step.filter(|step| step.asked.as_ref() == Some(from)) else {
+            return;
+        };
+        let first = page.slots.first().map(|(slot, _)| *slot);
+        if first != Some(step.scan.from.slot()) || page.until <= step.scan.from {
+            return step.pause(now);
+        }
+        step.add(page, now);
+        if let Some(step) = self.steps.remove(&id) {
+            self.advance(step, LookupMode::Cached, now);
+        }
+    }
+
+    /// A host will not answer.
+    pub(crate) fn handle_unreachable(&mut self, host: &NodeName, now: Now) {
+        let steps = self.steps.values_mut();
+        steps
+            .filter(|step| step.asked.as_ref() == Some(host))
+            .for_each(|step| step.pause(now));
+    }
+
+    pub(crate) fn fail(&mut self, id: RequestId, error: ScanError) {
+        let step = self.steps.remove(&id);
+        self.outputs
+            .extend(step.map(|step| ScanOutput::Done(step.ticket, Err(error))));
+    }
+
+    pub(crate) fn handle_timeout(&mut self, now: Now) {
+        while let Some((&id, step)) = self
+            .steps
+            .iter()
+            .find(|(_, step)| step.retry_at <= now.mono)
+        {
+            if step.progress_at + step.patience <= now.mono {
+                self.fail(id, ScanError::Unserved(step.scan.from.slot()));
+            } else if let Some(step) = self.steps.remove(&id) {
+                self.advance(step, LookupMode::Recursive, now);
+            }
+        }
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Duration> {
+        self.steps.values().map(|step| step.retry_at).min()
+    }
+
+    pub(crate) fn poll_output(&mut self) -> Option<ScanOutput> {
+        self.outputs.pop_front()
+    }
+
+    /// Goes on with the first missing slot, or ends the step.
+    fn advance(&mut self, mut step: Step, mode: LookupMode, now: Now) {
+        let next = step.missing.first_from(step.scan.from.slot());
+        let Some(slot) = next.filter(|slot| Rank::first(*slot) < step.scan.until) else {
+            return self
+                .outputs
+                .push_back(ScanOutput::Done(step.ticket, Ok(step.into_listing())));
+        };
+        step.scan.from = step.scan.from.max(Rank::first(slot));
+        step.asked = None;
+        step.retry_at = (now.mono + step.patience / 2).min(step.progress_at + step.patience);
+        let id = self.ids.issue();
+        let id = RequestId::of(id.core(), id.tag(), slot.number(), id.sequence());
+        self.outputs
+            .push_back(ScanOutput::Lookup(id, slot, mode, step.retry_at));
+        self.steps.insert(id, step);
+    }
+}
+
+impl Step {
+    fn add(&mut self, page: Page, now: Now) {
+        // A slot that has just moved may be in the pages of two hosts.
+        let names = page.names.into_iter();
+        self.names
+            .extend(names.filter(|(rank, _)| self.missing.contains(rank.slot())));
+        for (slot, tally) in page.slots {
+            if self.missing.contains(slot) {
+                self.missing.set(slot, false);
+                self.keys += u64::from(tally.values);
+            }
+        }
+        self.scan.until = self.scan.until.min(page.until);
+        self.names.retain(|(rank, _)| *rank < self.scan.until);
+        self.progress_at = now.mono;
+    }
+
+    fn pause(&mut self, now: Now) {
+        self.asked = None;
+        self.retry_at = self.retry_at.min(now.mono + RETRY_PAUSE);
+    }
+
+    fn into_listing(self) -> Listing {
+        let found = self.names.len();
+        let names: Vec<_> = self
+            .names
+            .into_iter()
+            .filter_map(|(_, name)| name)
+            .collect();
+        Listing {
+            cursor: cursor::encode(self.scan.until, self.scope),
+            unnamed: (found - names.len()) as u64,
+            names,
+            keys: if self.scan.count == 0 { self.keys } else { 0 },
+        }
+    }
+}
+
+const RETRY_PAUSE: Duration = Duration::from_millis(25);

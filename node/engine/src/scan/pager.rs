@@ -1,0 +1,256 @@
+//! The serving side of a scan: makes a page of the keys of one core.
+//!
+//! A page has whole slots, unless a slot is large. The keys of a large slot are sorted once and kept
+//! for the next pages. That list is made anew whenever a scan enters the slot, so it has every key
+//! that is older than a scan in progress. This holds only while no other host serves the slot.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use proto::key::Key;
+use proto::limits::{FRAME_BODY_BYTES_MAX, NAME_BYTES_MAX};
+use proto::message::scan::{Page, Rank, Scan};
+use proto::slot::{SLOTS, Slot};
+use proto::time::Now;
+
+use super::glob;
+use crate::store::Store;
+use crate::store::record::Record;
+
+#[derive(Debug, Default)]
+pub(crate) struct Pager {
+    /// The least recently used one comes first.
+    sorted: VecDeque<SortedSlot>,
+}
+
+#[derive(Debug)]
+struct SortedSlot {
+    slot: Slot,
+    keys: Vec<(Rank, Key)>,
+    kept_until: Duration,
+}
+
+/// A page that is being filled.
+struct Draft<'a> {
+    scan: &'a Scan,
+    page: Page,
+    wall_ms: u64,
+    bytes: usize,
+    work: usize,
+}
+
+impl Pager {
+    /// The answer to `scan`. `serves` tells whether this core serves a slot.
+    pub(crate) fn page(
+        &mut self,
+        scan: &Scan,
+        store: &Store,
+        serves: impl Fn(Slot) -> bool,
+        now: Now,
+    ) -> Page {
+        let first = scan.from.slot();
+        if !serves(first) {
+            return Page::default();
+        }
+        let page = Page {
+            until: scan.until,
+            ..Page::default()
+        };
+        let mut draft = Draft {
+            scan,
+            page,
+            wall_ms: now.wall_ms,
+            bytes: 0,
+            work: 0,
+        };
+        let slots = (first.number()..SLOTS).map(Slot::new);
+        let slots = slots.take_while(|slot| Rank::first(*slot) < scan.until);
+        for slot in slots.filter(|slot| serves(*slot)) {
+            let tally = store.tally(slot);
+            let to_list = if scan.count == 0 {
+                0
+            } else {
+                tally.values as usize
+            };
+            let is_large = to_list > SMALL_SLOT_KEYS_MAX;
+            // The asking node may drop the end of a page, so only the first slot is worth sorting.
+            if to_list > 0 && slot != first && (is_large || draft.is_full()) {
+                draft.page.until = Rank::first(slot);
+                break;
+            }
+            draft.page.slots.push((slot, tally));
+            if is_large {
+                if let Some(next) = self.add_part(slot, &mut draft, store, now) {
+                    draft.page.until = next;
+                    break;
+                }
+            } else if to_list > 0 {
+                store.walk(slot, now.wall_ms, |record| draft.add(slot, record));
+            }
+        }
+        // Only names that were chosen for their equal ranks can overfill a page. The scan then fails.
+        if draft.bytes > PAGE_BYTES_MAX {
+            Page::default()
+        } else {
+            draft.page
+        }
+    }
+
+    /// Another host may have served some slots.
+    pub(crate) fn forget(&mut self) {
+        self.sorted.clear();
+    }
+
+    pub(crate) fn handle_timeout(&mut self, now: Now) {
+        self.sorted.retain(|sorted| sorted.kept_until > now.mono);
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Duration> {
+        self.sorted.front().map(|sorted| sorted.kept_until)
+    }
+
+    /// Adds keys of a large slot. Returns the rank of the next one, if any is left.
+    fn add_part(
+        &mut self,
+        slot: Slot,
+        draft: &mut Draft<'_>,
+        store: &Store,
+        now: Now,
+    ) -> Option<Rank> {
+        let from = draft.scan.from;
+        // A scan that has just entered the slot needs the newest keys.
+        let at = self.sorted.iter().position(|sorted| sorted.slot == slot);
+        let kept = at
+            .and_then(|at| self.sorted.remove(at))
+            .filter(|_| from > Rank::first(slot));
+        let keys = kept.map_or_else(|| sort(slot, store, now), |kept| kept.keys);
+        let left = &keys[keys.partition_point(|(rank, _)| *rank < from)..];
+        let mut ranks = left.chunk_by(|one, other| one.0 == other.0);
+        while !draft.is_full() {
+            let records = ranks
+                .next()?
+                .iter()
+                .filter_map(|(_, key)| store.record(key));
+            records.for_each(|record| draft.add(slot, &record));
+        }
+        let next = ranks.next()?[0].0;
+        if self.sorted.len() == SORTED_SLOTS_MAX {
+            self.sorted.pop_front();
+        }
+        self.sorted.push_back(SortedSlot {
+            slot,
+            keys,
+            kept_until: now.mono + KEEP_TIME,
+        });
+        Some(next)
+    }
+}
+
+impl Draft<'_> {
+    fn add(&mut self, slot: Slot, record: &Record<'_>) {
+        let name = record.name.or_else(|| record.key.name());
+        let (pattern, length) = (&self.scan.pattern, name.map_or(0, <[u8]>::len));
+        self.work += 1 + length * pattern.len() / COMPARISONS_PER_WORK;
+        if record.shown(self.wall_ms).is_none()
+            || name.is_some_and(|name| !glob::matches(pattern, name))
+        {
+            return;
+        }
+        let rank = Rank::of(slot, &record.key);
+        if rank >= self.scan.from {
+            self.bytes += length + ENTRY_BYTES;
+            self.page.names.push((rank, name.map(<[u8]>::to_vec)));
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.page.names.len() >= NAMES_MIN.max(self.scan.count as usize)
+            || self.bytes >= PAGE_BYTES
+            || self.work >= WORK_MAX
+    }
+}
+
+fn sort(slot: Slot, store: &Store, now: Now) -> Vec<(Rank, Key)> {
+    let mut keys = Vec::with_capacity(store.tally(slot).values as usize);
+    store.walk(slot, now.wall_ms, |record| {
+        keys.extend(
+            record
+                .value
+                .map(|_| (Rank::of(slot, &record.key), record.key)),
+        );
+    });
+    keys.sort_unstable_by_key(|(rank, _)| *rank);
+    keys
+}
+
+/// Fewer names are not worth a message.
+const NAMES_MIN: usize = 128;
+const SMALL_SLOT_KEYS_MAX: usize = 128;
+const SORTED_SLOTS_MAX: usize = 16;
+const KEEP_TIME: Duration = Duration::from_secs(30);
+/// Bounds the time for a page. A record counts as 1, and more with a long name and a long pattern.
+const WORK_MAX: usize = 4_096;
+const COMPARISONS_PER_WORK: usize = 1_024;
+/// Bytes of a slot, or of a name besides its text, in a message.
+const ENTRY_BYTES: usize = 10;
+/// A page with so many bytes of names takes no further slot.
+const PAGE_BYTES: usize = 128 * 1024;
+const PAGE_BYTES_MAX: usize = PAGE_BYTES + SMALL_SLOT_KEYS_MAX * (NAME_BYTES_MAX + ENTRY_BYTES);
+
+const _: () = assert!(PAGE_BYTES_MAX + SLOTS as usize * ENTRY_BYTES + 1024 < FRAME_BODY_BYTES_MAX);
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proto::version::Version;
+
+    use super::*;
+    use crate::store::StoreLimits;
+
+    fn put(store: &mut Store, name: &str) {
+        let key = Key::from_name(name);
+        let mut record = Record::new(key, Version::default(), 0, b"value");
+        record.name = key.is_hashed().then_some(name.as_bytes());
+        store.put(&record, Now::default()).unwrap();
+    }
+
+    fn page(pager: &mut Pager, store: &Store, from: Rank) -> Page {
+        let scan = Scan {
+            from,
+            until: Rank::END,
+            count: 10,
+            pattern: b"*".to_vec(),
+        };
+        pager.page(&scan, store, |_| true, Now::default())
+    }
+
+    #[test]
+    fn a_large_slot_comes_in_pages_and_an_abandoned_scan_hides_no_key() {
+        let mut store = Store::new(
+            StoreLimits {
+                memory_max: 1 << 26,
+            },
+            1,
+        );
+        let names: Vec<_> = (0..3_000)
+            .map(|n| format!("{{tag}}{n}{}", "x".repeat(n % 60)))
+            .collect();
+        let mut pager = Pager::default();
+        names[..1_000].iter().for_each(|name| put(&mut store, name));
+        page(&mut pager, &store, Rank::first(Slot::of_name(b"tag")));
+        assert_eq!(pager.sorted.len(), 1);
+        names[1_000..].iter().for_each(|name| put(&mut store, name));
+        let (mut from, mut found) = (Rank(0), BTreeSet::new());
+        while from < Rank::END {
+            let page = page(&mut pager, &store, from);
+            assert!(page.until > from && page.names.len() < 2 * NAMES_MIN);
+            from = page.until;
+            for (_, name) in page.names {
+                assert!(found.insert(String::from_utf8(name.unwrap()).unwrap()));
+            }
+        }
+        assert_eq!(found, names.into_iter().collect());
+        assert_eq!(pager.poll_timeout(), None);
+    }
+}

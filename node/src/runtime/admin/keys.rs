@@ -1,0 +1,144 @@
+//! Lists and counts keys, for `/keys` and for SCAN, KEYS and DBSIZE. Core 0 takes the steps.
+
+use std::sync::Arc;
+
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use proto::limits::PATTERN_BYTES_MAX;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use super::{Refusal, bad, bad_query, json};
+use crate::engine::operators::AdminAnswer;
+use crate::engine::scan::{Listing, ScanError, ScanRequest};
+use crate::runtime::limits::ADMIN_DEADLINE;
+use crate::runtime::node::control::Call;
+use crate::runtime::node::{NoAnswer, Node};
+
+#[derive(Deserialize)]
+pub(super) struct KeysQuery {
+    #[serde(rename = "match")]
+    pattern: Option<String>,
+    #[serde(default)]
+    cursor: u64,
+    count: Option<u32>,
+}
+
+/// `GET /keys`. A name that is not UTF-8 is an object with its bytes.
+pub(super) async fn get(
+    State(node): State<Arc<Node>>,
+    query: Result<Query<KeysQuery>, QueryRejection>,
+) -> Result<Response, Refusal> {
+    let Query(query) = query.map_err(bad_query)?;
+    let pattern = query.pattern.unwrap_or_else(|| "*".into()).into_bytes();
+    if pattern.len() > PATTERN_BYTES_MAX {
+        return Err(bad(&format!(
+            "a pattern has at most {PATTERN_BYTES_MAX} bytes"
+        )));
+    }
+    let count = query.count.unwrap_or(1_000);
+    if count == 0 {
+        return Err(bad("count is at least 1"));
+    }
+    let found = some(
+        &node,
+        ScanRequest {
+            cursor: query.cursor,
+            pattern,
+            count,
+            is_own: false,
+        },
+    )
+    .await?;
+    let show = |name: &Vec<u8>| {
+        str::from_utf8(name).map_or_else(|_| json!({ "hex": hex::encode(name) }), Into::into)
+    };
+    let keys: Vec<_> = found.names.iter().map(show).collect();
+    Ok(json(
+        &json!({ "cursor": found.cursor, "keys": keys, "unnamed": found.unnamed }),
+    ))
+}
+
+/// About `request.count` names, or fewer if few match.
+pub(super) async fn some(node: &Node, request: ScanRequest) -> Result<Listing, Refusal> {
+    let steps_max = (request.count / 1_000).clamp(4, 256);
+    collect(node, request, steps_max, SOME_MIB_MAX).await
+}
+
+/// All names that match.
+pub(super) async fn all(node: &Node, pattern: Vec<u8>, is_own: bool) -> Result<Listing, Refusal> {
+    let request = ScanRequest {
+        cursor: 0,
+        pattern,
+        count: ALL_NAMES_MAX + 1,
+        is_own,
+    };
+    let found = collect(node, request, u32::MAX, ALL_MIB_MAX).await?;
+    if found.cursor != 0 {
+        return Err(bad(&format!(
+            "more than {ALL_NAMES_MAX} keys or {ALL_MIB_MAX} MiB of names match: use SCAN"
+        )));
+    }
+    Ok(found)
+}
+
+pub(super) async fn count(node: &Node, is_own: bool) -> Result<u64, Refusal> {
+    let request = ScanRequest {
+        is_own,
+        ..ScanRequest::default()
+    };
+    Ok(collect(node, request, 1, 1).await?.keys)
+}
+
+/// Takes steps until the scan ends, enough names are there, or a limit is reached.
+async fn collect(
+    node: &Node,
+    mut request: ScanRequest,
+    steps_max: u32,
+    mib_max: u32,
+) -> Result<Listing, Refusal> {
+    let memory = timeout(ADMIN_DEADLINE, MEMORY_MIB.acquire_many(mib_max)).await;
+    let _memory = memory.map_err(|_| NoAnswer::Late)?;
+    let (mut all, mut bytes) = (Listing::default(), 0);
+    for _ in 0..steps_max {
+        let AdminAnswer::Keys(step) = node
+            .ask(0, |reply| Call::Scan(request.clone(), reply))
+            .await?
+        else {
+            return Err(NoAnswer::Late.into());
+        };
+        let step = step?;
+        bytes += step.names.iter().map(Vec::len).sum::<usize>();
+        request.count = request.count.saturating_sub(step.names.len() as u32);
+        (request.cursor, all.cursor, all.keys) = (step.cursor, step.cursor, step.keys);
+        all.unnamed += step.unnamed;
+        all.names.extend(step.names);
+        if step.cursor == 0 || request.count == 0 || bytes >> 20 >= mib_max as usize {
+            break;
+        }
+    }
+    Ok(all)
+}
+
+impl From<ScanError> for Refusal {
+    fn from(error: ScanError) -> Self {
+        let status = match error {
+            ScanError::Cursor => StatusCode::BAD_REQUEST,
+            ScanError::Unserved(_) | ScanError::NotMember | ScanError::Old(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+        };
+        Self(status, error.to_string())
+    }
+}
+
+const SOME_MIB_MAX: u32 = 4;
+const ALL_MIB_MAX: u32 = 64;
+const ALL_NAMES_MAX: u32 = 1 << 20;
+
+/// The memory for names that are being collected: one KEYS at a time, and some scans beside it.
+static MEMORY_MIB: Semaphore = Semaphore::const_new((ALL_MIB_MAX + 4 * SOME_MIB_MAX) as usize);

@@ -1,0 +1,97 @@
+//! `POST /upgrade`: switches the whole ring to format 3, if every host is there and knows it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use proto::message::level::Level;
+use proto::peer::NodeName;
+use serde::Deserialize;
+
+use super::{Refusal, bad, bad_query, hosts};
+use crate::engine::core::Core;
+use crate::engine::levels::Levels;
+use crate::runtime::node::control::Call;
+use crate::runtime::node::{NoAnswer, Node};
+
+#[derive(Deserialize)]
+pub(super) struct UpgradeQuery {
+    /// Hosts that are gone for good, separated by commas.
+    #[serde(default)]
+    without: String,
+}
+
+pub(super) async fn post(
+    State(node): State<Arc<Node>>,
+    query: Result<Query<UpgradeQuery>, QueryRejection>,
+) -> Result<&'static str, Refusal> {
+    let Query(query) = query.map_err(bad_query)?;
+    let excused: Result<Vec<_>, _> = query
+        .without
+        .split_terminator(',')
+        .map(NodeName::parse)
+        .collect();
+    let mut excused = excused.map_err(|error| bad(&format!("without: {error}")))?;
+    let own = node.current().config.advertise.clone();
+    let members = hosts(&node).await?;
+    let names = members
+        .iter()
+        .filter_map(|it| NodeName::parse(&it.node).ok());
+    let others = Vec::from_iter(names.filter(|name| *name != own).collect::<BTreeSet<_>>());
+    excused.push(own);
+
+    let levels = answers(&node, Core::ask_levels, &others, Level::Joining).await?;
+    let obstacles = levels.obstacles(&others, &excused);
+    let mut reasons: BTreeSet<_> = obstacles.iter().map(ToString::to_string).collect();
+    // A host whose disk is full could not store the level.
+    let unfit = members
+        .iter()
+        .filter(|it| it.phase != "member" || it.host_state() == "read-only");
+    reasons.extend(unfit.map(|it| format!("{} is {}", it.node, it.host_state())));
+    if levels.own() < Level::Upgraded && !reasons.is_empty() {
+        let why = format!(
+            "the ring is not upgraded: {}",
+            Vec::from_iter(reasons).join("; ")
+        );
+        return Err(Refusal(StatusCode::CONFLICT, why));
+    }
+
+    let levels = answers(&node, Core::upgrade, &others, Level::Upgraded).await?;
+    if let Some(host) = others
+        .iter()
+        .find(|it| levels.of(it) != Some(Level::Upgraded))
+    {
+        let why = format!(
+            "the ring is upgraded, but {host} has not confirmed it: it follows when it is back"
+        );
+        return Err(Refusal(StatusCode::GATEWAY_TIMEOUT, why));
+    }
+    Ok("the ring is upgraded: it writes format 3, and refuses older nodes\n")
+}
+
+/// Lets core 0 tell its level, and waits a while for answers of at least `level`.
+async fn answers(
+    node: &Node,
+    tell: fn(&mut Core),
+    hosts: &[NodeName],
+    level: Level,
+) -> Result<Levels, NoAnswer> {
+    let deadline = Instant::now() + PATIENCE;
+    let mut tell = Some(tell);
+    loop {
+        let levels = node
+            .ask(0, |reply| Call::Levels(tell.take(), reply))
+            .await?;
+        let is_known = |host| levels.is_old(host) || levels.of(host) >= Some(level);
+        if hosts.iter().all(is_known) || Instant::now() >= deadline {
+            return Ok(levels);
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+const PATIENCE: Duration = Duration::from_secs(3);
+const PAUSE: Duration = Duration::from_millis(10);

@@ -1,0 +1,51 @@
+//! The level of a ring: whether its nodes may write format 3.
+//!
+//! An old node can become the server of any slot, and would drop the fields that it does not know.
+//! So the whole ring changes its level at once, and refuses old nodes from then on.
+
+use crate::peer::NodeName;
+
+/// The bit of `Hello::features` of a node that knows format 3 and its messages.
+pub const FEATURE_FORMAT_3: u64 = 1;
+
+/// The level of its ring, as a node knows it. It only ever rises.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum Level {
+    /// The node is new, and has not met a ring yet.
+    #[default]
+    Joining,
+    /// The node has founded a ring and has met no other node. It writes format 3. But it may be the
+    /// first node of an older ring that has lost its data, so it still gives way to that ring.
+    Founding,
+    /// The ring writes format 2, and admits old nodes.
+    Compatible,
+    /// The ring writes format 3, and refuses old nodes.
+    Upgraded,
+}
+
+impl Level {
+    /// The level of two nodes after they have met.
+    #[must_use]
+    pub fn meet(self, other: Self) -> Self {
+        match self.max(other) {
+            Self::Founding => Self::Upgraded,
+            higher => higher,
+        }
+    }
+
+    /// Whether new records may have format 3.
+    #[inline]
+    #[must_use]
+    pub const fn writes_format_3(self) -> bool {
+        matches!(self, Self::Founding | Self::Upgraded)
+    }
+}
+
+/// A node tells its level. It is the request and the answer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LevelReport {
+    /// The sender's level.
+    pub level: Level,
+    /// In an answer: hosts that the sender could not reach when it last tried.
+    pub lost: Vec<NodeName>,
+}

@@ -1,0 +1,70 @@
+//! The messages with which a node lists or counts the keys that a core of another node serves.
+
+use crate::id::Id;
+use crate::key::Key;
+use crate::slot::{SLOTS, Slot};
+
+/// A position in the order of a scan: the slot, then a hash of the key. It is the same on all hosts
+/// and after a restart.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct Rank(pub u64);
+
+impl Rank {
+    /// The position after all keys.
+    pub const END: Self = Self((SLOTS as u64) << HASH_BITS);
+
+    /// The first position of a slot.
+    #[must_use]
+    pub const fn first(slot: Slot) -> Self {
+        Self((slot.number() as u64) << HASH_BITS)
+    }
+
+    /// The position of a key of this slot. Several keys may have the same one.
+    #[must_use]
+    pub fn of(slot: Slot, key: &Key) -> Self {
+        let hash = Id::digest(&[key.as_bytes()]).high();
+        Self(Self::first(slot).0 | hash >> (u64::BITS - HASH_BITS))
+    }
+
+    /// The slot of a position before [`Rank::END`].
+    #[must_use]
+    pub const fn slot(self) -> Slot {
+        Slot::new((self.0 >> HASH_BITS) as u16)
+    }
+}
+
+/// Asks the core with the slot of `from` for its keys in `from..until`. The instance in the request
+/// id is that slot.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Scan {
+    /// The first position.
+    pub from: Rank,
+    /// The position after the last one.
+    pub until: Rank,
+    /// About how many names are wanted. With 0, the keys are only counted.
+    pub count: u32,
+    /// The pattern that names have to match.
+    pub pattern: Vec<u8>,
+}
+
+/// The answer to a [`Scan`].
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Page {
+    /// The core has looked at all its keys before this position.
+    pub until: Rank,
+    /// The slots that it serves in that range. Empty if it does not serve the first one.
+    pub slots: Vec<(Slot, Tally)>,
+    /// The names that match, and `None` for each key whose name is unknown.
+    pub names: Vec<(Rank, Option<Vec<u8>>)>,
+}
+
+/// The number of values in a slot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Tally {
+    /// All values.
+    pub values: u32,
+    /// Those with an expiry.
+    pub expiring: u32,
+}
+
+const HASH_BITS: u32 = 28;
