@@ -6,6 +6,7 @@ mod node_clients;
 mod redis_cluster;
 mod redis_errors;
 mod redis_py;
+mod scan;
 
 use std::net::SocketAddr;
 

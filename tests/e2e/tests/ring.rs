@@ -12,3 +12,4 @@ mod ring_power;
 mod ring_reads;
 mod simulation;
 mod small_rings;
+mod upgrade;

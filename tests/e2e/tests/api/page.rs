@@ -11,6 +11,8 @@ use harness::serve::{Plan, Serve};
 use harness::test_slots::Permit;
 use proto::id::Id;
 
+use crate::redis::{connect, run};
+
 fn wait_for(browser: &Browser, what: &str, script: &str) {
     deadline::until(what, secs(20), || {
         (browser.run(script) == true).then_some(())
@@ -54,6 +56,15 @@ fn the_page_shows_the_ring_and_changes_values() {
     // This is the key Enter, as WebDriver encodes it.
     browser.write("#name", "\u{e007}");
     wait_for(&browser, "the value is read", &said("read 5 bytes"));
+    assert_eq!(
+        run(&mut connect(ring.nodes[1].resp), "MSET fruit<b> 1 other 2"),
+        "OK"
+    );
+    browser.write("#pattern", "fruit*");
+    browser.click("#list");
+    let names = "[...document.querySelectorAll('#keys li')].map(it => it.textContent)";
+    let listed = format!("return {names}.sort().join() === 'fruit salad,fruit<b>'");
+    wait_for(&browser, "the page lists the keys", &listed);
     browser.click("#delete");
     wait_for(&browser, "the value is deleted", &said("deleted"));
     assert_eq!(value(ring.nodes[2].admin).0, 404);

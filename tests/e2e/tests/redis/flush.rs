@@ -6,7 +6,7 @@ use harness::skip::program;
 
 use crate::redis::{connect, run};
 
-/// A name that is too long to be stored: the node has only its hash.
+/// A name whose key is a hash.
 const LONG: &str = "a-name-that-is-longer-than-32-bytes";
 
 fn fill(ring: &Ring) {

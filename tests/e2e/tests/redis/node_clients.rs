@@ -18,11 +18,11 @@ use harness::{binaries, workdir};
 const PACKAGES: [&str; 2] = ["redis@6.4.0", "ioredis@6.2.0"];
 
 /// Fetches the clients.
-fn fetch(folder: &Path) -> bool {
+pub(super) fn fetch(folder: &Path, packages: &[&str]) -> bool {
     let folder = folder.to_str().expect("a folder of ours");
     let install = ["npm", "install", "--prefix", folder];
     let quiet = ["--no-audit", "--no-fund", "--ignore-scripts"];
-    let args = [&install[..], &quiet, &PACKAGES].concat();
+    let args = [&install[..], &quiet, packages].concat();
     let fetched = Process::finish("/usr/bin/env".as_ref(), &args, secs(180));
     let is_fetched = fetched.code == Some(0);
     let error = fetched.stderr;
@@ -37,7 +37,7 @@ fn fetch(folder: &Path) -> bool {
 #[test]
 fn clients_of_node_js_follow_when_nodes_die_and_when_one_joins() {
     let folder = workdir::create("node-clients");
-    if !fetch(&folder) {
+    if !fetch(&folder, &PACKAGES) {
         return;
     }
     // Node.js looks for the packages beside the program.

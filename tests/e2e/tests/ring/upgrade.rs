@@ -1,0 +1,251 @@
+//! Upgrades a ring node by node under load, takes it back, and switches it to format 3.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, TryRecvError};
+use std::{fs, thread};
+
+use harness::certs::Authority;
+use harness::deadline::{self, secs};
+use harness::process::{Finished, Process};
+use harness::serve::{Plan, Serve};
+use harness::test_slots::Permit;
+use harness::{binaries, http};
+use redis::Commands as _;
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::redis::{connect, run};
+
+/// Three hosts, each with the program of its choice.
+struct Hosts {
+    plans: Vec<Plan>,
+    nodes: Vec<Option<Serve>>,
+    _permit: Permit,
+}
+
+impl Hosts {
+    fn start(program: &Path) -> Self {
+        let (authority, permit) = (Authority::create("test"), Permit::take(6));
+        let mut plans: Vec<_> = (0..3).map(|_| Plan::local("upgrade")).collect();
+        let names: Vec<_> = plans.iter().map(|plan| plan.name().to_string()).collect();
+        for plan in &mut plans {
+            plan.settings = ["shards = 2", "data_dir = data", "segment_bytes = 2MiB"]
+                .map(String::from)
+                .into();
+            plan.bootstrapper.clone_from(&names);
+            plan.write(&authority);
+        }
+        let mut hosts = Self {
+            plans,
+            nodes: vec![None, None, None],
+            _permit: permit,
+        };
+        hosts.launch_all(program);
+        hosts
+    }
+
+    fn launch_all(&mut self, program: &Path) {
+        (0..3).for_each(|host| self.launch(host, program));
+        self.wait_whole();
+    }
+
+    fn launch(&mut self, host: usize, program: &Path) {
+        let plan = self.plans[host].clone();
+        let mut process = Process::start(
+            program,
+            &["serve", "-c", &plan.ini_path().display().to_string()],
+        );
+        process.watch_log(plan.log_path());
+        self.nodes[host] = Some(Serve { process, plan });
+    }
+
+    fn stop(&mut self, host: usize) {
+        let process = self.nodes[host].take().expect("it runs").process;
+        process.signal(Signal::TERM);
+        assert_eq!(process.wait(secs(40)).code, Some(0));
+    }
+
+    fn replace(&mut self, host: usize, program: &Path) {
+        self.stop(host);
+        self.launch(host, program);
+        self.wait_whole();
+    }
+
+    fn wait_whole(&self) {
+        let running: Vec<_> = self.nodes.iter().flatten().collect();
+        let is_whole = |node: &&Serve| {
+            let page = |path| {
+                http::get(node.plan.admin(), path, secs(10))
+                    .ok()
+                    .filter(|it| it.status == 200)
+            };
+            let members = page("/ring").and_then(|ring| Some(ring.json().as_array()?.len()));
+            members == Some(running.len()) && page("/readyz?level").is_some()
+        };
+        deadline::until("one ring with all copies", secs(90), || {
+            running.iter().all(is_whole).then_some(())
+        });
+    }
+
+    fn upgrade(&self, more: &[&str]) -> Finished {
+        let admin = self.plans[0].admin().to_string();
+        Process::finish(
+            &binaries::chordite(),
+            &[&["upgrade", "-a", &admin], more].concat(),
+            secs(30),
+        )
+    }
+
+    fn assert_refused(&self, host: usize, why: &str) {
+        let said = self.upgrade(&[]);
+        let why = format!("{} {why}", self.plans[host].name());
+        assert!(
+            said.code == Some(1) && said.stderr.contains(&why),
+            "{said:?}"
+        );
+        assert_eq!(self.formats(), [2; 3]);
+    }
+
+    fn manifest(&self, host: usize) -> (PathBuf, Value) {
+        let path = self.plans[host].dir.join("data/manifest.json");
+        let manifest = serde_json::from_slice(&fs::read(&path).expect("a manifest")).expect("JSON");
+        (path, manifest)
+    }
+
+    fn formats(&self) -> [u64; 3] {
+        [0, 1, 2].map(|host| self.manifest(host).1["format"].as_u64().expect("a number"))
+    }
+
+    fn run(&self, host: usize, line: &str) -> String {
+        run(&mut connect(self.plans[host].resp()), line)
+    }
+}
+
+/// For each key, the last count that was acknowledged and the last one that was sent.
+struct Counts([(u64, u64); 600]);
+
+impl Counts {
+    /// Half of the names are long.
+    fn name(key: usize) -> String {
+        format!("{key:x<0$}", key % 64)
+    }
+
+    /// Reads each key, checks it and writes the next count. An error ends the round.
+    fn round(&mut self, address: SocketAddr) -> redis::RedisResult<()> {
+        let mut client = redis::Client::open(format!("redis://{address}/"))?.get_connection()?;
+        client.set_read_timeout(Some(secs(20)))?;
+        for (key, (acknowledged, sent)) in self.0.iter_mut().enumerate() {
+            let found = client.get::<_, Option<u64>>(Self::name(key))?.unwrap_or(0);
+            assert!(
+                (*acknowledged..=*sent).contains(&found),
+                "key {key} has {found}, not {acknowledged} to {sent}"
+            );
+            *sent += 1;
+            let () = client.set(Self::name(key), *sent)?;
+            *acknowledged = *sent;
+        }
+        Ok(())
+    }
+}
+
+#[test]
+#[ignore = "long: builds an earlier release"]
+fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
+    let (old, new) = (binaries::released("b630adb"), binaries::chordite());
+    let mut hosts = Hosts::start(&old);
+    let addresses = [0, 1, 2].map(|host| hosts.plans[host].resp());
+    let mut counts = Counts([(0, 0); 600]);
+    counts.round(addresses[0]).expect("a round");
+    assert_eq!(hosts.run(0, &format!("SET {LONG} early")), "OK");
+    let (running, ended) = mpsc::channel::<()>();
+    let load = thread::spawn(move || {
+        let turns = addresses.into_iter().cycle();
+        let turns = turns.take_while(|_| ended.try_recv() == Err(TryRecvError::Empty));
+        let rounds = turns
+            .filter(|address| counts.round(*address).is_ok())
+            .count();
+        (counts, rounds)
+    });
+
+    hosts.replace(0, &new);
+    hosts.assert_refused(1, "runs an older version");
+    assert!(hosts.run(0, "KEYS *").contains("runs an older version"));
+    // A new folder must not upgrade the ring, or close the way back.
+    hosts.stop(1);
+    fs::remove_dir_all(hosts.plans[1].dir.join("data")).expect("it is there");
+    hosts.launch(1, &new);
+    hosts.wait_whole();
+    hosts.replace(2, &new);
+    for program in [&old, &new] {
+        (0..3).for_each(|host| hosts.replace(host, program));
+    }
+    let said = hosts.upgrade(&[]);
+    assert_eq!((said.code, hosts.formats()), (Some(0), [3; 3]), "{said:?}");
+    hosts.replace(1, &new);
+
+    drop(running);
+    let (mut counts, rounds) = load.join().expect("no wrong answer");
+    assert!(rounds > 0);
+    for address in addresses {
+        counts.round(address).expect("a round");
+    }
+    let listed: Vec<String> = connect(addresses[1]).keys("*").expect("a list");
+    assert_eq!(listed.len(), 600);
+    assert_eq!(hosts.run(2, &format!("GET {LONG}")), "'early'");
+
+    hosts.stop(2);
+    hosts.launch(2, &old);
+    assert_eq!(
+        hosts.nodes[2]
+            .take()
+            .expect("it ran")
+            .process
+            .wait(secs(20))
+            .code,
+        Some(3)
+    );
+    fs::remove_dir_all(hosts.plans[2].dir.join("data")).expect("it is there");
+    hosts.launch(2, &old);
+    hosts.nodes[2]
+        .as_ref()
+        .expect("it runs")
+        .wait_log(&["upgraded to format 3"]);
+}
+
+#[test]
+fn an_upgrade_waits_for_a_host_that_is_away() {
+    let program = binaries::chordite();
+    let mut hosts = Hosts::start(&program);
+    assert_eq!(hosts.formats(), [3; 3], "a new ring starts upgraded");
+    for host in 0..3 {
+        hosts.stop(host);
+        let (path, mut manifest) = hosts.manifest(host);
+        manifest["format"] = 2.into();
+        manifest.as_object_mut().expect("an object").remove("level");
+        fs::write(path, manifest.to_string()).expect("the folder is ours");
+    }
+    hosts.launch_all(&program);
+    let write = format!("SET {LONG} 1");
+    assert_eq!(
+        [&write, "KEYS *", "DBSIZE"].map(|line| hosts.run(1, line)),
+        ["OK", "[]", "1"]
+    );
+
+    hosts.stop(2);
+    hosts.wait_whole();
+    hosts.assert_refused(2, "is away");
+    let said = hosts.upgrade(&["--without", hosts.plans[2].name().as_str()]);
+    assert_eq!(
+        (said.code, hosts.formats()),
+        (Some(0), [3, 3, 2]),
+        "{said:?}"
+    );
+    assert_eq!(hosts.run(1, &write), "OK");
+    hosts.launch(2, &program);
+    hosts.wait_whole();
+    assert_eq!(hosts.formats(), [3; 3]);
+    assert_eq!(hosts.run(2, "KEYS *"), format!("['{LONG}']"));
+}
+
+const LONG: &str = "a-name-that-is-longer-than-32-bytes";
