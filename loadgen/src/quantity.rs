@@ -54,7 +54,9 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
         ("us", 1e-6),
         ("ms", 1e-3),
         ("s", 1.0),
+        ("sec", 1.0),
         ("m", 60.0),
+        ("min", 60.0),
         ("h", 3600.0),
     ];
     let unit = units

@@ -546,7 +546,7 @@ impl Summary {
 
     /// Reads a summary. Any schema other than [`SCHEMA`] is an error.
     pub fn read(path: &Path) -> io::Result<Self> {
-        let summary: Self = serde_json::from_slice(&fs::read(path)?)?;
+        let summary: Self = serde_json::from_slice(&input::stored(path)?)?;
         if summary.schema != SCHEMA {
             let text = format!(
                 "{} has schema {}, expected {SCHEMA}",

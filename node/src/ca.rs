@@ -183,7 +183,7 @@ fn create_folder(dir: &Path) -> Result<(), CaError> {
 }
 
 fn read(path: &Path) -> Result<String, CaError> {
-    fs::read_to_string(path).map_err(|error| CaError::File {
+    input::text(path).map_err(|error| CaError::File {
         path: path.into(),
         error,
     })

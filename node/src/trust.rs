@@ -275,7 +275,8 @@ impl Named {
     }
 
     fn read(&self) -> Result<Vec<u8>, TrustError> {
-        fs::read(&self.path).map_err(|error| TrustError::Unreadable {
+        let pem = input::text(&self.path).map(String::into_bytes);
+        pem.map_err(|error| TrustError::Unreadable {
             at: self.at.clone(),
             key: self.key,
             path: self.path.clone(),

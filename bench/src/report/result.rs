@@ -232,7 +232,7 @@ impl ResultFile {
     /// Reads the result in `folder`. Any schema other than [`SCHEMA`] is an error.
     pub fn read(folder: &Path) -> io::Result<Self> {
         let path = folder.join(RESULT_FILE);
-        let text = fs::read(&path).map_err(|error| {
+        let text = input::stored(&path).map_err(|error| {
             io::Error::new(error.kind(), format!("{}: {error}", path.display()))
         })?;
         let odd = |what: String| {

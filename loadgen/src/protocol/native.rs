@@ -2,7 +2,6 @@
 //! the path to the owner.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -224,7 +223,8 @@ const fn kind(code: FailureCode) -> ErrorKind {
 fn link_config(identity: &Path) -> Result<Arc<LinkConfig>, SetupError> {
     let read = |name: &str| {
         let path = identity.join(name);
-        fs::read(&path).map_err(|error| SetupError(format!("{}: {error}", path.display())))
+        let pem = input::text(&path).map(String::into_bytes);
+        pem.map_err(|error| SetupError(format!("{}: {error}", path.display())))
     };
     let pems = LinkPems {
         key: read("key.pem")?,

@@ -1,7 +1,6 @@
 //! Another protocol inside TLS, as clients of Redis use it. The client shows no certificate, and
 //! checks that of the server.
 
-use std::fs;
 use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::sync::Arc;
@@ -129,9 +128,9 @@ fn link(config: &Arc<ClientConfig>, target: &Target) -> Result<ClientConnection,
 
 /// Trusts the authorities in a file.
 fn config(authority: &Path) -> Result<ClientConfig, String> {
-    let pem = fs::read(authority).map_err(|error| error.to_string())?;
+    let pem = input::text(authority).map_err(|error| error.to_string())?;
     let mut roots = RootCertStore::empty();
-    for cert in CertificateDer::pem_slice_iter(&pem) {
+    for cert in CertificateDer::pem_slice_iter(pem.as_bytes()) {
         let cert = cert.map_err(|error| error.to_string())?;
         roots.add(cert).map_err(|error| error.to_string())?;
     }

@@ -65,7 +65,7 @@ impl Folder {
     pub(crate) fn open(path: &Path) -> Result<Self, FolderError> {
         let at = |file, error| FolderError::of(path, file, error);
         let summary = Summary::read(&path.join(SUMMARY_FILE));
-        let log = fs::read(path.join(HLOG_FILE));
+        let log = input::stored(&path.join(HLOG_FILE));
         Ok(Self {
             path: path.to_owned(),
             summary: summary.map_err(|error| at(SUMMARY_FILE, error))?,

@@ -5,7 +5,7 @@
 
 mod editor;
 
-use std::io::{self, BufRead as _, IsTerminal as _};
+use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
 use clap::Args;
 use node::exit::Exit;
@@ -63,8 +63,7 @@ impl Shell {
             return Ok(Exit::Ok);
         }
         let mut first_failure = Exit::Ok;
-        for line in io::stdin().lock().lines() {
-            let line = line.map_err(|error| Failure::usage(format!("standard input: {error}")))?;
+        while let Some(line) = piped_line()? {
             let exit = match session.carry_out(&line) {
                 Ok(None) => break,
                 Ok(Some(exit)) => exit,
@@ -79,6 +78,26 @@ impl Shell {
             }
         }
         Ok(first_failure)
+    }
+}
+
+/// The next line of standard input; `None` at its end.
+fn piped_line() -> Result<Option<String>, Failure> {
+    let wrong = |why: String| Failure::usage(format!("standard input: {why}"));
+    let mut line = Vec::new();
+    let mut source = io::stdin().lock().take(LINE_BYTES_MAX as u64 + 1);
+    match source
+        .read_until(b'\n', &mut line)
+        .map_err(|error| wrong(error.to_string()))?
+    {
+        0 => Ok(None),
+        1..=LINE_BYTES_MAX => String::from_utf8(line)
+            .map(Some)
+            .map_err(|_| wrong("a line is not UTF-8; `chordite put` stores any bytes".into())),
+        _ => Err(wrong(format!(
+            "a line is longer than the limit of {} MiB",
+            LINE_BYTES_MAX >> 20
+        ))),
     }
 }
 
@@ -183,6 +202,7 @@ impl Session<'_> {
 /// Parses a line: the first word is the command, the second the key, and the rest, blanks included,
 /// the value.
 fn parse(line: &str) -> Result<Line<'_>, Failure> {
+    let line = line.trim_start_matches('\u{feff}');
     let line = line.trim_start().trim_end_matches(['\r', '\n']);
     let (command, rest) = split(line);
     let (name, value) = split(rest);
@@ -198,7 +218,7 @@ fn parse(line: &str) -> Result<Line<'_>, Failure> {
         ("quit" | "exit", ..) => Line::Quit,
         _ => {
             return Err(Failure::usage(format!(
-                "unknown command `{line}`; `help` lists all commands"
+                "unknown command `{line:.60}`; `help` lists all commands"
             )));
         }
     };
@@ -209,6 +229,9 @@ fn split(text: &str) -> (&str, &str) {
     let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
     (word, rest.trim_start())
 }
+
+/// Room for the longest value and a key.
+const LINE_BYTES_MAX: usize = 2 * proto::limits::VALUE_BYTES_MAX;
 
 const ABSENT: &str = "absent\n";
 

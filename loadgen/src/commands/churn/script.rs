@@ -61,7 +61,7 @@ struct Line {
 
 /// Reads the script in a file. Nodes come back after `absence` if an event says nothing else.
 pub(crate) fn read(path: &Path, absence: Duration) -> Result<Vec<Event>, String> {
-    let text = std::fs::read_to_string(path);
+    let text = input::text(path);
     let script = text.map_err(|error| error.to_string());
     let script = script.and_then(|text| parse(&text, absence));
     script.map_err(|why| format!("--script {}: {why}", path.display()))
@@ -78,13 +78,13 @@ fn parse(text: &str, absence: Duration) -> Result<Vec<Event>, String> {
 
 impl Line {
     fn what(&self, absence: Duration) -> Result<What, String> {
-        if self.what == "join" {
+        if self.what.eq_ignore_ascii_case("join") {
             return match (self.node, self.absence) {
                 (None, None) => Ok(What::Join),
                 _ => Err("a node that joins has no `node` and no `return`".to_owned()),
             };
         }
-        let end = End::from_str(&self.what, false);
+        let end = End::from_str(&self.what, true);
         Ok(What::End {
             node: self.node,
             end: end.map_err(|_| {
@@ -130,7 +130,11 @@ pub(super) fn check(
 }
 
 fn time<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
-    quantity::duration(&String::deserialize(from)?).map_err(de::Error::custom)
+    let text = match toml::Value::deserialize(from)? {
+        toml::Value::String(text) => text,
+        seconds => seconds.to_string(),
+    };
+    quantity::duration(&text).map_err(de::Error::custom)
 }
 
 fn some_time<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
@@ -140,6 +144,20 @@ fn some_time<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn times_and_ends_have_several_spellings() {
+        let script = |at, what| {
+            parse(
+                &format!("[[event]]\nat = {at}\nwhat = '{what}'"),
+                Duration::ZERO,
+            )
+            .unwrap()
+        };
+        for at in ["90", "90.0", "'1.5min'", "'90 sec'"] {
+            assert_eq!(script(at, "KILL"), script("'90s'", "kill"));
+        }
+    }
 
     #[test]
     fn a_script_names_times_nodes_and_ends() {

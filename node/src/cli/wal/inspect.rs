@@ -4,7 +4,6 @@
 mod records;
 mod segment;
 
-use std::fs;
 use std::path::Path;
 
 use clap::Args;
@@ -108,7 +107,7 @@ impl Inspect {
         };
         let mut read = |shard, path: &Path, file: FileName| -> Result<SegmentReport, Failure> {
             let path = path.join(file.to_string());
-            let bytes = fs::read(&path).map_err(|error| cannot_read(&path, &error))?;
+            let bytes = input::stored(&path).map_err(|error| cannot_read(&path, &error))?;
             let report = SegmentReport::read(file, &bytes, |place, placed| {
                 lines.tell(shard, place, placed)
             })?;

@@ -52,16 +52,21 @@ fn the_sources_follow_the_house_style() {
 #[test]
 fn crates_depend_on_each_other_only_as_the_design_allows() {
     // The criterion benches measure pieces of both, hence the development dependencies.
-    let arrows: [(&str, &[&str], &[&str]); 8] = [
+    let arrows: [(&str, &[&str], &[&str]); 9] = [
+        ("input", &[], &[]),
         ("proto", &[], &[]),
         ("node/engine", &["proto"], &[]),
-        ("node", &["engine", "proto"], &[]),
-        ("loadgen", &["proto"], &[]),
-        ("bench", &["harness", "loadgen"], &["node", "proto"]),
+        ("node", &["engine", "input", "proto"], &[]),
+        ("loadgen", &["input", "proto"], &[]),
+        (
+            "bench",
+            &["harness", "input", "loadgen"],
+            &["node", "proto"],
+        ),
         ("tests/harness", &["proto"], &[]),
         (
             "tests/sim",
-            &["engine", "harness", "loadgen", "node", "proto"],
+            &["engine", "harness", "input", "loadgen", "node", "proto"],
             &[],
         ),
         ("tests/e2e", &[], &["harness", "node", "proto", "sim"]),
@@ -404,7 +409,7 @@ fn internal(manifest: &str, section: &str) -> Vec<&'static str> {
             .any(|line| line.split(['.', '=', ' ']).next() == Some(name))
     };
     [
-        "bench", "engine", "harness", "loadgen", "node", "proto", "sim",
+        "bench", "engine", "harness", "input", "loadgen", "node", "proto", "sim",
     ]
     .into_iter()
     .filter(named)

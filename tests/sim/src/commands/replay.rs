@@ -19,9 +19,11 @@ pub(super) struct Replay {
 
 impl Replay {
     pub(super) fn run(self) -> Result<()> {
-        let mut text = String::new();
-        io::stdin().read_to_string(&mut text)?;
-        let summary: Summary = serde_json::from_str(&text).context("the standard input")?;
+        let source = io::stdin().lock().take(input::STORED_BYTES_MAX);
+        let summary: Summary = serde_json::from_reader(source).with_context(|| {
+            let mib = input::STORED_BYTES_MAX >> 20;
+            format!("the standard input is no summary of at most {mib} MiB")
+        })?;
         let hops = replay::hops(&summary, self.seed)?;
         println!("{}", serde_json::to_string_pretty(&hops)?);
         Ok(())

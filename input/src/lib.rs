@@ -1,0 +1,76 @@
+//! Reads the files that users give to a program: up to a limit, and text as any editor saves it.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read as _};
+use std::path::Path;
+
+/// Longest configuration, PEM file, script or scenario.
+pub const TEXT_BYTES_MAX: u64 = 4 << 20;
+
+/// Longest file that one of the programs has written, such as the histograms of a run.
+pub const STORED_BYTES_MAX: u64 = 1 << 30;
+
+/// Reads text from a file or a pipe. The result has no byte order marks, and its lines end in LF.
+pub fn text(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    let mut source = File::open(path)?.take(TEXT_BYTES_MAX + 1);
+    if source.read_to_end(&mut bytes)? as u64 > TEXT_BYTES_MAX {
+        return Err(too_long(TEXT_BYTES_MAX));
+    }
+    Ok(decode(&bytes))
+}
+
+/// Reads a file that one of the programs has written. Its length is checked before it takes memory.
+pub fn stored(path: &Path) -> io::Result<Vec<u8>> {
+    let metadata = fs::metadata(path)?;
+    if !metadata.is_file() {
+        let why = format!(
+            "not a regular file of at most {} MiB",
+            STORED_BYTES_MAX >> 20
+        );
+        return Err(io::Error::new(ErrorKind::InvalidInput, why));
+    }
+    if metadata.len() > STORED_BYTES_MAX {
+        return Err(too_long(STORED_BYTES_MAX));
+    }
+    fs::read(path)
+}
+
+/// Decodes UTF-8 or UTF-16. Letters of other encodings become U+FFFD, which a comment may have.
+fn decode(bytes: &[u8]) -> String {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let (pairs, rest) = bytes.as_chunks();
+        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
+        String::from_utf16_lossy(&units) + &String::from_utf8_lossy(rest)
+    };
+    let text = match bytes {
+        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(u16::from_be_bytes),
+        _ => String::from_utf8_lossy(bytes).into_owned(),
+    };
+    // Certificates that were joined with `cat` have marks in the middle as well.
+    text.replace('\u{feff}', "")
+        .replace("\r\n", "\n")
+        .replace('\r', "\n")
+}
+
+fn too_long(bytes_max: u64) -> io::Error {
+    let why = format!("longer than the limit of {} MiB", bytes_max >> 20);
+    io::Error::new(ErrorKind::FileTooLarge, why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_encodings_and_line_ends_give_the_same_text() {
+        for text in ["a\nü\n", "\u{feff}a\r\n\u{feff}ü\r\n", "a\rü\r"] {
+            assert_eq!(decode(text.as_bytes()), "a\nü\n");
+            for order in [u16::to_le_bytes, u16::to_be_bytes] {
+                let bytes: Vec<u8> = text.encode_utf16().flat_map(order).collect();
+                assert_eq!(decode(&bytes), "a\nü\n");
+            }
+        }
+    }
+}
