@@ -283,7 +283,7 @@ impl<'a> Round<'a> {
 
 /// The rate of an open loop: fixed, or from the rate that another load reached in this round.
 fn rate_of(cell: &Cell, load: &Load, found: &BTreeMap<Cell, Figures>) -> Result<Option<f64>> {
-    let Some(other) = &load.rate_of else {
+    let Some((other, times)) = load.relative_rate() else {
         return Ok(load.rate);
     };
     let other_cell = Cell {
@@ -297,7 +297,7 @@ fn rate_of(cell: &Cell, load: &Load, found: &BTreeMap<Cell, Figures>) -> Result<
         "load {other} must come before {}",
         load.name
     );
-    Ok(reached.map(|rate| rate * load.rate_times))
+    Ok(reached.map(|rate| rate * times))
 }
 
 /// Records in a batch of a disk load: fixed, or the mean of another cell in this round.
@@ -339,7 +339,7 @@ pub(crate) fn work_folder(
 pub(crate) fn load_scenario(name: &str) -> Result<Scenario> {
     let text = match built_in::text(name) {
         Some(text) => text.to_owned(),
-        None => fs::read_to_string(scenario_file(name)).with_context(|| {
+        None => input::text(&scenario_file(name)).with_context(|| {
             let names = built_in::names().join(", ");
             format!("cannot read scenario {name} (available: {names})")
         })?,
@@ -349,7 +349,8 @@ pub(crate) fn load_scenario(name: &str) -> Result<Scenario> {
 
 /// A plain name that is not built in may still be a new file of a checkout.
 fn scenario_file(name: &str) -> PathBuf {
-    match name.ends_with(".toml") {
+    let is_toml = name.to_ascii_lowercase().ends_with(".toml");
+    match is_toml || name.contains('/') {
         true => PathBuf::from(name),
         false => workspace_dir().join(format!("bench/scenarios/{name}.toml")),
     }
@@ -381,6 +382,19 @@ pub(crate) fn kept(work: tempfile::TempDir) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_path_names_a_file_whatever_its_ending() {
+        for path in ["a.toml", "A.TOML", "./a.txt", "/dev/stdin"] {
+            assert_eq!(scenario_file(path), Path::new(path));
+        }
+    }
+
+    #[test]
+    fn half_of_is_rate_of_times_a_half() {
+        let load: Load = toml::from_str("name = 'tail'\nhalf_of = 'max'").unwrap();
+        assert_eq!(load.relative_rate(), Some((&"max".to_owned(), 0.5)));
+    }
 
     #[test]
     fn rate_of_needs_the_other_load_first() {

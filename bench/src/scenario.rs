@@ -60,7 +60,7 @@
 //!                                # its cold lookups with the simulator's prediction
 //! rate = 1000.0                  # open loop at this rate; left out: closed loop
 //! rate_of = "get-d16"            # open loop at the rate this load reached in this round,
-//! rate_times = 0.5               # times this
+//! rate_times = 0.5               # times this; `half_of = "get-d16"` is short for both lines
 //! distribution = "uniform"       # or `zipf`, `hot-cold`
 //! warmup = 0.0                   # seconds of the same load before the turn
 //! flood = "pipelines"            # hostile clients attack the same nodes during this load (see
@@ -296,7 +296,7 @@ impl Scenario {
             for subject in &load.subjects {
                 known("subject", subject, &subjects)?;
             }
-            if let Some(other) = &load.rate_of {
+            if let Some((other, _)) = load.relative_rate() {
                 known("load", other, &loads)?;
             }
             if let Some(cell) = &load.batch_of {

@@ -66,6 +66,8 @@ pub struct Load {
     pub rate_of: Option<String>,
     #[serde(default = "once")]
     pub rate_times: f64,
+    /// Short for `rate_of` with half the rate.
+    pub half_of: Option<String>,
     /// How often each key is requested.
     #[serde(default)]
     pub distribution: Distribution,
@@ -94,6 +96,15 @@ pub struct Load {
 }
 
 impl Load {
+    /// The load whose rate this one follows, and the factor.
+    pub(crate) fn relative_rate(&self) -> Option<(&String, f64)> {
+        let whole = self.rate_of.as_ref().map(|other| (other, self.rate_times));
+        whole.or(self
+            .half_of
+            .as_ref()
+            .map(|other| (other, self.rate_times / 2.0)))
+    }
+
     /// Whether the keys are written before the first turn. A load of lookups alone does not need
     /// that, because it asks for owners and not for values. INCR creates its counters.
     #[must_use]
