@@ -5,11 +5,13 @@
 //! line that names where the setting came from: file and line, variable or flag. This module opens
 //! no keys, certificates or sockets.
 
+mod dialects;
 mod error;
 mod ini;
 pub mod keys;
 mod layers;
 mod nearest;
+mod paths;
 mod relations;
 mod renewal;
 pub mod users;
@@ -92,6 +94,8 @@ pub struct Config {
     pub connections_per_address: Option<NonZeroU32>,
     /// The text of each setting, and where it was set.
     pub settings: Settings,
+    /// Warnings about settings that have no effect, or another one than they seem to have.
+    pub notes: Vec<String>,
 }
 
 impl Config {
@@ -102,17 +106,39 @@ impl Config {
         environment: impl IntoIterator<Item = (String, String)>,
         flags: &[Flag],
     ) -> Result<Self, ConfigError> {
-        let settings = layers::merge(file, environment, flags)?;
-        let mut config = Self::blank();
+        let layers::Merged {
+            mut settings,
+            notes,
+            mut errors,
+        } = layers::merge(file, environment, flags)?;
+        let mut config = Self {
+            notes,
+            ..Self::blank()
+        };
+        let mut is_complete = true;
         for key in keys::KEYS {
-            if let Some(setting) = settings.get(key.name) {
-                key.apply(&mut config, setting)?;
-            }
+            let applied = match settings.get(key.name) {
+                Some(setting) => key.apply(&mut config, setting),
+                None => Err(layers::missing(key, file)),
+            };
+            // No relation has a required key, so their errors need not wait for another round.
+            is_complete &= applied.is_ok() || key.is_required();
+            errors.extend(applied.err());
         }
-        relations::complete(&mut config, &settings)?;
-        relations::check(&config, &settings)?;
-        config.settings = settings;
-        Ok(config)
+        if is_complete {
+            errors.extend(relations::complete(&mut config, &mut settings).err());
+            errors.extend(relations::errors(&config, &settings));
+            config.notes.extend(relations::notes(&config, &settings));
+        }
+        ConfigError::of_all(errors)?;
+        Ok(Self { settings, ..config })
+    }
+
+    /// Whether the node takes another port if the address `key` is in use. This holds for the ports
+    /// of Redis, unless the operator has asked for them.
+    #[must_use]
+    pub fn may_move(&self, key: &str) -> bool {
+        relations::may_move(key, &self.settings)
     }
 
     /// Where `key` was set: file and line, variable or flag, or `default`. For errors that show
@@ -228,6 +254,7 @@ impl Config {
             burst_size: None,
             connections_per_address: None,
             settings: Settings::new(),
+            notes: Vec::new(),
         }
     }
 }

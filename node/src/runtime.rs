@@ -51,6 +51,9 @@ use node::stop;
 /// process's exit code. A reload reads the configuration again with `read_again`.
 pub fn serve(config: &Config, read_again: ReadConfig) -> Result<(), ServeError> {
     let log = logging::init(config)?;
+    for note in &config.notes {
+        tracing::warn!("{note}");
+    }
     // The caller prints the error to standard error. If there is a log file, it has to be there as
     // well.
     let has_log_file = config.log_file.is_some();

@@ -49,6 +49,8 @@ impl Doctor {
             match serve::load(Some(file), &serve::SettingArgs::default()) {
                 Ok(config) => {
                     findings.push(Finding::fine("configuration", file.display().to_string()));
+                    let notes = config.notes.iter();
+                    findings.extend(notes.map(|note| Finding::warn("configuration", note, "")));
                     findings.extend(setup::examine(&config));
                 }
                 Err(failure) => {

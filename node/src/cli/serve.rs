@@ -84,6 +84,9 @@ impl Serve {
         };
         let config = read()?;
         if self.check {
+            for note in &config.notes {
+                eprintln!("chordite: {note}");
+            }
             Identity::of_node(&config)?;
             return Ok(Exit::Ok);
         }
@@ -146,8 +149,12 @@ impl SettingArgs {
 
 pub(crate) fn parse_set(assignments: &[String]) -> Result<Vec<Flag>, Failure> {
     let parse = |text: &String| {
-        Flag::set(text)
-            .ok_or_else(|| Failure::usage(format!("flag --set: `{text}` is not KEY=VALUE")))
+        let key = keys::first_word(text);
+        Flag::set(text).ok_or_else(|| {
+            Failure::usage(format!(
+                "flag --set: no `=` follows `{key}`; write KEY=VALUE"
+            ))
+        })
     };
     assignments.iter().map(parse).collect()
 }

@@ -10,21 +10,20 @@ use thiserror::Error;
 pub enum ConfigError {
     #[error("{}: cannot read the configuration: {why}", file.display())]
     Unreadable { file: PathBuf, why: String },
-    #[error("{at}: `{text}` is neither `key = value` nor `[section]` nor a comment")]
-    Syntax {
-        at: String,
-        /// The line, cut to 60 characters.
-        text: String,
-    },
+    /// The line is not shown, because it may have a password.
+    #[error("{at}: the line is neither `key = value` nor `[section]` nor a comment")]
+    Syntax { at: String },
+    #[error("{}", list(.0))]
+    Several(Vec<ConfigError>),
     /// A section that neither this node nor another module that shares the file has.
-    #[error("{at}: unknown section [{section}]{hint}")]
+    #[error("{at}: unknown section [{section:.60}]{hint}")]
     UnknownSection {
         at: String,
         section: String,
         /// The nearest known section, or the reason why this one is unknown.
         hint: String,
     },
-    #[error("{at}: unknown key `{key}`{hint}")]
+    #[error("{at}: unknown key `{key:.60}`{hint}")]
     UnknownKey {
         /// File and line, variable or flag.
         at: String,
@@ -48,7 +47,7 @@ pub enum ConfigError {
         /// Line of the first setting.
         first_line: usize,
     },
-    #[error("{at}: {key} = {value}: {why}; allowed: {allowed}")]
+    #[error("{at}: {key} = {value:.200}: {why}; allowed: {allowed}")]
     BadValue {
         /// File and line, variable or flag.
         at: String,
@@ -82,3 +81,25 @@ pub enum ConfigError {
         why: String,
     },
 }
+
+impl ConfigError {
+    /// Fails with one error that has all of `errors`, unless there are none.
+    pub(super) fn of_all(mut errors: Vec<Self>) -> Result<(), Self> {
+        if errors.len() > 1 {
+            return Err(Self::Several(errors));
+        }
+        errors.pop().map_or(Ok(()), Err)
+    }
+}
+
+fn list(errors: &[ConfigError]) -> String {
+    let mut lines = vec!["the configuration has several errors:".to_owned()];
+    lines.extend(errors.iter().take(ERRORS_MAX).map(ToString::to_string));
+    if errors.len() > ERRORS_MAX {
+        lines.push("and more".into());
+    }
+    lines.join("\n  ")
+}
+
+/// A file with more errors is hardly a configuration, and is not read to its end.
+pub(super) const ERRORS_MAX: usize = 30;

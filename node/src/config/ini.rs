@@ -1,9 +1,7 @@
 //! Splits INI text into sections and settings, each with its line number.
 //!
-//! The format is that of Windows: `;` and `#` begin a comment at the start of a line, lines may end
-//! in CR LF, and a byte order mark is skipped. A value runs to the end of its line; a pair of
-//! double quotes around it is removed. There are no escapes, no continuation lines and no comments
-//! after a value.
+//! `;` and `#` begin a comment at the start of a line or after a blank, but not between quotes.
+//! There are no escapes and no continuation lines.
 
 #![cfg_attr(
     not(test),
@@ -28,16 +26,35 @@ pub(super) enum Item<'a> {
     Section(&'a str),
     /// `key = value`
     Setting {
-        /// The text before the first `=`.
         key: &'a str,
-        /// The text after it, without quotes.
-        value: &'a str,
+        value: Value<'a>,
     },
     Unreadable(&'a str),
 }
 
+/// The rest of a line after its first `=`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Value<'a>(&'a str);
+
+impl<'a> Value<'a> {
+    /// The value without comment and quotes.
+    pub(super) fn single(self) -> &'a str {
+        unquote(uncomment(self.0, false))
+    }
+
+    /// The same for a list. `a; b` may be meant as two items, so it stays whole and is refused.
+    pub(super) fn list(self) -> &'a str {
+        unquote(uncomment(self.0, true))
+    }
+
+    /// The value as earlier releases read it: they knew only double quotes, and no comment.
+    pub(super) fn literal(self) -> &'a str {
+        let text = self.0.trim();
+        between(text, ('"', '"')).unwrap_or(text)
+    }
+}
+
 pub(super) fn scan(text: &str) -> impl Iterator<Item = Line<'_>> {
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let numbered = text.lines().zip(1..);
     numbered.filter_map(|(line, number)| {
         let line = line.trim();
@@ -49,57 +66,54 @@ pub(super) fn scan(text: &str) -> impl Iterator<Item = Line<'_>> {
     })
 }
 
+/// The non-empty parts of a list that is separated by commas.
+pub(super) fn items(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(unquote).filter(|item| !item.is_empty())
+}
+
+/// Removes blanks and one pair of quotes around `text`.
+pub(super) fn unquote(text: &str) -> &str {
+    let text = text.trim();
+    let inside = |pair: (char, char)| between(text, pair).filter(|it| !it.contains(pair.1));
+    QUOTES.into_iter().find_map(inside).unwrap_or(text).trim()
+}
+
 fn parse(line: &str) -> Item<'_> {
-    if let Some(section) = line
-        .strip_prefix('[')
-        .and_then(|rest| rest.strip_suffix(']'))
-    {
+    if let Some(section) = between(uncomment(line, false).trim(), ('[', ']')) {
         return Item::Section(section.trim());
     }
     match line.split_once('=') {
-        Some((key, value)) if !key.trim().is_empty() => Item::Setting {
+        Some((key, value)) if key.split_whitespace().count() == 1 => Item::Setting {
             key: key.trim(),
-            value: unquote(value.trim()),
+            value: Value(value),
         },
         _ => Item::Unreadable(line),
     }
 }
 
-fn unquote(value: &str) -> &str {
-    let inner = value
-        .strip_prefix('"')
-        .and_then(|rest| rest.strip_suffix('"'));
-    inner.unwrap_or(value)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn windows_files_are_read_with_their_line_numbers() {
-        let text = "\u{feff}; shared by all modules\r\nhostkey = \"/my keys/host.pem\"\r\n\r\n\
-                    # ours\r\n[dht]\r\n  ring=a=b\r\nnonsense\r\n= 1\r\n";
-        let lines: Vec<(usize, Item)> = scan(text).map(|line| (line.number, line.item)).collect();
-        let want = [
-            (
-                2,
-                Item::Setting {
-                    key: "hostkey",
-                    value: "/my keys/host.pem",
-                },
-            ),
-            (5, Item::Section("dht")),
-            (
-                6,
-                Item::Setting {
-                    key: "ring",
-                    value: "a=b",
-                },
-            ),
-            (7, Item::Unreadable("nonsense")),
-            (8, Item::Unreadable("= 1")),
-        ];
-        assert_eq!(lines, want);
+fn uncomment(text: &str, is_list: bool) -> &str {
+    let mut closing = None;
+    for (at, letter) in text.char_indices() {
+        let (before, rest) = text.split_at(at);
+        if closing.is_some() {
+            closing = closing.filter(|closing| *closing != letter);
+        } else if let Some((_, close)) = QUOTES.iter().find(|(open, _)| *open == letter) {
+            // An apostrophe within a name opens no quote.
+            let is_first = matches!(before.trim_end().chars().next_back(), None | Some(','));
+            closing = is_first.then_some(*close);
+        } else if matches!(letter, ';' | '#') {
+            let ends_value =
+                !is_list && letter == ';' && rest.chars().nth(1).is_none_or(char::is_whitespace);
+            if ends_value || before.ends_with(char::is_whitespace) {
+                return before;
+            }
+        }
     }
+    text
 }
+
+fn between(text: &str, (open, close): (char, char)) -> Option<&str> {
+    text.strip_prefix(open)?.strip_suffix(close)
+}
+
+const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];

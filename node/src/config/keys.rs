@@ -14,6 +14,7 @@ use proto::peer::{NodeName, RingParams};
 
 use super::Config;
 use super::error::ConfigError;
+use super::ini::items;
 use super::layers::{ENVIRONMENT_PREFIX, Setting};
 use super::users::User;
 use super::value;
@@ -142,6 +143,20 @@ pub fn find(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == name)
 }
 
+/// The name of a key or section as the table spells it.
+pub(super) fn normalised(name: &str) -> String {
+    name.to_ascii_lowercase().replace('-', "_")
+}
+
+/// The part of a mistyped setting that a message may show: the rest can be a password.
+#[must_use]
+pub fn first_word(text: &str) -> &str {
+    text.trim()
+        .split([' ', '\t', ':'])
+        .next()
+        .unwrap_or_default()
+}
+
 /// The reference of all keys for `--help-config`, one paragraph each.
 #[must_use]
 pub fn reference() -> String {
@@ -244,20 +259,19 @@ impl Key {
 
     /// Parses `setting`, checks its range and stores it in its field of `config`.
     pub(super) fn apply(&self, config: &mut Config, setting: &Setting) -> Result<(), ConfigError> {
-        self.put(config, &setting.text).map_err(|why| {
-            let comment = setting.text.contains(" ;") || setting.text.contains(" #");
-            let hint = if comment {
-                " (a comment needs a line of its own)"
-            } else {
-                ""
-            };
-            ConfigError::BadValue {
-                at: setting.at.clone(),
-                key: self.name,
-                value: setting.text.clone(),
-                why: why + hint,
-                allowed: self.allowed(),
-            }
+        let stored = match &setting.fault {
+            Some(why) => Err(why.clone()),
+            None => self.put(config, &setting.text),
+        };
+        stored.map_err(|why| ConfigError::BadValue {
+            at: setting.at.clone(),
+            key: self.name,
+            value: match self.kind {
+                Kind::Users { .. } => "(not shown)".into(),
+                _ => setting.text.clone(),
+            },
+            why,
+            allowed: self.allowed(),
         })
     }
 
@@ -267,14 +281,14 @@ impl Key {
                 word: Some((word, meaning)),
                 set,
                 ..
-            } if text == word => {
+            } if text.eq_ignore_ascii_case(word) => {
                 set(config, meaning());
             }
             Kind::Count { min, max, set, .. } => {
                 let number = value::parse_count(text).ok_or("not a whole number")?;
                 set(config, within(number, min, max)?);
             }
-            Kind::Limit { set, .. } if text.is_empty() => set(config, None),
+            Kind::Limit { set, .. } if value::is_none(text) => set(config, None),
             Kind::Limit { max, set } => {
                 let number = value::parse_count(text).ok_or("not a whole number")?;
                 let number = within(number, 0, u64::from(max))?;
@@ -298,11 +312,15 @@ impl Key {
             }
             Kind::Sync { set } => set(config, value::parse_sync(text)?),
             Kind::Word { words, set } => {
-                let index = words.iter().position(|word| *word == text);
+                let usual = value::usual_word(text);
+                let index = words
+                    .iter()
+                    .position(|word| *word == text || *word == usual);
                 set(config, index.ok_or("not one of these")?);
             }
             Kind::Address { set } => set(config, value::parse_address(text)?),
-            Kind::OptionalAddress { .. } | Kind::Name { .. } if text.is_empty() => {}
+            Kind::OptionalAddress { .. } | Kind::Name { .. } if value::is_none(text) => {}
+            Kind::Names { set } if value::is_none(text) => set(config, Vec::new()),
             Kind::OptionalAddress { set } => set(config, Some(value::parse_address(text)?)),
             Kind::Name { set } => set(config, parse_name(text)?),
             Kind::Names { set } => set(
@@ -360,11 +378,4 @@ fn parse_name(text: &str) -> Result<NodeName, String> {
 /// Parses a host without a port, by the rules for the host of a node's name.
 fn parse_host(text: &str) -> Result<String, String> {
     parse_name(&format!("{text}:1")).map(|name| name.host().to_owned())
-}
-
-/// The non-empty parts of a list that is separated by commas.
-fn items(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',')
-        .map(str::trim)
-        .filter(|item| !item.is_empty())
 }

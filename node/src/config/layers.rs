@@ -6,10 +6,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::error::ConfigError;
-use super::ini::{self, Item};
+use super::error::{ConfigError, ERRORS_MAX};
+use super::ini::{self, Item, Value};
 use super::keys::{self, Key, Kind, Section};
 use super::nearest::nearest;
+use super::paths::Paths;
+use super::users::User;
+use super::{Config, dialects, value};
 
 /// A setting from the command line.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -35,7 +38,7 @@ impl Flag {
     #[must_use]
     pub fn set(assignment: &str) -> Option<Self> {
         let (key, value) = assignment.split_once('=')?;
-        let (key, value) = (key.trim().to_owned(), value.trim().to_owned());
+        let (key, value) = (keys::normalised(key.trim()), value.trim().to_owned());
         Some(Self {
             key,
             value,
@@ -61,14 +64,23 @@ pub struct Setting {
     pub(super) text: String,
     /// File and line, variable or flag, or [`BY_DEFAULT`].
     pub(super) at: String,
+    /// Why the path cannot be used. Like `notes`, it counts only if no later layer sets the key.
+    pub(super) fault: Option<String>,
+    notes: Vec<String>,
 }
 
 impl Setting {
-    pub(super) fn by_default(key: &Key) -> Self {
+    pub(super) fn new(text: &str, at: String) -> Self {
         Self {
-            text: key.default.unwrap_or_default().into(),
-            at: BY_DEFAULT.into(),
+            text: text.into(),
+            at,
+            fault: None,
+            notes: Vec::new(),
         }
+    }
+
+    pub(super) fn by_default(key: &Key) -> Self {
+        Self::new(key.default.unwrap_or_default(), BY_DEFAULT.into())
     }
 
     pub(super) fn is_default(&self) -> bool {
@@ -79,112 +91,162 @@ impl Setting {
 /// The settings of one layer or of several merged ones, by key. A key that is not set is missing.
 pub type Settings = BTreeMap<&'static str, Setting>;
 
-/// Merges all layers; a required key that no layer sets is an error.
+/// The layers that were read so far.
+pub(super) struct Merged {
+    pub(super) settings: Settings,
+    pub(super) notes: Vec<String>,
+    pub(super) errors: Vec<ConfigError>,
+}
+
+/// Merges all layers. Fails only if the file cannot be read; other errors are collected.
 pub(super) fn merge(
     file: Option<&Path>,
     environment: impl IntoIterator<Item = (String, String)>,
     flags: &[Flag],
-) -> Result<Settings, ConfigError> {
-    let mut settings = default_layer();
+) -> Result<Merged, ConfigError> {
+    let with_default = keys::KEYS.iter().filter(|key| !key.is_required());
+    let defaults = with_default.map(|key| (key.name, Setting::by_default(key)));
+    let mut merged = Merged {
+        settings: defaults.collect(),
+        notes: Vec::new(),
+        errors: Vec::new(),
+    };
     if let Some(path) = file {
-        let text = std::fs::read_to_string(path).map_err(|error| ConfigError::Unreadable {
+        let text = input::text(path).map_err(|error| ConfigError::Unreadable {
             file: path.into(),
             why: error.to_string(),
         })?;
-        settings.extend(file_layer(path, &text)?);
+        merged.add_file(path, &text);
     }
-    settings.extend(environment_layer(environment)?);
-    settings.extend(flag_layer(flags)?);
-    match keys::KEYS
-        .iter()
-        .find(|key| key.is_required() && !settings.contains_key(key.name))
-    {
-        Some(key) => Err(missing(key, file)),
-        None => Ok(settings),
+    let variables = environment.into_iter().filter_map(variable);
+    for Flag { key, value, at } in variables.chain(flags.iter().cloned()) {
+        match find(&key, &at) {
+            Ok(key) => merged.set(key, Path::new(""), (ini::unquote(&value), &value), at),
+            Err(error) => merged.errors.push(error),
+        }
     }
+    let notes = merged.settings.values().flat_map(|setting| &setting.notes);
+    merged.notes.extend(notes.cloned());
+    Ok(merged)
 }
 
-fn default_layer() -> Settings {
-    let with_default = keys::KEYS.iter().filter(|key| !key.is_required());
-    with_default
-        .map(|key| (key.name, Setting::by_default(key)))
-        .collect()
-}
-
-fn file_layer(path: &Path, text: &str) -> Result<Settings, ConfigError> {
-    let mut layer = Settings::new();
-    let mut lines = BTreeMap::new();
-    let mut section = Some(Section::Global);
-    for line in ini::scan(text) {
-        let at = format!("{}:{}", path.display(), line.number);
-        match line.item {
-            Item::Section(name) => section = enter(name, &at)?,
-            Item::Unreadable(text) => {
-                let text = text.chars().take(60).collect();
-                return Err(ConfigError::Syntax { at, text });
+impl Merged {
+    fn add_file(&mut self, path: &Path, text: &str) {
+        let folder = path.parent().unwrap_or(Path::new(""));
+        let mut first_lines = BTreeMap::new();
+        let mut bootstrap_nodes = Vec::new();
+        let mut section = Some(Section::Global);
+        for line in ini::scan(text) {
+            if self.errors.len() > ERRORS_MAX {
+                return;
             }
-            Item::Setting { key, value } => {
-                let Some(section) = section else { continue };
-                let key = place(key, section, &at)?;
-                if let Some(first_line) = lines.insert(key.name, line.number) {
-                    return Err(ConfigError::Repeated {
-                        at,
-                        key: key.name,
-                        first_line,
-                    });
+            let at = format!("{}:{}", path.display(), line.number);
+            match (line.item, section) {
+                (Item::Section(name), _) => {
+                    let entered = dialects::section(&keys::normalised(name), &at);
+                    section = self.collect(entered).flatten();
                 }
-                let text = match key.kind {
-                    Kind::Path { .. } | Kind::OptionalPath { .. } => joined(path, value),
-                    Kind::Paths { .. } => joined_each(path, value),
-                    _ => value.to_owned(),
-                };
-                layer.insert(key.name, Setting { text, at });
+                (Item::Unreadable(text), _) if section.is_some() || text.starts_with('[') => {
+                    self.errors.push(ConfigError::Syntax { at })
+                }
+                (Item::Setting { key, value }, Some(section)) => {
+                    let name = keys::normalised(key);
+                    if dialects::is_bootstrap_node(&name) {
+                        bootstrap_nodes.push((value.list(), at));
+                    } else if let Some(key) = self.key_in(section, &name, &at) {
+                        match first_lines.insert(key.name, line.number) {
+                            None => self.set(key, folder, (meant(key, value), value.literal()), at),
+                            Some(first_line) => self.errors.push(ConfigError::Repeated {
+                                at,
+                                key: key.name,
+                                first_line,
+                            }),
+                        }
+                    }
+                }
+                // Other modules have their own keys, and may have their own syntax.
+                (Item::Unreadable(_) | Item::Setting { .. }, _) => {}
             }
         }
-    }
-    Ok(layer)
-}
-
-/// The section called `name`; `None` for a section of another module, whose settings are skipped.
-fn enter(name: &str, at: &str) -> Result<Option<Section>, ConfigError> {
-    if let Some((_, section)) = Section::NAMED.iter().find(|(own, _)| *own == name) {
-        return Ok(Some(*section));
-    }
-    if OTHER_MODULES.contains(&name) {
-        return Ok(None);
-    }
-    let hint = if LATER_SECTIONS.contains(&name) {
-        "; this version does not support it".to_owned()
-    } else {
-        let own = Section::NAMED.iter().map(|(name, _)| *name);
-        let known = LATER_SECTIONS.iter().chain(OTHER_MODULES).copied();
-        match nearest(name, own.chain(known)) {
-            Some(near) => format!("; did you mean [{near}]?"),
-            None => "; this node has [dht] and [rate_limiter]".to_owned(),
+        for (names, at) in bootstrap_nodes {
+            self.add_bootstrappers(names, at);
         }
-    };
-    Err(ConfigError::UnknownSection {
-        at: at.into(),
-        section: name.into(),
-        hint,
-    })
+    }
+
+    /// The key called `name`; `None` if it is unknown or has no effect.
+    fn key_in(&mut self, section: Section, name: &str, at: &str) -> Option<&'static Key> {
+        if let Some(why) = dialects::without_effect(name) {
+            self.notes
+                .push(format!("{at}: `{name}` has no effect: {why}"));
+            return None;
+        }
+        let key = self.collect(find(name, at))?;
+        if key.section != section && (key.section, section) != (Section::Global, Section::Dht) {
+            self.errors.push(ConfigError::Misplaced {
+                at: at.into(),
+                key: key.name,
+                place: key.section.place(),
+            });
+        }
+        Some(key)
+    }
+
+    fn add_bootstrappers(&mut self, names: &str, at: String) {
+        let key = keys::find("bootstrapper").expect("a key of the table");
+        let added = Setting::new(names, at);
+        let checked = key.apply(&mut Config::blank(), &added);
+        if self.collect(checked).is_none() || value::is_none(names) {
+            return;
+        }
+        match self.settings.get_mut(key.name) {
+            Some(list) if !value::is_none(&list.text) => list.text.extend([", ", names]),
+            _ => drop(self.settings.insert(key.name, added)),
+        }
+    }
+
+    /// Overrides the earlier layers. [`Paths`] explains the parameters.
+    fn set(&mut self, key: &Key, folder: &Path, (meant, literal): (&str, &str), at: String) {
+        let mut setting = Setting::new(meant, at);
+        if let Kind::Path { .. } | Kind::OptionalPath { .. } | Kind::Paths { .. } = key.kind {
+            let paths = Paths {
+                key,
+                folder,
+                meant,
+                literal,
+            };
+            let mut notes = Vec::new();
+            match paths.resolve(&mut notes) {
+                Ok(text) => setting.text = text,
+                Err(why) => setting.fault = Some(why),
+            }
+            let placed = |note| format!("{}: {}: {note}", setting.at, key.name);
+            setting.notes = notes.into_iter().map(placed).collect();
+        }
+        self.settings.insert(key.name, setting);
+    }
+
+    fn collect<T>(&mut self, result: Result<T, ConfigError>) -> Option<T> {
+        result.map_err(|error| self.errors.push(error)).ok()
+    }
 }
 
-/// The key called `name`, which must belong to `section`.
-fn place(name: &str, section: Section, at: &str) -> Result<&'static Key, ConfigError> {
-    let key = find(name, at)?;
-    if key.section == section {
-        return Ok(key);
+fn meant<'a>(key: &Key, value: Value<'a>) -> &'a str {
+    let are_users = |text| ini::items(text).all(|user| User::parse(user).is_ok());
+    match key.kind {
+        // `#secret` may be a password. As a comment it would leave the node without one.
+        Kind::Users { .. } if value.literal().starts_with([';', '#']) => value.literal(),
+        // The name of a user may look like the start of a comment.
+        Kind::Users { .. } if !are_users(value.list()) => value.literal(),
+        Kind::Users { .. } | Kind::Names { .. } | Kind::Hosts { .. } | Kind::Paths { .. } => {
+            value.list()
+        }
+        _ => value.single(),
     }
-    Err(ConfigError::Misplaced {
-        at: at.into(),
-        key: key.name,
-        place: key.section.place(),
-    })
 }
 
 fn find(name: &str, at: &str) -> Result<&'static Key, ConfigError> {
     keys::find(name).ok_or_else(|| {
+        let name = keys::first_word(name);
         let hint = match nearest(name, keys::KEYS.iter().map(|key| key.name)) {
             Some(near) => format!("; did you mean `{near}`?"),
             None => "; `chordite serve --help-config` lists all keys".to_owned(),
@@ -197,72 +259,18 @@ fn find(name: &str, at: &str) -> Result<&'static Key, ConfigError> {
     })
 }
 
-/// Relative paths in a file start at the file's folder, so that a folder with a node's files can be
-/// moved. A blank path stays blank.
-fn joined(file: &Path, value: &str) -> String {
-    let folder = file.parent().unwrap_or(Path::new(""));
-    match value.trim() {
-        "" => String::new(),
-        path => folder.join(path).display().to_string(),
-    }
-}
-
-/// Does the same as [`joined`] for each path of a list.
-fn joined_each(file: &Path, list: &str) -> String {
-    let paths = list.split(',').filter(|path| !path.trim().is_empty());
-    let paths: Vec<String> = paths.map(|path| joined(file, path)).collect();
-    paths.join(",")
-}
-
-/// Reads the variables with our prefix. One that names no key is ignored, because Kubernetes sets
+/// Reads a variable with our prefix. One that names no key is ignored, because Kubernetes sets
 /// `CHORDITE_PORT_…` for a service called chordite; one that looks like a misspelt key is an error.
-fn environment_layer(
-    environment: impl IntoIterator<Item = (String, String)>,
-) -> Result<Settings, ConfigError> {
-    let mut layer = Settings::new();
-    for (variable, value) in environment {
-        let Some(name) = variable.strip_prefix(ENVIRONMENT_PREFIX) else {
-            continue;
-        };
-        let name = name.to_ascii_lowercase();
-        let at = format!("environment variable {variable}");
-        match keys::find(&name) {
-            Some(key) => {
-                layer.insert(
-                    key.name,
-                    Setting {
-                        text: value.trim().to_owned(),
-                        at,
-                    },
-                );
-            }
-            None => {
-                let near = nearest(&name, keys::KEYS.iter().map(|key| key.name));
-                if near.is_some() {
-                    find(&name, &at)?;
-                }
-            }
-        }
-    }
-    Ok(layer)
+fn variable((variable, value): (String, String)) -> Option<Flag> {
+    let key = variable
+        .strip_prefix(ENVIRONMENT_PREFIX)?
+        .to_ascii_lowercase();
+    nearest(&key, keys::KEYS.iter().map(|key| key.name))?;
+    let at = format!("environment variable {variable}");
+    Some(Flag { key, value, at })
 }
 
-fn flag_layer(flags: &[Flag]) -> Result<Settings, ConfigError> {
-    let mut layer = Settings::new();
-    for flag in flags {
-        let key = find(&flag.key, &flag.at)?;
-        layer.insert(
-            key.name,
-            Setting {
-                text: flag.value.clone(),
-                at: flag.at.clone(),
-            },
-        );
-    }
-    Ok(layer)
-}
-
-fn missing(key: &'static Key, file: Option<&Path>) -> ConfigError {
+pub(super) fn missing(key: &'static Key, file: Option<&Path>) -> ConfigError {
     let at = file.map_or_else(|| PathBuf::from("configuration"), Path::to_path_buf);
     ConfigError::Missing {
         at: at.display().to_string(),
@@ -278,21 +286,3 @@ pub const ENVIRONMENT_PREFIX: &str = "CHORDITE_";
 
 /// The place of a value that no layer sets.
 const BY_DEFAULT: &str = "default";
-
-/// Sections of the other VoidPhone modules, which share the file.
-const OTHER_MODULES: &[&str] = &[
-    "auth",
-    "cm",
-    "gossip",
-    "nse",
-    "onion",
-    "onion_auth",
-    "onionauth",
-    "rps",
-    "ui",
-    "voidphone",
-];
-
-/// Sections that a later version will have. They are refused, so that an operator does not rely on
-/// settings without effect.
-const LATER_SECTIONS: &[&str] = &["security"];

@@ -8,6 +8,8 @@ use strsim::osa_distance;
 pub(super) fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let word = word.to_ascii_lowercase();
     let limit = (word.len() / 3).max(1);
+    // The distance is at least the difference in length, and takes long to compute for a long word.
+    let known = known.filter(|candidate| candidate.len().abs_diff(word.len()) <= limit);
     let ranked = known.map(|candidate| (osa_distance(&word, candidate), candidate));
     let best = ranked.min_by_key(|(distance, _)| *distance);
     best.filter(|(distance, _)| *distance <= limit)

@@ -3,29 +3,58 @@
 
 use std::fmt::Display;
 
+use proto::dht_api;
 use proto::peer::NodeName;
 
 use super::Config;
 use super::error::ConfigError;
-use super::layers::Settings;
-use super::value::{show_duration, show_size};
+use super::layers::{Setting, Settings};
+use super::value::{is_none, show_duration, show_size};
 use crate::engine::store::SLOT_TABLE_BYTES;
+use crate::engine::wal::buffer::BLOCK_BYTES;
 use crate::engine::wal::settings::SEGMENT_BYTES_MORE;
 
 /// Sets the fields whose default depends on another setting.
-pub(super) fn complete(config: &mut Config, settings: &Settings) -> Result<(), ConfigError> {
-    if settings
-        .get("advertise")
-        .is_none_or(|setting| setting.text.is_empty())
+pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(), ConfigError> {
+    // The segments give way, because all members must have the same `value_max`.
+    if settings["value_max"].is_default()
+        && !segment_rule(config).holds
+        && let Some(setting) = settings.get_mut("segment_bytes")
     {
+        config.segment_bytes =
+            (config.value_max + SEGMENT_BYTES_MORE).next_multiple_of(BLOCK_BYTES as u32);
+        setting.text = show_size(config.segment_bytes.into());
+        config.notes.push(format!(
+            "{}: segment_bytes is raised to {}, so that a segment has room for value_max",
+            setting.at, setting.text
+        ));
+    }
+    if is_none(&settings["advertise"].text) {
         config.advertise = name_of_p2p(config, settings)?;
     }
     Ok(())
 }
 
-/// Checks every relation and returns the first that does not hold.
-pub(super) fn check(config: &Config, settings: &Settings) -> Result<(), ConfigError> {
-    let c = config;
+/// The broken relations with which a node does not start.
+pub(super) fn errors(config: &Config, settings: &Settings) -> Vec<ConfigError> {
+    let fatal = broken(config).filter(|rule| !rule.is_excused(config, settings));
+    fatal.map(|rule| rule.error(settings)).collect()
+}
+
+/// The broken relations with which it does.
+pub(super) fn notes(config: &Config, settings: &Settings) -> Vec<String> {
+    let excused = broken(config).filter(|rule| rule.is_excused(config, settings));
+    excused
+        .map(|rule| format!("{}; the node starts nevertheless", rule.error(settings)))
+        .collect()
+}
+
+pub(super) fn may_move(key: &str, settings: &Settings) -> bool {
+    matches!(key, "resp_address" | "cluster_address")
+        && settings.get(key).is_some_and(Setting::is_default)
+}
+
+fn broken(c: &Config) -> impl Iterator<Item = Rule> {
     let has_rate = c.requests_per_second.is_some();
     let rules = [
         Rule {
@@ -90,8 +119,7 @@ pub(super) fn check(config: &Config, settings: &Settings) -> Result<(), ConfigEr
         segment_rule(c),
     ];
     let rules = rules.into_iter().chain(address_rules(c));
-    let broken = rules.into_iter().find(|rule| !rule.holds);
-    broken.map_or(Ok(()), |rule| Err(rule.error(settings)))
+    rules.filter(|rule| !rule.holds)
 }
 
 /// No two servers of the node can have the same address.
@@ -187,6 +215,22 @@ impl Rule {
     fn equal(self, other: impl Display) -> Self {
         let why = format!("must differ from {} = {other}", self.other);
         Self { why, ..self }
+    }
+
+    /// Whether the relation is broken only by a default that the first release did not have. Files
+    /// of that release have to start.
+    fn is_excused(&self, c: &Config, settings: &Settings) -> bool {
+        let is_default = settings[self.other].is_default();
+        match (self.key, self.other) {
+            (_, "tombstone_age") => is_default,
+            ("memory_max", _) => {
+                is_default
+                    && c.memory_max / u64::from(c.shards)
+                        > SLOT_TABLE_BYTES + dht_api::VALUE_BYTES_MAX as u64
+            }
+            (_, "resp_address" | "cluster_address") => false,
+            (key, _) => may_move(key, settings),
+        }
     }
 
     /// The error points at the setting of `key`, unless only `other` was set and `key` has its

@@ -29,6 +29,9 @@ impl Config {
             let Some(setting) = new.settings.get(key.name) else {
                 continue;
             };
+            if self.may_move(key.name) && new.may_move(key.name) {
+                continue;
+            }
             let mut config = renewal.config.clone();
             // Cannot fail: the same text was parsed for `new`.
             if key.apply(&mut config, setting).is_err() || config == renewal.config {
@@ -46,7 +49,7 @@ impl Config {
         if new.advertise != self.advertise && !renewal.waiting.contains(&"advertise") {
             renewal.waiting.push("advertise");
         }
-        relations::check(&renewal.config, &renewal.config.settings)?;
+        ConfigError::of_all(relations::errors(&renewal.config, &renewal.config.settings))?;
         Ok(renewal)
     }
 }

@@ -90,7 +90,7 @@ fn foreign_variables_of_our_prefix_are_passed_over() {
 const WRONG_LINES: &[(&str, &str)] = &[
     (
         "nonsense",
-        "`nonsense` is neither `key = value` nor `[section]` nor a comment",
+        "the line is neither `key = value` nor `[section]` nor a comment",
     ),
     ("[dth]", "unknown section [dth]; did you mean [dht]?"),
     (
@@ -120,7 +120,7 @@ const WRONG_LINES: &[(&str, &str)] = &[
     ),
     (
         "hostkey = b.pem",
-        "`hostkey` belongs before the first section",
+        "`hostkey` is set a second time; the first is on line 1",
     ),
     (
         "ca_cert = b.pem",
@@ -175,9 +175,8 @@ const WRONG_LINES: &[(&str, &str)] = &[
         "replication = 0: too small; allowed: a whole number from 1 to 16",
     ),
     (
-        "replication = 3 ; three",
-        "replication = 3 ; three: not a whole number (a comment needs a line of its own); \
-         allowed: a whole number from 1 to 16",
+        "lookup_shortcuts = maybe ; or not",
+        "lookup_shortcuts = maybe: not one of these; allowed: off | on",
     ),
     (
         "write_quorum = two",
@@ -194,7 +193,8 @@ const WRONG_LINES: &[(&str, &str)] = &[
     ),
     (
         "requirepass = secret",
-        "requirepass = secret: the password is not given as SHA-256, 64 hexadecimal digits; \
+        "requirepass = (not shown): not the hash of a password; \
+         `printf %s 'PASSWORD' | sha256sum` makes one; \
          allowed: HASH or NAME:ROLE:HASH, several separated by commas, or blank; HASH is the \
          SHA-256 of a password and ROLE is read, write or admin",
     ),
@@ -264,8 +264,8 @@ const WRONG_LINES: &[(&str, &str)] = &[
          TiB; plain numbers are bytes)",
     ),
     (
-        "memory_max = 1GB",
-        "memory_max = 1GB: not a size; allowed: a size from 64KiB to 16TiB (units KiB, MiB, \
+        "memory_max = 1,5GB",
+        "memory_max = 1,5GB: not a size; allowed: a size from 64KiB to 16TiB (units KiB, MiB, \
          GiB, TiB; plain numbers are bytes)",
     ),
     (
@@ -343,8 +343,8 @@ const WRONG_LINES: &[(&str, &str)] = &[
          value_max = 1MiB (default)",
     ),
     (
-        "segment_bytes = 1MiB\ndata_dir = /data",
-        "segment_bytes = 1MiB: must be at least value_max + 12KiB = 1036KiB (default)",
+        "segment_bytes = 1MiB\ndata_dir = /data\nvalue_max = 1MiB",
+        "segment_bytes = 1MiB: must be at least value_max + 12KiB = 1036KiB (node.ini:7)",
     ),
     (
         "api_address = 127.0.0.1:7501",
@@ -496,10 +496,7 @@ fn the_largest_value_of_every_range_fits_its_field() {
         ("wal_space_percent", "1000"),
         ("busy_poll_us", "1000000"),
     ] {
-        let setting = layers::Setting {
-            text: value.into(),
-            at: String::new(),
-        };
+        let setting = layers::Setting::new(value, String::new());
         let key = keys::find(key).unwrap();
         assert_eq!(key.apply(&mut Config::blank(), &setting), Ok(()));
     }

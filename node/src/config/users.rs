@@ -1,5 +1,6 @@
 //! The users of the Redis protocol and of the HTTP servers.
 
+use hex::FromHex as _;
 use proto::id::Id;
 
 /// A user, with the SHA-256 of the password.
@@ -45,13 +46,17 @@ impl User {
         let (name, role, hash) = match text.split(':').collect::<Vec<_>>()[..] {
             [hash] => (DEFAULT_USER, "admin", hash),
             [name, role, hash] if !name.is_empty() => (name, role, hash),
-            _ => return Err("neither HASH nor NAME:ROLE:HASH".into()),
+            _ => return Err(NO_HASH.into()),
         };
-        let known = Role::NAMED.iter().find(|(name, _)| *name == role);
+        let known = Role::NAMED
+            .iter()
+            .find(|(name, _)| name.eq_ignore_ascii_case(role));
         let (_, role) = known.ok_or("the role is not read, write or admin")?;
-        let mut password = [0; 32];
-        hex::decode_to_slice(hash, &mut password)
-            .map_err(|_| "the password is not given as SHA-256, 64 hexadecimal digits")?;
+        // `sha256sum` and `openssl` print the name of their input beside the hash.
+        let hashes = hash.split_whitespace().flat_map(<[u8; 32]>::from_hex);
+        let [password] = hashes.collect::<Vec<_>>()[..] else {
+            return Err(NO_HASH.into());
+        };
         Ok(Self {
             name: name.to_owned(),
             role: *role,
@@ -59,6 +64,8 @@ impl User {
         })
     }
 }
+
+const NO_HASH: &str = "not the hash of a password; `printf %s 'PASSWORD' | sha256sum` makes one";
 
 #[cfg(test)]
 mod tests {

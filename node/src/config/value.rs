@@ -62,19 +62,38 @@ words! {
     }
 }
 
-/// `250ms`, `1s`, `5m`, `2h`, `7d`; a plain number is seconds.
+/// `text` in lower case, or the word that the table has for it.
+pub(super) fn usual_word(text: &str) -> String {
+    match text.to_ascii_lowercase().as_str() {
+        "yes" | "true" | "enabled" | "1" => "on",
+        "no" | "false" | "disabled" | "0" => "off",
+        "warning" => "warn",
+        word => word,
+    }
+    .to_owned()
+}
+
+/// Whether `text` switches an optional setting off. `0` does not: data folders are often numbered.
+pub(super) fn is_none(text: &str) -> bool {
+    text != "0" && matches!(usual_word(text).as_str(), "" | "none" | "null" | "off")
+}
+
+/// `250ms`, `0.5s`, `5min`, `2 hours`, `7d`; a plain number is seconds.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let (number, unit) = split_unit(text)?;
-    let ms_per_unit = match unit {
-        "ms" => 1,
-        "" | "s" => 1_000,
-        "m" => MINUTE_MS,
-        "h" => 60 * MINUTE_MS,
-        "d" => DAY_MS,
+    let (number, unit) = split_unit(text);
+    let ms_per_unit = match unit.to_ascii_lowercase().as_str() {
+        // systemd reads this as months.
+        _ if unit == "M" => return None,
+        "ms" | "msec" | "millisecond" | "milliseconds" => 1,
+        "" | "s" | "sec" | "secs" | "second" | "seconds" => 1_000,
+        "m" | "min" | "mins" | "minute" | "minutes" => MINUTE_MS,
+        "h" | "hr" | "hrs" | "hour" | "hours" => 60 * MINUTE_MS,
+        "d" | "day" | "days" => DAY_MS,
+        "w" | "week" | "weeks" => 7 * DAY_MS,
         _ => return None,
     };
-    number.checked_mul(ms_per_unit).map(Duration::from_millis)
+    scale(number, ms_per_unit).map(Duration::from_millis)
 }
 
 /// A lifetime in seconds, rounded up, as messages carry it.
@@ -102,18 +121,18 @@ pub(super) fn show_duration(duration: Duration) -> String {
     )
 }
 
-/// `4096`, `64KiB`, `64MiB`, `2GiB`, `1TiB`; a plain number is bytes.
+/// `4096`, `64KiB`, `64mb`, `1.5G`; a plain number is bytes, and every unit is a power of 1,024.
 pub(super) fn parse_size(text: &str) -> Option<u64> {
-    let (number, unit) = split_unit(text)?;
-    let shift = match unit {
-        "" | "B" => 0,
-        "KiB" => 10,
-        "MiB" => 20,
-        "GiB" => 30,
-        "TiB" => 40,
+    let (number, unit) = split_unit(text);
+    let shift = match unit.to_ascii_lowercase().as_str() {
+        "" | "b" | "bytes" => 0,
+        "k" | "kb" | "ki" | "kib" => 10,
+        "m" | "mb" | "mi" | "mib" => 20,
+        "g" | "gb" | "gi" | "gib" => 30,
+        "t" | "tb" | "ti" | "tib" => 40,
         _ => return None,
     };
-    number.checked_mul(1 << shift)
+    scale(number, 1 << shift)
 }
 
 /// The shortest text that [`parse_size`] reads back.
@@ -130,16 +149,24 @@ pub(super) fn show_size(bytes: u64) -> String {
 
 /// `always`, `never`, `interval` or `interval(MS)`.
 pub(super) fn parse_sync(text: &str) -> Result<SyncPolicy, &'static str> {
-    match text {
-        "always" => return Ok(SyncPolicy::Always),
-        "never" => return Ok(SyncPolicy::Never),
+    let text = usual_word(text);
+    match text.as_str() {
+        "always" | "on" => return Ok(SyncPolicy::Always),
+        "never" | "off" => return Ok(SyncPolicy::Never),
+        "everysec" => return Ok(SyncPolicy::Interval(Duration::from_secs(1))),
         "interval" => return Ok(SyncPolicy::Interval(SYNC_INTERVAL)),
         _ => {}
     }
     let inside = text
         .strip_prefix("interval(")
         .and_then(|rest| rest.strip_suffix(')'));
-    let ms = parse_count(inside.ok_or("not one of these")?).ok_or("not a whole number")?;
+    let inside = inside.ok_or("not one of these")?.trim();
+    let with_unit = || u64::try_from(parse_duration(inside)?.as_millis()).ok();
+    let ms = match split_unit(inside) {
+        (number, "") => parse_count(number),
+        _ => with_unit(),
+    };
+    let ms = ms.ok_or("not a whole number")?;
     if ms < SYNC_INTERVAL_MS_MIN {
         return Err("too small");
     }
@@ -185,12 +212,25 @@ pub(super) fn parse_address(text: &str) -> Result<SocketAddr, String> {
     chosen.ok_or_else(|| "the host name has no address".into())
 }
 
-fn split_unit(text: &str) -> Option<(u64, &str)> {
-    let end = text
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(text.len());
-    let (number, unit) = text.split_at(end);
-    Some((parse_count(number)?, unit.trim_start()))
+fn split_unit(text: &str) -> (&str, &str) {
+    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.');
+    let (number, unit) = text.split_at(end.unwrap_or(text.len()));
+    (number, unit.trim_start())
+}
+
+/// A decimal number times `unit`, rounded up. The smallest unit has no fractions: the point in
+/// `65.000` bytes separates thousands.
+fn scale(number: &str, unit: u64) -> Option<u64> {
+    let (whole, fraction) = number
+        .split_once('.')
+        .filter(|_| unit > 1)
+        .unwrap_or((number, ""));
+    let digits = u128::from(parse_count(&format!("{whole}{fraction}"))?);
+    let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
+    (digits * u128::from(unit))
+        .div_ceil(divisor)
+        .try_into()
+        .ok()
 }
 
 /// Time between two syncs for `interval` without a number.
@@ -224,8 +264,10 @@ mod tests {
             "",
             "s",
             "-1s",
-            "1.5s",
-            "1w",
+            "1,5s",
+            "1.2.3s",
+            "1.500ms",
+            "1M",
             "99999999999999999999",
             "18446744073709551615d",
         ] {
@@ -237,11 +279,7 @@ mod tests {
     fn sizes_have_units() {
         assert_eq!(parse_size("64MiB"), Some(64 << 20));
         assert_eq!(parse_size("65495"), Some(65_495));
-        assert_eq!(
-            parse_size("1MB"),
-            None,
-            "powers of ten would be a trap beside powers of two"
-        );
+        assert_eq!(parse_size("65.000"), None);
     }
 
     #[test]
@@ -271,7 +309,7 @@ mod tests {
             "interval(0)",
             "interval(60001)",
             "interval(5",
-            "Always",
+            "interval(0.5)",
         ] {
             assert!(parse_sync(text).is_err(), "{text}");
         }

@@ -35,10 +35,11 @@ pub(crate) fn bind(address: SocketAddr, count: usize) -> io::Result<Vec<TcpListe
 fn try_bind(address: SocketAddr, count: usize) -> io::Result<Vec<TcpListener>> {
     // With SO_REUSEPORT, two nodes of one user would share a port without an error: try without it
     // first.
-    socket(address, false)?.listen(LISTEN_BACKLOG)?;
-    let first = socket(address, true)?;
-    let address = first.local_addr()?.as_socket().unwrap_or(address);
-    let mut sockets = vec![first];
+    let probe = socket(address, false)?;
+    probe.listen(LISTEN_BACKLOG)?;
+    let address = probe.local_addr()?.as_socket().unwrap_or(address);
+    drop(probe);
+    let mut sockets = vec![socket(address, true)?];
     for _ in 1..count {
         sockets.push(socket(address, true)?);
     }

@@ -2,6 +2,7 @@
 
 mod command_line;
 mod config_errors;
+mod config_forms;
 mod dev_page;
 mod first_day;
 mod io_driver;

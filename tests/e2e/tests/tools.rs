@@ -2,6 +2,7 @@
 
 mod churn;
 mod documents;
+mod endless_input;
 mod load;
 mod load_figures;
 mod load_results;

@@ -74,6 +74,13 @@ fn expiry(expiry: &Expiry) -> Finding {
 fn port(config: &Config, key: &'static str, address: SocketAddr) -> Finding {
     match TcpListener::bind(address) {
         Ok(_) => Finding::fine(key, format!("{address} is free")),
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse && config.may_move(key) => {
+            Finding::warn(
+                key,
+                format!("{address} is in use, so the node would take any free port"),
+                "set it if clients of Redis use this node",
+            )
+        }
         Err(error) => {
             let message = format!("{}: {key} = {address}: {error}", config.place_of(key));
             let advice = match error.kind() {

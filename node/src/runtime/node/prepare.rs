@@ -1,5 +1,6 @@
 //! Checks certificates, addresses and the data folder before any thread of the node starts.
 
+use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
@@ -37,26 +38,7 @@ pub(crate) fn prepare(config: &Config) -> Result<Prepared, ServeError> {
     let shards = usize::from(config.shards.max(1));
     let connections_max = ConnectionsMax::of_process(shards);
     let api = bind(config, "api_address", config.api_address, shards)?;
-    let resp = bind(config, "resp_address", config.resp_address, shards)?;
-    let cluster = bind(config, "cluster_address", config.cluster_address, shards)?;
-    let doors = [
-        ("api_address", &api),
-        ("resp_address", &resp),
-        ("cluster_address", &cluster),
-    ];
-    for (key, sockets) in doors {
-        let limited = sockets.iter().try_for_each(listen::limit_unread);
-        limited.map_err(|error| ServeError::bind(config, key, error))?;
-    }
     let p2p = bind(config, "p2p_address", config.p2p_address, shards)?;
-    let sockets = api.into_iter().zip(resp).zip(cluster).zip(p2p);
-    let listeners = sockets.map(|(((api, resp), cluster), p2p)| Listeners {
-        api,
-        resp,
-        cluster,
-        p2p,
-    });
-    let listeners = listeners.collect();
     let mut http = open(
         config,
         "admin_address",
@@ -66,13 +48,37 @@ pub(crate) fn prepare(config: &Config) -> Result<Prepared, ServeError> {
     if let Some(address) = config.http_address {
         http.extend(open(config, "http_address", address, Service::Http)?);
     }
+    let (resp_address, resp) = bind_redis(config, "resp_address", config.resp_address, shards)?;
+    let (cluster_address, cluster) =
+        bind_redis(config, "cluster_address", config.cluster_address, shards)?;
+    let doors = [
+        ("api_address", &api),
+        ("resp_address", &resp),
+        ("cluster_address", &cluster),
+    ];
+    for (key, sockets) in doors {
+        let limited = sockets.iter().try_for_each(listen::limit_unread);
+        limited.map_err(|error| ServeError::bind(config, key, error))?;
+    }
+    let sockets = api.into_iter().zip(resp).zip(cluster).zip(p2p);
+    let listeners = sockets.map(|(((api, resp), cluster), p2p)| Listeners {
+        api,
+        resp,
+        cluster,
+        p2p,
+    });
+    let listeners = listeners.collect();
     // The data folder comes last, because opening it may create it: a node that does not start
     // leaves no folder behind.
     let data = config.data_dir.as_deref().map(|path| data(config, path));
     let data = data.transpose()?;
     Ok(Prepared {
         current: Arc::new(Current {
-            config: config.clone(),
+            config: Config {
+                resp_address,
+                cluster_address,
+                ..config.clone()
+            },
             identity,
         }),
         choice,
@@ -101,6 +107,26 @@ fn open(
         .into_iter()
         .map(|listener| (service, listener))
         .collect())
+}
+
+/// Binds a port for clients of Redis. A default port that is taken is replaced by a free one, to
+/// which other nodes can still send clients of Redis Cluster.
+fn bind_redis(
+    config: &Config,
+    key: &'static str,
+    address: SocketAddr,
+    count: usize,
+) -> Result<(SocketAddr, Vec<TcpListener>), ServeError> {
+    let failed = |error| ServeError::bind(config, key, error);
+    match listen::bind(address, count) {
+        Err(error) if error.kind() == ErrorKind::AddrInUse && config.may_move(key) => {
+            let sockets = bind(config, key, SocketAddr::new(address.ip(), 0), count)?;
+            let free = sockets[0].local_addr().map_err(failed)?;
+            tracing::warn!("{address} is in use: taking {free}; set {key} to get a fixed port");
+            Ok((free, sockets))
+        }
+        bound => Ok((address, bound.map_err(failed)?)),
+    }
 }
 
 fn bind(

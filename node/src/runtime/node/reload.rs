@@ -77,6 +77,9 @@ impl Node {
             return Err(ReloadError::Starting);
         }
         let new = (self.reloader.read)()?;
+        for note in &new.notes {
+            tracing::warn!("{note}");
+        }
         let Renewal {
             config,
             changed,

@@ -34,7 +34,7 @@ fn wrong_lines_are_named_with_file_and_line() {
         ("ring = not a name", &["ring", "not a name"]),
         ("bootstrapper = nowhere", &["bootstrapper", "nowhere"]),
         ("hostkey = elsewhere.pem", &["hostkey"]),
-        ("no equals sign", &["no equals sign"]),
+        ("no equals sign", &["key = value"]),
         ("[dth]", &["dth"]),
     ] {
         let plan = written_plan().set(line);

@@ -1,0 +1,74 @@
+//! The sections and keys of files that were written for other VoidPhone modules.
+
+use super::error::ConfigError;
+use super::keys::Section;
+use super::nearest::nearest;
+
+/// The section called `name`; `None` for a section of another module, whose lines are skipped.
+pub(super) fn section(name: &str, at: &str) -> Result<Option<Section>, ConfigError> {
+    let mut own = Section::NAMED.iter().chain(OTHER_NAMES);
+    let names = own.clone().map(|(name, _)| *name);
+    if let Some((_, section)) = own.find(|(own, _)| *own == name) {
+        return Ok(Some(*section));
+    }
+    if OTHER_MODULES.contains(&name) {
+        return Ok(None);
+    }
+    let hint = if LATER_SECTIONS.contains(&name) {
+        "; this version does not support it".to_owned()
+    } else {
+        let known = LATER_SECTIONS.iter().chain(OTHER_MODULES).copied();
+        match nearest(name, names.chain(known)) {
+            Some(near) => format!("; did you mean [{near}]?"),
+            None => "; this node has [dht] and [rate_limiter]".to_owned(),
+        }
+    };
+    Err(ConfigError::UnknownSection {
+        at: at.into(),
+        section: name.into(),
+        hint,
+    })
+}
+
+/// Whether `key` adds to `bootstrapper`, as `bootstrap_node_1` does.
+pub(super) fn is_bootstrap_node(key: &str) -> bool {
+    let stem = key.trim_end_matches(|letter: char| letter.is_ascii_digit() || letter == '_');
+    matches!(stem, "bootstrap_node" | "bootstrap_nodes")
+}
+
+/// The reason why a key of another DHT module has no effect here.
+pub(super) fn without_effect(key: &str) -> Option<&'static str> {
+    match key {
+        "data_file" => Some("values survive a restart only if `data_dir` names a folder"),
+        "cleanup_interval" => Some("the node removes values when they expire"),
+        "bootstrap_retry_interval" | "max_bootstrap_retries" => {
+            Some("the node retries until it has joined")
+        }
+        _ => None,
+    }
+}
+
+const OTHER_NAMES: &[(&str, Section)] = &[
+    ("global", Section::Global),
+    ("default", Section::Global),
+    ("node", Section::Dht),
+    ("bootstrap", Section::Dht),
+];
+
+/// Sections of the other VoidPhone modules, which share the file.
+const OTHER_MODULES: &[&str] = &[
+    "auth",
+    "cm",
+    "gossip",
+    "nse",
+    "onion",
+    "onion_auth",
+    "onionauth",
+    "rps",
+    "ui",
+    "voidphone",
+];
+
+/// Sections that a later version will have. They are refused, so that an operator does not rely on
+/// settings without effect.
+const LATER_SECTIONS: &[&str] = &["security"];

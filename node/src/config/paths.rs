@@ -1,0 +1,88 @@
+//! Finds the file or folder that a setting means.
+
+use std::env;
+use std::path::{Path, PathBuf};
+
+use super::keys::{Key, Kind};
+use super::{ini, value};
+
+/// A setting of one or several paths.
+pub(super) struct Paths<'a> {
+    pub(super) key: &'a Key,
+    /// Relative paths start here, so that a folder with a node's files can be moved.
+    pub(super) folder: &'a Path,
+    /// The value without comment and quotes.
+    pub(super) meant: &'a str,
+    /// The value as earlier releases read it. They may have created a folder of this name.
+    pub(super) literal: &'a str,
+}
+
+impl Paths<'_> {
+    /// The paths, separated by commas. A choice that may surprise the operator is added to `notes`.
+    pub(super) fn resolve(&self, notes: &mut Vec<String>) -> Result<String, String> {
+        let (meant, literal): (Vec<&str>, Vec<&str>) = match self.key.kind {
+            Kind::Paths { .. } => (
+                ini::items(self.meant).collect(),
+                self.literal.split(',').collect(),
+            ),
+            Kind::OptionalPath { .. } if value::is_none(self.meant) => {
+                (Vec::new(), vec![self.literal])
+            }
+            _ => (vec![self.meant], vec![self.literal]),
+        };
+        let meant = meant.into_iter().filter(|name| !name.is_empty());
+        let meant: Result<Vec<PathBuf>, String> =
+            meant.map(|name| self.find(name, notes)).collect();
+        let literal = literal
+            .into_iter()
+            .map(str::trim)
+            .filter(|name| !name.is_empty());
+        let literal: Vec<PathBuf> = literal.map(|name| self.folder.join(name)).collect();
+        let exists = !literal.is_empty() && literal.iter().all(|path| path.exists());
+        if !exists || meant.as_ref() == Ok(&literal) {
+            return meant.map(|paths| show(&paths));
+        }
+        let literal = show(&literal);
+        notes.push(format!(
+            "using `{literal}`, which exists under this whole name; rename it while the node is \
+             stopped, and set the new name"
+        ));
+        Ok(literal)
+    }
+
+    fn find(&self, name: &str, notes: &mut Vec<String>) -> Result<PathBuf, String> {
+        if name.contains(char::REPLACEMENT_CHARACTER) {
+            return Err("the encoding of a letter is unknown: save the file as UTF-8".into());
+        }
+        let (first, rest) = name.split_once('/').unwrap_or((name, ""));
+        if matches!(first, "~" | "$HOME" | "${HOME}") {
+            let home =
+                env::home_dir().ok_or("this user has no home folder: write the whole path")?;
+            return Ok(home.join(rest.trim_start_matches('/')));
+        }
+        let path = self.folder.join(name);
+        if path.exists() {
+            return Ok(path);
+        }
+        if first.starts_with(['~', '$', '"', '\'']) {
+            return Err(
+                "only ~, $HOME and closed quotes are understood: write the whole path".into(),
+            );
+        }
+        // The place where the node writes must not depend on the folder in which it is started.
+        let is_written = matches!(self.key.name, "data_dir" | "log_file");
+        if is_written || !Path::new(name).is_file() {
+            return Ok(path);
+        }
+        notes.push(format!(
+            "using `{name}` of the working folder, because `{}` does not exist",
+            path.display()
+        ));
+        Ok(name.into())
+    }
+}
+
+fn show(paths: &[PathBuf]) -> String {
+    let names: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
+    names.join(",")
+}
