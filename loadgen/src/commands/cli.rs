@@ -289,6 +289,9 @@ struct DataArgs {
     /// Lifetime of values in seconds; 0: the node decides
     #[arg(long, default_value_t = 0, value_name = "SECONDS")]
     ttl: u16,
+    /// Has no effect: the ring's setting `replication` holds for all values
+    #[arg(long = "replication", value_name = "R")]
+    _replication: Option<u8>,
     /// Seed of keys and values: runs with the same seed share their data
     #[arg(long, default_value_t = 1)]
     data_seed: u64,

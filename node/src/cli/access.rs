@@ -55,9 +55,12 @@ pub(crate) struct Put {
 /// The wanted lifetime and number of replicas of a value.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct HintArgs {
-    /// Lifetime (30s, 12h, 7d) [default: until it is deleted]
-    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    /// Lifetime (30s, 12h, 7d) [default, or 0: until it is deleted]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_or_zero)]
     pub(crate) ttl: Option<Duration>,
+    /// Has no effect: the ring's setting `replication` holds for all values
+    #[arg(long = "replication", value_name = "R")]
+    _replication: Option<u8>,
 }
 
 /// Delete a value. Exit 1 when it is absent

@@ -51,10 +51,26 @@ impl AdminArgs {
         path: &str,
         body: &[u8],
     ) -> Result<(SocketAddr, Response), Failure> {
+        Ok(self.ask_at(address::resolve(&self.address)?, method, path, body)?)
+    }
+
+    /// The reason why no admin server answers, if none does.
+    pub(crate) fn obstacle(&self) -> Result<Option<HttpError>, Failure> {
+        let addresses = address::resolve(&self.address)?;
+        Ok(self.ask_at(addresses, "GET", "/livez", &[]).err())
+    }
+
+    fn ask_at(
+        &self,
+        addresses: Vec<SocketAddr>,
+        method: &str,
+        path: &str,
+        body: &[u8],
+    ) -> Result<(SocketAddr, Response), HttpError> {
         let password = env::var("CHORDITE_PASSWORD").ok();
         let password = password.as_deref();
         let ask = |address| http::ask(address, method, path, body, password, self.timeout);
-        let mut addresses = address::resolve(&self.address)?.into_iter();
+        let mut addresses = addresses.into_iter();
         loop {
             let address = addresses
                 .next()
@@ -66,9 +82,9 @@ impl AdminArgs {
                 Err(HttpError::Connect(..)) if addresses.len() > 0 => continue,
                 Err(error) if error.is_other_port() => match beside(address, self.timeout) {
                     Some(admin) => Ok((admin, ask(admin)?)),
-                    None => Err(error.into()),
+                    None => Err(error),
                 },
-                Err(error) => Err(error.into()),
+                Err(error) => Err(error),
             };
         }
     }

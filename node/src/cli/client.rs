@@ -1,6 +1,7 @@
 //! A client of a ring for the command line: over HTTP, or with an identity over the native API. It
 //! blocks, and sends one request at a time, each with a deadline.
 
+mod dht;
 mod kv;
 mod native;
 mod socket;
@@ -17,16 +18,18 @@ use proto::peer::NodeName;
 
 use super::admin::AdminArgs;
 use super::failure::Failure;
+use super::http::HttpError;
 use super::print::count;
 use super::{address, admin, duration};
+use dht::DhtClient;
 use kv::KvClient;
 pub(crate) use native::NativeClient;
 
 /// The node to talk to, the API and the time limit.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ClientArgs {
-    /// The node's admin address, or with --identity its name; on the node's own host, any of its
-    /// addresses [default: 127.0.0.1:7601, with --identity 127.0.0.1:7501]
+    /// The node's admin or DHT API address, or with --identity its name; on the node's own host,
+    /// any of its addresses [default: 127.0.0.1:7601, with --identity 127.0.0.1:7501]
     #[arg(short = 'a', long = "node", visible_alias = "address", value_name = "HOST:PORT",
           value_parser = address::parse)]
     address: Option<NodeName>,
@@ -43,6 +46,7 @@ pub(crate) struct ClientArgs {
 pub(crate) enum Client {
     /// Over HTTP, at the admin address.
     Kv(KvClient),
+    Dht(DhtClient),
     /// Over the native API, with mutual TLS.
     Native(Box<NativeClient>),
 }
@@ -99,7 +103,7 @@ impl ClientArgs {
 
     pub(crate) fn connect(&self) -> Result<Client, Failure> {
         let Some(dir) = &self.identity else {
-            return Ok(Client::Kv(KvClient::of(self.admin())));
+            return self.connect_plain();
         };
         let name = self.address.clone();
         let name = name.unwrap_or_else(|| known(DEFAULT_PEER));
@@ -115,6 +119,21 @@ impl ClientArgs {
         });
         Ok(Client::Native(Box::new(client?)))
     }
+
+    /// Prefers HTTP: the DHT API cannot delete, and reports a failed read as an absent value.
+    fn connect_plain(&self) -> Result<Client, Failure> {
+        let node = self.admin();
+        let Some(error) = node.obstacle()? else {
+            return Ok(Client::Kv(KvClient::of(node)));
+        };
+        let api = match &self.address {
+            Some(address) if error.is_other_port() => address.clone(),
+            None if matches!(error, HttpError::Connect(..)) => known(DEFAULT_API),
+            _ => return Err(error.into()),
+        };
+        let client = DhtClient::connect(&api, self.timeout).map_err(|_| error)?;
+        Ok(Client::Dht(client))
+    }
 }
 
 impl Client {
@@ -122,6 +141,7 @@ impl Client {
     pub(crate) fn get(&mut self, key: &Key) -> Result<Option<Got>, Failure> {
         match self {
             Self::Kv(kv) => kv.get(key),
+            Self::Dht(dht) => dht.get(key),
             Self::Native(native) => native.get(key),
         }
     }
@@ -129,6 +149,7 @@ impl Client {
     pub(crate) fn put(&mut self, new: &NewValue<'_>) -> Result<Written, Failure> {
         match self {
             Self::Kv(kv) => kv.put(new),
+            Self::Dht(dht) => dht.put(new),
             Self::Native(native) => {
                 let stored = native.put(new)?;
                 let said = stored_line(new.value.len(), &stored, new.ttl_s);
@@ -141,6 +162,7 @@ impl Client {
     pub(crate) fn delete(&mut self, key: &Key) -> Result<Option<Written>, Failure> {
         match self {
             Self::Kv(kv) => kv.delete(key),
+            Self::Dht(_) => Err(dht::cannot("delete")),
             Self::Native(native) => {
                 let deleted = native.delete(key)?;
                 Ok(deleted.map(|stored| Written::new("deleted", &stored)))
@@ -200,4 +222,5 @@ fn known(address: &str) -> NodeName {
     NodeName::parse(address).expect("a default names a node")
 }
 
+const DEFAULT_API: &str = "127.0.0.1:7401";
 const DEFAULT_PEER: &str = "127.0.0.1:7501";

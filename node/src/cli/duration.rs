@@ -6,5 +6,11 @@ use std::time::Duration;
 /// every request would time out.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     let parsed = node::config::parse_duration(text).filter(|duration| !duration.is_zero());
-    parsed.ok_or_else(|| "not a duration such as 250ms, 10s or 1m".into())
+    parsed.ok_or_else(|| WRONG.into())
 }
+
+pub(crate) fn parse_or_zero(text: &str) -> Result<Duration, String> {
+    node::config::parse_duration(text).ok_or_else(|| WRONG.into())
+}
+
+const WRONG: &str = "not a duration such as 250ms, 10s or 1m";

@@ -5,6 +5,7 @@ mod config_errors;
 mod config_forms;
 mod dev_page;
 mod first_day;
+mod first_release;
 mod io_driver;
 mod reload;
 mod top;

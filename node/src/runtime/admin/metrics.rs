@@ -372,7 +372,7 @@ fn counters_of_copies() -> [Row; 4] {
 }
 
 #[rustfmt::skip]
-fn counters() -> [Row; 51] {
+fn counters() -> [Row; 52] {
     [
         ("api_connections", "Connections of clients accepted", None, |c| c.api.connections),
         ("resp_commands", "Commands of Redis clients", None, |c| c.api.commands),
@@ -433,6 +433,7 @@ fn counters() -> [Row; 51] {
         ("wal_batch", "Bytes written to the log", bytes(), |c| log(c, |l| l.batch_bytes)),
         ("wal_records", "Puts and deletes in the log", None, |c| log(c, |l| l.records)),
         ("wal_syncs", "Syncs of the log besides durable writes", None, |c| log(c, |l| l.syncs)),
+        ("wal_compacted", "Always 0: compaction reads no segment", bytes(), |_| 0),
         ("wal_moved", "Live records moved by compaction", bytes(), |c| log(c, |l| l.moved_bytes)),
         ("wal_segments_freed", "Segments freed", None, |c| log(c, |l| l.segments_freed)),
         ("recovery_records", "Records read at start", None, |c| c.recovery.records),
@@ -441,7 +442,7 @@ fn counters() -> [Row; 51] {
 }
 
 #[rustfmt::skip]
-fn gauges() -> [Row; 23] {
+fn gauges() -> [Row; 24] {
     [
         ("store_records", "Records held", None, |c| c.memory.records),
         ("store_tombstones", "Tombstones held", None, |c| c.memory.tombstones),
@@ -467,6 +468,7 @@ fn gauges() -> [Row; 23] {
         ("wal_durable_lsn", "Last durable record, summed", None, |c| log(c, |l| l.durable.0)),
         ("wal_jobs", "Disk jobs in progress", None, |c| log(c, |l| l.jobs)),
         ("wal_full", "Shards that refuse writes: disk full", None, |c| log(c, is_full)),
+        ("wal_damaged", "Always 0: compaction reads no segment", None, |_| 0),
         ("wal_failed", "Shards whose log has failed", None, |c| log(c, has_failed)),
     ]
 }

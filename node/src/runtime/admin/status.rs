@@ -91,6 +91,9 @@ struct LogStatus {
     syncs: u64,
     moved_bytes: u64,
     segments_freed: u64,
+    /// Released fields without a value: compaction copies from memory, and reads no segment.
+    compacted_bytes: u64,
+    damage: Option<String>,
 }
 
 /// The log as it was read at the node's start.
@@ -184,6 +187,8 @@ impl LogStatus {
             syncs: sum(|log| log.syncs),
             moved_bytes: sum(|log| log.moved_bytes),
             segments_freed: sum(|log| log.segments_freed),
+            compacted_bytes: 0,
+            damage: None,
         }
     }
 }
