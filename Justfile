@@ -70,7 +70,7 @@ disks:
 
 # Recover arbitrary bytes, read `requests` in them, or ask for `pages` (needs nightly and cargo-fuzz)
 fuzz target="recovery" seconds="600":
-    cargo +nightly fuzz run --fuzz-dir tests/fuzz {{target}} -- -max_total_time={{seconds}}
+    cargo +nightly fuzz run --fuzz-dir tests/fuzz {{ if target =~ '^[0-9]+$' { "recovery -- -max_total_time=" + target } else { target + " -- -max_total_time=" + seconds } }}
 
 # Carry out a scenario of bench/scenarios and write it to results/
 bench scenario="default":
@@ -115,6 +115,10 @@ ring nodes="5":
 # Generate the tables of settings and metrics in docs/REFERENCE.md
 reference:
     CHORDITE_WRITE_REFERENCE=1 cargo test --workspace --test all the_reference_agrees
+
+# Add new flags, settings, routes and metrics to the list of those that must stay
+released:
+    CHORDITE_WRITE_RELEASED=1 cargo test --workspace --test all nothing_released_is_removed
 
 # Public documentation
 doc:

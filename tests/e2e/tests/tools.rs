@@ -6,6 +6,7 @@ mod endless_input;
 mod load;
 mod load_figures;
 mod load_results;
+mod released;
 mod source;
 mod tidy;
 mod tuned_build;

@@ -1,0 +1,149 @@
+//! The programs offer every line of `released.txt`. They may offer more; `just released` adds it.
+
+use std::collections::BTreeSet;
+use std::{env, fs};
+
+use harness::deadline::secs;
+use harness::process::Process;
+use harness::serve::Serve;
+use harness::{binaries, http};
+use node::config::keys::KEYS;
+use node::exit::Exit;
+use serde_json::Value;
+
+type Lines = BTreeSet<String>;
+
+#[test]
+fn nothing_released_is_removed() {
+    let mut offered = Lines::new();
+    for program in ["chordite", "loadgen", "bench", "sim"] {
+        add_command(&[program], &mut offered);
+    }
+    let node = Serve::single("released", &["data_dir = data", "segment_bytes = 2MiB"]);
+    add_routes(&node, &mut offered);
+    add_figures(&node, &mut offered);
+    add_tables(&mut offered);
+    let released = read(LIST);
+    let lost = Vec::from_iter(released.lines().filter(|line| !offered.contains(*line)));
+    assert!(
+        lost.is_empty(),
+        "users rely on these, so keep them working: {lost:#?}"
+    );
+    if env::var_os("CHORDITE_WRITE_RELEASED").is_some() {
+        let text = Vec::from_iter(offered).join("\n") + "\n";
+        fs::write(binaries::workspace_dir().join(LIST), text).unwrap();
+    }
+}
+
+/// Adds a command with the flags and subcommands in its help.
+fn add_command(words: &[&str], offered: &mut Lines) {
+    let program = binaries::chordite().with_file_name(words[0]);
+    let help = Process::finish(&program, &[&words[1..], &["--help"]].concat(), secs(20)).stdout;
+    let command = words.join(" ");
+    offered.insert(format!("command {command}"));
+    // Descriptions are indented further, or follow after two blanks.
+    let entries = help
+        .lines()
+        .filter(|line| line.starts_with("  -") || line.starts_with("      --"));
+    let entries = entries.filter_map(|line| line.trim().split("  ").next());
+    let aliases = help
+        .split("[alias")
+        .skip(1)
+        .filter_map(|rest| rest.split(']').next());
+    for word in entries
+        .chain(aliases)
+        .flat_map(|entry| entry.split([' ', ',', '\n', '[', '.']))
+    {
+        if word.starts_with('-') && !matches!(word, "-h" | "--help") {
+            offered.insert(format!("flag {command} {word}"));
+        }
+    }
+    let list = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    for name in list.map_while(|line| line.strip_prefix("  ")?.split(' ').next()) {
+        if !matches!(name, "" | "help") {
+            add_command(&[words, &[name]].concat(), offered);
+        }
+    }
+}
+
+/// Asks each documented path for its methods. A wrong method does so without running any.
+fn add_routes(node: &Serve, offered: &mut Lines) {
+    let description = get(node, "/openapi.json").json();
+    for parameter in description["components"]["parameters"]
+        .as_object()
+        .unwrap()
+        .values()
+    {
+        offered.insert(format!("parameter {}", parameter["name"].as_str().unwrap()));
+    }
+    for path in description["paths"].as_object().unwrap().keys() {
+        let request = format!("TRACE {}", path.replace(['{', '}'], ""));
+        let head = http::send(node.plan.admin(), &request, "\r\n")
+            .head
+            .to_uppercase();
+        let allowed = head.lines().filter_map(|line| line.strip_prefix("ALLOW:"));
+        for method in allowed.flat_map(|list| list.split(',')) {
+            offered.insert(format!("route {path} {}", method.trim()));
+        }
+    }
+}
+
+fn add_figures(node: &Serve, offered: &mut Lines) {
+    let metrics = get(node, "/metrics").body;
+    let types = metrics
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE "));
+    offered.extend(types.map(|metric| format!("metric {metric}")));
+    for path in ["/status", "/ring", "/lookup/key"] {
+        add_fields(&format!("field {path} "), &get(node, path).json(), offered);
+    }
+}
+
+fn add_fields(prefix: &str, value: &Value, offered: &mut Lines) {
+    for item in value.as_array().into_iter().flatten() {
+        add_fields(prefix, item, offered);
+    }
+    for (name, inner) in value.as_object().into_iter().flatten() {
+        let line = format!("{prefix}.{name}");
+        add_fields(&line, inner, offered);
+        offered.insert(line);
+    }
+}
+
+/// Adds settings, exit codes, scenarios and recipes.
+fn add_tables(offered: &mut Lines) {
+    offered.extend(
+        KEYS.iter()
+            .map(|key| format!("setting {} {}", key.name, key.section.place())),
+    );
+    offered.extend(
+        Exit::ALL
+            .iter()
+            .map(|exit| format!("exit chordite {} {exit:?}", exit.code())),
+    );
+    offered.extend(read("loadgen/src/main.rs").lines().filter_map(|line| {
+        let (name, code) = line
+            .strip_prefix("const EXIT_")?
+            .strip_suffix(';')?
+            .split_once(": u8 = ")?;
+        Some(format!("exit loadgen {code} {name}"))
+    }));
+    for file in fs::read_dir(binaries::workspace_dir().join("bench/scenarios")).unwrap() {
+        offered.insert(format!("scenario {}", file.unwrap().file_name().display()));
+    }
+    offered.extend(read("Justfile").lines().filter_map(|line| {
+        let name = line.split([' ', ':']).next()?;
+        name.starts_with(char::is_lowercase)
+            .then(|| format!("recipe {name}"))
+    }));
+}
+
+fn get(node: &Serve, path: &str) -> http::Reply {
+    http::get(node.plan.admin(), path, secs(10)).unwrap()
+}
+
+fn read(path: &str) -> String {
+    fs::read_to_string(binaries::workspace_dir().join(path)).unwrap()
+}
+
+const LIST: &str = "tests/e2e/tests/tools/released.txt";
