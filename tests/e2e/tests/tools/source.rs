@@ -20,7 +20,7 @@ pub(crate) struct Source {
 /// Every Rust file of the workspace.
 pub(crate) fn all() -> Vec<Source> {
     let mut found = Vec::new();
-    for package in ["proto", "input", "node", "loadgen", "bench", "tests"] {
+    for package in ["proto", "node", "loadgen", "bench", "tests"] {
         walk(&workspace_dir().join(package), &mut found);
     }
     found.sort_by(|a, b| a.path.cmp(&b.path));

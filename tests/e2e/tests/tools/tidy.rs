@@ -53,7 +53,7 @@ fn the_sources_follow_the_house_style() {
 fn crates_depend_on_each_other_only_as_the_design_allows() {
     // The criterion benches measure pieces of both, hence the development dependencies.
     let arrows: [(&str, &[&str], &[&str]); 9] = [
-        ("input", &[], &[]),
+        ("node/input", &[], &[]),
         ("proto", &[], &[]),
         ("node/engine", &["proto"], &[]),
         ("node", &["engine", "input", "proto"], &[]),
