@@ -50,6 +50,18 @@ impl Key {
         Self(bytes)
     }
 
+    /// The key of a name in protocol 1 and in data of format 1: up to 32 bytes are padded with NUL,
+    /// and a longer name has its SHA-256 as key. New code uses [`Key::from_name`].
+    #[must_use]
+    pub fn from_text(text: &str) -> Self {
+        let mut bytes = [0; KEY_BYTES];
+        match bytes.get_mut(..text.len()) {
+            Some(start) => start.copy_from_slice(text.as_bytes()),
+            None => bytes = *Id::digest(&[text.as_bytes()]).as_bytes(),
+        }
+        Self(bytes)
+    }
+
     /// Inlining this function slows down the copy of short names.
     #[inline(never)]
     fn from_hashed_name(name: &[u8]) -> Self {

@@ -5,6 +5,7 @@
 //! in `wire` (rkyv), the frame around them in `frame`. Messages of the ring have the names that the
 //! Chord papers use.
 
+mod aliases;
 mod change;
 pub mod copies;
 mod data;
@@ -12,6 +13,7 @@ pub mod level;
 pub mod scan;
 mod summary;
 
+pub use self::aliases::{Delete, Get, Put};
 pub use self::change::{Change, Changed, Condition, Edit, Expiry, Returned};
 pub use self::data::{
     Action, Answer, Failed, FailureCode, Lookup, LookupAnswer, LookupMode, Request, Route, Stored,
