@@ -60,23 +60,13 @@ pub enum ManifestError {
     Malformed(String),
     /// Another version of Chordite has written the file (the operator has to correct that).
     #[error(
-        "{FILE} has format {found}, this version reads format {FORMAT} only: {}",
-        remedy(*found)
+        "{FILE} has format {found}, this version reads formats 1 to {FORMAT}: use the newer \
+         version of Chordite that wrote it"
     )]
     OtherFormat {
         /// The format found.
         found: u64,
     },
-}
-
-/// The advice to an operator whose folder has another format.
-fn remedy(found: u64) -> &'static str {
-    if found > u64::from(FORMAT) {
-        "use the newer version of Chordite that wrote it"
-    } else {
-        "start the version of Chordite that wrote it, copy the values into a ring of this version, \
-         or begin with an empty folder"
-    }
 }
 
 /// The version of the layout that is written and read, logs included.
@@ -104,17 +94,17 @@ impl Manifest {
 
     /// Reads the manifest of the folder `dir`; `None` when it has none.
     pub fn read(dir: &Path) -> Result<Option<Self>, ManifestError> {
-        let text = match fs::read(dir.join(FILE)) {
+        let text = match input::text(&dir.join(FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             text => text?,
         };
         let malformed = |error: serde_json::Error| ManifestError::Malformed(error.to_string());
         // Read the format first: a newer one may have other fields.
-        let Versioned { format } = serde_json::from_slice(&text).map_err(malformed)?;
-        if !(FORMAT.into()..=FORMAT_UPGRADED.into()).contains(&format) {
+        let Versioned { format } = serde_json::from_str(&text).map_err(malformed)?;
+        if !(1..=u64::from(FORMAT_UPGRADED)).contains(&format) {
             return Err(ManifestError::OtherFormat { found: format });
         }
-        let manifest: Self = serde_json::from_slice(&text).map_err(malformed)?;
+        let manifest: Self = serde_json::from_str(&text).map_err(malformed)?;
         if manifest.shards == 0 {
             return Err(ManifestError::Malformed("`shards` starts at 1".into()));
         }
@@ -132,6 +122,13 @@ impl Manifest {
         fs::rename(&fresh, dir.join(FILE))?;
         sync_folder(dir)?;
         Ok(())
+    }
+
+    /// Whether the folder has format 1, whose records are not divided by slot. It has to be
+    /// rewritten before a node can use it.
+    #[must_use]
+    pub const fn needs_migration(&self) -> bool {
+        self.format == 1
     }
 
     /// The folder of the generation in use.
@@ -255,7 +252,7 @@ mod tests {
             ),
             (
                 r#"{"format": 3, "cells": []}"#,
-                "manifest.json has format 3, this version reads format 2 only: use the newer \
+                "manifest.json has format 3, this version reads formats 1 to 2: use the newer \
                  version of Chordite that wrote it",
             ),
             (
@@ -265,12 +262,6 @@ mod tests {
             (
                 r#"{"format":2,"node":"a:1","ring":"r","shards":0,"generation":0}"#,
                 "manifest.json cannot be parsed: `shards` starts at 1",
-            ),
-            (
-                r#"{"format":1,"node":"a:1","ring":"r","shards":1,"generation":0}"#,
-                "manifest.json has format 1, this version reads format 2 only: start the version \
-                 of Chordite that wrote it, copy the values into a ring of this version, or begin \
-                 with an empty folder",
             ),
         ] {
             fs::write(dir.path().join(FILE), text).unwrap();

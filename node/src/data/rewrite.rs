@@ -1,5 +1,5 @@
-//! Rewrites the logs of a data folder as a new generation: for another number of shards, or to
-//! salvage the readable part of a damaged log.
+//! Rewrites the logs of a data folder as a new generation: for another number of shards, to migrate
+//! it from format 1, or to salvage the readable part of a damaged log.
 //!
 //! The steps are: read the whole old generation; write, sync and read back the new one; switch the
 //! manifest, which is one rename; only then remove or rename the old generation. After a crash at
@@ -20,6 +20,7 @@ mod writing;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use proto::time::Now;
 use thiserror::Error;
@@ -28,7 +29,7 @@ use self::generation::Generation;
 use self::reading::ShardRead;
 use self::survivors::Survivors;
 use self::watch::{Phase, Watch};
-use super::manifest::{Manifest, ManifestError};
+use super::manifest::{FORMAT, Manifest, ManifestError};
 use crate::engine::wal::log::AppendError;
 use crate::engine::wal::recovery::{RecoveryConfig, RecoveryError};
 use crate::engine::wal::settings::{LogConfig, SyncPolicy};
@@ -43,6 +44,8 @@ pub struct Layout {
     pub segment_bytes: u32,
     /// Memory limit for all records together.
     pub memory_max: u64,
+    /// How long the deletes of format 1, which have no end, are remembered from now on.
+    pub tombstone_age: Duration,
     /// Secret seed of the tables and salts, different at every start.
     pub seed: u64,
     /// The time that decides which records have expired.
@@ -143,6 +146,7 @@ pub const fn recovery_exit(error: &RecoveryError) -> Exit {
 }
 
 /// Gives the data folder at `dir`, which the caller has locked, the number of shards in `layout`.
+/// A folder of format 1 gets format 2.
 pub fn reshard(
     dir: &Path,
     manifest: &Manifest,
@@ -151,7 +155,7 @@ pub fn reshard(
 ) -> Result<Rewritten, RewriteError> {
     generation::clear_strays(dir, manifest.generation)?;
     let old = Generation::in_use(dir, manifest);
-    let (survivors, shards) = gather(&old, layout, false, watch)?;
+    let (survivors, shards) = gather(&old, manifest, layout, false, watch)?;
     let new = write(dir, manifest.generation + 1, &survivors, layout, watch)?;
     switch(dir, manifest, &new, watch)?;
     watch.step()?;
@@ -173,6 +177,7 @@ impl Rewritten {
 /// Reads the whole old generation and collects the records to keep.
 fn gather(
     old: &Generation,
+    manifest: &Manifest,
     layout: &Layout,
     is_salvage: bool,
     watch: &mut Watch<'_>,
@@ -184,7 +189,13 @@ fn gather(
     let mut shards = Vec::new();
     for (shard, path) in old.shards() {
         let config = layout.recovery(shard, is_salvage);
-        let read = reading::read_shard(&path, config, watch, |entry| survivors.apply(entry))?;
+        let read = reading::read_shard(&path, config, watch, |entry| {
+            if manifest.needs_migration() {
+                survivors.migrate(entry, layout.tombstone_age)
+            } else {
+                survivors.apply(entry)
+            }
+        })?;
         match &read.outcome {
             Ok(start) => survivors.observe(start.stamp),
             Err(error) => {
@@ -274,6 +285,7 @@ fn switch(
     watch.begin(Phase::Switching, 0);
     watch.step()?;
     let next = Manifest {
+        format: manifest.format.max(FORMAT),
         generation: new.number(),
         shards: new.shard_count(),
         ..manifest.clone()

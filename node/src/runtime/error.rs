@@ -47,8 +47,8 @@ pub enum ServeError {
         shard: u8,
         error: RecoveryError,
     },
-    /// The log cannot be rewritten for another number of shards.
-    #[error("{at}: data_dir = {}: re-sharding: {error}", path.display())]
+    /// The log cannot be rewritten at the start.
+    #[error("{at}: data_dir = {}: rewriting the log: {error}", path.display())]
     Reshard {
         at: String,
         path: PathBuf,
@@ -128,7 +128,7 @@ impl ServeError {
         }
     }
 
-    /// An error while the log was rewritten for another number of shards.
+    /// An error while the log was rewritten at the start.
     pub(crate) fn reshard(config: &Config, error: RewriteError) -> Self {
         let RewriteError::Recovery { shard, error } = error else {
             return Self::Reshard {

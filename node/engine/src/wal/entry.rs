@@ -134,6 +134,9 @@ impl<'a> Entry<'a> {
                 let number = u16::from_le_bytes(*body.first_chunk()?);
                 Self::DroppedSlot(Slot::new(number))
             }
+            [KIND_DROPPED_SLOT, 0, 0, 0] if length == FORMAT_1_DELETE_BYTES => {
+                Self::Record(record_at(TOMBSTONE, body)?)
+            }
             _ => return None,
         };
         Some(Placed {
@@ -357,6 +360,10 @@ pub(super) const FLAGS_MAX: u8 = TOMBSTONE | HAS_END | HAS_LABEL;
 
 /// Bytes of a dropped slot: as many as of a commit record, because no entry is shorter.
 pub(super) const DROPPED_SLOT_BYTES: usize = COMMIT_BYTES;
+
+/// Format 1 has no flags, and its kind 3 is a delete: a record without a value and without an end.
+/// The length tells it from a dropped slot.
+pub(super) const FORMAT_1_DELETE_BYTES: usize = RECORD_BYTES;
 
 const HEAD_BYTES: usize = 24;
 

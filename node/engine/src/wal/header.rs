@@ -66,7 +66,7 @@ pub enum HeaderError {
     Damaged,
     /// Another version of Chordite has written the segment (the operator has to correct that).
     #[error(
-        "the segment has format {found}, this version reads format {FORMAT} only: \
+        "the segment has format {found}, this version reads formats 1 to {FORMAT}: \
          use the version of Chordite that wrote it"
     )]
     OtherFormat {
@@ -75,16 +75,20 @@ pub enum HeaderError {
     },
 }
 
-/// The format version that is written and read.
+/// The format version that is written. Format 1 has the same header, and is read too.
 pub const FORMAT: u32 = 2;
 
 impl SegmentHeader {
     /// The block that contains the header.
     #[must_use]
     pub fn encode(&self) -> Buffer {
+        self.encode_as(FORMAT)
+    }
+
+    fn encode_as(&self, format: u32) -> Buffer {
         let mut copy = [0; COPY_BYTES];
         copy[0..8].copy_from_slice(MAGIC);
-        copy[8..12].copy_from_slice(&FORMAT.to_le_bytes());
+        copy[8..12].copy_from_slice(&format.to_le_bytes());
         copy[12..14].copy_from_slice(&self.shard.to_le_bytes());
         copy[14] = u8::from(self.is_recycled);
         copy[16..24].copy_from_slice(&self.node.to_le_bytes());
@@ -112,7 +116,8 @@ impl SegmentHeader {
                 return Err(error);
             }
         };
-        let is_whole = block.get(..BLOCK_BYTES) == Some(header.encode().as_bytes());
+        let is_in = |format| block.get(..BLOCK_BYTES) == Some(header.encode_as(format).as_bytes());
+        let is_whole = (1..=FORMAT).rev().any(is_in);
         Ok(HeaderRead { header, is_whole })
     }
 }
@@ -126,7 +131,7 @@ fn decode_copy(copy: Option<&[u8]>) -> Result<SegmentHeader, HeaderError> {
         return Err(HeaderError::Damaged);
     }
     let found = u32_at(copy, 8);
-    if found != FORMAT {
+    if !(1..=FORMAT).contains(&found) {
         return Err(HeaderError::OtherFormat { found });
     }
     Ok(SegmentHeader {
@@ -205,16 +210,16 @@ mod tests {
         assert_eq!(SegmentHeader::decode(&[0; BLOCK_BYTES]), damaged);
         let mut block = header().encode();
         for place in COPIES {
-            block.as_mut_bytes()[place + 8] = 1;
+            block.as_mut_bytes()[place + 8] = 9;
             let checksum = xxh3_64(&block.as_bytes()[place..place + CHECKED_BYTES]);
             let at = place + CHECKED_BYTES;
             block.as_mut_bytes()[at..at + 8].copy_from_slice(&checksum.to_le_bytes());
         }
         let error = SegmentHeader::decode(block.as_bytes()).unwrap_err();
-        assert_eq!(error, HeaderError::OtherFormat { found: 1 });
+        assert_eq!(error, HeaderError::OtherFormat { found: 9 });
         assert_eq!(
             error.to_string(),
-            "the segment has format 1, this version reads format 2 only: use the version of \
+            "the segment has format 9, this version reads formats 1 to 2: use the version of \
              Chordite that wrote it"
         );
     }

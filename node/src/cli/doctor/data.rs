@@ -33,6 +33,11 @@ fn folder(config: &Config, dir: &Path, nearest: &Path) -> Finding {
         return Finding::fine(SUBJECT, format!("{shown} will be created"));
     }
     match folder::examine(dir, &Owner::of(config)) {
+        Ok(Some(manifest)) if manifest.needs_migration() => Finding::warn(
+            SUBJECT,
+            format!("{shown} has format 1"),
+            "the next start rewrites it: keep a copy if you may go back to the older version",
+        ),
         Ok(Some(manifest)) if manifest.shards != config.shards => {
             let (from, to) = (manifest.shards, config.shards);
             let detail = format!("{shown} has {from} shards, the configuration {to}");

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
+use node::config::Config;
 use node::data::rewrite::salvage::{Loss, Salvage as Reading, Salvaged};
 use node::data::rewrite::watch::Watch;
 use node::data::rewrite::{Layout, RewriteError};
@@ -186,12 +187,14 @@ fn layout(folder: &LockedFolder) -> Result<Layout, Failure> {
         Some(config) => config.segment_bytes,
         None => folder.generation().longest_segment()?,
     };
+    let configured_age = folder.config().map(|config| config.tombstone_age);
     Ok(Layout {
         node: folder.node(),
         shards: folder.manifest().shards,
         segment_bytes,
         // No limit here: the node checks at its next start whether all records fit into its memory.
         memory_max: u64::MAX,
+        tombstone_age: configured_age.unwrap_or_else(|| Config::defaults().tombstone_age),
         seed: seed()?,
         now: Now {
             mono: Duration::ZERO,

@@ -50,7 +50,7 @@ impl Salvage {
         watch: &mut Watch<'_>,
     ) -> Result<Self, RewriteError> {
         let old = Generation::in_use(dir, manifest);
-        let (survivors, shards) = super::gather(&old, layout, true, watch)?;
+        let (survivors, shards) = super::gather(&old, manifest, layout, true, watch)?;
         let mut losses = Vec::new();
         for ((shard, path), read) in old.shards().zip(&shards) {
             let found = read.report.damage.iter().cloned();

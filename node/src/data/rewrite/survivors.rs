@@ -1,10 +1,13 @@
 //! Collects the records to keep: the newest one of every key, unless it is no longer needed. Each
 //! record goes into the store of its new shard.
 
+use std::time::Duration;
+
 use proto::slot::Slot;
 use proto::time::Now;
 
 use crate::engine::shard::restore;
+use crate::engine::store::record::Record;
 use crate::engine::store::{Store, StoreLimits};
 use crate::engine::wal::entry::Entry;
 use crate::engine::wal::names::SegmentNumber;
@@ -57,6 +60,23 @@ impl Survivors {
         .map_err(|error| error.to_string())
     }
 
+    /// Applies an entry of format 1. Nodes of that format kept their records when a key got another
+    /// owner. So a deleted or expired value leaves a tombstone, which hides such older records.
+    pub(crate) fn migrate(
+        &mut self,
+        entry: &Entry<'_>,
+        tombstone_age: Duration,
+    ) -> Result<(), String> {
+        match entry {
+            Entry::Record(record) if record.shown(self.now.wall_ms).is_none() => {
+                let end_ms = self.now.wall_ms + tombstone_age.as_secs() * 1_000;
+                let tombstone = Record::tombstone(record.key, record.version, end_ms);
+                self.apply(&Entry::Record(tombstone))
+            }
+            _ => self.apply(entry),
+        }
+    }
+
     /// Notes a version stamp that was found in a log.
     pub(crate) fn observe(&mut self, stamp: u64) {
         self.stamp = self.stamp.max(stamp);
@@ -98,7 +118,7 @@ mod tests {
     use proto::version::Version;
 
     use super::*;
-    use crate::engine::store::record::{Record, RecordRef};
+    use crate::engine::store::record::RecordRef;
 
     const NOW_MS: u64 = 1_000_000;
 

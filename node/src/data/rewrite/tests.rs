@@ -6,6 +6,7 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use proto::key::Key;
 use proto::time::Now;
@@ -42,6 +43,7 @@ fn layout(shards: u8) -> Layout {
         shards,
         segment_bytes: 64 * 1024,
         memory_max: 1 << 30,
+        tombstone_age: Duration::from_secs(60),
         seed: 5,
         now: Now::at_ms(NOW_MS),
     }

@@ -1,6 +1,6 @@
-//! Rewrites the log for another number of shards, before any core reads it. The work blocks, so a
-//! separate thread does it and holds the folder's lock meanwhile. If the start is given up, the
-//! folder stays locked until that thread notices it, at its next disk operation.
+//! Rewrites a log of format 1 or with another number of shards, before any core reads it. The work
+//! blocks, so a separate thread does it and holds the folder's lock meanwhile. If the start is
+//! given up, the folder stays locked until that thread notices it, at its next disk operation.
 
 use std::io;
 use std::time::Duration;
@@ -19,18 +19,22 @@ use crate::data::rewrite::watch::{Progress, Watch};
 use crate::data::rewrite::{Layout, RewriteError, Rewritten, reshard};
 use crate::runtime::error::ServeError;
 
-/// Rewrites the log in `data` if its number of shards differs from the node's. May be dropped at
-/// any moment.
+/// Rewrites the log in `data` unless the node can use it as it is. May be dropped at any moment.
 pub(super) async fn fit(node: &Node, mut data: DataFolder) -> Result<DataFolder, ServeError> {
     let (from, to) = (data.manifest().shards, node.current().config.shards);
-    if from == to {
+    let task = if data.manifest().needs_migration() {
+        tracing::info!("the log has format 1: rewriting it");
+        "migrating from format 1".to_owned()
+    } else if from != to {
+        tracing::info!(
+            from,
+            to,
+            "the log has another number of shards: rewriting it"
+        );
+        format!("re-sharding from {from} to {to}")
+    } else {
         return Ok(data);
-    }
-    tracing::info!(
-        from,
-        to,
-        "the log has another number of shards: rewriting it"
-    );
+    };
     let failed = |error| ServeError::reshard(&node.current().config, error);
     let layout = layout(&node.current().config)?;
     let (sender, progress) = flume::bounded(1);
@@ -48,7 +52,7 @@ pub(super) async fn fit(node: &Node, mut data: DataFolder) -> Result<DataFolder,
                 (data, rewritten) = ended.map_err(|_| ServeError::WorkerLost)?;
                 break rewritten.map_err(failed)?;
             }
-            _ = ticks.tick() => tell(node, (from, to), &progress),
+            _ = ticks.tick() => tell(node, &task, &progress),
         }
     };
     let reloaded = data.reload();
@@ -81,12 +85,12 @@ fn rewrite(
 }
 
 /// Reports the progress to `/readyz`, the log and the service manager.
-fn tell(node: &Node, (from, to): (u8, u8), progress: &flume::Receiver<Progress>) {
+fn tell(node: &Node, task: &str, progress: &flume::Receiver<Progress>) {
     // The channel holds one report, which may be as old as the last tick.
     let Some(progress) = progress.drain().last() else {
         return;
     };
-    let why = format!("re-sharding from {from} to {to}: {progress}");
+    let why = format!("{task}: {progress}");
     tracing::info!("{why}");
     node.set_phase(Phase::Preparing(why));
     // Without systemd this does nothing.
@@ -101,6 +105,7 @@ fn layout(config: &Config) -> Result<Layout, ServeError> {
         shards: config.shards,
         segment_bytes: config.segment_bytes,
         memory_max: config.memory_max,
+        tombstone_age: config.tombstone_age,
         seed: seed()?,
         now: Now {
             mono: Duration::ZERO,

@@ -392,13 +392,9 @@ fn wal_tools_refuse_what_is_not_this_nodes() {
         &["other.example.org:1"],
     );
     expect(&wal_in(&["verify"], &data(&plan)), 3, &["foreign"]);
-    for other in [1, 3] {
-        let format = format!("\"format\": {other}");
-        fs::write(&manifest, text.replace("\"format\": 2", &format)).expect("writable");
-        refuse_all(&format!(
-            "has format {other}, this version reads format 2 only"
-        ));
-    }
+    let newer = text.replace("\"format\": 2", "\"format\": 9");
+    fs::write(&manifest, newer).expect("writable");
+    refuse_all("has format 9, this version reads formats 1 to");
     fs::remove_file(&manifest).expect("it was there");
     refuse_all("manifest.json");
     fs::write(&manifest, text).expect("writable");
@@ -529,7 +525,7 @@ fn wal_reshard_without_room_leaves_all_as_it_was() {
     let (chordite, ini) = (chordite.display().to_string(), ini.display().to_string());
     let args = ["--fsize=1048576", &chordite, "serve", "-c", &ini];
     let refused = Process::finish(Path::new("prlimit"), &args, secs(30));
-    expect(&refused, 6, &["re-sharding", "the disk is full"]);
+    expect(&refused, 6, &["rewriting the log", "the disk is full"]);
     let left = names(&data(&plan));
     let generations: Vec<_> = left
         .iter()
