@@ -15,10 +15,12 @@ use node::runtime::stored_line;
 use proto::key::Key;
 use proto::message::{Failed, FailureCode, Route, Stored};
 use proto::peer::NodeName;
+use proto::version::Version;
 
 use super::admin::AdminArgs;
 use super::failure::Failure;
 use super::http::HttpError;
+use super::key::Keys;
 use super::print::count;
 use super::{address, admin, duration};
 use dht::DhtClient;
@@ -54,7 +56,7 @@ pub(crate) enum Client {
 /// The parameters of a write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NewValue<'a> {
-    pub(crate) key: &'a Key,
+    pub(crate) key: &'a Keys,
     /// Lifetime in seconds; 0 keeps the value until it is deleted.
     pub(crate) ttl_s: u32,
     /// 1 to 1,048,576 bytes.
@@ -137,8 +139,35 @@ impl ClientArgs {
 }
 
 impl Client {
-    /// Reads a key; `None` when it is absent.
-    pub(crate) fn get(&mut self, key: &Key) -> Result<Option<Got>, Failure> {
+    /// Reads the newest value of a name; `None` when it is absent.
+    pub(crate) fn get(&mut self, keys: &Keys) -> Result<Option<Got>, Failure> {
+        // In this order, a value that another client's `put` moves meanwhile is still found.
+        let former = keys.former.map_or(Ok(None), |key| self.read_key(&key))?;
+        let found = former.into_iter().chain(self.read_key(&keys.current)?);
+        Ok(found.max_by_key(|got| Version::parse(&got.version)))
+    }
+
+    /// Stores a value, and then deletes the one at the former key, which would come back when the
+    /// new one ends.
+    pub(crate) fn put(&mut self, new: &NewValue<'_>) -> Result<Written, Failure> {
+        let written = self.put_current(new)?;
+        if let Some(former) = &new.key.former {
+            self.delete_key(former).map_err(|failure| {
+                let what = "the value is stored, but an older one may be left; put it again";
+                Failure::new(failure.exit, format!("{what}: {}", failure.message))
+            })?;
+        }
+        Ok(written)
+    }
+
+    /// Deletes the value of a name; `None` when it is absent.
+    pub(crate) fn delete(&mut self, keys: &Keys) -> Result<Option<Written>, Failure> {
+        // In this order, a failure in between does not uncover the former value.
+        let former = keys.former.map_or(Ok(None), |key| self.delete_key(&key))?;
+        Ok(self.delete_key(&keys.current)?.or(former))
+    }
+
+    fn read_key(&mut self, key: &Key) -> Result<Option<Got>, Failure> {
         match self {
             Self::Kv(kv) => kv.get(key),
             Self::Dht(dht) => dht.get(key),
@@ -146,7 +175,7 @@ impl Client {
         }
     }
 
-    pub(crate) fn put(&mut self, new: &NewValue<'_>) -> Result<Written, Failure> {
+    fn put_current(&mut self, new: &NewValue<'_>) -> Result<Written, Failure> {
         match self {
             Self::Kv(kv) => kv.put(new),
             Self::Dht(dht) => dht.put(new),
@@ -158,8 +187,7 @@ impl Client {
         }
     }
 
-    /// Deletes a key; `None` when it is absent.
-    pub(crate) fn delete(&mut self, key: &Key) -> Result<Option<Written>, Failure> {
+    fn delete_key(&mut self, key: &Key) -> Result<Option<Written>, Failure> {
         match self {
             Self::Kv(kv) => kv.delete(key),
             Self::Dht(_) => Err(dht::cannot("delete")),

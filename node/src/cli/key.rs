@@ -16,8 +16,18 @@ pub(crate) struct KeyArgs {
     hex: bool,
 }
 
+/// The keys under which the value of a name may be stored.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Keys {
+    /// The key that writes go to.
+    pub(crate) current: Key,
+    /// The key of a long name in data of format 1, and for clients of protocol 1. A node cannot
+    /// move such a record, because the slot depends on the name, which it does not have.
+    pub(crate) former: Option<Key>,
+}
+
 impl KeyArgs {
-    pub(crate) fn key(&self) -> Result<Key, Failure> {
+    pub(crate) fn key(&self) -> Result<Keys, Failure> {
         if self.hex {
             parse_hex(&self.text)
         } else {
@@ -28,17 +38,23 @@ impl KeyArgs {
 
 /// The key for a name. An empty name is refused: it is far more often a forgotten argument than the
 /// key of 32 NUL bytes, which `--hex` can still name.
-pub(crate) fn parse_text(text: &str) -> Result<Key, Failure> {
+pub(crate) fn parse_text(text: &str) -> Result<Keys, Failure> {
     if text.is_empty() {
         return Err(Failure::usage("the key is empty"));
     }
-    Ok(Key::from_name(text))
+    Ok(Keys {
+        current: Key::from_name(text),
+        former: (text.len() > KEY_BYTES).then(|| Key::from_text(text)),
+    })
 }
 
-fn parse_hex(text: &str) -> Result<Key, Failure> {
+fn parse_hex(text: &str) -> Result<Keys, Failure> {
     let mut bytes = [0; KEY_BYTES];
     match hex::decode_to_slice(text, &mut bytes) {
-        Ok(()) => Ok(Key::from_bytes(bytes)),
+        Ok(()) => Ok(Keys {
+            current: Key::from_bytes(bytes),
+            former: None,
+        }),
         Err(_) => Err(Failure::usage(format!(
             "`{text}` is not 64 hexadecimal digits"
         ))),
@@ -57,6 +73,7 @@ mod tests {
                 hex,
             }
             .key()
+            .map(|keys| keys.current)
         };
         assert_eq!(key("test", false), Ok(Key::from_name("test")));
         assert_eq!(key(&"0a".repeat(32), true), Ok(Key::from_bytes([10; 32])));

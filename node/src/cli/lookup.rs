@@ -45,7 +45,7 @@ struct Answer {
 
 impl Lookup {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
-        let key = self.key.key()?;
+        let key = self.key.key()?.current;
         let answer = ask(&self.admin, &key, self.trace)?;
         if self.json {
             print::node_json(admin::parse(&answer)?, "lookup")?;

@@ -9,12 +9,12 @@ use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
 use clap::Args;
 use node::exit::Exit;
-use proto::key::Key;
 
 use super::access::check_length;
 use super::admin::AdminArgs;
 use super::client::{Client, ClientArgs, NewValue};
 use super::failure::Failure;
+use super::key::Keys;
 use super::{key, lookup, print, ring, status};
 use editor::Editor;
 
@@ -146,19 +146,19 @@ impl Session<'_> {
             Line::Get(name) => return self.get(&key::parse_text(name)?),
             Line::Put(name, value) => self.put(&key::parse_text(name)?, value)?,
             Line::Delete(name) => return self.delete(&key::parse_text(name)?),
-            Line::Lookup(name) => lookup::trace(&self.admin(), &key::parse_text(name)?)?,
+            Line::Lookup(name) => lookup::trace(&self.admin(), &key::parse_text(name)?.current)?,
             Line::Status => status::render(&self.admin().get("/status")?)?,
             Line::Ring => ring::render(&self.admin().ring()?),
         };
         Ok(Some(text.into_bytes()))
     }
 
-    fn get(&mut self, key: &Key) -> Result<Option<Vec<u8>>, Failure> {
+    fn get(&mut self, key: &Keys) -> Result<Option<Vec<u8>>, Failure> {
         let got = self.with(|client| client.get(key))?;
         Ok(got.map(|got| [&got.value, format!("\n{}\n", got.about()).as_bytes()].concat()))
     }
 
-    fn put(&mut self, key: &Key, value: &str) -> Result<String, Failure> {
+    fn put(&mut self, key: &Keys, value: &str) -> Result<String, Failure> {
         check_length(value.len())?;
         let new = NewValue {
             key,
@@ -168,7 +168,7 @@ impl Session<'_> {
         Ok(self.with(|client| client.put(&new))?.said + "\n")
     }
 
-    fn delete(&mut self, key: &Key) -> Result<Option<Vec<u8>>, Failure> {
+    fn delete(&mut self, key: &Keys) -> Result<Option<Vec<u8>>, Failure> {
         let deleted = self.with(|client| client.delete(key))?;
         Ok(deleted.map(|deleted| (deleted.said + "\n").into_bytes()))
     }

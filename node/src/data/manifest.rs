@@ -60,8 +60,8 @@ pub enum ManifestError {
     Malformed(String),
     /// Another version of Chordite has written the file (the operator has to correct that).
     #[error(
-        "{FILE} has format {found}, this version reads formats 1 to {FORMAT}: use the newer \
-         version of Chordite that wrote it"
+        "{FILE} has format {found}, this version reads formats 1 to {FORMAT_UPGRADED}: use the \
+         newer version of Chordite that wrote it"
     )]
     OtherFormat {
         /// The format found.
@@ -251,8 +251,8 @@ mod tests {
                 "manifest.json cannot be parsed: missing field `format`",
             ),
             (
-                r#"{"format": 3, "cells": []}"#,
-                "manifest.json has format 3, this version reads formats 1 to 2: use the newer \
+                r#"{"format": 4, "cells": []}"#,
+                "manifest.json has format 4, this version reads formats 1 to 3: use the newer \
                  version of Chordite that wrote it",
             ),
             (

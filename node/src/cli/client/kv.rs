@@ -35,7 +35,7 @@ impl KvClient {
             0 => String::new(),
             seconds => format!("&ttl={seconds}s"),
         };
-        let stored = self.ask("PUT", new.key, &ttl, new.value)?;
+        let stored = self.ask("PUT", &new.key.current, &ttl, new.value)?;
         let stored = stored.ok_or_else(|| {
             let why = "the node has no page for values: it runs an earlier version";
             Failure::new(Exit::Network, why)

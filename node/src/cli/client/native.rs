@@ -66,7 +66,7 @@ impl NativeClient {
 
     pub(super) fn put(&mut self, new: &NewValue<'_>) -> Result<Stored, Failure> {
         let NewValue { key, ttl_s, value } = *new;
-        let put = Request::put(*key, ttl_s, value);
+        let put = Request::put(key.current, ttl_s, value);
         self.ask(put, |answer| match answer {
             Answer::Stored(stored) => Some(*stored),
             _ => None,
