@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::copy_rules::{CopyRules, Zone};
+use proto::lifetimes::Lifetimes;
 use proto::peer::{NodeName, RingParams};
 
 use crate::engine::wal::settings::SyncPolicy;
@@ -164,6 +165,12 @@ impl Config {
             virtual_nodes_max: self.virtual_nodes_max,
             value_max: self.value_max,
         }
+    }
+
+    /// The lifetimes for clients of the DHT API and of protocol 1.
+    #[must_use]
+    pub fn lifetimes(&self) -> Lifetimes {
+        Lifetimes::new(self.ttl_default, self.ttl_min, self.ttl_max)
     }
 
     /// The settings that this node tells its peers about its copies.

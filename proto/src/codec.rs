@@ -22,6 +22,7 @@ mod error;
 pub mod kind;
 mod labelled;
 mod scan;
+pub(crate) mod protocol_1;
 
 pub use decode::decode;
 pub use encode::{encode, encode_flagged};

@@ -17,6 +17,7 @@ pub mod id;
 pub mod identity;
 pub mod key;
 pub mod label;
+pub mod lifetimes;
 pub mod limits;
 pub mod link;
 pub mod message;

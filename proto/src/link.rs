@@ -35,9 +35,10 @@ pub use config::LinkConfig;
 pub use error::LinkError;
 pub(crate) use error::tls_reason;
 
-use crate::codec;
-use crate::frame::Frame;
+use crate::codec::{self, protocol_1};
+use crate::frame::{Frame, VERSION_OFFSET};
 use crate::identity::CertIdentity;
+use crate::lifetimes::Lifetimes;
 use crate::limits::REASON_BYTES_MAX;
 use crate::message::{Hello, Message, Refuse, RequestId, Role};
 use crate::peer::NodeName;
@@ -53,6 +54,9 @@ pub struct Link {
     /// The identity in the peer's certificate; set at the end of the handshake.
     certified: Option<CertIdentity>,
     peer: Option<(PeerIdentity, Hello)>,
+    /// Whether the peer has dialled in protocol 1. The link then translates all frames.
+    is_protocol_1: bool,
+    lifetimes: Lifetimes,
     inbox: Inbox,
     /// Plaintext frames. `transmit` encrypts them in as few TLS records as possible.
     outbox: Vec<u8>,
@@ -86,6 +90,12 @@ impl Link {
         Self::new(config, Connection::Server(tls), Side::Accepted)
     }
 
+    /// Sets the lifetimes of the values that the peer stores if it speaks protocol 1.
+    #[must_use]
+    pub fn with_lifetimes(self, lifetimes: Lifetimes) -> Self {
+        Self { lifetimes, ..self }
+    }
+
     fn new(config: &Arc<LinkConfig>, mut tls: Connection, side: Side) -> Self {
         // The caller of `write_frames` limits the queue, see `outgoing_bytes`.
         tls.set_buffer_limit(None);
@@ -96,6 +106,8 @@ impl Link {
             stage: Stage::Handshake,
             certified: None,
             peer: None,
+            is_protocol_1: false,
+            lifetimes: Lifetimes::AS_ASKED,
             inbox: Inbox::default(),
             outbox: Vec::new(),
             bare: &[],
@@ -158,8 +170,7 @@ impl Link {
     /// once if possible, which saves a copy.
     pub fn seal_frames(&mut self, frames: &[u8]) {
         if self.is_ready() && self.is_open() && self.outbox.is_empty() {
-            // Without a buffer limit writing to memory cannot fail.
-            let _ = self.tls.writer().write_all(frames);
+            self.seal(frames);
         } else {
             self.write_frames(frames);
         }
@@ -296,13 +307,23 @@ impl Link {
         if let Some(version) = frame.get_mut(VERSION_OFFSET) {
             *version = self.config.version;
         }
+        self.seal(&frame);
+    }
+
+    fn seal(&mut self, frames: &[u8]) {
+        let mut writer = self.tls.writer();
         // Without a buffer limit writing to memory cannot fail.
-        let _ = self.tls.writer().write_all(&frame);
+        let _ = if self.is_protocol_1 {
+            writer.write_all(&protocol_1::downgrade(&self.config.hello.params, frames))
+        } else {
+            writer.write_all(frames)
+        };
     }
 
     fn seal_outbox(&mut self) {
-        // Without a buffer limit writing to memory cannot fail.
-        let _ = self.tls.writer().write_all(&self.outbox);
+        let frames = std::mem::take(&mut self.outbox);
+        self.seal(&frames);
+        self.outbox = frames;
         self.outbox.clear();
         self.outbox.shrink_to(OUTBOX_BYTES_KEPT);
     }
@@ -348,7 +369,6 @@ fn server_name(name: &NodeName) -> Result<ServerName<'static>, LinkError> {
         .map_err(|_| LinkError::Undiallable { name: name.clone() })
 }
 
-const VERSION_OFFSET: usize = 2;
 const OUTBOX_BYTES_KEPT: usize = 64 * 1024;
 const PLAINTEXT_ANSWER: &[u8] =
     b"chordite: plaintext is refused, this port speaks chordite/1 over mutual TLS 1.3 only\r\n";

@@ -7,7 +7,6 @@ mod connection;
 pub(crate) mod connections;
 mod dht;
 mod group;
-mod lifetimes;
 mod ordered;
 pub(crate) mod resp;
 pub(crate) mod session;

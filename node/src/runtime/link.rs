@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use monoio::time;
+use proto::lifetimes::Lifetimes;
 use proto::link::{Link, LinkConfig};
 use proto::peer::NodeName;
 
@@ -37,6 +38,8 @@ mod session;
 pub(crate) struct Links {
     shell: Rc<Shell>,
     config: RefCell<Arc<LinkConfig>>,
+    /// The lifetimes for clients of protocol 1 that connect from now on.
+    pub(crate) lifetimes: Cell<Lifetimes>,
     accepted: RefCell<Slots<Rc<PeerLink>>>,
     /// Accepted links in order of arrival, with the time. A link that has finished its handshake is
     /// removed when it comes to the front.
@@ -88,8 +91,9 @@ enum Dialled {
 }
 
 impl Links {
-    pub(crate) fn new(shell: Rc<Shell>, config: Arc<LinkConfig>) -> Self {
+    pub(crate) fn new(shell: Rc<Shell>, config: Arc<LinkConfig>, lifetimes: Lifetimes) -> Self {
         Self {
+            lifetimes: Cell::new(lifetimes),
             shell,
             config: RefCell::new(config),
             accepted: RefCell::default(),
@@ -333,7 +337,7 @@ impl Acceptor for Links {
                 });
             }
         };
-        let machine = Link::accept(&links.config.borrow());
+        let machine = Link::accept(&links.config.borrow()).with_lifetimes(links.lifetimes.get());
         let side = |number| Side::Accepted { number, from };
         let make = |number| Rc::new(PeerLink::new(shell, side(number), machine));
         let number = links.accepted.borrow_mut().insert(make);

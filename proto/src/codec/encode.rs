@@ -379,7 +379,7 @@ fn cut(reason: &str) -> &str {
 /// remembers of each list entry until it writes the list; it is never initialised, so its size
 /// costs nothing.
 #[inline]
-fn append<T>(out: &mut Vec<u8>, body: &T)
+pub(super) fn append<T>(out: &mut Vec<u8>, body: &T)
 where
     T: for<'a, 'b> Serialize<LowSerializer<&'a mut Vec<u8>, SubAllocator<'b>, Failure>>,
 {

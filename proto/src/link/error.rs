@@ -159,7 +159,10 @@ impl LinkError {
             }
             Self::OtherProtocol => "this node speaks only the protocol chordite/1".to_owned(),
             Self::Frame(FrameError::Version { ours, theirs }) => {
-                format!("protocol version mismatch: you speak {theirs}, this node speaks {ours}")
+                format!(
+                    "protocol version mismatch: you speak {theirs}, this node speaks {ours}; \
+                     update the older program"
+                )
             }
             Self::Frame(error) => format!("you sent an invalid frame: {error}"),
             Self::Decode(error) => format!("your message is refused: {error}"),

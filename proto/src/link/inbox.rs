@@ -56,6 +56,12 @@ impl Inbox {
         Frame::cut(header, self.bytes.get(self.checked..)?)
     }
 
+    /// Replaces the frame with this header, which has arrived whole, by `frame`.
+    pub(super) fn replace(&mut self, header: Header, frame: Vec<u8>) {
+        let end = self.checked.saturating_add(header.frame_len());
+        self.bytes.splice(self.checked..end, frame);
+    }
+
     /// Marks the frame with this header as checked: it may be polled.
     #[inline]
     pub(super) const fn pass(&mut self, header: Header) {

@@ -5,10 +5,10 @@
 use std::io::BufRead;
 
 use super::{Link, LinkError, PeerIdentity, Side, Stage, hello};
-use crate::codec::{self, kind};
+use crate::codec::{self, kind, protocol_1};
 use crate::frame::{FrameError, Header};
 use crate::limits::{HANDSHAKE_BYTES_MAX, HELLO_BYTES_MAX};
-use crate::message::{Hello, Message, Refuse};
+use crate::message::{Hello, Message, Refuse, Role};
 
 impl Link {
     /// Decrypts `ciphertext` and checks the frames in it.
@@ -83,7 +83,7 @@ impl Link {
 
     /// Checks the header of each frame as soon as it arrives. Hello and Refuse are handled here.
     fn take_frames(&mut self) -> Result<(), LinkError> {
-        while let Some(header) = self.inbox.next_header(self.config.version)? {
+        while let Some(header) = self.next_header()? {
             self.check_kind(&header)?;
             let Some(frame) = self.inbox.next_frame(header) else {
                 return Ok(());
@@ -103,6 +103,44 @@ impl Link {
             }
         }
         Ok(())
+    }
+
+    /// The header of the next frame that is not checked yet, in today's protocol.
+    #[inline]
+    fn next_header(&mut self) -> Result<Option<Header>, LinkError> {
+        if self.is_protocol_1 {
+            return self.translate_next();
+        }
+        match self.inbox.next_header(self.config.version) {
+            Err(error @ FrameError::Version { theirs, .. })
+                if theirs == protocol_1::VERSION
+                    && self.side == Side::Accepted
+                    && !self.is_ready() =>
+            {
+                // A node is refused, but in its own protocol, so that it can show the reason.
+                self.is_protocol_1 = true;
+                match self.certified.as_ref().map(|peer| peer.role) {
+                    Some(Role::Client) => self.translate_next(),
+                    _ => Err(error.into()),
+                }
+            }
+            header => Ok(header?),
+        }
+    }
+
+    /// Translates the next frame from protocol 1 once it is whole, and returns its new header.
+    #[cold]
+    fn translate_next(&mut self) -> Result<Option<Header>, LinkError> {
+        let Some(header) = self.inbox.next_header(protocol_1::VERSION)? else {
+            return Ok(None);
+        };
+        self.check_kind(&header)?;
+        let Some(frame) = self.inbox.next_frame(header) else {
+            return Ok(None);
+        };
+        let frame = protocol_1::upgrade(&frame, self.lifetimes)?;
+        self.inbox.replace(header, frame);
+        Ok(self.inbox.next_header(self.config.version)?)
     }
 
     /// Checks whether the peer may send this kind of message now. The body need not have arrived.

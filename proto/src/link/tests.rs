@@ -2,6 +2,7 @@
 
 pub(crate) mod authority;
 mod flow;
+mod old_clients;
 mod refusals;
 
 use std::sync::Arc;

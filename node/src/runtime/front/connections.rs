@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use monoio::time;
 use proto::key::Key;
+use proto::lifetimes::Lifetimes;
 use proto::message::Answer;
 use proto::resp::Words;
 use proto::server_tls::ServerTls;
 use tokio::sync::oneshot;
 
 use super::connection::{ApiConnection, Protocol};
-use super::lifetimes::Lifetimes;
 use super::resp::Session;
 use super::resp::question::{Question, write_reply};
 use super::users::Users;
@@ -98,7 +98,7 @@ impl ApiConnections {
     ) -> Self {
         Self {
             shell,
-            lifetimes: Cell::new(Lifetimes::of(config)),
+            lifetimes: Cell::new(config.lifetimes()),
             cluster,
             questions,
             words: RefCell::default(),
@@ -117,7 +117,7 @@ impl ApiConnections {
     /// Applies new lifetimes to later PUTs, new users to later commands that log in, and new
     /// certificates to later connections.
     pub(crate) fn renew(&self, config: &Config, tls: Option<ServerTls>) {
-        self.lifetimes.set(Lifetimes::of(config));
+        self.lifetimes.set(config.lifetimes());
         self.users.replace(Users::of(config));
         self.tls.replace(tls);
     }

@@ -36,7 +36,11 @@ impl Connections {
         cluster: Arc<Cluster>,
         questions: flume::Sender<Question>,
     ) -> Rc<Self> {
-        let links = Links::new(Rc::clone(shell), Arc::clone(&identity.links));
+        let links = Links::new(
+            Rc::clone(shell),
+            Arc::clone(&identity.links),
+            config.lifetimes(),
+        );
         let tls = client_tls(identity);
         let api = ApiConnections::new(Rc::clone(shell), config, tls, cluster, questions);
         let connections = Rc::new(Self {
@@ -55,6 +59,7 @@ impl Connections {
     pub(crate) fn renew(&self, Current { config, identity }: &Current) {
         self.api.renew(config, client_tls(identity));
         self.links.renew(Arc::clone(&identity.links));
+        self.links.lifetimes.set(config.lifetimes());
         self.shell.renew(config);
         self.shell.input(|core, _| core.renew(&renewal(config)));
     }

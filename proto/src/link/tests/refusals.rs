@@ -348,14 +348,14 @@ fn another_protocol_version() {
     let authority = Authority::new();
     let a = config(&authority, A, Role::Node);
     let tls = TlsSetup::new(&authority.issue(&Wish::new(B, Role::Node))).unwrap();
-    let (hello, version) = (hello(B, Role::Node), 1);
+    let (hello, version) = (hello(B, Role::Node), 5);
     let b = Arc::new(LinkConfig {
         tls,
         hello,
         version,
     });
-    let one = "protocol version mismatch: we speak 1, the peer speaks 6";
-    let two = "protocol version mismatch: we speak 6, the peer speaks 1";
+    let one = "protocol version mismatch: we speak 5, the peer speaks 6";
+    let two = "protocol version mismatch: we speak 6, the peer speaks 5";
     refused(&a, &b, B, two, one);
     refused(&b, &a, A, one, two);
 }

@@ -1,33 +1,41 @@
-//! Lifetimes of the values that clients of the DHT API store. A PUT may leave the lifetime open,
-//! and the DHT API cannot delete values, so there are a default and bounds. All other writers
-//! choose a lifetime themselves.
+//! Lifetimes of the values that clients of the DHT API and of protocol 1 store. Their PUT may leave
+//! the lifetime open, so there are a default and bounds. All other writers choose a lifetime
+//! themselves.
 
 use std::time::Duration;
 
-use crate::config::Config;
-
 /// The default and the bounds, in seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Lifetimes {
+pub struct Lifetimes {
     default_s: u32,
     min_s: u32,
     max_s: u32,
 }
 
 impl Lifetimes {
-    pub(crate) fn of(config: &Config) -> Self {
+    /// Every value gets the lifetime that its PUT asks for.
+    pub(crate) const AS_ASKED: Self = Self {
+        default_s: 0,
+        min_s: 0,
+        max_s: u32::MAX,
+    };
+
+    /// `min` must not be above `max`.
+    #[must_use]
+    pub fn new(default: Duration, min: Duration, max: Duration) -> Self {
         let seconds = |time: Duration| u32::try_from(time.as_secs()).unwrap_or(u32::MAX);
         Self {
-            default_s: seconds(config.ttl_default),
-            min_s: seconds(config.ttl_min),
-            max_s: seconds(config.ttl_max),
+            default_s: seconds(default),
+            min_s: seconds(min),
+            max_s: seconds(max),
         }
     }
 
     /// The lifetime in seconds of a value whose PUT asks for `ttl_s` seconds; 0 asks for the
     /// default.
-    pub(crate) fn of_put(self, ttl_s: u16) -> u32 {
-        match u32::from(ttl_s) {
+    #[must_use]
+    pub fn of_put(self, ttl_s: impl Into<u32>) -> u32 {
+        match ttl_s.into() {
             0 => self.default_s,
             wanted_s => wanted_s.clamp(self.min_s, self.max_s),
         }
