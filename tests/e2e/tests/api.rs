@@ -8,5 +8,6 @@ mod every_front;
 mod http_api;
 mod long_values;
 mod native_api;
+mod old_client;
 mod page;
 mod targets;

@@ -8,4 +8,5 @@ mod disk_faults;
 mod failing_disk;
 mod full_disk;
 mod kill_rounds;
+mod old_folders;
 mod power_cut;

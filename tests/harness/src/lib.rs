@@ -29,6 +29,7 @@ pub mod power;
 pub mod process;
 pub mod random;
 pub mod raw_tls;
+pub mod released;
 pub mod ring;
 pub mod ring_of_hosts;
 pub mod rounds;
