@@ -218,8 +218,12 @@ fn lock(path: &Path) -> Result<File, DataFolderError> {
     let written = file
         .set_len(0)
         .and_then(|()| writeln!(file, "{}", std::process::id()));
-    written.map_err(failed(&what))?;
-    Ok(file)
+    // A node on a full disk still serves reads.
+    let full = [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded];
+    match written {
+        Err(error) if !full.contains(&error.kind()) => Err(failed(&what)(error)),
+        _ => Ok(file),
+    }
 }
 
 fn try_lock(mut file: File) -> Result<File, DataFolderError> {
