@@ -61,6 +61,15 @@ impl Mount {
         Ok(Self { dir })
     }
 
+    /// A new file system of a `kind` such as `btrfs`, in the sparse file `image`. The error says why
+    /// this machine cannot make or mount it.
+    pub fn of_kind(kind: &str, image: &Path, bytes: u64) -> Result<Self, String> {
+        let file = File::create(image).expect("the folder is writable");
+        file.set_len(bytes).expect("a sparse file");
+        run(&format!("mkfs.{kind}"), &["-q", &text(image)])?;
+        Self::try_image(image, "")
+    }
+
     fn try_image(image: &Path, options: &str) -> Result<Self, String> {
         let dir = workdir::create("image");
         mount_image(image, &dir, options)?;
@@ -242,10 +251,7 @@ fn has_device(image: &Path) -> bool {
 fn mount_image(image: &Path, dir: &Path, options: &str) -> Result<(), String> {
     let options = ["loop", options].join(",");
     let options = options.trim_end_matches(',');
-    run(
-        "mount",
-        &["-t", "ext4", "-o", options, &text(image), &text(dir)],
-    )
+    run("mount", &["-o", options, &text(image), &text(dir)])
 }
 
 /// Unmounts `dir`. A process that was just killed may hold it for a moment. After five seconds the

@@ -2,7 +2,7 @@
 //! because the checksums of its records depend on the segment.
 
 use super::buffer::{BLOCK_BYTES, Buffer};
-use super::entry::{COMMIT_BYTES, Commit, Entry, Placed, seal_all};
+use super::entry::{COMMIT_BYTES, Commit, Entry, Placed, seal_all, void};
 use super::names::{FileName, Lsn, SegmentNumber};
 use crate::store::record::Record;
 
@@ -97,6 +97,15 @@ impl Batch {
         };
         let bytes = self.buffer.as_mut_bytes();
         bytes[..COMMIT_BYTES].copy_from_slice(&commit.unsealed(self.first));
+        seal_all(bytes, self.place.salt);
+    }
+
+    /// Makes the callers' records in a closed batch void. All entries keep their places and lsns.
+    pub(super) fn void(&mut self) {
+        let bytes = self.buffer.as_mut_bytes();
+        for start in self.starts.drain(..) {
+            void(&mut bytes[start as usize..]);
+        }
         seal_all(bytes, self.place.salt);
     }
 

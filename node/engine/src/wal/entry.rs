@@ -253,6 +253,20 @@ pub(super) fn seal_all(mut bytes: &mut [u8], salt: u64) {
     }
 }
 
+/// Makes the entry at the start of `bytes` void, if it is a record: it gets the least version and
+/// ends in 1970, so that every recovery skips it. Its checksum has to be written again.
+pub(super) fn void(bytes: &mut [u8]) {
+    const LONG_AGO_MS: [u8; 8] = 1u64.to_le_bytes();
+    if bytes[12] != KIND_RECORD {
+        return;
+    }
+    bytes[24..40].fill(0);
+    bytes[40..48].copy_from_slice(&LONG_AGO_MS);
+    if bytes[13] & HAS_END != 0 {
+        bytes[RECORD_BYTES..][..8].copy_from_slice(&LONG_AGO_MS);
+    }
+}
+
 /// Computes the checksums of entries with the same salt. It derives the secret for long entries
 /// only once.
 #[derive(Clone, Debug)]

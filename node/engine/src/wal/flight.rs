@@ -76,13 +76,13 @@ impl Flight {
     }
 
     /// Handles the end of a write; `None` if `id` is not a write of these batches. A short or
-    /// interrupted write is repeated from the start; an error means that the log has failed.
+    /// interrupted write is repeated from the start; if it stays short, the disk is full.
     pub(super) fn handle_write(
         &mut self,
         id: JobId,
         result: &Result<u64, DiskError>,
         buffer: Option<Buffer>,
-    ) -> Option<Result<(), String>> {
+    ) -> Option<Result<(), DiskError>> {
         let item = self.items.iter_mut().find(|item| item.job == Some(id))?;
         item.job = None;
         if let Some(buffer) = buffer {
@@ -93,15 +93,36 @@ impl Flight {
                 item.state = State::Written;
                 return Some(Ok(()));
             }
-            Ok(bytes) => format!("a write of {} bytes ended after {bytes}", item.bytes),
-            Err(error) if error.kind == DiskErrorKind::Interrupted => error.reason.clone(),
-            Err(error) => return Some(Err(error.reason.clone())),
+            Ok(bytes) => DiskError {
+                kind: DiskErrorKind::Full,
+                reason: format!("a write of {} bytes ended after {bytes}", item.bytes),
+            },
+            Err(error) if error.kind == DiskErrorKind::Interrupted => error.clone(),
+            Err(error) => {
+                item.attempts = 0;
+                return Some(Err(error.clone()));
+            }
         };
-        Some(if item.attempts < ATTEMPTS_MAX {
-            Ok(())
-        } else {
-            Err(format!("{failure}, {ATTEMPTS_MAX} times"))
-        })
+        if item.attempts < ATTEMPTS_MAX {
+            return Some(Ok(()));
+        }
+        item.attempts = 0;
+        let reason = format!("{failure}, {ATTEMPTS_MAX} times");
+        Some(Err(DiskError { reason, ..failure }))
+    }
+
+    /// Whether the disk has none of the batches.
+    pub(super) fn is_idle(&self) -> bool {
+        self.items.iter().all(|item| item.job.is_none())
+    }
+
+    /// Makes all batches void. Those that were written already are written again.
+    pub(super) fn void(&mut self) {
+        assert!(self.is_idle(), "the disk has returned all buffers");
+        for item in &mut self.items {
+            item.batch.void();
+            (item.state, item.attempts) = (State::Waiting, 0);
+        }
     }
 
     /// The next batch that was written, if all batches before it were written too.

@@ -59,6 +59,7 @@ pub struct Log {
     syncs: Syncs,
     compaction: Compaction,
     state: State,
+    stall: Option<Stall>,
     /// The lsns of the last record appended, the last one written and the last one durable.
     appended: Lsn,
     written: Lsn,
@@ -142,6 +143,21 @@ enum State {
     Poisoned(String),
 }
 
+/// A batch has found no room within its segment, as happens where the file system copies on write.
+///
+/// The log drops the writes that it has not acknowledged, so that reads need not wait for them. But
+/// parts of their batches may be on the disk, and compaction relies on the records that it has moved
+/// there. So the batches stay, with the dropped records made void, and the log appends nothing until
+/// it has written all of them at their places.
+#[derive(Debug)]
+struct Stall {
+    reason: String,
+    /// Whether the writes were dropped. That has to wait for the jobs in progress.
+    has_dropped: bool,
+    /// The end of the pause after a failed write.
+    paused_until: Option<Duration>,
+}
+
 /// Whether a commit record attests that all records are durable. If not, an empty batch is written
 /// to attest it after a short pause in writing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -218,6 +234,7 @@ impl Log {
             syncs: Syncs::new(config.sync, unsure, now.mono),
             compaction: Compaction::default(),
             state: State::Open,
+            stall: None,
             appended,
             written: appended,
             durable: appended.min(start.attested),
@@ -260,7 +277,7 @@ impl Log {
     pub fn append(&mut self, entry: &Entry<'_>, stamp: u64) -> Result<Lsn, AppendError> {
         let (bytes, segment_bytes) = (entry.padded_bytes(), self.config.segment_bytes);
         let is_too_long = batch_bytes(bytes) + BLOCK_BYTES as u64 > u64::from(segment_bytes);
-        if is_too_long || !matches!(self.state, State::Open) {
+        if is_too_long || !matches!(self.state, State::Open) || self.stall.is_some() {
             let too_long = AppendError::TooLong {
                 bytes,
                 segment_bytes,
@@ -274,17 +291,20 @@ impl Log {
         self.push(entry, true)
     }
 
-    /// Like [`Log::refusal`], but a full disk does not refuse a delete.
+    /// Like [`Log::refusal`], but a delete needs no room for another segment.
     #[cold]
     fn refusal_of(&self, is_delete: bool) -> Option<AppendError> {
-        self.refusal().filter(|_| !(is_delete && self.is_full()))
+        let has_room = is_delete && self.is_full() && self.stall.is_none();
+        self.refusal().filter(|_| !has_room)
     }
 
     /// The reason why an append would be refused now; `None` if it would be accepted.
     #[must_use]
     pub fn refusal(&self) -> Option<AppendError> {
         match &self.state {
-            State::Open => None,
+            State::Open => self.stall.as_ref().map(|stall| AppendError::Full {
+                reason: stall.reason.clone(),
+            }),
             State::Full(reason) => Some(AppendError::Full {
                 reason: reason.clone(),
             }),
@@ -318,6 +338,9 @@ impl Log {
         } else {
             self.handle_write(id, &result, buffer);
         }
+        if self.stall.is_some() {
+            self.advance_stall();
+        }
     }
 
     /// Stops the log because its files are no longer where a restart looks for them. It writes
@@ -331,6 +354,9 @@ impl Log {
     /// Call this at the time given by [`Log::poll_timeout`].
     pub fn handle_timeout(&mut self, now: Now) {
         self.now = now.mono;
+        if let Some(stall) = &mut self.stall {
+            stall.paused_until.take_if(|until| *until <= now.mono);
+        }
         if matches!(self.seal, Seal::At(at) if at <= now.mono) {
             self.seal = Seal::Due;
         }
@@ -351,6 +377,7 @@ impl Log {
         }
         let parts = [
             seal,
+            self.stall.as_ref().and_then(|stall| stall.paused_until),
             self.maker.poll_timeout(),
             self.syncs.poll_timeout(),
             self.compaction.poll_timeout(),
@@ -452,8 +479,8 @@ impl Log {
     #[must_use]
     pub fn is_at_rest(&self) -> bool {
         let is_synced = self.written == self.durable;
-        let is_sealed = self.seal == Seal::Done || self.is_full();
-        let is_flushed = !self.has_batches() && is_synced && is_sealed;
+        let is_sealed = self.seal == Seal::Done || self.is_full() || self.stall.is_some();
+        let is_flushed = !self.owes_batches() && is_synced && is_sealed;
         self.jobs.under_way == 0 && (self.is_poisoned() || is_flushed)
     }
 
@@ -485,8 +512,13 @@ impl Log {
         self.open.is_some() || !self.closed.is_empty() || self.flight.len() > 0
     }
 
+    /// Whether batches have to be written before the node may end.
+    fn owes_batches(&self) -> bool {
+        self.has_batches() && self.stall.is_none()
+    }
+
     fn may_compact(&self) -> bool {
-        !self.is_poisoned() && !self.is_closing
+        !self.is_poisoned() && !self.is_closing && self.stall.is_none()
     }
 
     fn is_poisoned(&self) -> bool {

@@ -17,7 +17,7 @@ use super::names::{FileName, SegmentNumber};
 const ZERO_BYTES: u64 = 1 << 20;
 
 /// Pause before the next attempt on a full disk.
-const FULL_PAUSE: Duration = Duration::from_secs(1);
+pub(super) const FULL_PAUSE: Duration = Duration::from_secs(1);
 
 /// Most attempts for a step that was interrupted.
 const ATTEMPTS_MAX: u8 = 3;
@@ -62,6 +62,9 @@ enum Step {
     Giving(Plan),
     Pausing(Plan, Duration),
     Removing(FileName),
+    /// A removal has failed for lack of room, which it needs on some file systems.
+    Postponing(FileName, Duration),
+    RemovingAgain(FileName),
     GoneSync(FileName),
 }
 
@@ -74,6 +77,8 @@ pub(super) enum Made {
     Segment(SegmentNumber),
     /// The disk is full; the maker tries again after a pause.
     Full(String),
+    /// A removal that found the disk full has succeeded.
+    Room,
     /// The medium is broken.
     Broken(String),
 }
@@ -106,7 +111,10 @@ impl Maker {
     /// The number of old segments that still exist.
     pub(super) fn free_len(&self) -> u64 {
         let is_going = match self.step {
-            Step::Removing(file) | Step::GoneSync(file) => matches!(file, FileName::Segment(_)),
+            Step::Removing(file)
+            | Step::Postponing(file, _)
+            | Step::RemovingAgain(file)
+            | Step::GoneSync(file) => matches!(file, FileName::Segment(_)),
             _ => false,
         };
         self.free.len() as u64 + u64::from(is_going)
@@ -164,7 +172,7 @@ impl Maker {
     /// The time when a pause ends.
     pub(super) fn poll_timeout(&self) -> Option<Duration> {
         match self.step {
-            Step::Pausing(_, until) => Some(until),
+            Step::Pausing(_, until) | Step::Postponing(_, until) => Some(until),
             _ => None,
         }
     }
@@ -182,7 +190,7 @@ impl Maker {
         self.end_pause(now);
         let fresh = |plan: Plan| FileName::Fresh(plan.number);
         let op = match self.step {
-            Step::Rest | Step::Pausing(..) => return None,
+            Step::Rest | Step::Pausing(..) | Step::Postponing(..) => return None,
             Step::Creating(plan) => DiskOp::Create { file: fresh(plan) },
             Step::Zeroing(plan, offset) => DiskOp::Zero {
                 file: fresh(plan),
@@ -208,7 +216,7 @@ impl Maker {
                 DiskOp::SyncFolder
             }
             Step::Giving(plan) => DiskOp::Remove { file: fresh(plan) },
-            Step::Removing(file) => DiskOp::Remove { file },
+            Step::Removing(file) | Step::RemovingAgain(file) => DiskOp::Remove { file },
         };
         self.is_under_way = true;
         Some(op)
@@ -239,7 +247,7 @@ impl Maker {
 
     fn advance(&mut self, bytes: u64, segment_bytes: u64, now: Duration) -> Made {
         self.step = match self.step {
-            Step::Rest | Step::Pausing(..) => self.step,
+            Step::Rest | Step::Pausing(..) | Step::Postponing(..) => self.step,
             Step::Creating(plan) => Step::Zeroing(plan, 0),
             Step::Zeroing(plan, offset) => {
                 let block = BLOCK_BYTES as u64;
@@ -266,6 +274,10 @@ impl Maker {
             }
             Step::Giving(plan) => Step::Pausing(plan, now + FULL_PAUSE),
             Step::Removing(file) => Step::GoneSync(file),
+            Step::RemovingAgain(file) => {
+                self.step = Step::GoneSync(file);
+                return Made::Room;
+            }
             Step::Settling | Step::GoneSync(_) => Step::Rest,
         };
         Made::Nothing
@@ -273,6 +285,11 @@ impl Maker {
 
     /// Ends a pause when its time is over, or when a file can be removed or reused.
     fn end_pause(&mut self, now: Duration) {
+        if let Step::Postponing(file, until) = self.step
+            && until <= now
+        {
+            self.step = Step::RemovingAgain(file);
+        }
         let Step::Pausing(plan, until) = self.step else {
             return;
         };
@@ -303,6 +320,9 @@ impl Maker {
                 return Made::Nothing;
             }
             Step::Creating(plan) if is_full => Step::Pausing(plan, now + FULL_PAUSE),
+            Step::Removing(file) | Step::RemovingAgain(file) if is_full => {
+                Step::Postponing(file, now + FULL_PAUSE)
+            }
             Step::Renaming(plan, from) if is_full => {
                 self.free.push_front((from, false));
                 Step::Pausing(plan, now + FULL_PAUSE)

@@ -8,7 +8,7 @@ use super::names::Lsn;
 /// The reason why a record is not appended.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum AppendError {
-    /// There is no room for another segment (the operator has to make room). Writes go on when
+    /// There is no room for a segment or a batch (the operator has to make room). Writes go on when
     /// there is.
     #[error("the disk is full: {reason}; writes go on when there is room")]
     Full {

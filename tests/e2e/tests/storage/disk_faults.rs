@@ -212,7 +212,6 @@ impl Case {
             Err(why) if why.starts_with("refused") => seen.refused_at_start += 1,
             Err(why) => return Err(format!("{why}\n  {}", shard.trace().join("\n  "))),
         }
-        shard.disk.clear_faults();
         self.restart(&shard, seen)
     }
 
@@ -222,7 +221,15 @@ impl Case {
         let before = shard.write_refusal();
         match &before {
             None => seen.unharmed += 1,
-            Some(AppendError::Full { .. }) => seen.refused_when_full += 1,
+            Some(AppendError::Full { .. }) => {
+                seen.refused_when_full += 1;
+                self.restart(shard, seen)?;
+            }
+            Some(AppendError::Poisoned { reason })
+                if self.fault.0 == "full" && !reason.contains("sync") =>
+            {
+                return Err(format!("a full disk counts as failed: {reason}"));
+            }
             Some(AppendError::Poisoned { .. }) => seen.poisoned += 1,
             Some(refusal @ (AppendError::Busy | AppendError::TooLong { .. })) => {
                 return Err(format!("refused without a write: {refusal}"));
@@ -275,6 +282,7 @@ impl Case {
             seen.restarts += 1;
         }
         let mut disk = shard.disk.clone();
+        disk.clear_faults();
         disk.kill(&CrashChoice::any(disk.flying_effects(), &mut dice).1);
         disk.forget_doomed();
         seen.restarts += 1;

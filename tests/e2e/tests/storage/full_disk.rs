@@ -2,18 +2,21 @@
 //! acknowledged write. Once there is space again, it takes writes again by itself.
 
 use std::fs;
-use std::path::PathBuf;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
 use harness::binaries;
 use harness::deadline::{self, secs};
 use harness::durable::{self, Durable};
 use harness::mounts::{self, Disk, Mount};
+use harness::pass_through::{Fault, PassThrough};
 use harness::process::Process;
 use harness::skip;
 use harness::test_slots::Permit;
 use harness::workdir;
 use harness::writer::{Mix, Writer};
+use rustix::io::Errno;
 
 #[test]
 fn a_full_tmpfs_refuses_writes_until_there_is_room() {
@@ -34,6 +37,100 @@ fn a_full_ext4_refuses_writes_until_there_is_room() {
     let memory = Mount::tmpfs("80m");
     let disk = Disk::create(&memory.path().join("image"), 64 << 20);
     fill(disk.mounted(), "io_driver = epoll");
+}
+
+#[test]
+fn a_disk_without_room_within_a_segment_is_full() {
+    if mounts::is_skipped() {
+        return;
+    }
+    let _permit = Permit::take(UNITS);
+    let shown = PassThrough::create(&workdir::create("backing"));
+    let fill = || shown.set(Fault::Writes(Errno::NOSPC));
+    fill_within_segment(shown.path(), &[], fill, || shown.set(Fault::None));
+}
+
+#[test]
+#[ignore = "long: needs btrfs"]
+fn a_full_btrfs_refuses_writes_until_there_is_room() {
+    fill_after_copy("btrfs", 128 << 20);
+}
+
+#[test]
+#[ignore = "long: needs XFS"]
+fn a_full_xfs_with_a_copy_of_the_folder_refuses_writes_until_there_is_room() {
+    fill_after_copy("xfs", 320 << 20);
+}
+
+/// A copy shares the blocks of the segments, so that each write needs new ones.
+fn fill_after_copy(kind: &str, bytes: u64) {
+    if mounts::is_skipped() {
+        return;
+    }
+    let _permit = Permit::take(UNITS);
+    for settings in [
+        ["io_driver = io_uring", "fsync = always"],
+        ["io_driver = epoll", "fsync = always"],
+        ["io_driver = io_uring", "fsync = interval(10)"],
+    ] {
+        let memory = Mount::tmpfs("330m");
+        let disk = match Mount::of_kind(kind, &memory.path().join("image"), bytes) {
+            Ok(disk) => disk,
+            Err(why) => return skip::because(why),
+        };
+        let [data, copy, ballast] =
+            ["data", "copy", "ballast"].map(|name| disk.path().join(name).display().to_string());
+        let fill = || {
+            let args = ["-a", "--reflink=always", &data, &copy];
+            // A segment that is renamed meanwhile may be missing in the copy.
+            Process::finish(Path::new("cp"), &args, secs(20));
+            let mut file = fs::File::create(&ballast).expect("there is room for a name");
+            while file.write_all(&[1; 1 << 16]).is_ok() {}
+        };
+        let free = || fs::remove_file(&ballast).expect("it is there");
+        fill_within_segment(disk.path(), &settings, fill, free);
+    }
+}
+
+/// Takes all room away while the current segment is far from its end. The first time, room comes
+/// back while the node runs. The second time, the node restarts before that.
+fn fill_within_segment(dir: &Path, settings: &[&str], fill: impl Fn(), free: impl Fn()) {
+    let settings = [&["segment_bytes = 4MiB"], settings].concat();
+    let mut node = Durable::create("within", &dir.join("data"), &settings);
+    node.start();
+    deadline::until("the spare segment is ready", secs(20), || {
+        (node.segments().len() > 1).then_some(())
+    });
+    let mut writers = [Writer::new("within", Mix { keys: 2000, ..MIX }, 1)];
+    until_acknowledged(&mut writers[0], &node, 100);
+    fill();
+    until_full(&mut writers[0], &node);
+    // A dropped write may come back if the node ends before there is room.
+    writers[0].look(&mut node.client());
+    writers[0].judge();
+    free();
+    node.wait_readyz(200, &[], secs(60));
+    until_acknowledged(&mut writers[0], &node, 100);
+    durable::verify(&mut writers, &node);
+
+    fill();
+    until_full(&mut writers[0], &node);
+    node.stop();
+    node.launch();
+    node.wait_readyz(503, &["full"], secs(20));
+    free();
+    node.wait_readyz(200, &[], secs(60));
+    durable::verify(&mut writers, &node);
+}
+
+fn until_acknowledged(writer: &mut Writer, node: &Durable, count: u64) {
+    let goal = writer.tally.acknowledged + count;
+    let end = deadline::Limit::new(secs(60));
+    let worked = writer.work(&mut node.client(), &AtomicU64::new(0), |tally| {
+        end.check("writes are acknowledged");
+        tally.acknowledged < goal
+    });
+    assert_eq!(worked, Ok(()), "the link stays open");
 }
 
 /// The limit on file sizes is smaller than a segment. Such a write fails with EFBIG, and also sends
@@ -89,11 +186,7 @@ fn fill(disk: &Mount, driver: &str) {
 
     fs::remove_file(ballast).expect("it is there");
     node.wait_readyz(200, &[], secs(10));
-    let goal = writers[0].tally.acknowledged + 2000;
-    let worked = writers[0].work(&mut node.client(), &AtomicU64::new(0), |tally| {
-        tally.acknowledged < goal
-    });
-    assert_eq!(worked, Ok(()), "writes are taken again");
+    until_acknowledged(&mut writers[0], &node, 2000);
     durable::under_load(&mut writers, &mut node, 500, Durable::kill);
     node.start();
     durable::verify(&mut writers, &node);
@@ -136,16 +229,16 @@ fn is_full(writers: &mut [Writer], node: &Durable) {
 }
 
 fn writer(seed: u64) -> Writer {
-    let mix = Mix {
-        keys: 200_000,
-        gets: 5,
-        deletes: 1,
-        value_bytes_max: 8000,
-        depth: 64,
-    };
-    Writer::new("filler", mix, seed)
+    Writer::new("filler", MIX, seed)
 }
 
+const MIX: Mix = Mix {
+    keys: 200_000,
+    gets: 5,
+    deletes: 1,
+    value_bytes_max: 8000,
+    depth: 64,
+};
 const SETTINGS: &[&str] = &[
     "fsync = always",
     "segment_bytes = 256KiB",

@@ -205,7 +205,9 @@ impl DiskMood {
         let mut comes_up = |one_in: u64| one_in > 0 && dice.one_in(one_in);
         let is_read = matches!(op, DiskOp::Read { .. });
         let grows = matches!(op, DiskOp::Create { .. } | DiskOp::Zero { .. });
-        if self.is_full && grows {
+        // A file system that copies on write needs room for these as well.
+        let may_grow = matches!(op, DiskOp::Write { .. } | DiskOp::Remove { .. });
+        if self.is_full && (grows || may_grow && comes_up(8)) {
             return Some(Fault::Error(DiskErrorKind::Full));
         }
         if is_read && comes_up(self.flipped_one_in) {

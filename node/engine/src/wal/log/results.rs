@@ -1,14 +1,14 @@
 //! Handles the results of disk jobs: acknowledges batches in order, reacts to a full or a broken
-//! disk, and frees segments. A write or sync that has failed is never repeated.
+//! disk, and frees segments. A failed sync is never repeated, and a write only if it lacked room.
 
 use proto::planted::{self, Bug};
 
-use super::{Log, SEAL_PAUSE, Seal, State, Tail};
+use super::{Log, SEAL_PAUSE, Seal, Stall, State, Tail};
 use crate::store::Segments;
 use crate::wal::batch::Batch;
 use crate::wal::buffer::Buffer;
-use crate::wal::disk::{DiskError, JobId};
-use crate::wal::maker::Made;
+use crate::wal::disk::{DiskError, DiskErrorKind, JobId};
+use crate::wal::maker::{FULL_PAUSE, Made};
 use crate::wal::names::{FileName, Lsn};
 use crate::wal::report::Dropped;
 use crate::wal::settings::SyncPolicy;
@@ -131,7 +131,8 @@ impl Log {
     ) {
         match self.flight.handle_write(id, result, buffer) {
             Some(Ok(())) => {}
-            Some(Err(reason)) => self.failed_write(reason),
+            Some(Err(error)) if error.kind == DiskErrorKind::Full => self.stall(error.reason),
+            Some(Err(error)) => self.failed_write(error.reason),
             None => return,
         }
         while let Some(batch) = self.flight.pop_written() {
@@ -145,6 +146,37 @@ impl Log {
         }
         if self.is_poisoned() {
             self.give_up();
+        }
+    }
+
+    /// Handles a batch that has found no room.
+    fn stall(&mut self, reason: String) {
+        self.stall = Some(Stall {
+            reason,
+            has_dropped: self.stall.as_ref().is_some_and(|stall| stall.has_dropped),
+            paused_until: Some(self.now + FULL_PAUSE),
+        });
+        self.freed_since_full = Some(0);
+        // Compaction has skipped the records that the dropped writes would have replaced.
+        self.compaction.cancel();
+    }
+
+    /// Drops the writes once the disk has returned their batches, and ends the stall after the last
+    /// batch.
+    #[cold]
+    pub(super) fn advance_stall(&mut self) {
+        if !self.has_batches() {
+            self.stall = None;
+        } else if let Some(stall) = &mut self.stall
+            && !stall.has_dropped
+            && self.flight.is_idle()
+        {
+            stall.has_dropped = true;
+            let from = self.flight.first().expect("the failed batch is in flight");
+            self.close_batch();
+            self.flight.void();
+            self.closed.iter_mut().for_each(Batch::void);
+            self.drop_from(from, true);
         }
     }
 
@@ -169,7 +201,8 @@ impl Log {
     pub(super) fn handle_made(&mut self, result: &Result<u64, DiskError>) {
         let segment_bytes = u64::from(self.config.segment_bytes);
         match self.maker.handle_done(result, segment_bytes, self.now) {
-            Made::Nothing => {}
+            Made::Room if self.is_full() => self.state = State::Open,
+            Made::Nothing | Made::Room => {}
             Made::Segment(number) => {
                 self.tail.is_made |= self.tail.plan.number == number;
                 for spare in &mut self.spares {

@@ -11,7 +11,7 @@ use proto::version::Version;
 use super::*;
 use crate::store::{Origin, StoreLimits};
 use crate::wal::disk::{DiskError, DiskErrorKind, DiskOp};
-use crate::wal::entry::{Commit, Placed};
+use crate::wal::entry::{COMMIT_BYTES, Commit, Placed};
 use crate::wal::header::SegmentHeader;
 use crate::wal::settings::SyncPolicy;
 
@@ -310,7 +310,7 @@ fn a_rest_is_sealed_by_an_empty_batch_that_attests_what_came_before() {
 }
 
 #[test]
-fn a_short_write_is_written_again_and_the_third_one_poisons() {
+fn a_short_write_is_written_again_and_the_third_one_means_a_full_disk() {
     let mut rig = Rig::made(SyncPolicy::Always);
     rig.put(1, 1, 100).unwrap();
     for attempt in 1..=3 {
@@ -325,12 +325,37 @@ fn a_short_write_is_written_again_and_the_third_one_poisons() {
     let dropped = rig.log.poll_dropped().unwrap();
     assert_eq!((dropped.from, dropped.may_be_written), (Lsn(1), true));
     assert_eq!(rig.committed(), []);
-    assert!(matches!(
-        rig.put(2, 2, 1),
-        Err(AppendError::Poisoned { .. })
-    ));
+    assert!(matches!(rig.delete(2, 2), Err(AppendError::Full { .. })));
     rig.poll();
     assert!(rig.jobs.is_empty() && rig.log.is_at_rest());
+    rig.rest(1000);
+    assert_eq!((rig.log.refusal(), rig.committed()), (None, vec![]));
+}
+
+#[test]
+fn a_batch_without_room_makes_all_later_ones_void() {
+    let mut rig = Rig::made(SyncPolicy::Always);
+    for key in 1..=5 {
+        rig.put(key, 7, 100).unwrap();
+        rig.poll();
+    }
+    let DiskJob { id, op } = rig.jobs.remove(1);
+    let (kind, reason) = (DiskErrorKind::Full, "ENOSPC".to_owned());
+    rig.end(id, Err(DiskError { kind, reason }), op.into_buffer());
+    rig.run();
+    assert_eq!(rig.committed(), [Lsn(2)]);
+    assert_eq!(rig.log.poll_dropped().unwrap().from, Lsn(3));
+    rig.rest(1000);
+    assert_eq!((rig.log.refusal(), rig.committed()), (None, vec![]));
+    let file = &rig.files[&rig.log.tail.place().file()];
+    let stamps = [1, 2, 3, 4, 5].map(|block| {
+        let bytes = &file[block * BLOCK_BYTES + COMMIT_BYTES..];
+        match Entry::decode(bytes, rig.log.tail.plan.salt).unwrap().entry {
+            Entry::Record(record) => record.version.stamp,
+            other => panic!("{other:?}"),
+        }
+    });
+    assert_eq!(stamps, [7, 0, 0, 0, 0]);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 use proto::planted::{self, Bug};
 
-use super::{Log, SEAL_PAUSE, Seal, SealedSegment, Spare, Tail};
+use super::{Log, SEAL_PAUSE, Seal, SealedSegment, Spare, Stall, Tail};
 use crate::wal::batch::{BATCH_BYTES_MAX, Batch};
 use crate::wal::buffer::{BLOCK_BYTES, Buffer};
 use crate::wal::disk::{DiskOp, JobId};
@@ -204,7 +204,8 @@ const CLOSED_MAX: usize = 256;
 impl Log {
     /// The next write: a full batch, or the open one if there is a place in flight.
     pub(super) fn poll_write(&mut self, id: JobId) -> Option<DiskOp> {
-        if !self.is_settled() {
+        let waits = |stall: &Stall| !stall.has_dropped || stall.paused_until.is_some();
+        if !self.is_settled() || self.stall.as_ref().is_some_and(waits) {
             return None;
         }
         let is_durable = self.config.sync == SyncPolicy::Always && !planted::is(Bug::AckBeforeSync);
@@ -241,7 +242,7 @@ impl Log {
     pub(super) fn poll_sync(&mut self, id: JobId) -> Option<DiskOp> {
         let wanted = self.compaction.wanted();
         let is_wanted = wanted.is_some_and(|lsn| lsn > self.durable && lsn <= self.written);
-        let is_last = self.is_closing && !self.has_batches() && self.written > self.durable;
+        let is_last = self.is_closing && !self.owes_batches() && self.written > self.durable;
         self.syncs
             .poll_op(id, self.written, is_wanted || is_last, self.now)
     }
@@ -249,7 +250,7 @@ impl Log {
     /// The next step of preparing a segment, if one is needed now or next, or of removing a file
     /// that is no longer needed.
     pub(super) fn poll_maker(&mut self, id: JobId) -> Option<DiskOp> {
-        if self.is_closing && (self.tail.is_made || !self.has_batches()) {
+        if self.is_closing && (self.tail.is_made || !self.owes_batches()) {
             return None;
         }
         if self.maker.is_settled() && !self.syncs.is_settled() {
