@@ -73,6 +73,32 @@ struct Seat {
     wanted: Notify,
 }
 
+/// The connections of an address, oldest first.
+#[derive(Default)]
+struct Seats(Vec<Arc<Seat>>);
+
+impl Seats {
+    fn add(&mut self) -> Arc<Seat> {
+        self.forget_closed();
+        let seat = Arc::default();
+        self.0.push(Arc::clone(&seat));
+        seat
+    }
+
+    /// Asks a connection to end: idle ones first, and then those that have lasted longest.
+    fn evict(&mut self) {
+        self.forget_closed();
+        let idle = self.0.iter().position(|seat| !seat.is_busy.load(Relaxed));
+        if !self.0.is_empty() {
+            self.0.remove(idle.unwrap_or(0)).wanted.notify_one();
+        }
+    }
+
+    fn forget_closed(&mut self) {
+        self.0.retain(|seat| Arc::strong_count(seat) > 1);
+    }
+}
+
 impl Server {
     async fn accept(self, listener: net::TcpListener) {
         let listener = match TcpListener::from_std(listener) {
@@ -80,7 +106,7 @@ impl Server {
             Err(error) => return tracing::error!(%error, "cannot start an HTTP server"),
         };
         let places = Arc::new(Semaphore::new(ADMIN_CONNECTIONS_MAX));
-        let mut seats: Vec<Arc<Seat>> = Vec::new();
+        let mut seats = Seats::default();
         loop {
             let Ok((stream, peer)) = listener.accept().await else {
                 // There is no free file descriptor, or the client has gone again.
@@ -94,16 +120,10 @@ impl Server {
                 if let Ok(place) = Arc::clone(&places).try_acquire_owned() {
                     break place;
                 }
-                seats.retain(|seat| Arc::strong_count(seat) > 1);
-                // Idle connections end first, and then those that have lasted longest.
-                let idle = seats.iter().position(|seat| !seat.is_busy.load(Relaxed));
-                if !seats.is_empty() {
-                    seats.remove(idle.unwrap_or(0)).wanted.notify_one();
-                }
+                seats.evict();
                 let _ = timeout(PLACE_PAUSE, places.acquire()).await;
             };
-            let seat = Arc::new(Seat::default());
-            seats.push(Arc::clone(&seat));
+            let seat = seats.add();
             tokio::spawn(
                 self.clone()
                     .receive((stream, peer.ip()), client, seat, place),
@@ -154,6 +174,7 @@ impl Server {
             Ok::<_, Infallible>(answer)
         });
         let connection = http1::Builder::new()
+            .half_close(true)
             .timer(TokioTimer::new())
             .header_read_timeout(ADMIN_PEER_DEADLINE)
             .serve_connection(TokioIo::new(&mut stream), answer);
@@ -241,3 +262,16 @@ async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
 const NEEDS_TLS: &[u8] =
     b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-length: 32\r\n\r\n\
                            this port needs TLS: use https:\n";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_in_a_row_leave_nothing_behind() {
+        let mut seats = Seats::default();
+        let _open = seats.add();
+        (0..1000).for_each(|_| drop(seats.add()));
+        assert_eq!(seats.0.len(), 2);
+    }
+}

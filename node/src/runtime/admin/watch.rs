@@ -5,8 +5,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::body::Body;
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::stream;
 use proto::key::Key;
@@ -51,42 +51,46 @@ pub(super) fn follow(node: Arc<Node>, key: Key, headers: &HeaderMap) -> Result<R
         let event = watcher.next().await?;
         Some((Ok::<_, Infallible>(event), watcher))
     });
-    Ok(Sse::new(events)
-        .keep_alive(KeepAlive::default())
-        .into_response())
+    let head = [
+        (header::CONTENT_TYPE, "text/event-stream"),
+        (header::CACHE_CONTROL, "no-cache"),
+    ];
+    Ok((head, Body::from_stream(events)).into_response())
 }
 
 impl Watcher {
-    /// Waits until the key has another value than the client knows. While the owner gives no
-    /// answer, there is no event. Returns `None` at the end of the stream.
-    async fn next(&mut self) -> Option<Event> {
-        while self.node.current().config.requirepass == self.users {
-            let found = match ask(&self.node, Request::get(self.key)).await {
-                Ok(Answer::Value(found)) => Some((tag(found.version), event_of(&found.value))),
-                Ok(Answer::Absent(_)) => {
-                    let absent = Event::default().event("absent").data("");
-                    Some(("absent".to_owned(), absent))
-                }
-                _ => None,
-            };
-            if let Some((id, event)) = found
-                && self.told.as_ref() != Some(&id)
-            {
-                self.told = Some(id.clone());
-                return Some(event.id(id));
-            }
-            sleep(INTERVAL).await;
+    /// An event if the key has another value than the client knows, and otherwise a comment after a
+    /// pause. Returns `None` at the end of the stream.
+    async fn next(&mut self) -> Option<String> {
+        if self.node.current().config.requirepass != self.users {
+            return None;
         }
-        None
+        let answer = ask(&self.node, Request::get(self.key)).await;
+        let found = match &answer {
+            Ok(Answer::Value(found)) => Some((tag(found.version), Some(&found.value[..]))),
+            Ok(Answer::Absent(_)) => Some(("absent".to_owned(), None)),
+            _ => None,
+        };
+        if let Some((id, value)) = found
+            && self.told.as_ref() != Some(&id)
+        {
+            return Some(event(self.told.insert(id), value));
+        }
+        sleep(INTERVAL).await;
+        // Only a write tells a client that has gone from one that has closed its sending side.
+        Some(":\n\n".to_owned())
     }
 }
 
-/// A value as text, or as hexadecimal digits if it is none.
-fn event_of(value: &[u8]) -> Event {
-    match str::from_utf8(value) {
-        Ok(text) if !text.contains('\r') => Event::default().event("value").data(text),
-        _ => Event::default().event("hex").data(hex::encode(value)),
-    }
+/// A value as text, or as hexadecimal digits if it is none. Browsers drop an event without a `data`
+/// line, and the events of axum have none for empty data.
+fn event(id: &str, value: Option<&[u8]>) -> String {
+    let (kind, data) = match value.map(|value| (value, str::from_utf8(value))) {
+        None => ("absent", String::new()),
+        Some((_, Ok(text))) if !text.contains('\r') => ("value", text.replace('\n', "\ndata: ")),
+        Some((value, _)) => ("hex", hex::encode(value)),
+    };
+    format!("event: {kind}\ndata: {data}\nid: {id}\n\n")
 }
 
 /// Clients that watch keys keep their connections, of which the admin server has only a few.
