@@ -6,9 +6,10 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use percent_encoding::percent_decode_str;
 use proto::id::Id;
 use proto::key::{KEY_BYTES, Key};
 use proto::message::{Answer, Failed, FailureCode, LookupAnswer, LookupMode, Summary};
@@ -24,6 +25,7 @@ use crate::runtime::node::control::Call;
 
 mod access;
 mod cluster;
+mod conditions;
 mod flush;
 mod keys;
 pub(crate) mod kv;
@@ -229,11 +231,11 @@ struct LookupReport {
 
 async fn lookup(
     State(node): State<Arc<Node>>,
-    Path(text): Path<String>,
+    uri: Uri,
     query: Result<Query<LookupQuery>, QueryRejection>,
 ) -> Result<Response, Refusal> {
     let Query(query) = query.map_err(bad_query)?;
-    let key = parse_key(&text, is_on(query.hex.as_deref()))?;
+    let key = parse_key(&name_in(uri.path()), is_on(query.hex.as_deref()))?;
     let mode = parse_mode(query.mode.as_deref(), is_on(query.trace.as_deref()))?;
     let target: Id = key.position();
     match node
@@ -266,7 +268,12 @@ fn lookup_report(key: &Key, target: &Id, mode: LookupMode, answer: &LookupAnswer
     }
 }
 
-pub(super) fn parse_key(text: &str, is_hex: bool) -> Result<Key, Refusal> {
+/// The name after the first segment of a path. It need not be UTF-8.
+fn name_in(path: &str) -> Vec<u8> {
+    percent_decode_str(path.splitn(3, '/').nth(2).unwrap_or_default()).collect()
+}
+
+pub(super) fn parse_key(text: &[u8], is_hex: bool) -> Result<Key, Refusal> {
     if !is_hex {
         return Ok(Key::from_name(text));
     }

@@ -6,6 +6,7 @@ mod api_time;
 mod bad_inputs;
 mod every_front;
 mod http_api;
+mod http_semantics;
 mod long_values;
 mod native_api;
 mod old_client;

@@ -1,25 +1,26 @@
 //! `/kv/NAME`: values over HTTP. Unlike the DHT API, it distinguishes an absent value (404) from a
 //! request that the node could not serve (503).
 
-use std::error::Error as _;
 use std::sync::Arc;
+use std::time::Duration;
 
-use axum::body::{Body, HttpBody as _, to_bytes};
+use axum::body::{Body, HttpBody as _};
 use axum::extract::rejection::QueryRejection;
-use axum::extract::{self, Path, Query, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use axum::extract::{self, Query, State};
+use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::middleware::map_request;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{self, MethodRouter};
-use http_body_util::LengthLimitError;
+use http_body_util::BodyExt as _;
 use proto::key::Key;
 use proto::limits::VALUE_BYTES_MAX;
 use proto::message::{Action, Answer, Change, Condition, Edit, Expiry, Request, Stored};
 use proto::version::Version;
 use serde::Deserialize;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
-use super::{Refusal, bad, bad_query, is_on, parse_key, watch};
+use super::conditions::{Conditions, exactly};
+use super::{Refusal, bad, bad_query, is_on, name_in, parse_key, watch};
 use crate::config::{parse_duration, whole_seconds};
 use crate::runtime::limits::ADMIN_PEER_DEADLINE;
 use crate::runtime::node::control::Call;
@@ -28,19 +29,26 @@ use crate::utc;
 
 /// The methods of `/kv/{key}`. HEAD is answered like GET, without the value.
 pub(super) fn methods() -> MethodRouter<Arc<Node>> {
-    let writes = routing::put(write).post(create).delete(delete);
+    let writes = routing::put(write).post(write).delete(delete);
     writes.route_layer(map_request(refuse_watch)).get(read)
 }
 
 /// Refuses a write to a path from which the client could not read the value.
 async fn refuse_watch(request: extract::Request) -> Result<extract::Request, Refusal> {
-    let name = request.uri().path().strip_prefix("/kv/");
-    if name.is_some_and(|name| name.ends_with(WATCH)) {
+    if watched(request.uri()).is_some() {
         return Err(bad(
             "/kv/KEY/watch takes only GET: if /watch is part of the name, write %2Fwatch",
         ));
     }
     Ok(request)
+}
+
+/// The path without `/watch`, if that follows the name. A slash that the client has sent as %2F
+/// belongs to the name.
+fn watched(uri: &Uri) -> Option<&str> {
+    uri.path()
+        .strip_suffix("/watch")
+        .filter(|path| *path != "/kv")
 }
 
 #[derive(Deserialize)]
@@ -50,24 +58,17 @@ struct KeyQuery {
     watch: Option<String>,
 }
 
-/// The end of a path that asks for each new value.
-const WATCH: &str = "/watch";
-
 type KeyQueryResult = Result<Query<KeyQuery>, QueryRejection>;
 
 async fn read(
     State(node): State<Arc<Node>>,
-    Path(text): Path<String>,
     uri: Uri,
     query: KeyQueryResult,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
     let Query(query) = query.map_err(bad_query)?;
-    // A slash that the client has sent as %2F belongs to the name.
-    let watched = text
-        .strip_suffix(WATCH)
-        .filter(|_| uri.path().ends_with(WATCH));
-    let key = key_of(watched.unwrap_or(&text), &query)?;
+    let watched = watched(&uri);
+    let key = key_of(watched.unwrap_or(uri.path()), &query)?;
     if watched.is_some() || is_on(query.watch.as_deref()) {
         return watch::follow(node, key, &headers);
     }
@@ -79,8 +80,11 @@ async fn read(
                 (header::ETAG.as_str(), &tag),
                 ("chordite-expires", &utc::show_expiry(found.expiry_ms)),
             ];
-            let known = headers.get(header::IF_NONE_MATCH);
-            if known.is_some_and(|known| known.as_bytes() == tag.as_bytes()) {
+            let (conditions, current) = (Conditions::of_read(&headers), Some(found.version));
+            if !conditions.is_expected(current) {
+                return Err(unexpected(current));
+            }
+            if !conditions.hold(current) {
                 return Ok((StatusCode::NOT_MODIFIED, head).into_response());
             }
             Ok((head, found.value).into_response())
@@ -90,117 +94,113 @@ async fn read(
     }
 }
 
+/// Stores a value; for POST, only if the key has none.
 async fn write(
     State(node): State<Arc<Node>>,
-    Path(text): Path<String>,
+    method: Method,
+    uri: Uri,
     query: KeyQueryResult,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {
-    put(&node, &text, query, condition(&headers), body).await
+    // Many clients send the whole value before they read an answer.
+    let value = receive(body, node.current().config.value_max).await?;
+    let Query(query) = query.map_err(bad_query)?;
+    let key = key_of(uri.path(), &query)?;
+    let ttl_s = query.ttl.as_deref().map_or(Ok(0), ttl_s)?;
+    if headers.contains_key(header::CONTENT_RANGE) {
+        return Err(bad(
+            "a part of a value cannot be written: send all of it, without Content-Range",
+        ));
+    }
+    let mut conditions = Conditions::of_write(&headers)?;
+    if method == Method::POST {
+        conditions = conditions.and_absent();
+    }
+    let length = value.len();
+    let stored = if conditions.is_empty() {
+        stored(ask(&node, Request::put(key, ttl_s, value)).await?)?
+    } else {
+        let put = Change::put(Condition::Always, expiry(ttl_s), value);
+        change_if(&node, key, &put, &conditions).await?
+    };
+    Ok(written(&stored_line(length, &stored, ttl_s), &stored))
 }
 
-/// Stores a value if the key has none.
-async fn create(
-    State(node): State<Arc<Node>>,
-    Path(text): Path<String>,
-    query: KeyQueryResult,
-    body: Body,
-) -> Result<Response, Refusal> {
-    put(&node, &text, query, Ok(Some(Wanted::Absent)), body).await
-}
-
-async fn put(
-    node: &Node,
-    text: &str,
-    query: KeyQueryResult,
-    wanted: Result<Option<Wanted>, Refusal>,
-    body: Body,
-) -> Result<Response, Refusal> {
-    let value_max = node.current().config.value_max;
+/// Waits for the value in a request, as long as it keeps arriving.
+async fn receive(mut body: Body, value_max: u32) -> Result<Vec<u8>, Refusal> {
     let too_long = || {
-        let why = format!("a value has at most {value_max} bytes");
+        let why = format!("a value has at most {value_max} bytes (`value_max`)");
         Refusal(StatusCode::PAYLOAD_TOO_LARGE, why)
+    };
+    let too_slow = |_| {
+        let why = format!(
+            "the value arrives too slowly: send at least {UPLOAD_BYTES_PER_S_MIN} bytes a second"
+        );
+        Refusal(StatusCode::REQUEST_TIMEOUT, why)
     };
     if body.size_hint().lower() > VALUE_BYTES_MAX as u64 {
         return Err(too_long());
     }
-    // Many clients send the whole value before they read an answer.
-    let received = timeout(ADMIN_PEER_DEADLINE, to_bytes(body, VALUE_BYTES_MAX)).await;
-    let received = received.map_err(|_| {
-        let seconds = ADMIN_PEER_DEADLINE.as_secs();
-        let why = format!("the value did not arrive within {seconds} s");
-        Refusal(StatusCode::REQUEST_TIMEOUT, why)
-    })?;
-    let Query(query) = query.map_err(bad_query)?;
-    let key = key_of(text, &query)?;
-    let ttl_s = query.ttl.as_deref().map_or(Ok(0), ttl_s)?;
-    let value = received.map_err(|error| match error.source() {
-        Some(source) if source.is::<LengthLimitError>() => too_long(),
-        _ => bad("the value did not arrive in the announced form"),
-    })?;
-    let value = value.to_vec();
-    if value.is_empty() {
-        return Err(bad("the value is empty"));
+    let (start, mut value) = (Instant::now(), Vec::new());
+    while value.len() <= VALUE_BYTES_MAX {
+        let earned = Duration::from_secs((value.len() / UPLOAD_BYTES_PER_S_MIN) as u64);
+        let frame = timeout_at(start + ADMIN_PEER_DEADLINE + earned, body.frame()).await;
+        let Some(frame) = frame.map_err(too_slow)? else {
+            break;
+        };
+        let frame = frame.map_err(|_| bad("the value did not arrive in the announced form"))?;
+        if let Some(data) = frame.data_ref() {
+            value.extend_from_slice(data);
+        }
     }
     if value.len() > value_max as usize {
         return Err(too_long());
     }
-    let length = value.len();
-    let request = match wanted? {
-        None => Request::put(key, ttl_s, value),
-        Some(wanted) => {
-            let put = Change::put(Condition::Always, expiry(ttl_s), value);
-            Request::new(key, wanted.apply_to(put))
-        }
-    };
-    let stored = stored(ask(node, request).await?)?;
-    Ok(written(&stored_line(length, &stored, ttl_s), &stored))
+    Ok(value)
 }
 
-/// The record that a write needs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Wanted {
-    Absent,
-    Present,
-    Version(Version),
-}
-
-impl Wanted {
-    fn apply_to(self, change: Change<Vec<u8>>) -> Action<Vec<u8>> {
-        let (condition, version) = match self {
-            Self::Absent => (Condition::IsAbsent, Version::default()),
-            Self::Present => (Condition::IsPresent, Version::default()),
-            Self::Version(version) => (Condition::HasVersion, version),
-        };
-        Action::Change(Change {
+/// Applies a change if the conditions hold. An owner checks a single version. If it reports another
+/// one that the conditions allow, the change is sent again for that one.
+async fn change_if(
+    node: &Node,
+    key: Key,
+    change: &Change<Vec<u8>>,
+    conditions: &Conditions,
+) -> Result<Stored, Refusal> {
+    const ATTEMPTS_MAX: usize = 16;
+    let (mut condition, mut version) = conditions.guess();
+    for _ in 0..ATTEMPTS_MAX {
+        let action = Action::Change(Change {
             condition,
             version,
-            ..change
-        })
+            ..change.clone()
+        });
+        let current = match ask(node, Request::new(key, action)).await? {
+            Answer::Changed(changed) if !changed.is_applied => changed.version,
+            answer => return stored(answer),
+        };
+        let current = (current != Version::default()).then_some(current);
+        // Conditions do not count for a request that would fail without them.
+        if current.is_none() && change.edit == Edit::Delete {
+            return Err(absent());
+        }
+        if !conditions.hold(current) {
+            return Err(unexpected(current));
+        }
+        (condition, version) = exactly(current);
     }
+    let why = "the value changes too often to check the conditions: try again";
+    Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, why.into()))
 }
 
-/// The condition in `If-Match` or `If-None-Match`, if there is one.
-fn condition(headers: &HeaderMap) -> Result<Option<Wanted>, Refusal> {
-    let text = |name| {
-        headers
-            .get(name)
-            .map(|value: &HeaderValue| value.as_bytes())
+/// The answer to a request whose conditions do not hold.
+fn unexpected(current: Option<Version>) -> Refusal {
+    let why = match current {
+        None => "the key has no value".to_owned(),
+        Some(version) => format!("the key has a value with ETag {}", tag(version)),
     };
-    match (text(header::IF_MATCH), text(header::IF_NONE_MATCH)) {
-        (None, None) => Ok(None),
-        (None, Some(b"*")) => Ok(Some(Wanted::Absent)),
-        (Some(b"*"), None) => Ok(Some(Wanted::Present)),
-        (Some([b'"', version @ .., b'"']), None) => {
-            let version = std::str::from_utf8(version).ok().and_then(Version::parse);
-            // Another tag cannot be that of this value.
-            Ok(Some(Wanted::Version(version.unwrap_or_default())))
-        }
-        _ => Err(bad(
-            "a write takes If-Match with one ETag or *, or If-None-Match: *",
-        )),
-    }
+    Refusal(StatusCode::PRECONDITION_FAILED, why)
 }
 
 const fn expiry(ttl_s: u32) -> Expiry {
@@ -215,7 +215,7 @@ pub(super) fn tag(version: Version) -> String {
     format!("\"{version}\"")
 }
 
-/// The result of a write. The error says that its condition did not hold.
+/// The result of a write.
 fn stored(answer: Answer<Vec<u8>>) -> Result<Stored, Refusal> {
     match answer {
         Answer::Stored(stored) => Ok(stored),
@@ -224,13 +224,6 @@ fn stored(answer: Answer<Vec<u8>>) -> Result<Stored, Refusal> {
             hosts: changed.hosts,
             route: changed.route,
         }),
-        Answer::Changed(changed) => {
-            let why = match changed.version {
-                version if version == Version::default() => "the key has no value".to_owned(),
-                version => format!("the key has a value with ETag {}", tag(version)),
-            };
-            Err(Refusal(StatusCode::PRECONDITION_FAILED, why))
-        }
         Answer::Absent(_) => Err(absent()),
         _ => Err(NoAnswer::Late.into()),
     }
@@ -256,21 +249,20 @@ pub fn stored_line(length: usize, stored: &Stored, ttl_s: u32) -> String {
 
 async fn delete(
     State(node): State<Arc<Node>>,
-    Path(text): Path<String>,
+    uri: Uri,
     query: KeyQueryResult,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
     let Query(query) = query.map_err(bad_query)?;
-    let key = key_of(&text, &query)?;
-    let request = match condition(&headers)? {
-        None => Request::delete(key),
-        Some(wanted) => {
-            let put = Change::put(Condition::Always, Expiry::Never, Vec::new());
-            let edit = Edit::Delete;
-            Request::new(key, wanted.apply_to(Change { edit, ..put }))
-        }
+    let key = key_of(uri.path(), &query)?;
+    let conditions = Conditions::of_write(&headers)?;
+    let stored = if conditions.is_empty() {
+        stored(ask(&node, Request::delete(key)).await?)?
+    } else {
+        let put = Change::put(Condition::Always, Expiry::Never, Vec::new());
+        let edit = Edit::Delete;
+        change_if(&node, key, &Change { edit, ..put }, &conditions).await?
     };
-    let stored = stored(ask(&node, request).await?)?;
     let hosts = [("chordite-hosts", stored.hosts.to_string())];
     Ok((hosts, "deleted\n").into_response())
 }
@@ -308,8 +300,8 @@ fn absent() -> Refusal {
     Refusal(StatusCode::NOT_FOUND, "absent".into())
 }
 
-fn key_of(text: &str, query: &KeyQuery) -> Result<Key, Refusal> {
-    parse_key(text, is_on(query.hex.as_deref()))
+fn key_of(path: &str, query: &KeyQuery) -> Result<Key, Refusal> {
+    parse_key(&name_in(path), is_on(query.hex.as_deref()))
 }
 
 /// Whole seconds, at least one.
@@ -318,3 +310,6 @@ fn ttl_s(text: &str) -> Result<u32, Refusal> {
     let wrong = || bad("ttl is a time such as 30s, 12h or 7d");
     seconds.filter(|seconds| *seconds > 0).ok_or_else(wrong)
 }
+
+/// A client gets one more second for so many bytes of a value that have arrived.
+const UPLOAD_BYTES_PER_S_MIN: usize = 8 * 1024;

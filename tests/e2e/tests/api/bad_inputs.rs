@@ -371,13 +371,15 @@ const BODIES: Rows = &[
             b"Transfer-Encoding:\r\n chunked\r\n\r\n0\r\n\r\n",
             b"X: a\r\n b\r\nContent-Length: 5\r\n\r\napple",
             b"X: a\rContent-Length: 5\r\n\r\napple",
-            b"Transfer-Encoding: chunked\r\nContent-Length: 5\r\n\r\n0\r\n\r\n",
         ],
     ),
     // Where both lengths are given, the chunks count, and the connection ends.
     (
         "HTTP/1.1 200",
-        &[b"Content-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n"],
+        &[
+            b"Transfer-Encoding: chunked\r\nContent-Length: 5\r\n\r\n0\r\n\r\n",
+            b"Content-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n",
+        ],
     ),
     (
         "HTTP/1.1 431",
@@ -445,8 +447,6 @@ const REFUSED_REQUESTS: Rows = &[
     (
         "HTTP/1.1 400",
         &[
-            b"PUT /kv/bad HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n",
-            b"PUT /kv/%ff HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx",
             b"PUT /kv/bad?ttl=-1 HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx",
             b"PUT /kv/bad?hex=1 HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\nx",
         ],

@@ -244,7 +244,6 @@ fn values_over_http_may_be_any_bytes() {
     for (head, body, status) in [
         ("GET /kv/a/b%20c", "", 404),
         ("DELETE /kv/a/b%20c", "", 404),
-        ("PUT /kv/a", "", 400),
         ("PUT /kv/a?ttl=0", "x", 400),
         ("PUT /kv/a?ttl=soon", "x", 400),
         ("PUT /kv/a", &"x".repeat(1_048_577), 413),
