@@ -68,9 +68,9 @@ ring-power rounds="200":
 disks:
     cargo test --release -p chordite-e2e -- --include-ignored --nocapture full_disk failing_disk
 
-# Recover arbitrary bytes, read `requests` in them, or ask for `pages` (needs nightly and cargo-fuzz)
+# Fuzz `frames`, `ini`, `pages`, `peers`, `recovery` or `requests` (needs a C++ compiler)
 fuzz target="recovery" seconds="600":
-    cargo +nightly fuzz run --fuzz-dir tests/fuzz {{ if target =~ '^[0-9]+$' { "recovery -- -max_total_time=" + target } else { target + " -- -max_total_time=" + seconds } }}
+    tests/fuzz/run {{ if target =~ '^[0-9]+$' { "recovery " + target } else { target + " " + seconds } }}
 
 # Carry out a scenario of bench/scenarios and write it to results/
 bench scenario="default":

@@ -1,4 +1,4 @@
-//! Feeds arbitrary bytes to the HTTP server of a node: `cargo +nightly fuzz run pages`. `sim::fuzz`
+//! Feeds arbitrary bytes to the HTTP server of a node: `just fuzz pages`. `sim::fuzz`
 //! sends them in pieces and checks the answers.
 
 #![no_main]

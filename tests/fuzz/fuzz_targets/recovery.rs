@@ -1,4 +1,4 @@
-//! Feeds arbitrary bytes to recovery as the files of a shard: `cargo +nightly fuzz run recovery`.
+//! Feeds arbitrary bytes to recovery as the files of a shard: `just fuzz recovery`.
 //! `sim::fuzz` turns the bytes into files and checks the result.
 
 #![no_main]

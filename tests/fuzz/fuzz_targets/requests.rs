@@ -1,4 +1,4 @@
-//! Feeds arbitrary bytes to the reader of Redis commands: `cargo +nightly fuzz run requests`.
+//! Feeds arbitrary bytes to the reader of Redis commands: `just fuzz requests`.
 //! `sim::fuzz` sends them in pieces and checks the result.
 
 #![no_main]

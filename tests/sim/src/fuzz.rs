@@ -1,15 +1,21 @@
 //! The fuzz targets. Each turns arbitrary bytes into the inputs of production code, and checks what
 //! this code makes of them.
 
+mod frames;
+mod ini;
 #[cfg(feature = "own-node")]
 mod own_node;
 mod pages;
+mod peers;
 mod recovery;
 mod requests;
 
+pub use frames::frames;
+pub use ini::ini;
 #[cfg(feature = "own-node")]
 pub use own_node::own_node;
 pub use pages::pages;
+pub use peers::peers;
 pub use recovery::recovery;
 pub use requests::requests;
 

@@ -1,5 +1,5 @@
-//! Replays the inputs that the fuzzer has kept, each of which takes another path through recovery,
-//! the reader of Redis commands or the HTTP server, and adds random ones.
+//! Replays the inputs that the fuzzer has kept, each of which takes another path through its target,
+//! and adds random ones.
 
 use std::cell::Cell;
 use std::fs;
@@ -9,6 +9,7 @@ use harness::binaries::workspace_dir;
 use harness::ports;
 use harness::random::Dice;
 use harness::serve::Serve;
+use node::config::Config;
 
 /// Gives the target all inputs that the fuzzer has kept for it.
 fn replay(name: &str, target: impl Fn(&[u8])) {
@@ -121,6 +122,81 @@ fn http_requests_are_answered_alike_in_any_pieces() {
     });
     assert!(compared.get() > 50, "{} compared", compared.get());
     assert!(!node.log().contains("panicked"), "{}", node.log());
+}
+
+#[test]
+fn messages_with_changed_bytes_survive_a_round_trip() {
+    let valid = Cell::new(0);
+    let target = |data: &[u8]| valid.set(valid.get() + u32::from(sim::fuzz::frames(data)));
+    replay("frames", |message| {
+        target(message);
+        try_seeds(1000, target, |dice| {
+            let mut data = message.to_vec();
+            for _ in 0..data.len().min(1 + dice.index(3)) {
+                data[dice.index(message.len())] = dice.roll().to_le_bytes()[0] >> dice.below(8);
+            }
+            data
+        });
+    });
+    assert!(valid.get() > 1000, "{} valid", valid.get());
+}
+
+#[test]
+fn changed_frames_of_peers_make_no_core_panic() {
+    let stored = Cell::new(0);
+    let target = |data: &[u8]| stored.set(stored.get() + sim::fuzz::peers(data));
+    replay("peers", target);
+    assert!(stored.get() >= 30, "{} writes stored", stored.get());
+    try_seeds(300, target, |dice| {
+        let mut data = vec![0, dice.roll().to_le_bytes()[0]];
+        for _ in 0..dice.index(25) {
+            // A request, some frames as they are, a changed one, and all others.
+            let [request, frames, how, at, ..] = dice.roll().to_le_bytes();
+            data.extend([3, request, 1, frames % 4, 7, how, at]);
+            data.extend(&dice.roll().to_le_bytes()[..dice.index(3)]);
+            data.extend([1, 255]);
+        }
+        data
+    });
+}
+
+#[test]
+fn configuration_files_of_chance_are_read_or_refused() {
+    // No setting here takes an address, so that no host name is resolved.
+    const PARTS: [&[u8]; 18] = [
+        b"\n[dht]\n",
+        b"\n[gossip]\n",
+        b"\ndata_dir = ",
+        b"\nmemory_max = ",
+        b"\nrequest_deadline = ",
+        b"\nrequirepass = ",
+        b"\nfsync = interval(",
+        b"18446744073709551615",
+        b"1",
+        b".5",
+        b"GiB",
+        b"s",
+        b")",
+        b" ; ",
+        b"\"",
+        b"~/",
+        b"\xc3\xa4",
+        b"\n",
+    ];
+    let accepted = Cell::new(0);
+    let target = |data: &[u8]| {
+        let is_accepted = sim::fuzz::ini(data, |file| Config::load(Some(file), [], &[]));
+        accepted.set(accepted.get() + u32::from(is_accepted));
+    };
+    replay("ini", target);
+    try_seeds(1000, target, |dice| {
+        [
+            &b"hostkey = key.pem\n[dht]\nhostcert = cert.pem\nca_cert = ca.pem\n"[..],
+            &parts_of_chance(&PARTS, dice),
+        ]
+        .concat()
+    });
+    assert!(accepted.get() > 50, "{} accepted", accepted.get());
 }
 
 /// Some of the parts, and a few random bytes between them.

@@ -1,0 +1,43 @@
+//! The fuzz target for the codec: a message that was decoded is the same after a round trip.
+
+use proto::codec;
+use proto::frame::Frame;
+use proto::message::RequestId;
+use proto::peer::RingParams;
+
+/// Decodes `data` as a sequence of frames, and as a kind followed by a body. Returns whether it is a
+/// message in the second way.
+///
+/// # Panics
+/// When a round trip changes a message.
+pub fn frames(data: &[u8]) -> bool {
+    for frame in codec::frames(data).map_while(Result::ok) {
+        round_trip(frame.header.kind, frame.body);
+    }
+    data.split_first()
+        .is_some_and(|(kind, body)| round_trip(*kind, body))
+}
+
+fn round_trip(kind: u8, body: &[u8]) -> bool {
+    let params = params();
+    let Ok(message) = codec::decode(&params, kind, body) else {
+        return false;
+    };
+    let mut bytes = Vec::new();
+    codec::encode(&mut bytes, RequestId(1), &message);
+    let frame = Frame::split(&bytes).ok().flatten().expect("a whole frame");
+    assert_eq!(frame.bytes.len(), bytes.len());
+    let again = codec::decode(&params, frame.header.kind, frame.body);
+    assert_eq!(again.expect("a valid message"), message);
+    true
+}
+
+/// The ring of `proto/src/codec/golden.txt`. The ids of peers depend on its name.
+pub(super) fn params() -> RingParams {
+    RingParams {
+        ring: "golden".into(),
+        successors: 16,
+        virtual_nodes_max: 64,
+        value_max: 1_000,
+    }
+}
