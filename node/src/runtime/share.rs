@@ -35,6 +35,8 @@ pub(crate) struct Share {
     /// The allowance of each connection.
     allowance: usize,
     taken: Cell<usize>,
+    /// How much connections have given back since [`Share::begin_round`].
+    returned: Cell<usize>,
 }
 
 /// The part of one connection in a [`Share`]; dropping it gives the part back.
@@ -51,12 +53,24 @@ impl Share {
             max: Cell::new(max),
             allowance,
             taken,
+            returned: Cell::default(),
         })
     }
 
     /// How much is free.
     pub(crate) fn free(&self) -> usize {
         self.max().saturating_sub(self.taken.get())
+    }
+
+    /// Begins to count what connections give back.
+    pub(crate) fn begin_round(&self) {
+        self.returned.set(0);
+    }
+
+    /// Whether connections have given back the whole share since then, even if they have taken it
+    /// again at once.
+    pub(crate) fn is_round_over(&self) -> bool {
+        self.returned.get() >= self.max().max(self.taken())
     }
 
     /// The limit.
@@ -92,8 +106,14 @@ impl Part {
 
     /// Sets how much the connection holds.
     pub(crate) fn set(&self, held: usize) {
-        let taken = self.share.taken.get() - self.held.replace(held) + held;
-        self.share.taken.set(taken);
+        let (
+            Share {
+                taken, returned, ..
+            },
+            before,
+        ) = (&*self.share, self.held.replace(held));
+        taken.set(taken.get() - before + held);
+        returned.set(returned.get().saturating_add(before.saturating_sub(held)));
     }
 
     pub(crate) fn held(&self) -> usize {
@@ -141,6 +161,20 @@ mod tests {
         calm.set(1);
         assert_eq!(calm.room(), 1);
         assert!(share.is_overdrawn() && share.free() == 0);
+    }
+
+    #[test]
+    fn a_round_ends_although_the_share_stays_full() {
+        let share = Share::new(4, 2);
+        let parts = [(); 3].map(|()| Part::of(&share));
+        parts.iter().for_each(|part| part.set(2));
+        for part in &parts {
+            assert!(!share.is_round_over());
+            part.set(0);
+            assert_eq!(share.free(), 0);
+            part.set(2);
+        }
+        assert!(share.is_round_over());
     }
 
     #[test]

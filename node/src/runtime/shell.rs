@@ -22,7 +22,7 @@ use super::deadlines::Deadlines;
 use super::descriptors::ConnectionsMax;
 use super::disk::{Disk, DiskNews, Submitted};
 use super::driver::Driver;
-use super::limits::{MAILS_PER_TURN, MEMORY_ALLOWANCE, REQUESTS_ALLOWANCE};
+use super::limits::{MAILS_PER_TURN, MEMORY_ALLOWANCE, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE};
 use super::log_limit::LogLimit;
 use super::mailbox::{MailPort, Undelivered};
 use super::notify::{First, Gate, Notify, Waiters, race};
@@ -355,8 +355,11 @@ impl Shell {
             self.ready.joined().await;
             while self.ready.has_work() {
                 waker.wake().await;
-                self.ready
-                    .serve_next(self.free_requests(), self.memory.free());
+                let free_requests = self.free_requests();
+                if free_requests >= REQUESTS_PER_SLICE {
+                    self.requests.begin_round();
+                }
+                self.ready.serve_next(free_requests, self.memory.free());
                 self.turn.notify();
             }
         }
@@ -421,10 +424,13 @@ impl Shell {
     /// How many requests clients may start now. None if the core takes no more, for example because
     /// the disk is slow.
     fn free_requests(&self) -> usize {
-        if self.core.borrow().has_room(0) {
-            self.requests.free()
-        } else {
+        if !self.core.borrow().has_room(0) {
             0
+        } else if self.requests.is_round_over() {
+            // Clients within their allowances could otherwise keep a long request out for ever.
+            self.requests.free().max(REQUESTS_PER_SLICE)
+        } else {
+            self.requests.free()
         }
     }
 

@@ -457,6 +457,7 @@ fn gauges() -> [Row; 24] {
         ("api_connections_open", "Connections of clients open", None, |c| c.api_open as u64),
         ("buffers_used", "Buffers of clients' connections", bytes(), |c| c.buffers_bytes as u64),
         ("buffers_limit", "Cap of clients' buffers", bytes(), |c| c.buffers_bytes_max as u64),
+        ("requests_used", "Part of requests_max in use", None, |c| c.requests_used as u64),
         ("links_accepted_open", "Accepted links open", None, |c| c.links_open.0 as u64),
         ("links_dialled_open", "Dialled links up", None, |c| c.links_open.1 as u64),
         ("operations", "Requests in progress", None, |c| c.operations as u64),

@@ -239,9 +239,9 @@ impl ApiConnection {
         let (mut unread, mut work) = (usize::MAX, 0);
         let served = loop {
             let served = shell.input(|core, _| {
-                let has_many = || match self.protocol {
+                let has_many = || match &self.protocol {
                     Protocol::Dht => ahead::has_many(buffer.unread()),
-                    Protocol::Resp(_) => resp::has_many(buffer.unread()),
+                    Protocol::Resp(session) => resp::has_many(&session.borrow(), buffer.unread()),
                 };
                 let room = { &shell.ready }.requests_allowed(&self.requests, is_called, has_many);
                 let room = (&mut work, room);

@@ -156,6 +156,7 @@ impl ApiConnections {
                 };
                 connection.queue.borrow_mut().end(number, write);
                 connections.go_on(&connection);
+                connections.shell.ready.note_room();
             }
         });
     }

@@ -2,16 +2,21 @@
 
 use std::collections::VecDeque;
 
+use crate::runtime::slots::Slots;
+
 /// The groups of a connection that have not ended.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub(super) struct Groups {
     groups: VecDeque<Option<Group>>,
     /// The number of the first one.
     first: u32,
-    parts_waiting: usize,
-    /// The number of groups that read.
+    /// Whether further parts of the last group may start.
+    is_open: bool,
+    /// The parts in progress.
+    parts: Slots<Part>,
+    /// The number of parts that read.
     reading: usize,
-    /// Bytes of values that the groups hold until they end.
+    /// Bytes of values that the parts hold.
     held_bytes: usize,
 }
 
@@ -25,9 +30,14 @@ pub(crate) struct Group {
     /// The error of the first part that has failed.
     pub(crate) failure: Option<Vec<u8>>,
     waiting: usize,
-    is_reading: bool,
-    held_bytes: usize,
     is_closed: bool,
+}
+
+/// A request of a group. It frees its bytes at its own end, because later parts may wait for them.
+struct Part {
+    group: u32,
+    is_read: bool,
+    held_bytes: usize,
 }
 
 impl Groups {
@@ -42,8 +52,13 @@ impl Groups {
     }
 
     /// The number of parts in progress.
-    pub(super) const fn parts_waiting(&self) -> usize {
-        self.parts_waiting
+    pub(super) fn parts_waiting(&self) -> usize {
+        self.parts.len()
+    }
+
+    /// Whether a group has begun and is not closed.
+    pub(super) const fn is_open(&self) -> bool {
+        self.is_open
     }
 
     /// Begins a group and returns its number.
@@ -54,24 +69,22 @@ impl Groups {
             sum: 0,
             failure: None,
             waiting: 0,
-            is_reading: false,
-            held_bytes: 0,
             is_closed: false,
         }));
+        self.is_open = true;
         self.first.wrapping_add(offset)
     }
 
-    /// Notes that a part has started. It holds `held_bytes` of a value.
-    pub(super) fn start_part(&mut self, number: u32, is_read: bool, held_bytes: usize) {
-        let Some(group) = self.get_mut(number) else {
-            return;
-        };
-        group.waiting += 1;
-        group.held_bytes += held_bytes;
-        let begins_to_read = is_read && !std::mem::replace(&mut group.is_reading, is_read);
-        self.reading += usize::from(begins_to_read);
+    /// Adds a part that holds `held_bytes` of a value. Returns the number of the part.
+    pub(super) fn start_part(&mut self, group: u32, is_read: bool, held_bytes: usize) -> u32 {
+        self.get_mut(group).expect("the group is open").waiting += 1;
+        self.reading += usize::from(is_read);
         self.held_bytes += held_bytes;
-        self.parts_waiting += 1;
+        self.parts.insert(|_| Part {
+            group,
+            is_read,
+            held_bytes,
+        }) as u32
     }
 
     /// Adds to the sum of a group without a request.
@@ -82,7 +95,12 @@ impl Groups {
     }
 
     /// Handles the end of a part. Returns the group if this was the last one.
-    pub(super) fn end_part(&mut self, number: u32, counted: Result<u64, Vec<u8>>) -> Option<Group> {
+    pub(super) fn end_part(&mut self, part: u32, counted: Result<u64, Vec<u8>>) -> Option<Group> {
+        let ended = self.parts.get_place(part)?;
+        let number = ended.group;
+        self.reading -= usize::from(ended.is_read);
+        self.held_bytes -= ended.held_bytes;
+        self.parts.remove_place(part);
         let group = self.get_mut(number)?;
         group.waiting = group.waiting.checked_sub(1)?;
         match counted {
@@ -93,13 +111,13 @@ impl Groups {
             }
             Err(_) => {}
         }
-        self.parts_waiting -= 1;
         self.take_ended(number)
     }
 
     /// Notes that no more parts start. Returns the group if all of them have ended.
     pub(super) fn close(&mut self, number: u32) -> Option<Group> {
         self.get_mut(number)?.is_closed = true;
+        self.is_open = false;
         self.take_ended(number)
     }
 
@@ -112,10 +130,6 @@ impl Groups {
         let index = number.wrapping_sub(self.first) as usize;
         let place = self.groups.get_mut(index)?;
         let ended = place.take_if(|group| group.is_closed && group.waiting == 0);
-        if let Some(group) = &ended {
-            self.reading -= usize::from(group.is_reading);
-            self.held_bytes -= group.held_bytes;
-        }
         while let Some(None) = self.groups.front() {
             self.groups.pop_front();
             self.first = self.first.wrapping_add(1);
@@ -131,26 +145,24 @@ mod tests {
     #[test]
     fn a_group_ends_with_its_last_part_and_not_before_it_is_closed() {
         let mut groups = Groups::default();
-        let [a, b] = [7, 8].map(|answer| groups.begin(answer));
-        for group in [a, b, b] {
-            groups.start_part(group, true, 10);
-        }
-        assert!(groups.end_part(a, Ok(1)).is_none(), "more parts may follow");
-        assert!(groups.end_part(b, Err(b"first".to_vec())).is_none());
-        assert!(groups.close(b).is_none());
-        let ended = groups
-            .end_part(b, Err(b"second".to_vec()))
-            .expect("the last part");
-        assert_eq!(
-            (ended.answer, ended.failure.as_deref()),
-            (8, Some(&b"first"[..]))
+        let a = groups.begin(7);
+        let part = groups.start_part(a, true, 10);
+        assert!(
+            groups.end_part(part, Ok(1)).is_none(),
+            "more parts may follow"
         );
-        assert_eq!((groups.parts_waiting(), groups.reading), (0, 1));
-        groups.start_part(a, false, 0);
-        assert!(groups.close(a).is_none());
-        assert_eq!(groups.end_part(a, Ok(1)).map(|ended| ended.sum), Some(2));
-        assert!(groups.end_part(a, Ok(1)).is_none() && groups.groups.is_empty());
         assert!(!groups.are_reading() && groups.held_bytes() == 0);
+        let last = groups.start_part(a, false, 10);
+        assert!(groups.close(a).is_none());
+        let b = groups.begin(8);
+        let parts = [b, b].map(|group| groups.start_part(group, true, 10));
+        assert!(groups.end_part(parts[1], Err(b"first".to_vec())).is_none());
+        assert!(groups.close(b).is_none());
+        let ended = groups.end_part(parts[0], Err(b"second".to_vec()));
+        let ended = ended.expect("the last part");
+        assert_eq!((ended.answer, ended.failure), (8, Some(b"first".to_vec())));
+        assert_eq!(groups.end_part(last, Ok(1)).map(|ended| ended.sum), Some(2));
+        assert!(groups.end_part(last, Ok(1)).is_none() && groups.groups.is_empty());
         let empty = groups.begin(9);
         assert!(groups.close(empty).is_some());
     }

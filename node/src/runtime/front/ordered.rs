@@ -69,7 +69,7 @@ pub(crate) enum Number {
     Asked(u32),
     /// A PUT of the DHT API, which gets no answer. Only requests of its key wait for it.
     Write(u32),
-    /// A part of the group with this number. All parts have one answer together.
+    /// A part of a group. All parts have one answer together.
     Part(u32),
 }
 
@@ -138,7 +138,9 @@ impl ApiQueue {
 
     /// The load of the requests in progress: their number, increased for large values and answers.
     pub(crate) fn load(&self) -> usize {
-        self.in_flight() + self.bytes_under_way() / BYTES_PER_REQUEST
+        // An open group may wait until the load has fallen to zero, so it must not count itself.
+        let requests = self.in_flight() - usize::from(self.groups.is_open());
+        requests + self.bytes_under_way() / BYTES_PER_REQUEST
     }
 
     /// The load that one more GET adds. `usual_bytes` is the average length of answers to all

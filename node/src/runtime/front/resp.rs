@@ -58,6 +58,8 @@ pub(crate) struct Session {
     next_word: usize,
     /// The group of that command.
     group: Option<u32>,
+    /// The words and the length of that command, if it is too long to parse it for each slice.
+    begun: Option<(Words, usize)>,
 }
 
 /// The end of a command without a regular answer.
@@ -104,6 +106,7 @@ impl Session {
             is_in_transaction: false,
             next_word: 0,
             group: None,
+            begun: None,
         }
     }
 
@@ -171,7 +174,10 @@ fn free_words(words: &mut [Words], read: &[u8]) {
 }
 
 /// Whether a client has sent more commands than it may always have in progress.
-pub(super) fn has_many(mut unread: &[u8]) -> bool {
+pub(super) fn has_many(session: &Session, mut unread: &[u8]) -> bool {
+    if session.begun.is_some() {
+        return true;
+    }
     let mut words = Words::default();
     for _ in 0..=REQUESTS_ALLOWANCE {
         let Parse::Command { consumed } = resp::parse(unread, &mut words) else {
@@ -224,13 +230,19 @@ impl ApiConnection {
         let unread = buffer.unread();
         let (mut consumed, mut commands) = (0, 0);
         let mut ahead = Ahead::default();
+        let begun = session.begun.take();
         let served = loop {
             if self.must_pause(session, &queue) {
                 break Served::Paused;
             }
             let rest = unread.get(consumed..).unwrap_or(&[]);
-            ahead.look(core, rest, |at, bytes| first_key(bytes, &mut words[at]));
-            let (parse, words) = read_command(rest, &ahead, &mut *words);
+            let resumed = begun.as_ref().filter(|_| consumed == 0);
+            let (parse, words) = if let Some((words, length)) = resumed {
+                (Parse::Command { consumed: *length }, words)
+            } else {
+                ahead.look(core, rest, |at, bytes| first_key(bytes, &mut words[at]));
+                read_command(rest, &ahead, &mut *words)
+            };
             let length = match parse {
                 Parse::NeedMore { bytes } => break session.await_bytes(bytes),
                 Parse::Violation(violation) => break tell(&mut queue, violation),
@@ -260,7 +272,12 @@ impl ApiConnection {
             let is_last = match turn.finish() {
                 Ok(()) => false,
                 Err(Served::Finished) => true,
-                Err(served) => break served,
+                Err(served) => {
+                    if resumed.is_none() && words.len() > WORDS_KEPT {
+                        session.begun = Some((words.clone(), length));
+                    }
+                    break served;
+                }
             };
             self.note_paid();
             *work += 1;
@@ -271,6 +288,9 @@ impl ApiConnection {
                 break Served::Finished;
             }
         };
+        if consumed == 0 && begun.is_some() {
+            session.begun = begun;
+        }
         free_words(&mut *words, unread);
         buffer.consume(consumed);
         self.note_load(&queue);
@@ -482,8 +502,8 @@ impl<'a> Turn<'a> {
     fn ask_part(&mut self, group: u32, request: Request<&[u8]>) -> Done {
         self.admit(&request)?;
         let (is_read, held_bytes) = (!request.is_write(), request.value_bytes());
-        self.queue.groups.start_part(group, is_read, held_bytes);
-        self.pass(Number::Part(group), request);
+        let part = self.queue.groups.start_part(group, is_read, held_bytes);
+        self.pass(Number::Part(part), request);
         Ok(())
     }
 

@@ -145,6 +145,8 @@ pub(crate) struct CoreReport {
     pub(crate) buffers_bytes: usize,
     /// The limit of this memory.
     pub(crate) buffers_bytes_max: usize,
+    /// The part of `requests_max` that is in use.
+    pub(crate) requests_used: usize,
     pub(crate) api: ApiReport,
     /// Links open: accepted and dialled.
     pub(crate) links_open: (usize, usize),
@@ -202,6 +204,7 @@ impl CoreReport {
                 api_open: api.open(),
                 buffers_bytes: shell.memory.taken(),
                 buffers_bytes_max: shell.memory.max(),
+                requests_used: shell.requests.taken(),
                 api: ApiReport::of(&api.counts),
                 links_open: links.open(),
                 links: LinkReport::of(&links.counts),
