@@ -23,7 +23,14 @@ pub(crate) const RECEIVE_BYTES_MAX: usize = 128 * 1024;
 /// Largest receive buffer, which holds the longest command of the Redis protocol.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// Bytes of unsent answers on an API connection at which the node stops reading its requests.
+/// Excess over a core's part of `buffers_max` from which no further long message is received.
+pub(crate) const OVERDRAFT_BYTES_MAX: usize = 2 * MESSAGE_BYTES_MAX;
+
+/// Time after which a client with unread answers checks again whether there is memory for more.
+pub(crate) const BACKLOG_PAUSE: Duration = Duration::from_millis(500);
+
+/// Bytes of unsent answers on an API connection at which the node stops reading its requests, or
+/// moves the answers to the backlog of a Redis client.
 pub(crate) const API_OUTPUT_BYTES_PAUSE: usize = 64 * 1024;
 
 /// Memory that a connection keeps for its next answers.

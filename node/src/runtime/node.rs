@@ -21,6 +21,7 @@ use self::prepare::Prepared;
 use self::reload::Reloader;
 use self::start::Startup;
 use self::worker::{Go, Worker};
+use super::buffer_pool::Claims;
 use super::cluster::{Cluster, port_for_others};
 use super::driver::{DriverChoice, DriverError};
 use super::error::ServeError;
@@ -154,6 +155,7 @@ impl Node {
         let (recovered_sender, recovered) = flume::unbounded();
         let mails = Mailboxes::new(config.shards);
         let rate_limits = RateLimits::new(config);
+        let claims = Claims::default();
         let (cluster, (asked, questions)) = (Arc::default(), flume::bounded(CONTROL_QUEUE));
         for ((plan, mail), listeners) in plans.into_iter().zip(mails).zip(listeners) {
             let (calls, call_queue) = flume::bounded(CONTROL_QUEUE);
@@ -173,6 +175,7 @@ impl Node {
                 connections_max,
                 current: Arc::clone(&current),
                 mail,
+                claims: claims.clone(),
                 rate_limits: Arc::clone(&rate_limits),
                 calls: call_queue,
                 start,

@@ -39,13 +39,13 @@ impl ReceiveBuffer {
     /// Whether the next receive will enlarge the buffer beyond the memory that every connection may
     /// always take.
     pub(crate) fn will_grow(&self) -> bool {
-        let next = self.next_capacity(self.unread().len());
+        let next = self.next_capacity();
         next > self.bytes.capacity() && next > MEMORY_ALLOWANCE
     }
 
-    /// The length of the buffer for the next receive, if `length` bytes are unread.
-    fn next_capacity(&self, length: usize) -> usize {
-        let capacity = self.bytes.capacity();
+    /// The length of the buffer for the next receive.
+    pub(crate) fn next_capacity(&self) -> usize {
+        let (length, capacity) = (self.unread().len(), self.bytes.capacity());
         let next = capacity * 2;
         if length * 2 >= capacity {
             // A part of one message takes half of the buffer.
@@ -57,12 +57,12 @@ impl ReceiveBuffer {
         }
     }
 
-    /// Frees the memory if the buffer is empty. Otherwise the next receive enlarges it only if the
-    /// message in it needs that.
+    /// Frees the memory that the unread bytes do not need. The next receive enlarges the buffer
+    /// only if the message in it needs that.
     pub(crate) fn release(&mut self) {
-        if self.unread().is_empty() {
-            *self = Self::default();
-        }
+        self.bytes.drain(..std::mem::take(&mut self.consumed));
+        let needed = (self.bytes.len() * 2 + 1).next_power_of_two();
+        self.bytes.shrink_to(needed.max(RECEIVE_BYTES_MIN));
         self.was_filled = false;
     }
 
@@ -103,7 +103,7 @@ impl ReceiveBuffer {
 
     fn resize(&mut self) {
         let (length, capacity) = (self.bytes.len(), self.bytes.capacity());
-        let next = self.next_capacity(length);
+        let next = self.next_capacity();
         if next > capacity {
             self.bytes.reserve_exact(next - length);
         } else if self.small_receives > SMALL_RECEIVES_MAX && capacity > RECEIVE_BYTES_MIN {

@@ -16,6 +16,13 @@ pub(crate) async fn run(shell: Rc<Shell>) {
         let First::Left(()) = race(pause, shell.ending.opened()).await else {
             return;
         };
+        // Other cores take and free memory without waking this one.
+        shell.buffers.balance();
+        shell.ready.note_room();
+        if shell.memory.is_overdrawn() {
+            // The end of a turn closes idle connections.
+            shell.now();
+        }
         let held = shell.memory.taken();
         most = most.max(held);
         // Return memory only if connections need much less than before: memory that is soon needed

@@ -8,25 +8,9 @@ use std::rc::Rc;
 use super::limits::REQUESTS_PER_SLICE;
 use crate::config::Config;
 
-/// The limits for the connections of one core.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct CoreShares {
-    /// Requests of clients in progress.
-    pub(crate) requests: usize,
-    /// Memory of the buffers of clients' connections, in bytes.
-    pub(crate) memory: usize,
-}
-
-impl CoreShares {
-    /// Divides the limits of `config` equally among the cores.
-    pub(crate) fn of(config: &Config) -> Self {
-        let shards = usize::from(config.shards);
-        let memory = config.buffers_max / u64::from(config.shards);
-        Self {
-            requests: (config.requests_max / shards).max(REQUESTS_PER_SLICE),
-            memory: usize::try_from(memory).unwrap_or(usize::MAX),
-        }
-    }
+/// One core's part of `requests_max`. It has room for a request of any size.
+pub(crate) fn requests_of_core(config: &Config) -> usize {
+    (config.requests_max / usize::from(config.shards)).max(REQUESTS_PER_SLICE)
 }
 
 /// A limit that all connections of a core share.

@@ -17,18 +17,19 @@ use proto::message::level::Level;
 use proto::peer::NodeName;
 use proto::time::Now;
 
+use super::buffer_pool::{BufferPool, Claims};
 use super::clock::Clock;
 use super::deadlines::Deadlines;
 use super::descriptors::ConnectionsMax;
 use super::disk::{Disk, DiskNews, Submitted};
 use super::driver::Driver;
-use super::limits::{MAILS_PER_TURN, MEMORY_ALLOWANCE, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE};
+use super::limits::{MAILS_PER_TURN, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE};
 use super::log_limit::LogLimit;
 use super::mailbox::{MailPort, Undelivered};
 use super::notify::{First, Gate, Notify, Waiters, race};
 use super::rate_limits::RateLimits;
 use super::ready_queue::{LoopWaker, ReadyQueue};
-use super::share::{CoreShares, Share};
+use super::share::{Share, requests_of_core};
 use super::socket::FirstSends;
 use super::tasks::Tasks;
 use super::timer::Timer;
@@ -60,6 +61,8 @@ pub(crate) struct Shell {
     pub(crate) requests: Rc<Share>,
     /// The limit of memory for the buffers of clients' connections, in bytes.
     pub(crate) memory: Rc<Share>,
+    /// Sets that limit.
+    pub(crate) buffers: BufferPool,
     /// Connections that wait to be served.
     pub(crate) ready: ReadyQueue,
     /// Connections that wait until their records are prefetched.
@@ -113,6 +116,7 @@ pub(crate) struct Ports {
     pub(crate) number: u8,
     pub(crate) driver: Driver,
     pub(crate) mail: MailPort,
+    pub(crate) claims: Claims,
     pub(crate) rate_limits: Arc<RateLimits>,
     /// The disk of the core's log; `None` without a log.
     pub(crate) disk: Option<Disk>,
@@ -132,11 +136,12 @@ impl Shell {
             number,
             driver,
             mail,
+            claims,
             rate_limits,
             disk,
             connections_max,
         } = ports;
-        let shares = CoreShares::of(config);
+        let buffers = BufferPool::new(claims, config.shards, config.buffers_max);
         Rc::new(Self {
             pause_max: core.copies_config().pause_max(),
             core: RefCell::new(core),
@@ -152,8 +157,9 @@ impl Shell {
             alarm: Alarm::default(),
             is_watched: Cell::default(),
             deadlines: Deadlines::default(),
-            requests: Share::new(shares.requests, REQUESTS_ALLOWANCE),
-            memory: Share::new(shares.memory, MEMORY_ALLOWANCE),
+            requests: Share::new(requests_of_core(config), REQUESTS_ALLOWANCE),
+            memory: Rc::clone(&buffers.share),
+            buffers,
             ready: ReadyQueue::default(),
             warming: Waiters::new(),
             resting: Waiters::new(),
@@ -183,9 +189,8 @@ impl Shell {
 
     /// Applies new limits.
     pub(crate) fn renew(&self, config: &Config) {
-        let shares = CoreShares::of(config);
-        self.requests.set_max(shares.requests);
-        self.memory.set_max(shares.memory);
+        self.requests.set_max(requests_of_core(config));
+        self.buffers.set_max(config.buffers_max);
     }
 
     /// The time of this turn. The first call in a turn also schedules its end.
@@ -359,7 +364,7 @@ impl Shell {
                 if free_requests >= REQUESTS_PER_SLICE {
                     self.requests.begin_round();
                 }
-                self.ready.serve_next(free_requests, self.memory.free());
+                self.ready.serve_next(free_requests, self.buffers.offer());
                 self.turn.notify();
             }
         }
@@ -448,8 +453,9 @@ impl Shell {
         self.set_alarm();
         self.clock.end_turn();
         self.mail.may_sleep();
+        self.buffers.balance();
         self.ready
-            .end_turn(self.free_requests(), self.memory.free());
+            .end_turn(self.free_requests(), self.buffers.offer());
         if let Some(transport) = transport {
             transport.end_turn();
         }

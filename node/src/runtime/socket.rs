@@ -184,6 +184,11 @@ impl Closer {
         u64::try_from(bytes).unwrap_or(0)
     }
 
+    /// Gives a client `more` than the usual time to read its answers.
+    pub(crate) fn extend_timeout(&self, more: Duration) {
+        let _ = SockRef::from(&*self.0).set_tcp_user_timeout(Some(API_USER_TIMEOUT + more));
+    }
+
     /// Makes the kernel drop unacknowledged data when the connection ends.
     pub(crate) fn discard(&self) {
         let _ = SockRef::from(&*self.0).set_linger(Some(Duration::ZERO));

@@ -44,12 +44,17 @@ pub(crate) struct ApiConnection {
     /// `None` if the connection is not encrypted.
     tls_bytes: Cell<Option<usize>>,
     sending_bytes: Cell<usize>,
+    /// When the first bytes arrived during the send in progress, in monotonic time.
+    blocked_since: Cell<Option<Duration>>,
+    /// Whether the client has got more time for that send.
+    is_extended: Cell<bool>,
     /// When the client last sent or received anything, in monotonic time.
     pub(super) moved: Cell<Duration>,
     /// Whether the client has not sent anything yet.
     is_silent: Cell<bool>,
     /// Whether the reader waits for the client, or for memory to receive more.
     pub(crate) is_receiving: Cell<bool>,
+    pub(super) awaits_memory: Cell<bool>,
     /// Whether the next request was already counted towards the rate limit of the client's address.
     is_paid: Cell<bool>,
     is_paused: Cell<bool>,
@@ -103,9 +108,12 @@ impl ApiConnection {
             received_bytes: Cell::default(),
             tls_bytes: Cell::default(),
             sending_bytes: Cell::default(),
+            blocked_since: Cell::default(),
+            is_extended: Cell::default(),
             moved: Cell::new(shell.now().mono),
             is_silent: Cell::new(true),
             is_receiving: Cell::default(),
+            awaits_memory: Cell::default(),
             is_paid: Cell::default(),
             is_paused: Cell::new(false),
             is_ended: Cell::new(false),
@@ -117,6 +125,21 @@ impl ApiConnection {
     pub(crate) fn received(&self, now: Duration) {
         self.is_silent.set(false);
         self.moved(now);
+        if self.is_blocked() {
+            // The time to read the answers counts from the end of a pipeline.
+            let since = self.blocked_since.get().unwrap_or(now);
+            self.blocked_since.set(Some(since));
+            if now > since + REST_MIN {
+                self.watchdog.closer().extend_timeout(now - since);
+                self.is_extended.set(true);
+            }
+        }
+    }
+
+    /// Whether the writer waits for a Redis client. Many of these read no answer until they have
+    /// sent their whole pipeline.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.sending_bytes.get() > 0 && self.speaks_resp()
     }
 
     /// Notes that the client has sent or received something at `now`.
@@ -156,6 +179,10 @@ impl ApiConnection {
     pub(crate) fn sending(&self, bytes: usize) {
         let kernel_bytes = if bytes > 0 { KERNEL_BYTES } else { 0 };
         self.sending_bytes.set(bytes + kernel_bytes);
+        self.blocked_since.set(None);
+        if self.is_extended.take() {
+            self.watchdog.closer().extend_timeout(Duration::ZERO);
+        }
         self.account();
     }
 
@@ -237,7 +264,7 @@ impl ApiConnection {
         let shell = &connections.shell;
         let now = shell.now();
         let (mut unread, mut work) = (usize::MAX, 0);
-        let served = loop {
+        let mut served = loop {
             let served = shell.input(|core, _| {
                 let has_many = || match &self.protocol {
                     Protocol::Dht => ahead::has_many(buffer.unread()),
@@ -264,6 +291,13 @@ impl ApiConnection {
             is_called = false;
             shell.settle_decided();
         };
+        if served == Served::Paused
+            && self.is_blocked()
+            && shell.buffers.has_backlog_room()
+            && self.queue.borrow_mut().set_aside()
+        {
+            served = Served::Slice;
+        }
         self.is_paused.set(served == Served::Paused);
         if served == Served::All {
             self.send_at_once(shell);

@@ -23,7 +23,7 @@ use crate::runtime::cluster::Cluster;
 use crate::runtime::count::bump;
 use crate::runtime::deadlines::Watchdog;
 use crate::runtime::descriptors::accepts_per_turn;
-use crate::runtime::limits::MEMORY_ALLOWANCE;
+use crate::runtime::limits::{MEMORY_ALLOWANCE, REST_MIN};
 use crate::runtime::notify::{Gate, Notify, race};
 use crate::runtime::rate_limits::Client;
 use crate::runtime::shell::Shell;
@@ -236,8 +236,11 @@ impl ApiConnections {
         self.next_look
             .set((start + LOOKS_MAX) % places.span().max(1));
         let looked_at = (start..start + LOOKS_MAX.min(places.span())).map(|at| at % places.span());
+        // Connections that wait for memory are not idle as long as their line advances.
+        let advances = now < self.shell.buffers.repaid_at() + REST_MIN;
         let resting = looked_at
             .filter_map(|at| places.get_place(at as u32))
+            .filter(|it| !(advances && it.awaits_memory.get()))
             .filter(|it| it.has_rested(now) && is_meant(it));
         let Some(longest) = resting.min_by_key(|it| it.moved.get()) else {
             return false;

@@ -30,6 +30,9 @@ use crate::runtime::limits::{
 #[derive(Default)]
 pub(crate) struct ApiQueue {
     output: Vec<u8>,
+    /// Earlier output that the client has not read yet, and its length.
+    backlog: VecDeque<Vec<u8>>,
+    backlog_bytes: usize,
     /// Requests whose answers are sent in order.
     asked: VecDeque<Asked>,
     /// The number of the first request in `asked`.
@@ -133,7 +136,7 @@ impl ApiQueue {
     /// The memory of the queue in bytes, including the expected answers to requests in progress.
     pub(crate) fn memory(&self) -> usize {
         let unused = self.held.capacity() + self.known.memory() - self.answers_bytes();
-        self.output.capacity() + unused + self.bytes_under_way()
+        self.backlog_bytes + self.output.capacity() + unused + self.bytes_under_way()
     }
 
     /// The load of the requests in progress: their number, increased for large values and answers.
@@ -398,6 +401,7 @@ impl ApiQueue {
         self.is_finished = true;
         self.is_broken = true;
         self.output = Vec::new();
+        (self.backlog, self.backlog_bytes) = (VecDeque::new(), 0);
     }
 
     /// Whether the connection is lost.
@@ -407,7 +411,19 @@ impl ApiQueue {
 
     /// Whether answers wait for the writer.
     pub(crate) fn has_output(&self) -> bool {
-        !self.output.is_empty()
+        !self.output.is_empty() || !self.backlog.is_empty()
+    }
+
+    /// Moves the output to the backlog if it holds up further requests. Returns whether it did.
+    pub(crate) fn set_aside(&mut self) -> bool {
+        let is_full = self.output.len() >= API_OUTPUT_BYTES_PAUSE;
+        if is_full {
+            // The copy has no spare capacity.
+            self.backlog.push_back(self.output.clone());
+            self.backlog_bytes += self.output.len();
+            self.output = Vec::new();
+        }
+        is_full
     }
 
     /// Whether there is output, and no other core is about to add to it.
@@ -420,7 +436,7 @@ impl ApiQueue {
     pub(crate) fn offer_output(&mut self, send: impl FnOnce(&[u8]) -> usize) {
         let is_small = self.has_output() && self.output.capacity() <= OUTPUT_BYTES_KEPT;
         // The writer has to see the end of a connection.
-        if is_small && self.in_flight() == 0 && !self.is_finished {
+        if is_small && self.backlog.is_empty() && self.in_flight() == 0 && !self.is_finished {
             let sent = send(&self.output);
             self.output.drain(..sent);
         }
@@ -430,6 +446,11 @@ impl ApiQueue {
     pub(crate) fn take_output(&mut self, emptied: &mut Vec<u8>) -> Next {
         if self.is_broken {
             return Next::End;
+        }
+        if let Some(oldest) = self.backlog.pop_front() {
+            self.backlog_bytes -= oldest.len();
+            *emptied = oldest;
+            return Next::Write;
         }
         if self.may_send() {
             std::mem::swap(&mut self.output, emptied);

@@ -12,15 +12,15 @@ use super::connections::ApiConnections;
 use super::ordered::Next;
 use super::resp;
 use super::stream::{self, Failure, Incoming, Outgoing, SESSION_BYTES};
+use crate::runtime::buffer_pool::Overdraft;
 use crate::runtime::count::bump;
 use crate::runtime::deadlines::Watchdog;
 use crate::runtime::limits::{
-    BYTES_PER_WORK, FRAME_DEADLINE, HANDSHAKE_DEADLINE, LINGER_DEADLINE, OUTPUT_BYTES_KEPT,
-    WORK_PER_LOOK,
+    BACKLOG_PAUSE, BYTES_PER_WORK, FRAME_DEADLINE, HANDSHAKE_DEADLINE, LINGER_DEADLINE,
+    OUTPUT_BYTES_KEPT, RECEIVE_BYTES_MAX, WORK_PER_LOOK,
 };
 use crate::runtime::listen::Acceptor;
-use crate::runtime::notify::Gate;
-use crate::runtime::notify::Notify;
+use crate::runtime::notify::{Gate, Notify, race};
 use crate::runtime::rate_limits::Service;
 use crate::runtime::ready_queue::Want;
 use crate::runtime::receive_buffer::ReceiveBuffer;
@@ -161,6 +161,8 @@ async fn live(
     }
     connection.watchdog.closer().end();
     connections.close(&connection);
+    drop(connection);
+    shell.buffers.balance();
     shell.ready.note_room();
 }
 
@@ -229,15 +231,19 @@ async fn read_requests(
     buffer: &mut ReceiveBuffer,
 ) -> End {
     let shell = &connections.shell;
+    let mut overdraft = None;
     loop {
         connection.is_receiving.set(true);
-        if shell.memory.is_overdrawn() {
+        let is_large = buffer.capacity() > RECEIVE_BYTES_MAX;
+        if shell.memory.is_overdrawn() || is_large && !shell.buffers.is_plentiful() {
             buffer.release();
             connection.set_received(buffer.capacity());
         }
-        while shell.memory.is_overdrawn() && buffer.will_grow() && !connection.has_ended() {
-            connection.watchdog.disarm();
-            shell.ready.turn(Want::Memory, &connection.reader).await;
+        if buffer.will_grow() {
+            if shell.memory.is_overdrawn() && overdraft.is_none() {
+                overdraft = await_memory(shell, connection).await;
+            }
+            connection.set_received(buffer.next_capacity());
         }
         let result = reader.receive(buffer).await;
         connection.is_receiving.set(false);
@@ -270,6 +276,9 @@ async fn read_requests(
         if let Some(end) = serve_received(connections, connection, buffer).await {
             return end;
         }
+        if let Some(overdraft) = overdraft.take_if(|_| buffer.unread().len() < received) {
+            overdraft.repay(shell.now().mono);
+        }
         let unread = buffer.unread().len() + usize::from(reader.is_partial());
         watch_frame(shell, connection, unread, received);
         if lone_key.is_some() {
@@ -278,6 +287,27 @@ async fn read_requests(
             shell.turn_ended().await;
         }
     }
+}
+
+/// Waits until the connection may enlarge its buffer for an incomplete message. The time of the
+/// wait does not count against the client.
+async fn await_memory<'a>(shell: &'a Shell, connection: &ApiConnection) -> Option<Overdraft<'a>> {
+    let mut overdraft = None;
+    connection.watchdog.disarm();
+    connection.awaits_memory.set(true);
+    // The end of the turn offers the overdraft.
+    shell.turn.notify();
+    while shell.memory.is_overdrawn() && overdraft.is_none() && !connection.has_ended() {
+        shell.ready.turn(Want::Memory, &connection.reader).await;
+        overdraft = shell.buffers.overdraw();
+    }
+    connection.awaits_memory.set(false);
+    let now = shell.now().mono;
+    connection.moved(now);
+    shell
+        .deadlines
+        .arm(&connection.watchdog, now + FRAME_DEADLINE);
+    overdraft
 }
 
 /// Serves all complete requests in `buffer`, with the waits that they need. Returns why reading
@@ -300,6 +330,17 @@ async fn serve_received(
                     _ => Want::Client,
                 };
                 shell.ready.turn(want, &connection.reader).await;
+            }
+            Served::Paused if connection.is_blocked() && !shell.buffers.has_backlog_room() => {
+                connection.watchdog.disarm();
+                shell.warn("backlog", |left_out| {
+                    tracing::warn!(
+                        left_out,
+                        "buffers_max has no room for more unread answers, so a Redis client has \
+                         to read first: raise it, or send shorter pipelines"
+                    );
+                });
+                let _ = race(connection.reader.notified(), time::sleep(BACKLOG_PAUSE)).await;
             }
             Served::Paused => {
                 connection.watchdog.disarm();

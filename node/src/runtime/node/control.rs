@@ -203,7 +203,7 @@ impl CoreReport {
                 members_known: core.members_known(),
                 api_open: api.open(),
                 buffers_bytes: shell.memory.taken(),
-                buffers_bytes_max: shell.memory.max(),
+                buffers_bytes_max: shell.buffers.equal_part(),
                 requests_used: shell.requests.taken(),
                 api: ApiReport::of(&api.counts),
                 links_open: links.open(),

@@ -21,6 +21,7 @@ use crate::engine::core::{Core, CoreConfig};
 use crate::engine::shard::Phase;
 use crate::engine::wal::recovery::{FoundFile, RecoveryError, RecoveryReport};
 use crate::engine::wal::settings::SyncPolicy;
+use crate::runtime::buffer_pool::Claims;
 use crate::runtime::busy_poll;
 use crate::runtime::clock::Clock;
 use crate::runtime::cluster::Cluster;
@@ -55,6 +56,7 @@ pub(crate) struct Worker {
     pub(crate) current: Arc<Current>,
     /// Its port to the other cores.
     pub(crate) mail: MailPort,
+    pub(crate) claims: Claims,
     pub(crate) rate_limits: Arc<RateLimits>,
     /// The map of the ring for clients of Redis Cluster.
     pub(crate) cluster: Arc<Cluster>,
@@ -139,6 +141,7 @@ impl Worker {
             number,
             driver,
             mail: self.mail,
+            claims: self.claims,
             rate_limits: self.rate_limits,
             disk,
             connections_max: self.connections_max,

@@ -54,8 +54,8 @@ pub(crate) enum Part {
 impl Turn<'_> {
     /// Passes a question to the admin thread. Its answer keeps its place among the others.
     pub(super) fn question(&mut self, about: About) -> Done {
-        // The answer may be long: the client has to read the earlier ones first.
-        if self.queue.in_flight() > 0 || self.queue.has_output() {
+        // The answer may be long: a client has one at a time in progress.
+        if self.queue.in_flight() > 0 {
             return Err(Stop::Wait(Served::Paused));
         }
         let (sender, receiver) = oneshot::channel();

@@ -82,6 +82,9 @@ impl PeerLink {
         }
         machine.transmit(&mut out);
         if self.is_of_client() {
+            if out.is_empty() && !links.shell.buffers.is_plentiful() {
+                out = Vec::new();
+            }
             self.memory.set(queue.bytes() + out.capacity());
             links.shell.ready.note_room();
         }
