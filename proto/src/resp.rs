@@ -17,7 +17,11 @@
     )
 )]
 
+mod skip;
+
 use thiserror::Error;
+
+pub use self::skip::Skip;
 
 /// Largest command in bytes, with all its words: a little less than 2 MiB, so that it fits into a
 /// buffer of that length.
@@ -46,7 +50,8 @@ pub enum Parse {
         /// Its length in bytes.
         consumed: usize,
     },
-    /// The client broke the protocol: tell it and close the connection.
+    /// The client broke the protocol: tell it and close the connection. After
+    /// [`Violation::TooMany`] and [`Violation::TooLong`], a [`Skip`] can find the next command.
     Violation(Violation),
 }
 
@@ -72,7 +77,7 @@ pub enum Violation {
     #[error("expected the end of the line after a word")]
     End,
     /// An inline command is too long.
-    #[error("too big inline request")]
+    #[error("too big inline request: a line has at most {LINE_BYTES_MAX} bytes")]
     Line,
     /// The quotes of an inline command are not balanced.
     #[error("unbalanced quotes in request")]

@@ -119,7 +119,9 @@ impl Gateway {
             self.counters.failed_requests += 1;
             return Err(Failed {
                 code: FailureCode::Invalid,
-                reason: format!("a value has at most {value_max} bytes, this one has {bytes}"),
+                reason: format!(
+                    "a value has at most {value_max} bytes (value_max), this one has {bytes}"
+                ),
             });
         }
         if request.write_id() == Some(WriteId(0)) {

@@ -65,7 +65,7 @@ pub(super) fn outcome<'a>(
         Some(value) if value.len() > value_max => {
             let bytes = value.len();
             return Err(invalid(format!(
-                "a value has at most {value_max} bytes, this one would have {bytes}"
+                "a value has at most {value_max} bytes (value_max), this one would have {bytes}"
             )));
         }
         Some(value) if !is_expired(expiry_ms, wall_ms) => Effect::Put(value, expiry_ms),

@@ -34,6 +34,7 @@ pub(crate) struct ApiConnections {
     pub(super) shell: Rc<Shell>,
     /// How long the values of clients live.
     pub(super) lifetimes: Cell<Lifetimes>,
+    pub(super) value_max: usize,
     /// The map of the ring for clients of Redis Cluster.
     pub(super) cluster: Arc<Cluster>,
     /// Where questions about the whole node go.
@@ -99,6 +100,7 @@ impl ApiConnections {
         Self {
             shell,
             lifetimes: Cell::new(config.lifetimes()),
+            value_max: config.value_max as usize,
             cluster,
             questions,
             words: RefCell::default(),

@@ -6,6 +6,7 @@
 mod commands;
 mod keys;
 mod options;
+mod oversize;
 pub(crate) mod question;
 pub(crate) mod reply;
 mod server;
@@ -17,12 +18,12 @@ use std::net::TcpStream;
 use std::rc::Rc;
 
 use proto::key::Key;
-use proto::limits::VALUE_BYTES_MAX;
 use proto::message::{Answer, Request};
 use proto::resp::{self, Parse, Words};
 use proto::time::Now;
 
 use self::commands::{Access, Command};
+use self::oversize::Oversize;
 use self::reply::{Reply, Shape};
 use super::ahead::{Ahead, Seen};
 use super::connection::{ApiConnection, Protocol, Served};
@@ -60,6 +61,7 @@ pub(crate) struct Session {
     group: Option<u32>,
     /// The words and the length of that command, if it is too long to parse it for each slice.
     begun: Option<(Words, usize)>,
+    oversize: Option<Oversize>,
 }
 
 /// The end of a command without a regular answer.
@@ -107,12 +109,14 @@ impl Session {
             next_word: 0,
             group: None,
             begun: None,
+            oversize: None,
         }
     }
 
     /// Notes the least length of the next command, of which only a part has arrived.
     fn await_bytes(&mut self, bytes: usize) -> Served {
-        self.next_bytes = bytes;
+        // A longer command never arrives as a whole: the parser has to refuse it.
+        self.next_bytes = bytes.min(resp::COMMAND_BYTES_MAX);
         Served::All
     }
 }
@@ -135,13 +139,6 @@ pub(super) fn refusal() -> Vec<u8> {
 /// The answer to a client without TLS that has to use it.
 pub(super) const NEEDS_TLS: &[u8] =
     b"-ERR this port needs TLS: connect with rediss:// or redis-cli --tls\r\n";
-
-/// Tells a client that it has broken the protocol.
-fn tell(queue: &mut ApiQueue, violation: resp::Violation) -> Served {
-    let text = format!("ERR Protocol error: {violation}");
-    queue.answer_now(|out| reply::error(out, &text));
-    Served::Violation
-}
 
 /// The first key of the command at the start of `bytes`, and the length of the command.
 #[inline(always)]
@@ -224,6 +221,9 @@ impl ApiConnection {
         now: Now,
     ) -> Served {
         let mut queue = self.queue.borrow_mut();
+        if let Some(served) = session.skip(&mut queue, buffer, connections.value_max) {
+            return served;
+        }
         let users = connections.users();
         let mut words = connections.words.borrow_mut();
         session.next_bytes = 0;
@@ -245,7 +245,7 @@ impl ApiConnection {
             };
             let length = match parse {
                 Parse::NeedMore { bytes } => break session.await_bytes(bytes),
-                Parse::Violation(violation) => break tell(&mut queue, violation),
+                Parse::Violation(violation) => break session.reject(&mut queue, violation),
                 Parse::Command { consumed } => consumed,
             };
             if *work >= SLICE_WORK {
@@ -511,7 +511,7 @@ impl<'a> Turn<'a> {
     #[inline(always)]
     fn admit(&mut self, request: &Request<&[u8]>) -> Done {
         let bytes = request.value_bytes();
-        check_length(bytes)?;
+        self.check_length(bytes)?;
         let is_reading = || self.queue.is_reading(&request.key) || self.queue.groups.are_reading();
         if request.is_write() && is_reading() {
             return Err(Stop::Wait(Served::Paused));
@@ -529,6 +529,18 @@ impl<'a> Turn<'a> {
             .checked_sub(load)
             .ok_or(Stop::Wait(Served::Full))?;
         *self.work += bytes / BYTES_PER_WORK;
+        Ok(())
+    }
+
+    /// Checks the length of a value. The node has room for any value that passes.
+    #[inline(always)]
+    fn check_length(&self, bytes: usize) -> Done {
+        let value_max = self.connections.value_max;
+        if bytes > value_max {
+            return Err(Stop::Error(format!(
+                "ERR a value has at most {value_max} bytes (value_max), this one has {bytes}"
+            )));
+        }
         Ok(())
     }
 
@@ -554,16 +566,6 @@ impl<'a> Turn<'a> {
         let name = show(name);
         format!("ERR unknown command '{name}', with args beginning with: {arguments}")
     }
-}
-
-/// Checks the length of a value. The node has room for any value that passes.
-fn check_length(bytes: usize) -> Done {
-    if bytes > VALUE_BYTES_MAX {
-        return Err(Stop::Error(format!(
-            "ERR a value has at most {VALUE_BYTES_MAX} bytes"
-        )));
-    }
-    Ok(())
 }
 
 fn error(text: &str) -> Done {

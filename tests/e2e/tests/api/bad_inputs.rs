@@ -241,7 +241,7 @@ const COMMANDS: Rows = &[
     ),
     (
         "-ERR Protocol error: invalid multibulk length: a command has at most",
-        &[b"*32769\r\n", b"*4294967297\r\n$4\r\nPING\r\n"],
+        &[b"*4294967297\r\n$4\r\nPING\r\n"],
     ),
     (
         "-ERR Protocol error: invalid bulk length\r\n",
@@ -259,11 +259,9 @@ const COMMANDS: Rows = &[
     (
         "-ERR Protocol error: invalid bulk length: a command has at most",
         &[
-            b"*3\r\n$3\r\nSET\r\n$3\r\nbad\r\n$536870912\r\n",
             b"*2\r\n$3\r\nGET\r\n$536870913\r\n",
             b"*1\r\n$2147483647\r\n",
             b"*1\r\n$4294967300\r\nPING\r\n",
-            b"*3\r\n$3\r\nSET\r\n$3\r\nbad\r\n$2097152\r\n",
         ],
     ),
     (
@@ -271,6 +269,7 @@ const COMMANDS: Rows = &[
         &[
             b"*1\r\n*1\r\n$4\r\nPING\r\n",
             b"*1\r\n:1\r\n",
+            b"*32769\r\n",
             b"*1\r\n+PING\r\n",
             b"*1\r\n_\r\n",
             b"*1\r\n%1\r\n",

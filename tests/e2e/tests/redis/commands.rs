@@ -259,7 +259,7 @@ fn bytes_that_are_no_commands_end_only_their_own_connection() {
             "-ERR Protocol error: expected '$', got ':'\r\n",
         ),
         (
-            b"*2\r\n$3\r\nGET\r\n$536870912\r\n",
+            b"*2\r\n$3\r\nGET\r\n$536870913\r\n",
             "-ERR Protocol error: invalid bulk length",
         ),
         (
@@ -272,7 +272,7 @@ fn bytes_that_are_no_commands_end_only_their_own_connection() {
         ),
         (
             &long_line,
-            "-ERR Protocol error: too big inline request\r\n",
+            "-ERR Protocol error: too big inline request: a line has at most 65536 bytes\r\n",
         ),
         (
             b"POST / HTTP/1.1\r\nHost: x\r\n\r\n",
@@ -312,7 +312,10 @@ fn a_long_value_among_others_is_refused_before_any_is_stored() {
     let mut client = connect(node.plan.resp());
     let long = "x".repeat(1_048_577);
     let refused = run(&mut client, &format!("MSET a 1 b {long}"));
-    assert_eq!(refused, "ERR a value has at most 1048576 bytes");
+    assert_eq!(
+        refused,
+        "ERR a value has at most 1048576 bytes (value_max), this one has 1048577"
+    );
     assert_eq!(run(&mut client, "MGET a b"), "[nil nil]");
     assert_eq!(run(&mut client, &format!("SET a {long}")), refused);
     assert_eq!(run(&mut client, "GET a"), "nil");

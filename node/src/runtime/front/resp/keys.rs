@@ -4,7 +4,7 @@ use proto::message::{Action, Change, Condition, Edit, Expiry, Request, Returned}
 
 use super::options::{TIME_MS_END, invalid_time};
 use super::reply::{self, Shape};
-use super::{Done, Stop, Turn, check_length, error};
+use super::{Done, Stop, Turn, error};
 use crate::engine::owner::LocalRead;
 
 pub(super) fn get(turn: &mut Turn<'_>) -> Done {
@@ -278,8 +278,10 @@ pub(super) fn mset(turn: &mut Turn<'_>) -> Done {
         return error("ERR wrong number of arguments for 'mset' command");
     }
     // Check all values before the first one is stored.
-    for index in (2..turn.words.len()).step_by(2) {
-        check_length(turn.word(index).len())?;
+    if turn.session.group.is_none() {
+        for index in (2..turn.words.len()).step_by(2) {
+            turn.check_length(turn.word(index).len())?;
+        }
     }
     each(turn, 2, Shape::AllDone, |turn, group, index| {
         let put = Request::put(turn.key(index), 0, turn.word(index + 1));

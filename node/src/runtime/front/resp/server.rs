@@ -134,7 +134,11 @@ pub(super) fn hello(turn: &mut Turn<'_>) -> Done {
 
 /// Checks the name of a connection, which `CLIENT LIST` shows between spaces.
 fn checked_name(name: &[u8]) -> Result<Vec<u8>, Stop> {
-    let is_good = name.iter().all(u8::is_ascii_graphic) && name.len() <= NAME_BYTES_MAX;
+    if name.len() > NAME_BYTES_MAX {
+        let text = format!("ERR the name of a client has at most {NAME_BYTES_MAX} bytes");
+        return Err(Stop::Error(text));
+    }
+    let is_good = name.iter().all(u8::is_ascii_graphic);
     let why = "ERR Client names cannot contain spaces, newlines or special characters.";
     is_good
         .then(|| name.to_vec())
