@@ -5,8 +5,8 @@
 //! GET "my key"\r\n                       an inline command: words in one line, as people type them
 //! ```
 //!
-//! Reading borrows from the receive buffer and allocates nothing but the list of words. It reports
-//! a violation as soon as the wrong byte has arrived.
+//! The words of an array stay in the receive buffer; those of an inline command are copied. Reading
+//! reports a violation as soon as the wrong byte has arrived.
 
 #![cfg_attr(
     not(test),
@@ -17,6 +17,7 @@
     )
 )]
 
+mod inline;
 mod skip;
 
 use thiserror::Error;
@@ -35,7 +36,12 @@ pub const LINE_BYTES_MAX: usize = 64 * 1024;
 
 /// The places of a command's words in the receive buffer.
 #[derive(Clone, Debug, Default)]
-pub struct Words(Vec<(u32, u32)>);
+pub struct Words {
+    places: Vec<(u32, u32)>,
+    /// The words of an inline command without their escapes. Their places count from
+    /// `INLINE_START`.
+    inline: Vec<u8>,
+}
 
 /// The result of reading the bytes received so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -88,36 +94,40 @@ impl Words {
     /// The number of words.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.places.len()
     }
 
     /// Whether there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.places.is_empty()
     }
 
     /// A word in `bytes`, from which these words were read; empty if there are not so many.
     #[inline]
     #[must_use]
-    pub fn get<'a>(&self, bytes: &'a [u8], index: usize) -> &'a [u8] {
-        let word = self.0.get(index).and_then(|(start, end)| {
+    pub fn get<'a>(&'a self, bytes: &'a [u8], index: usize) -> &'a [u8] {
+        let word = self.places.get(index).and_then(|(start, end)| {
             let (start, end) = (usize::try_from(*start).ok()?, usize::try_from(*end).ok()?);
-            bytes.get(start..end)
+            bytes.get(start..end).or_else(|| {
+                let place = start.checked_sub(INLINE_START)?..end.checked_sub(INLINE_START)?;
+                self.inline.get(place)
+            })
         });
         word.unwrap_or_default()
     }
 
     /// Frees memory beyond that for so many words.
     pub fn shrink_to(&mut self, words: usize) {
-        self.0.clear();
-        self.0.shrink_to(words);
+        self.places.clear();
+        self.places.shrink_to(words);
+        self.inline = Vec::new();
     }
 
     #[inline]
     fn push(&mut self, start: usize, end: usize) {
         let place = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-        self.0.push((place(start), place(end)));
+        self.places.push((place(start), place(end)));
     }
 }
 
@@ -133,7 +143,7 @@ pub fn parse(bytes: &[u8], words: &mut Words) -> Parse {
 /// Reads a command of any form, also an incomplete one.
 #[inline(never)]
 fn parse_any(bytes: &[u8], words: &mut Words) -> Parse {
-    words.0.clear();
+    words.places.clear();
     let read = match bytes.first() {
         None => return Parse::NeedMore { bytes: 1 },
         Some(b'*') => array(bytes, words),
@@ -159,8 +169,8 @@ enum Length {
 #[inline(always)]
 fn short_array(bytes: &[u8], words: &mut Words) -> Option<usize> {
     let (count, mut at) = short_number(bytes, 0, b'*')?;
-    words.0.resize(count, (0, 0));
-    for word in &mut words.0 {
+    words.places.resize(count, (0, 0));
+    for word in &mut words.places {
         let (length, start) = short_number(bytes, at, b'$')?;
         let end = start.wrapping_add(length);
         at = end.wrapping_add(END.len());
@@ -274,32 +284,14 @@ fn line(bytes: &[u8], words: &mut Words) -> Result<Length, Violation> {
             Ok(Length::AtLeast(bytes.len().saturating_add(1)))
         };
     };
-    let line = bytes.get(..length).unwrap_or_default();
-    let mut at = 0usize;
-    while let Some(byte) = line.get(at) {
-        let is_quote = matches!(byte, b'"' | b'\'');
-        let start = if is_quote { at.saturating_add(1) } else { at };
-        let rest = line.get(start..).unwrap_or_default();
-        if byte.is_ascii_whitespace() {
-            at = at.saturating_add(1);
-        } else if is_quote {
-            let length = rest.iter().position(|other| other == byte);
-            let end = start.saturating_add(length.ok_or(Violation::Quotes)?);
-            at = end.saturating_add(1);
-            if line.get(at).is_some_and(|next| !next.is_ascii_whitespace()) {
-                return Err(Violation::Quotes);
-            }
-            words.push(start, end);
-        } else {
-            let length = rest.iter().position(u8::is_ascii_whitespace);
-            at = start.saturating_add(length.unwrap_or(rest.len()));
-            words.push(start, at);
-        }
-    }
+    inline::split(bytes.get(..length).unwrap_or_default(), words)?;
     Ok(Length::Whole(length.saturating_add(1)))
 }
 
 const END: &[u8] = b"\r\n";
+
+/// A place beyond any receive buffer.
+const INLINE_START: usize = 0xf000_0000;
 
 /// Bytes of an empty word: `$0`, and two ends of lines.
 const WORD_BYTES_MIN: usize = 6;
@@ -398,7 +390,7 @@ mod tests {
                 let mut bytes = good.clone();
                 bytes[at] = wrong;
                 prop_assert_eq!(parse(&bytes, &mut fast), parse_any(&bytes, &mut general));
-                prop_assert_eq!(&fast.0, &general.0);
+                prop_assert_eq!(&fast.places, &general.places);
             }
         }
 

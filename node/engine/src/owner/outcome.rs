@@ -122,25 +122,37 @@ pub fn whole_number(text: &[u8]) -> Option<i64> {
     is_shortest.then_some(number)
 }
 
-/// Adds two numbers with a fraction. The sum is exact as long as it has at most 28 digits.
+/// Adds two numbers with a fraction. Like Redis, it writes up to 17 decimals and no exponent. The
+/// sum is exact as long as it has at most 28 digits.
 fn fraction_sum(found: Option<RecordRef<'_>>, operand: &[u8]) -> Result<Vec<u8>, Failed> {
-    let not_number = || invalid("value is not a valid float".into());
     let present = found.map_or(&b"0"[..], |found| found.value);
-    let [present, added] = [present, operand].map(|text| std::str::from_utf8(text).ok());
-    let (present, added) = present.zip(added).ok_or_else(not_number)?;
-    if let (Some(present), Some(added)) = (decimal(present), decimal(added))
-        && let Some(sum) = present.checked_add(added)
-    {
-        return Ok(sum.normalize().to_string().into_bytes());
-    }
-    let float = |text: &str| text.parse::<f64>().ok().filter(|number| !number.is_nan());
-    let (present, added) = float(present).zip(float(added)).ok_or_else(not_number)?;
+    let numbers = fraction(present).zip(fraction(operand));
+    let ((present, exact_present), (added, exact_added)) =
+        numbers.ok_or_else(|| invalid("value is not a valid float".into()))?;
     let sum = present + added;
     if !sum.is_finite() {
         return Err(invalid("increment would produce NaN or Infinity".into()));
     }
-    Ok(format!("{sum:e}").into_bytes())
+    let exact = exact_present.and_then(|present| present.checked_add(exact_added?));
+    let text = match exact.or_else(|| sum.to_string().parse().ok()) {
+        Some(sum) => sum.round_dp(17).normalize().to_string(),
+        None => sum.to_string(),
+    };
+    Ok(text.into_bytes())
 }
+
+/// Reads a number as a float, and exactly if it has few enough digits. The float decides whether
+/// the text is a number, because `Decimal` also takes `1_000`.
+fn fraction(text: &[u8]) -> Option<(f64, Option<Decimal>)> {
+    let text = std::str::from_utf8(text).ok()?;
+    let float: f64 = text.parse().ok()?;
+    let overflows = float.is_infinite() && text.bytes().any(|byte| byte.is_ascii_digit());
+    let is_number = !(float.is_nan() || overflows) && text.len() < FRACTION_BYTES_END;
+    is_number.then(|| (float, decimal(text)))
+}
+
+/// Redis takes no text of this length as a number.
+const FRACTION_BYTES_END: usize = 5 * 1024;
 
 fn decimal(text: &str) -> Option<Decimal> {
     let exact = Decimal::from_str_exact(text);
@@ -229,7 +241,7 @@ mod tests {
             ("10.50", "0.1", "10.6"),
             ("5.0e3", "2.0e2", "5200"),
             ("3", "-5", "-2"),
-            ("1e300", "1e300", "2e300"),
+            ("1e30", "1e30", "2000000000000000000000000000000"),
             ("1e308", "1e308", "increment would produce NaN or Infinity"),
             ("abc", "1", "value is not a valid float"),
             ("nan", "1", "value is not a valid float"),

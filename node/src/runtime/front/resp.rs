@@ -4,6 +4,7 @@
 //! node are questions that the admin thread answers.
 
 mod commands;
+mod describe;
 mod keys;
 mod options;
 mod oversize;
@@ -318,9 +319,7 @@ impl<'a> Turn<'a> {
         let Some(command) = commands::find(name) else {
             return Err(Stop::Error(self.unknown(name)));
         };
-        let count = i32::try_from(self.words.len()).unwrap_or(i32::MAX);
-        let fits = count == command.arity || command.arity < 0 && count >= -command.arity;
-        if !fits {
+        if !command.takes(self.words.len()) {
             let name = command.name;
             let text = format!("ERR wrong number of arguments for '{name}' command");
             return Err(Stop::Error(text));

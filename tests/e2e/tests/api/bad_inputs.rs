@@ -294,7 +294,7 @@ const COMMANDS: Rows = &[
             b"GET \"a\r\n",
             b"GET 'a\r\n",
             b"GET \"a\"b\r\n",
-            b"GET \"a\\\"b\"\r\n",
+            b"GET \"a\\\"\r\n",
             b"\"\r\n",
         ],
     ),

@@ -1,6 +1,6 @@
 //! The table of all commands.
 
-use super::{Done, Turn, keys, server};
+use super::{Done, Turn, describe, keys, server};
 use crate::runtime::front::users::Role;
 
 /// A command of the Redis protocol.
@@ -56,15 +56,15 @@ impl Command {
         (index(first)..last.min(words)).step_by(index(step).max(1))
     }
 
-    /// The flags that `COMMAND INFO` shows.
-    pub(super) fn flags(&self) -> Vec<&'static str> {
-        let kind = match self.access {
-            Access::Anyone => "fast",
-            Access::Role(Role::Read) => "readonly",
-            Access::Role(Role::Write) => "write",
-            Access::Role(Role::Admin) => "admin",
-        };
-        vec![kind]
+    pub(super) const fn has_keys(&self) -> bool {
+        self.key_words.0 != 0
+    }
+
+    /// Whether the command may have so many words.
+    #[inline(always)]
+    pub(super) fn takes(&self, words: usize) -> bool {
+        let count = i32::try_from(words).unwrap_or(i32::MAX);
+        count == self.arity || self.arity < 0 && count >= -self.arity
     }
 }
 
@@ -102,7 +102,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("auth", -2, NO_KEY, ANYONE, server::auth),
     command("client", -2, NO_KEY, READ, server::client),
     command("cluster", -2, NO_KEY, READ, server::cluster),
-    command("command", -1, NO_KEY, READ, server::command),
+    command("command", -1, NO_KEY, READ, describe::command),
     command("config", -2, NO_KEY, READ, server::config),
     command("dbsize", 1, NO_KEY, READ, server::dbsize),
     command("decr", 2, ONE_KEY, WRITE, keys::decr),

@@ -2,7 +2,6 @@
 
 use proto::message::{Action, Change, Condition, Edit, Expiry, Request, Returned};
 
-use super::options::{TIME_MS_END, invalid_time};
 use super::reply::{self, Shape};
 use super::{Done, Stop, Turn, error};
 use crate::engine::owner::LocalRead;
@@ -144,15 +143,6 @@ pub(super) fn pexpireat(turn: &mut Turn<'_>) -> Done {
 
 /// Changes the expiry. Unlike in SET, a time in the past is allowed, and deletes the value.
 fn set_expiry(turn: &mut Turn<'_>, unit_ms: i64, is_relative: bool, name: &str) -> Done {
-    let ms = turn.number(2)?.checked_mul(unit_ms);
-    let ms = ms
-        .filter(|ms| ms.unsigned_abs() < TIME_MS_END)
-        .ok_or_else(|| invalid_time(name))?;
-    let expiry = match u64::try_from(ms) {
-        Ok(ms) if is_relative && ms > 0 => Expiry::After(ms),
-        Ok(ms) if !is_relative => Expiry::At(ms),
-        _ => Expiry::At(0),
-    };
     let (mut nx, mut xx, mut gt, mut lt) = (false, false, false, false);
     for index in 3..turn.words.len() {
         match turn.word(index).to_ascii_uppercase().as_slice() {
@@ -160,8 +150,8 @@ fn set_expiry(turn: &mut Turn<'_>, unit_ms: i64, is_relative: bool, name: &str) 
             b"XX" => xx = true,
             b"GT" => gt = true,
             b"LT" => lt = true,
-            other => {
-                let other = other.escape_ascii();
+            _ => {
+                let other = turn.word(index).escape_ascii();
                 return Err(Stop::Error(format!("ERR Unsupported option {other}")));
             }
         }
@@ -181,7 +171,8 @@ fn set_expiry(turn: &mut Turn<'_>, unit_ms: i64, is_relative: bool, name: &str) 
         (_, true, ..) => Condition::HasExpiry,
         _ => Condition::IsPresent,
     };
-    expire_if(turn, condition, expiry)
+    let expiry = turn.time(2, unit_ms, is_relative, name)?;
+    expire_if(turn, condition, expiry.unwrap_or(Expiry::At(0)))
 }
 
 fn expire_if(turn: &mut Turn<'_>, condition: Condition, expiry: Expiry) -> Done {

@@ -3,6 +3,7 @@
 use proto::message::Expiry;
 
 use super::{Stop, Turn};
+use crate::engine::store::record::TIME_MS_MAX;
 
 /// The options of SET and GETEX.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,36 +22,35 @@ impl Turn<'_> {
         let mut options = Options::default();
         let mut index = first;
         let is_set = name == "set";
+        // The option that sets the expiry. It may be repeated, and then the last one counts.
+        let mut chosen = None;
+        // The place of its time, its unit, and whether it is relative.
+        let mut time = None;
         while index < self.words.len() {
-            let time = |unit_ms, is_relative| self.expiry(index + 1, unit_ms, is_relative, name);
-            let expiry = match self.word(index).to_ascii_uppercase().as_slice() {
-                b"EX" => Some(time(1000, true)?),
-                b"PX" => Some(time(1, true)?),
-                b"EXAT" => Some(time(1000, false)?),
-                b"PXAT" => Some(time(1, false)?),
-                b"KEEPTTL" if is_set => Some(Expiry::Keep),
-                b"PERSIST" if !is_set => Some(Expiry::Never),
-                b"NX" if is_set && !options.only_if_present => {
-                    options.only_if_absent = true;
-                    None
+            let option = self.word(index).to_ascii_uppercase();
+            let is_free = chosen.as_ref().is_none_or(|chosen| *chosen == option);
+            match option.as_slice() {
+                b"EX" | b"PX" | b"EXAT" | b"PXAT" if is_free => {
+                    index += 1;
+                    let unit_ms = if option.starts_with(b"E") { 1000 } else { 1 };
+                    time = Some((index, unit_ms, !option.ends_with(b"AT")));
+                    chosen = Some(option);
                 }
-                b"XX" if is_set && !options.only_if_absent => {
-                    options.only_if_present = true;
-                    None
+                b"KEEPTTL" if is_set && is_free => {
+                    (options.expiry, chosen) = (Some(Expiry::Keep), Some(option))
                 }
-                b"GET" if is_set => {
-                    options.returns_old = true;
-                    None
+                b"PERSIST" if !is_set && is_free => {
+                    (options.expiry, chosen) = (Some(Expiry::Never), Some(option))
                 }
+                b"NX" if is_set && !options.only_if_present => options.only_if_absent = true,
+                b"XX" if is_set && !options.only_if_absent => options.only_if_present = true,
+                b"GET" if is_set => options.returns_old = true,
                 _ => return Err(syntax()),
-            };
-            if let Some(expiry) = expiry {
-                if options.expiry.replace(expiry).is_some() {
-                    return Err(syntax());
-                }
-                index += usize::from(matches!(expiry, Expiry::After(_) | Expiry::At(_)));
             }
             index += 1;
+        }
+        if let Some((index, unit_ms, is_relative)) = time {
+            options.expiry = Some(self.expiry(index, unit_ms, is_relative, name)?);
         }
         Ok(options)
     }
@@ -66,18 +66,29 @@ impl Turn<'_> {
         if index >= self.words.len() {
             return Err(Stop::Error("ERR syntax error".into()));
         }
-        let ms = self
-            .number(index)?
-            .checked_mul(unit_ms)
-            .filter(|ms| *ms > 0);
-        let ms = ms
-            .and_then(|ms| u64::try_from(ms).ok())
-            .filter(|ms| *ms < TIME_MS_END);
-        match ms {
-            Some(ms) if is_relative => Ok(Expiry::After(ms)),
-            Some(ms) => Ok(Expiry::At(ms)),
-            None => Err(invalid_time(name)),
-        }
+        let time = self.time(index, unit_ms, is_relative, name)?;
+        time.ok_or_else(|| invalid_time(name))
+    }
+
+    /// Reads a time; `None` if it is not positive. As with Redis, the milliseconds since 1970 have
+    /// to fit into an `i64`.
+    pub(super) fn time(
+        &self,
+        index: usize,
+        unit_ms: i64,
+        is_relative: bool,
+        name: &str,
+    ) -> Result<Option<Expiry>, Stop> {
+        let start_ms = if is_relative { self.now.wall_ms } else { 0 };
+        let ms = self.number(index)?.checked_mul(unit_ms);
+        let ms = ms.filter(|ms| ms.checked_add_unsigned(start_ms).is_some());
+        let ms = ms.ok_or_else(|| invalid_time(name))?;
+        let expiry = if is_relative {
+            Expiry::After
+        } else {
+            Expiry::At
+        };
+        Ok((ms > 0).then(|| expiry(ms.unsigned_abs().min(TIME_MS_MAX))))
     }
 
     /// A word that is a pattern for names.
@@ -91,12 +102,9 @@ impl Turn<'_> {
     }
 }
 
-pub(super) fn invalid_time(name: &str) -> Stop {
+fn invalid_time(name: &str) -> Stop {
     Stop::Error(format!("ERR invalid expire time in '{name}' command"))
 }
 
 /// Longest pattern, because the search takes longer for longer ones.
 const PATTERN_BYTES_MAX: usize = 1024;
-
-/// Times from here on are too far away: some 8,900 years after 1970.
-pub(super) const TIME_MS_END: u64 = 1 << 48;

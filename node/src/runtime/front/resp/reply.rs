@@ -70,12 +70,9 @@ impl Reply {
             Shape::Type => simple(out, "string"),
             Shape::TimeLeft(_) | Shape::Expiry(_) if expiry_ms == 0 => integer(out, -1),
             Shape::TimeLeft(unit_ms) => {
-                let left_ms = expiry_ms.saturating_sub(wall_ms);
-                // Redis rounds seconds to the nearest one.
-                let units = (left_ms + u64::from(unit_ms) / 2) / u64::from(unit_ms);
-                integer(out, signed(units));
+                integer(out, rounded(expiry_ms.saturating_sub(wall_ms), unit_ms));
             }
-            Shape::Expiry(unit_ms) => integer(out, signed(expiry_ms / u64::from(unit_ms))),
+            Shape::Expiry(unit_ms) => integer(out, rounded(expiry_ms, unit_ms)),
             Shape::Count | Shape::Integer | Shape::Sum => integer(out, 1),
             Shape::Done | Shape::AllDone => ok(out),
         }
@@ -217,6 +214,12 @@ pub(crate) fn array(out: &mut Vec<u8>, items: usize) {
     digits(out, items as u64);
 }
 
+/// The head of a set, which version 2 sends as an array.
+pub(crate) fn set(out: &mut Vec<u8>, items: usize, is_resp3: bool) {
+    out.push(if is_resp3 { b'~' } else { b'*' });
+    digits(out, items as u64);
+}
+
 /// The head of a map, which version 2 sends as an array. Each entry has two items.
 pub(crate) fn map(out: &mut Vec<u8>, entries: usize, is_resp3: bool) {
     if is_resp3 {
@@ -242,6 +245,11 @@ fn digits(out: &mut Vec<u8>, mut number: u64) {
     }
     out.extend_from_slice(&text[at..]);
     out.extend_from_slice(END);
+}
+
+/// A time in units. Redis rounds seconds to the nearest one.
+fn rounded(ms: u64, unit_ms: u16) -> i64 {
+    signed(ms.saturating_add(u64::from(unit_ms) / 2) / u64::from(unit_ms))
 }
 
 fn signed(number: u64) -> i64 {

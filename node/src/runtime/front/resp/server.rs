@@ -1,11 +1,10 @@
-//! Commands about the connection, the server and its commands.
+//! Commands about the connection and the server.
 
 use proto::slot::{SLOTS, Slot};
 
-use super::commands::{self, COMMANDS, Command};
 use super::question::{About, Part};
 use super::reply;
-use super::{Done, NOT_WHOLE, Served, Stop, Turn, error};
+use super::{Done, Served, Stop, Turn, error};
 use crate::engine::owner::whole_number;
 use crate::engine::scan::glob;
 use crate::runtime::front::users::{DEFAULT_USER, Role};
@@ -54,10 +53,13 @@ pub(super) fn time(turn: &mut Turn<'_>) -> Done {
 }
 
 pub(super) fn auth(turn: &mut Turn<'_>) -> Done {
-    if turn.users.is_empty() {
-        return error("ERR AUTH called without any password configured for the default user");
-    }
     match turn.words.len() {
+        2 if turn.users.is_empty() => {
+            return error(
+                "ERR AUTH <password> called without any password configured for the default user. \
+                 Are you sure your configuration is correct?",
+            );
+        }
         2 => log_in(turn, DEFAULT_USER.as_bytes(), turn.word(1))?,
         3 => log_in(turn, turn.word(1), turn.word(2))?,
         _ => return error("ERR syntax error"),
@@ -66,7 +68,10 @@ pub(super) fn auth(turn: &mut Turn<'_>) -> Done {
 }
 
 fn log_in(turn: &mut Turn<'_>, name: &[u8], password: &[u8]) -> Done {
-    let Some(role) = turn.users.log_in(name, password) else {
+    // While no password is set, the default user takes any.
+    let open = turn.users.initial_role(turn.session.is_local);
+    let open = open.filter(|_| name == DEFAULT_USER.as_bytes());
+    let Some(role) = turn.users.log_in(name, password).or(open) else {
         return error("WRONGPASS invalid username-password pair or user is disabled.");
     };
     turn.session.role = Some(role);
@@ -180,7 +185,7 @@ pub(super) fn client(turn: &mut Turn<'_>) -> Done {
     }
 }
 
-fn unknown_part(command: &str, part: &[u8]) -> Stop {
+pub(super) fn unknown_part(command: &str, part: &[u8]) -> Stop {
     let part = part.escape_ascii();
     Stop::Error(format!(
         "ERR unknown subcommand or wrong number of arguments for '{part}'. Try {command} HELP."
@@ -231,70 +236,6 @@ pub(super) fn config(turn: &mut Turn<'_>) -> Done {
             reply::bulk(out, value.as_bytes());
         }
     })
-}
-
-pub(super) fn command(turn: &mut Turn<'_>) -> Done {
-    let is_resp3 = turn.session.is_resp3;
-    if turn.words.len() == 1 {
-        return turn.answer(|out| describe(out, COMMANDS.iter().map(Some), is_resp3));
-    }
-    match turn.word(1).to_ascii_uppercase().as_slice() {
-        b"COUNT" => turn.answer(|out| {
-            reply::integer(out, i64::try_from(COMMANDS.len()).unwrap_or(i64::MAX));
-        }),
-        b"LIST" => turn.answer(|out| {
-            reply::array(out, COMMANDS.len());
-            COMMANDS
-                .iter()
-                .for_each(|it| reply::bulk(out, it.name.as_bytes()));
-        }),
-        b"INFO" => {
-            let named = (2..turn.words.len()).map(|index| commands::find(turn.word(index)));
-            let named: Vec<_> = named.collect();
-            turn.answer(|out| describe(out, named.into_iter(), is_resp3))
-        }
-        b"DOCS" => turn.answer(|out| reply::map(out, 0, is_resp3)),
-        b"GETKEYS" if turn.words.len() > 2 => {
-            let Some(command) = commands::find(turn.word(2)) else {
-                return error("ERR Invalid command specified");
-            };
-            let keys: Vec<_> = command.keys(turn.words.len() - 2).collect();
-            if keys.is_empty() {
-                return error("ERR The command has no key arguments");
-            }
-            let keys: Vec<_> = keys.into_iter().map(|at| turn.word(at + 2)).collect();
-            turn.answer(|out| {
-                reply::array(out, keys.len());
-                keys.iter().for_each(|key| reply::bulk(out, key));
-            })
-        }
-        other => Err(unknown_part("COMMAND", other)),
-    }
-}
-
-/// Describes commands as `COMMAND INFO` does.
-fn describe(
-    out: &mut Vec<u8>,
-    commands: impl ExactSizeIterator<Item = Option<&'static Command>>,
-    is_resp3: bool,
-) {
-    reply::array(out, commands.len());
-    for command in commands {
-        let Some(command) = command else {
-            reply::nil(out, is_resp3);
-            continue;
-        };
-        reply::array(out, 6);
-        reply::bulk(out, command.name.as_bytes());
-        reply::integer(out, command.arity.into());
-        let flags = command.flags();
-        reply::array(out, flags.len());
-        flags.iter().for_each(|flag| reply::simple(out, flag));
-        let (first, last, step) = command.key_words;
-        [first, last, step]
-            .into_iter()
-            .for_each(|at| reply::integer(out, at.into()));
-    }
 }
 
 /// `READONLY`, `READWRITE` and `ASKING` change nothing: each node takes any command on any key.
@@ -376,10 +317,10 @@ pub(super) fn scan(turn: &mut Turn<'_>) -> Done {
         }
         match turn.word(index).to_ascii_uppercase().as_slice() {
             b"MATCH" => pattern = turn.pattern(index + 1)?,
-            b"COUNT" => {
-                let wanted = usize::try_from(turn.number(index + 1)?);
-                count = wanted.map_err(|_| Stop::Error(NOT_WHOLE.into()))?.max(1);
-            }
+            b"COUNT" => match usize::try_from(turn.number(index + 1)?) {
+                Ok(wanted @ 1..) => count = wanted,
+                _ => return error("ERR syntax error"),
+            },
             b"TYPE" => is_string = turn.is(index + 1, "string"),
             _ => return error("ERR syntax error"),
         }
