@@ -390,6 +390,19 @@ impl<'a> Turn<'a> {
         }
     }
 
+    /// A write of the key in a word. Every write of a command is built here.
+    #[inline(always)]
+    fn write_of<'v>(
+        &self,
+        index: usize,
+        build: impl FnOnce(Key) -> Request<&'v [u8]>,
+    ) -> Request<&'v [u8]>
+    where
+        'a: 'v,
+    {
+        build(self.key(index))
+    }
+
     /// A word as a key, and where that key is.
     #[inline(always)]
     fn prepare(&self, index: usize) -> (Key, Prepared) {

@@ -52,7 +52,8 @@ pub(super) fn mget(turn: &mut Turn<'_>) -> Done {
 pub(super) fn set(turn: &mut Turn<'_>) -> Done {
     let value = turn.word(2);
     if turn.words.len() == 3 {
-        return turn.ask(Request::put(turn.key(1), 0, value), Shape::Done);
+        let put = turn.write_of(1, |key| Request::put(key, 0, value));
+        return turn.ask(put, Shape::Done);
     }
     let options = turn.options(3, "set")?;
     let condition = match (options.only_if_absent, options.only_if_present) {
@@ -77,7 +78,8 @@ fn put_or_change(turn: &mut Turn<'_>, put: Change<&[u8]>) -> Done {
     };
     match ttl_s {
         Some(ttl_s) if put.condition == Condition::Always => {
-            turn.ask(Request::put(turn.key(1), ttl_s, put.operand), Shape::Done)
+            let put = turn.write_of(1, |key| Request::put(key, ttl_s, put.operand));
+            turn.ask(put, Shape::Done)
         }
         _ => change(turn, put, Shape::Done),
     }
@@ -240,15 +242,16 @@ fn edit(turn: &mut Turn<'_>, edit: Edit, expiry: Expiry, returned: Returned, sha
 }
 
 fn change(turn: &mut Turn<'_>, change: Change<&[u8]>, shape: Shape) -> Done {
-    turn.ask(Request::new(turn.key(1), Action::Change(change)), shape)
+    let request = turn.write_of(1, |key| Request::new(key, Action::Change(change)));
+    turn.ask(request, shape)
 }
 
 pub(super) fn del(turn: &mut Turn<'_>) -> Done {
     if turn.words.len() == 2 {
-        return turn.ask(Request::delete(turn.key(1)), Shape::Count);
+        return turn.ask(turn.write_of(1, Request::delete), Shape::Count);
     }
     each(turn, 1, Shape::Sum, |turn, group, index| {
-        turn.ask_part(group, Request::delete(turn.key(index)))
+        turn.ask_part(group, turn.write_of(index, Request::delete))
     })
 }
 
@@ -275,7 +278,7 @@ pub(super) fn mset(turn: &mut Turn<'_>) -> Done {
         }
     }
     each(turn, 2, Shape::AllDone, |turn, group, index| {
-        let put = Request::put(turn.key(index), 0, turn.word(index + 1));
+        let put = turn.write_of(index, |key| Request::put(key, 0, turn.word(index + 1)));
         turn.ask_part(group, put)
     })
 }
