@@ -1,8 +1,10 @@
 //! The Redis protocol with real clients, and the client that other tests use.
 
+mod budgets;
 mod commands;
 mod flush;
 mod node_clients;
+mod pipeline;
 mod redis_cluster;
 mod redis_errors;
 mod redis_py;

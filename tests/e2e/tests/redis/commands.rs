@@ -141,6 +141,38 @@ fn commands_answer_as_those_of_redis() {
 }
 
 #[test]
+fn unusual_arguments_get_the_replies_of_valkey() {
+    let node = Serve::single("redis", &[]);
+    let lines = include_str!("valkey.txt").lines();
+    for (line, want) in lines.filter_map(|line| line.split_once(" => ")) {
+        let (mut stream, mut said) = (super::pipeline::dial(node.plan.resp()), String::new());
+        write!(stream, "{line}\r\n").expect("it is open");
+        stream
+            .shutdown(std::net::Shutdown::Write)
+            .expect("it is open");
+        stream.read_to_string(&mut said).expect("a reply");
+        let said = said.trim_end().replace("\r\n", " ");
+        let said = said.as_bytes().escape_ascii().to_string();
+        assert_eq!(
+            said.replace("\\'", "'").replace("\\\"", "\""),
+            want,
+            "{line}"
+        );
+    }
+    let mut client = connect(node.plan.resp());
+    assert_eq!(
+        run(&mut client, "COMMAND INFO"),
+        run(&mut client, "COMMAND")
+    );
+    assert_eq!(
+        run(&mut client, "COMMAND INFO mset none"),
+        "[['mset' -3 [write] 1 -1 2 [@write] [] [['flags' [RW] \
+         'begin_search' ['type' 'index' 'spec' ['index' 1]] \
+         'find_keys' ['type' 'range' 'spec' ['lastkey' -1 'keystep' 2 'limit' 0]]]] []] nil]"
+    );
+}
+
+#[test]
 fn a_pipeline_is_answered_in_its_order_by_every_node() {
     let ring = Ring::with(5, &["replication=2"]);
     for node in &ring.nodes {
@@ -329,6 +361,10 @@ fn a_password_gives_a_role() {
     let mut client = connect(node.plan.resp());
     for (line, want) in [
         ("GET a", "NOAUTH Authentication required."),
+        (
+            "AUTH default x",
+            "WRONGPASS invalid username-password pair or user is disabled.",
+        ),
         (
             "AUTH wrong",
             "WRONGPASS invalid username-password pair or user is disabled.",

@@ -279,6 +279,9 @@ pipe = client.pipeline()
 for i in range(10_000):
     pipe.set(f"p{i % 100}", i)
 assert all(pipe.execute()) and client.get("p99") == "9999"
+if redis.VERSION[0] >= 5:
+    resp3 = RedisCluster(host="127.0.0.1", port=port, protocol=3)
+    assert resp3.set("three", 3) and resp3.mget_nonatomic("three", "p99") == [b"3", b"9999"]
 print("works", flush=True)
 until = time.time() + 60
 while (other in [node.port for node in client.get_nodes()]) != wanted:
