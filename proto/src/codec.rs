@@ -21,8 +21,8 @@ mod encode;
 mod error;
 pub mod kind;
 mod labelled;
-mod scan;
 pub(crate) mod protocol_1;
+mod scan;
 
 pub use decode::decode;
 pub use encode::{encode, encode_flagged};

@@ -7,7 +7,7 @@ pub const VALUE_BYTES_MAX: usize = 1024 * 1024;
 /// Longest name of a key, in bytes, that a node keeps. Of a longer one it has only the hash.
 pub const NAME_BYTES_MAX: usize = 4096;
 
-/// Longest pattern for names, in bytes.
+/// Longest pattern for names, in bytes. A search takes longer with a longer one.
 pub const PATTERN_BYTES_MAX: usize = 1024;
 
 /// Largest body of a frame in bytes: a value and room for the fields around it, or the longest

@@ -148,10 +148,12 @@ impl Client {
     }
 
     /// Stores a value, and then deletes the one at the former key, which would come back when the
-    /// new one ends.
+    /// new one ends. The DHT API cannot delete it.
     pub(crate) fn put(&mut self, new: &NewValue<'_>) -> Result<Written, Failure> {
         let written = self.put_current(new)?;
-        if let Some(former) = &new.key.former {
+        if let Some(former) = &new.key.former
+            && !matches!(self, Self::Dht(_))
+        {
             self.delete_key(former).map_err(|failure| {
                 let what = "the value is stored, but an older one may be left; put it again";
                 Failure::new(failure.exit, format!("{what}: {}", failure.message))

@@ -3,6 +3,7 @@
 
 use clap::Args;
 use proto::key::{KEY_BYTES, Key};
+use proto::limits::NAME_BYTES_MAX;
 
 use super::failure::Failure;
 
@@ -24,6 +25,8 @@ pub(crate) struct Keys {
     /// The key of a long name in data of format 1, and for clients of protocol 1. A node cannot
     /// move such a record, because the slot depends on the name, which it does not have.
     pub(crate) former: Option<Key>,
+    /// The name, if a node has to be told it in order to list the key.
+    pub(crate) name: Option<String>,
 }
 
 impl KeyArgs {
@@ -42,8 +45,10 @@ pub(crate) fn parse_text(text: &str) -> Result<Keys, Failure> {
     if text.is_empty() {
         return Err(Failure::usage("the key is empty"));
     }
+    let current = Key::from_name(text);
     Ok(Keys {
-        current: Key::from_name(text),
+        current,
+        name: (current.is_hashed() && text.len() <= NAME_BYTES_MAX).then(|| text.to_owned()),
         former: (text.len() > KEY_BYTES).then(|| Key::from_text(text)),
     })
 }
@@ -54,6 +59,7 @@ fn parse_hex(text: &str) -> Result<Keys, Failure> {
         Ok(()) => Ok(Keys {
             current: Key::from_bytes(bytes),
             former: None,
+            name: None,
         }),
         Err(_) => Err(Failure::usage(format!(
             "`{text}` is not 64 hexadecimal digits"

@@ -147,7 +147,7 @@ impl Merged {
                     section = self.collect(entered).flatten();
                 }
                 (Item::Unreadable(text), _) if section.is_some() || text.starts_with('[') => {
-                    self.errors.push(ConfigError::Syntax { at })
+                    self.errors.push(ConfigError::Syntax { at });
                 }
                 (Item::Setting { key, value }, Some(section)) => {
                     let name = keys::normalised(key);

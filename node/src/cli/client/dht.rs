@@ -42,13 +42,13 @@ impl DhtClient {
     pub(super) fn put(&mut self, new: &NewValue<'_>) -> Result<Written, Failure> {
         let ttl_s = u16::try_from(new.ttl_s).map_err(|_| cannot("take a --ttl above 65535 s"))?;
         let mut put = Vec::new();
-        dht_api::encode_put(&mut put, new.key, ttl_s, 0, new.value).map_err(|_| {
+        dht_api::encode_put(&mut put, &new.key.current, ttl_s, 0, new.value).map_err(|_| {
             cannot(&format!(
                 "take more than {} bytes",
                 dht_api::VALUE_BYTES_MAX
             ))
         })?;
-        if self.read_after(put, new.key)?.as_deref() != Some(new.value) {
+        if self.read_after(put, &new.key.current)?.as_deref() != Some(new.value) {
             let why = "the value was not stored, or was replaced at once; see the node's log";
             return Err(Failure::new(Exit::Storage, why));
         }

@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 
 use node::exit::Exit;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::key::Key;
 
 use super::{Got, NewValue, Written};
@@ -21,7 +22,7 @@ impl KvClient {
     }
 
     pub(super) fn get(&self, key: &Key) -> Result<Option<Got>, Failure> {
-        let answer = self.ask("GET", key, "", &[])?;
+        let answer = self.ask("GET", &path_of(key), &[])?;
         Ok(answer.map(|answer| Got {
             version: version(&answer),
             expires: header(&answer, "chordite-expires"),
@@ -35,7 +36,11 @@ impl KvClient {
             0 => String::new(),
             seconds => format!("&ttl={seconds}s"),
         };
-        let stored = self.ask("PUT", &new.key.current, &ttl, new.value)?;
+        let path = match &new.key.name {
+            Some(name) => format!("/kv/{}?hex=0", utf8_percent_encode(name, NON_ALPHANUMERIC)),
+            None => path_of(&new.key.current),
+        };
+        let stored = self.ask("PUT", &(path + &ttl), new.value)?;
         let stored = stored.ok_or_else(|| {
             let why = "the node has no page for values: it runs an earlier version";
             Failure::new(Exit::Network, why)
@@ -44,26 +49,23 @@ impl KvClient {
     }
 
     pub(super) fn delete(&self, key: &Key) -> Result<Option<Written>, Failure> {
-        let deleted = self.ask("DELETE", key, "", &[])?;
+        let deleted = self.ask("DELETE", &path_of(key), &[])?;
         Ok(deleted.as_ref().map(written))
     }
 
     /// The node's response; `None` when the value is absent.
-    fn ask(
-        &self,
-        method: &str,
-        key: &Key,
-        query: &str,
-        body: &[u8],
-    ) -> Result<Option<Response>, Failure> {
-        let path = format!("/kv/{key}?hex=1{query}");
-        let (node, answer) = self.0.ask(method, &path, body)?;
+    fn ask(&self, method: &str, path: &str, body: &[u8]) -> Result<Option<Response>, Failure> {
+        let (node, answer) = self.0.ask(method, path, body)?;
         match answer.status {
             200 => Ok(Some(answer)),
             404 => Ok(None),
             status => Err(failure(node, status, answer.text().trim_end())),
         }
     }
+}
+
+fn path_of(key: &Key) -> String {
+    format!("/kv/{key}?hex=1")
 }
 
 fn failure(node: SocketAddr, status: u16, why: &str) -> Failure {

@@ -11,6 +11,7 @@ use node::utc;
 use proto::codec;
 use proto::key::Key;
 use proto::link::{Link, LinkConfig, LinkError};
+use proto::message::level::FEATURE_FORMAT_3;
 use proto::message::{Answer, Message, Request, RequestId, RequestIds, Stored};
 use proto::peer::NodeName;
 
@@ -66,7 +67,14 @@ impl NativeClient {
 
     pub(super) fn put(&mut self, new: &NewValue<'_>) -> Result<Stored, Failure> {
         let NewValue { key, ttl_s, value } = *new;
-        let put = Request::put(key.current, ttl_s, value);
+        let mut put = Request::put(key.current, ttl_s, value);
+        if self
+            .link
+            .peer_hello()
+            .is_some_and(|it| it.features & FEATURE_FORMAT_3 != 0)
+        {
+            put.name = key.name.as_deref().map(str::as_bytes);
+        }
         self.ask(put, |answer| match answer {
             Answer::Stored(stored) => Some(*stored),
             _ => None,

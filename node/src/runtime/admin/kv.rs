@@ -118,11 +118,21 @@ async fn write(
         conditions = conditions.and_absent();
     }
     let length = value.len();
+    let named = |request: Request<_>| match is_on(query.hex.as_deref()) {
+        true => request,
+        false => request.named(name_in(uri.path())),
+    };
     let stored = if conditions.is_empty() {
-        stored(ask(&node, Request::put(key, ttl_s, value)).await?)?
+        stored(ask(&node, named(Request::put(key, ttl_s, value))).await?)?
     } else {
         let put = Change::put(Condition::Always, expiry(ttl_s), value);
-        change_if(&node, key, &put, &conditions).await?
+        change_if(
+            &node,
+            |action| named(Request::new(key, action)),
+            &put,
+            &conditions,
+        )
+        .await?
     };
     Ok(written(&stored_line(length, &stored, ttl_s), &stored))
 }
@@ -164,7 +174,7 @@ async fn receive(mut body: Body, value_max: u32) -> Result<Vec<u8>, Refusal> {
 /// one that the conditions allow, the change is sent again for that one.
 async fn change_if(
     node: &Node,
-    key: Key,
+    request: impl Fn(Action<Vec<u8>>) -> Request<Vec<u8>>,
     change: &Change<Vec<u8>>,
     conditions: &Conditions,
 ) -> Result<Stored, Refusal> {
@@ -176,7 +186,7 @@ async fn change_if(
             version,
             ..change.clone()
         });
-        let current = match ask(node, Request::new(key, action)).await? {
+        let current = match ask(node, request(action)).await? {
             Answer::Changed(changed) if !changed.is_applied => changed.version,
             answer => return stored(answer),
         };
@@ -261,7 +271,13 @@ async fn delete(
     } else {
         let put = Change::put(Condition::Always, Expiry::Never, Vec::new());
         let edit = Edit::Delete;
-        change_if(&node, key, &Change { edit, ..put }, &conditions).await?
+        change_if(
+            &node,
+            |action| Request::new(key, action),
+            &Change { edit, ..put },
+            &conditions,
+        )
+        .await?
     };
     let hosts = [("chordite-hosts", stored.hosts.to_string())];
     Ok((hosts, "deleted\n").into_response())

@@ -442,7 +442,7 @@ fn counters() -> [Row; 52] {
 }
 
 #[rustfmt::skip]
-fn gauges() -> [Row; 24] {
+fn gauges() -> [Row; 25] {
     [
         ("store_records", "Records held", None, |c| c.memory.records),
         ("store_tombstones", "Tombstones held", None, |c| c.memory.tombstones),

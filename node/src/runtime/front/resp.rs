@@ -400,7 +400,7 @@ impl<'a> Turn<'a> {
     where
         'a: 'v,
     {
-        build(self.key(index))
+        build(self.key(index)).named(self.word(index))
     }
 
     /// A word as a key, and where that key is.
@@ -506,14 +506,14 @@ impl<'a> Turn<'a> {
             .handle_or_answer(ticket, request, self.now, at_once);
         if taker != Taker::Answered {
             let form = Form::Resp(reply);
-            self.queue.start(request.key, form, request.value_bytes());
+            self.queue.start(request.key, form, request.held_bytes());
         }
     }
 
     /// Passes a request to the core as a part of a group.
     fn ask_part(&mut self, group: u32, request: Request<&[u8]>) -> Done {
         self.admit(&request)?;
-        let (is_read, held_bytes) = (!request.is_write(), request.value_bytes());
+        let (is_read, held_bytes) = (!request.is_write(), request.held_bytes());
         let part = self.queue.groups.start_part(group, is_read, held_bytes);
         self.pass(Number::Part(part), request);
         Ok(())
@@ -522,8 +522,8 @@ impl<'a> Turn<'a> {
     /// Checks whether a request may start now.
     #[inline(always)]
     fn admit(&mut self, request: &Request<&[u8]>) -> Done {
-        let bytes = request.value_bytes();
-        self.check_length(bytes)?;
+        self.check_length(request.value_bytes())?;
+        let bytes = request.held_bytes();
         let is_reading = || self.queue.is_reading(&request.key) || self.queue.groups.are_reading();
         if request.is_write() && is_reading() {
             return Err(Stop::Wait(Served::Paused));

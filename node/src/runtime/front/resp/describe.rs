@@ -3,7 +3,7 @@
 use super::commands::{self, Access, COMMANDS, Command};
 use super::server::unknown_part;
 use super::{Done, Role, Turn, error, reply};
-use crate::runtime::glob;
+use crate::engine::scan::glob;
 
 pub(super) fn command(turn: &mut Turn<'_>) -> Done {
     let (count, is_resp3) = (turn.words.len(), turn.session.is_resp3);

@@ -1,5 +1,6 @@
 //! Parses the options of commands.
 
+use proto::limits::PATTERN_BYTES_MAX;
 use proto::message::Expiry;
 
 use super::{Stop, Turn};
@@ -37,10 +38,10 @@ impl Turn<'_> {
                     chosen = Some(option);
                 }
                 b"KEEPTTL" if is_set && is_free => {
-                    (options.expiry, chosen) = (Some(Expiry::Keep), Some(option))
+                    (options.expiry, chosen) = (Some(Expiry::Keep), Some(option));
                 }
                 b"PERSIST" if !is_set && is_free => {
-                    (options.expiry, chosen) = (Some(Expiry::Never), Some(option))
+                    (options.expiry, chosen) = (Some(Expiry::Never), Some(option));
                 }
                 b"NX" if is_set && !options.only_if_present => options.only_if_absent = true,
                 b"XX" if is_set && !options.only_if_absent => options.only_if_present = true,
@@ -105,6 +106,3 @@ impl Turn<'_> {
 fn invalid_time(name: &str) -> Stop {
     Stop::Error(format!("ERR invalid expire time in '{name}' command"))
 }
-
-/// Longest pattern, because the search takes longer for longer ones.
-const PATTERN_BYTES_MAX: usize = 1024;
