@@ -24,6 +24,8 @@ pub(crate) struct BufferPool {
     cores: usize,
     /// `node_max` divided by `cores`.
     equal_part: Cell<usize>,
+    /// The limit, or what the core still holds of an earlier, higher one.
+    granted: Cell<usize>,
     has_overdraft: Cell<bool>,
     /// When an overdraft last completed a message, in monotonic time.
     repaid_at: Cell<Duration>,
@@ -42,6 +44,7 @@ impl BufferPool {
             node_max: Cell::default(),
             cores: cores.into(),
             equal_part: Cell::default(),
+            granted: Cell::default(),
             has_overdraft: Cell::default(),
             repaid_at: Cell::default(),
         };
@@ -71,6 +74,8 @@ impl BufferPool {
         let others = self.claims.0.load(Ordering::Relaxed) - claim;
         let common = self.node_max.get() - reserve * self.cores;
         self.share.set_max(reserve + common.saturating_sub(others));
+        let held = self.granted.get().min(self.share.taken());
+        self.granted.set(held.max(self.share.max()));
     }
 
     /// Whether connections may keep large buffers for their next messages.
@@ -102,7 +107,7 @@ impl BufferPool {
     }
 
     fn may_overdraw(&self) -> bool {
-        let max = self.share.max().max(self.equal_part());
+        let max = self.granted.get();
         !self.has_overdraft.get() && self.share.taken().saturating_sub(max) < OVERDRAFT_BYTES_MAX
     }
 }

@@ -18,49 +18,6 @@ pub fn bench() -> PathBuf {
     built().join("bench")
 }
 
-/// The program `chordite` of an earlier revision. It is built from git once, with few optimisations.
-pub fn released(revision: &str) -> PathBuf {
-    let folder = target_dir().join("released").join(revision);
-    let program = folder.join("target/debug/chordite");
-    if program.exists() {
-        return program;
-    }
-    std::fs::create_dir_all(&folder).expect("the target folder is writable");
-    let run = |command: &mut Command| {
-        let done = command.output().expect("git, tar and cargo can be started");
-        assert!(
-            done.status.success(),
-            "{command:?}: {}",
-            String::from_utf8_lossy(&done.stderr)
-        );
-    };
-    let archive = folder.join("sources.tar");
-    run(Command::new("git")
-        .current_dir(workspace_dir())
-        .args(["archive", revision, "-o"])
-        .arg(&archive));
-    run(Command::new("tar")
-        .current_dir(&folder)
-        .arg("-xf")
-        .arg(&archive));
-    let mut build = build_into(&folder.join("target/debug"));
-    build.current_dir(&folder).args([
-        "--locked",
-        "--bin",
-        "chordite",
-        "--config",
-        "profile.dev.debug=false",
-    ]);
-    for (package, level) in [("'*'", 0), ("chordite-node", 1), ("chordite-proto", 1)] {
-        build.args([
-            "--config",
-            &format!("profile.dev.package.{package}.opt-level={level}"),
-        ]);
-    }
-    run(&mut build);
-    program
-}
-
 #[must_use]
 pub fn workspace_dir() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -226,8 +226,9 @@ impl ApiConnections {
         }
         let now = self.shell.last_turn();
         let is_large = |it: &ApiConnection| it.memory.held() > MEMORY_ALLOWANCE;
+        let holds_any = |it: &ApiConnection| it.memory.held() > 0;
         let _ = (0..RELIEFS_PER_TURN)
-            .all(|_| self.displace(now, is_large) || self.displace(now, |_| true));
+            .all(|_| self.displace(now, is_large) || self.displace(now, holds_any));
     }
 
     /// Looks at a few connections, and closes the one that has been idle for the longest time.

@@ -130,7 +130,7 @@ fn clients_list_exactly_the_keys_of_a_ring_through_any_node() {
 
 #[test]
 fn a_scan_goes_on_across_a_failover_a_join_and_a_restart() {
-    let mut ring = Ring::start(3);
+    let mut ring = Ring::with(3, &["repair_delay=1s"]);
     let names = fill(ring.nodes[0].resp, 3_000);
     let (mut cursor, mut found, mut steps) = (0, Vec::new(), 0);
     while cursor != 0 || steps == 0 {

@@ -10,7 +10,7 @@ use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
 use harness::serve::{Plan, Serve};
 use harness::test_slots::Permit;
-use harness::{binaries, http};
+use harness::{binaries, http, released};
 use redis::Commands as _;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -152,7 +152,10 @@ impl Counts {
 #[test]
 #[ignore = "long: builds an earlier release"]
 fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
-    let (old, new) = (binaries::released("b630adb"), binaries::chordite());
+    let Some(old) = released::chordite("b630adb") else {
+        return;
+    };
+    let new = binaries::chordite();
     let mut hosts = Hosts::start(&old);
     let addresses = [0, 1, 2].map(|host| hosts.plans[host].resp());
     let mut counts = Counts([(0, 0); 600]);

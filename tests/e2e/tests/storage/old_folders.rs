@@ -189,20 +189,21 @@ fn the_records_of_a_ring_of_format_1_reach_their_new_hosts() {
     let _permit = Permit::take(8);
     let authority = Authority::create("test");
     // The folders name their nodes' ports, which are free only in a namespace.
-    Switch::create(1).inside(0, || {
-        let start_node = |index: u16| {
-            let plan = Plan::local("dev")
-                .set("successors = 2")
-                .set("replication = 2");
-            let mut plan = plan.set(STORAGE);
-            plan.ports[1] = 7501 + index;
-            plan.bootstrapper
-                .extend((index > 0).then(|| lone_name().to_string()));
-            plan.write(&authority);
-            unpack("format-1-ring", index, &plan);
-            plan.start()
-        };
-        let nodes: Vec<Serve> = (0..8).map(start_node).collect();
+    let switch = Switch::create(1);
+    let start_node = |index: u16| {
+        let plan = Plan::local("dev")
+            .set("successors = 2")
+            .set("replication = 2");
+        let mut plan = plan.set(STORAGE);
+        plan.ports[1] = 7501 + index;
+        plan.bootstrapper
+            .extend((index > 0).then(|| lone_name().to_string()));
+        plan.write(&authority);
+        unpack("format-1-ring", index, &plan);
+        plan.start_in(&switch.name(0))
+    };
+    let nodes: Vec<Serve> = (0..8).map(start_node).collect();
+    switch.inside(0, || {
         let lack = |node: &Serve| match http::get(node.plan.admin(), "/readyz?level", secs(5)) {
             Ok(reply) if reply.status == 200 => None,
             reply => Some(format!("{}: {reply:?}", node.plan.name())),

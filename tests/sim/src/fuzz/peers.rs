@@ -136,7 +136,7 @@ impl Net {
             };
             let Some(to) = (0..NODES).find(|node| name(*node) == sent.to) else {
                 self.on(sent.from, |core, now| {
-                    core.handle_unreachable(&sent.to, false, now)
+                    core.handle_unreachable(&sent.to, false, now);
                 });
                 continue;
             };
@@ -162,7 +162,7 @@ impl Net {
                 Output::Reply { link, frames } => (name(link as usize), true, frames),
                 Output::Answers(answers) => {
                     answers.each(|_, answer| {
-                        self.stored += usize::from(matches!(answer, Answer::Stored(_)))
+                        self.stored += usize::from(matches!(answer, Answer::Stored(_)));
                     });
                     continue;
                 }
