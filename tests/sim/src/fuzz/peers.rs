@@ -11,12 +11,14 @@ use engine::operators::AdminRequest;
 use engine::output::Output;
 use engine::replica::ReplicaConfig;
 use engine::request::Ticket;
+use engine::scan::ScanRequest;
 use engine::shard::ShardConfig;
 use proto::chord::{ChordConfig, Pace, RouterConfig};
 use proto::codec;
 use proto::copy_rules::Zone;
 use proto::frame::{Frame, Header};
 use proto::key::Key;
+use proto::message::level::FEATURE_FORMAT_3;
 use proto::message::{Action, Answer, Change, Condition, Expiry, LookupMode, Request, Role};
 use proto::peer::NodeName;
 use proto::time::Now;
@@ -89,6 +91,9 @@ impl Net {
             net.on(node, |core, now| {
                 core.recover(&[], now);
                 core.start(now);
+                let next = name((node + 1) % NODES);
+                core.handle_hello(&next, FEATURE_FORMAT_3, true)
+                    .expect("the same version");
             });
         }
         net
@@ -109,11 +114,19 @@ impl Net {
 
     /// Lets a client or an operator ask for something that makes the node talk to its peers.
     fn ask(&mut self, node: usize, what: usize, ticket: Ticket) {
-        let key = Key::from_name(KEYS[what / 10 % KEYS.len()]);
+        let text = KEYS[what / 10 % KEYS.len()].as_bytes();
+        let key = Key::from_name(text);
+        let scan = ScanRequest {
+            pattern: b"*".to_vec(),
+            count: (what % 2) as u32,
+            ..ScanRequest::default()
+        };
         let value = &b"1"[..];
         let change = Change::put(Condition::IsPresent, Expiry::After(900), value);
         self.on(node, |core, now| {
             let request = match what % 10 {
+                _ if what > 80 => return core.handle_scan(ticket, scan, now),
+                _ if what == 80 => return core.ask_levels(),
                 0 => Request::put(key, 0, value),
                 1 => Request::get(key),
                 2 => Request::delete(key),
@@ -125,7 +138,7 @@ impl Net {
                 8 => return core.retire(true, now),
                 _ => return core.handle_admin(ticket, AdminRequest::Leave, now),
             };
-            core.handle_request(ticket, request, now);
+            core.handle_request(ticket, request.named(text), now);
         });
     }
 
