@@ -34,6 +34,9 @@ struct RecordReport {
     kind: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
+    /// The name of a hashed key, with escapes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     version: Option<String>,
     /// Milliseconds since 1970; 0 means never.
@@ -122,6 +125,7 @@ impl RecordReport {
             lsn: placed.lsn.0,
             kind: "commit",
             key: None,
+            name: None,
             version: None,
             expiry_ms: None,
             end_ms: None,
@@ -143,6 +147,7 @@ impl RecordReport {
                     "delete"
                 },
                 key: Some(record.key.to_string()),
+                name: record.name.map(|name| name.escape_ascii().to_string()),
                 version: Some(record.version.to_string()),
                 expiry_ms: record.value.map(|_| record.expiry_ms),
                 end_ms: (record.end_ms != record.expiry_ms || record.value.is_none())
@@ -181,6 +186,10 @@ impl RecordReport {
             (Some(ms), Some(bytes)) => format!("  {}  {bytes}", utc::show(ms / 1000)),
             _ => String::new(),
         };
+        let rest = self
+            .name
+            .iter()
+            .fold(rest, |rest, name| format!("{rest}  \"{name}\""));
         format!("{shard:<5}  {segment:<7}  {offset:<9}  {lsn:<9}  {kind:<6}  {what}{rest}\n")
     }
 }
