@@ -72,7 +72,8 @@ impl Pager {
             } else {
                 tally.values as usize
             };
-            let is_large = to_list > SMALL_SLOT_KEYS_MAX;
+            let is_large = to_list > SMALL_SLOT_KEYS_MAX
+                || to_list * scan.pattern.len() > SMALL_SLOT_PATTERNS_BYTES_MAX;
             // The asking node may drop the end of a page, so only the first slot is worth sorting.
             if to_list > 0 && slot != first && (is_large || draft.is_full()) {
                 draft.page.until = Rank::first(slot);
@@ -99,6 +100,10 @@ impl Pager {
     /// Another host may have served some slots.
     pub(crate) fn forget(&mut self) {
         self.sorted.clear();
+    }
+
+    pub(crate) fn forget_slot(&mut self, slot: Slot) {
+        self.sorted.retain(|sorted| sorted.slot != slot);
     }
 
     pub(crate) fn handle_timeout(&mut self, now: Now) {
@@ -186,6 +191,8 @@ fn sort(slot: Slot, store: &Store, now: Now) -> Vec<(Rank, Key)> {
 /// Fewer names are not worth a message.
 const NAMES_MIN: usize = 128;
 const SMALL_SLOT_KEYS_MAX: usize = 128;
+/// A small slot is matched in one go, so it has fewer keys if the pattern is long.
+const SMALL_SLOT_PATTERNS_BYTES_MAX: usize = 4_096;
 const SORTED_SLOTS_MAX: usize = 16;
 const KEEP_TIME: Duration = Duration::from_secs(30);
 /// Bounds the time for a page. A record counts as 1, and more with a long name and a long pattern.

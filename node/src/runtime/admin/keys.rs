@@ -101,8 +101,13 @@ async fn collect(
     steps_max: u32,
     mib_max: u32,
 ) -> Result<Listing, Refusal> {
-    let memory = timeout(ADMIN_DEADLINE, MEMORY_MIB.acquire_many(mib_max)).await;
-    let _memory = memory.map_err(|_| NoAnswer::Late)?;
+    let places = if mib_max > SOME_MIB_MAX {
+        &LONG_LISTS
+    } else {
+        &SHORT_LISTS
+    };
+    let place = timeout(ADMIN_DEADLINE, places.acquire()).await;
+    let _place = place.map_err(|_| NoAnswer::Late)?;
     let (mut all, mut bytes) = (Listing::default(), 0);
     for _ in 0..steps_max {
         let AdminAnswer::Keys(step) = node
@@ -140,5 +145,6 @@ const SOME_MIB_MAX: u32 = 4;
 const ALL_MIB_MAX: u32 = 64;
 const ALL_NAMES_MAX: u32 = 1 << 20;
 
-/// The memory for names that are being collected: one KEYS at a time, and some scans beside it.
-static MEMORY_MIB: Semaphore = Semaphore::const_new((ALL_MIB_MAX + 4 * SOME_MIB_MAX) as usize);
+/// The lists that are collected at a time. They bound the memory for names.
+static LONG_LISTS: Semaphore = Semaphore::const_new(1);
+static SHORT_LISTS: Semaphore = Semaphore::const_new(8);
