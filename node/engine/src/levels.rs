@@ -72,13 +72,18 @@ impl Levels {
         Some(self.peers.get(host)?.answer.as_ref()?.level)
     }
 
-    /// The reasons not to upgrade a ring whose other hosts are `others`. The hosts `excused` need
-    /// not be among them.
+    /// The reasons not to upgrade a ring whose other hosts are `others`. All known peers and the
+    /// hosts `expected` must be among them, except those that are `excused`.
     #[must_use]
-    pub fn obstacles(&self, others: &[NodeName], excused: &[NodeName]) -> Vec<Obstacle> {
+    pub fn obstacles(
+        &self,
+        others: &[NodeName],
+        expected: &[NodeName],
+        excused: &[NodeName],
+    ) -> Vec<Obstacle> {
         let mut found = Vec::new();
         // All known peers count, because the link to a paused host stays up.
-        let mut lost: Vec<_> = self.peers.keys().cloned().collect();
+        let mut lost: Vec<_> = self.peers.keys().chain(expected).cloned().collect();
         for host in others {
             match self.peers.get(host).and_then(|peer| peer.answer.as_ref()) {
                 _ if self.is_old(host) => found.push(Obstacle::Old(host.clone())),
@@ -125,11 +130,14 @@ impl Levels {
         is_dialled: bool,
     ) -> Result<(), TooOld> {
         let is_old = features & FEATURE_FORMAT_3 == 0;
-        if is_old && self.own == Level::Upgraded {
+        if is_old && self.own.refuses_old() {
             return Err(TooOld(host.clone()));
         }
-        let peer = self.peer(host);
-        (peer.is_old, peer.is_lost) = (is_old, false);
+        // Only a dialled link surely leads to the node: `chordite doctor` dials with its name too.
+        if is_dialled {
+            let peer = self.peer(host);
+            (peer.is_old, peer.is_lost) = (is_old, false);
+        }
         if is_old {
             self.raise(Level::Compatible);
         } else if is_dialled {
@@ -191,7 +199,7 @@ const PEERS_MAX: usize = 4_096;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Level::{Compatible, Founding, Joining, Upgraded};
+    use Level::{Compatible, Founding, Joining, New, Upgraded};
 
     fn host(port: u16) -> NodeName {
         NodeName::parse(&format!("host:{port}")).unwrap()
@@ -201,7 +209,8 @@ mod tests {
     fn a_new_ring_is_upgraded_and_an_older_one_stays_as_it_is() {
         for (one, other, both) in [
             (Joining, Joining, Joining),
-            (Joining, Founding, Upgraded),
+            (Joining, Founding, New),
+            (New, Compatible, Compatible),
             (Joining, Compatible, Compatible),
             (Founding, Compatible, Compatible),
             (Compatible, Upgraded, Upgraded),
@@ -224,6 +233,11 @@ mod tests {
         for (port, features) in [(1, 0), (2, FEATURE_FORMAT_3), (3, FEATURE_FORMAT_3)] {
             levels.handle_hello(&host(port), features, true).unwrap();
         }
+        for doctor in [1, 7] {
+            levels
+                .handle_hello(&host(doctor), FEATURE_FORMAT_3, false)
+                .unwrap();
+        }
         let lost = vec![host(2), host(4), host(5)];
         levels.handle_answer(
             &host(3),
@@ -236,7 +250,11 @@ mod tests {
             Obstacle::Old(host(1)),
             Obstacle::Silent(host(2)),
             Obstacle::Away(host(4)),
+            Obstacle::Away(host(6)),
         ];
-        assert_eq!(levels.obstacles(&[1, 2, 3].map(host), &[host(5)]), wanted);
+        assert_eq!(
+            levels.obstacles(&[1, 2, 3].map(host), &[host(6)], &[host(5)]),
+            wanted
+        );
     }
 }

@@ -41,6 +41,7 @@ pub struct Manifest {
 enum LevelName {
     Joining,
     Founding,
+    New,
     Compatible,
     Upgraded,
 }

@@ -494,11 +494,15 @@ impl Shell {
         }
     }
 
-    /// Blocks the core for two syncs. That happens at most three times in the life of a data folder.
+    /// Blocks the core for two syncs. That happens at most four times in the life of a data folder.
     #[cold]
     fn store_level(&self, level: Level) {
-        if self.number == 0 && level == Level::Upgraded {
-            tracing::info!("the ring is upgraded: it writes format 3");
+        if self.number == 0 && level.refuses_old() {
+            tracing::info!("the ring writes format 3");
+        } else if self.number == 0 && level == Level::Compatible {
+            tracing::warn!(
+                "the ring has hosts of format 2: it stores no long names until `chordite upgrade`"
+            );
         }
         if let Some(dir) = &self.data_dir
             && let Err(error) = manifest::raise_level(dir, level)

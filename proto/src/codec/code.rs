@@ -41,7 +41,7 @@ macro_rules! codes {
 
 codes!(Role, "role", { Node = 1, Client = 2 });
 
-codes!(Level, "level", { Joining = 1, Founding = 2, Compatible = 3, Upgraded = 4 });
+codes!(Level, "level", { Joining = 1, Founding = 2, New = 3, Compatible = 4, Upgraded = 5 });
 
 codes!(LookupFailure, "reason of a failed lookup", {
     HopLimit = 1,

@@ -14,12 +14,15 @@ pub enum Level {
     /// The node is new, and has not met a ring yet.
     #[default]
     Joining,
-    /// The node has founded a ring and has met no other node. It writes format 3. But it may be the
-    /// first node of an older ring that has lost its data, so it still gives way to that ring.
+    /// The node has founded a ring and has met no other node. It writes format 3, but gives way to
+    /// an old node.
     Founding,
+    /// The ring was founded with format 3, and refuses old nodes. Its hosts may be those of an older
+    /// ring that have lost their data, so it gives way to that ring instead of upgrading it.
+    New,
     /// The ring writes format 2, and admits old nodes.
     Compatible,
-    /// The ring writes format 3, and refuses old nodes.
+    /// An operator has upgraded the ring. It writes format 3, and refuses old nodes.
     Upgraded,
 }
 
@@ -28,7 +31,7 @@ impl Level {
     #[must_use]
     pub fn meet(self, other: Self) -> Self {
         match self.max(other) {
-            Self::Founding => Self::Upgraded,
+            Self::Founding => Self::New,
             higher => higher,
         }
     }
@@ -37,7 +40,14 @@ impl Level {
     #[inline]
     #[must_use]
     pub const fn writes_format_3(self) -> bool {
-        matches!(self, Self::Founding | Self::Upgraded)
+        matches!(self, Self::Founding) || self.refuses_old()
+    }
+
+    /// Whether messages may have names, because old nodes are refused.
+    #[inline]
+    #[must_use]
+    pub const fn refuses_old(self) -> bool {
+        matches!(self, Self::New | Self::Upgraded)
     }
 }
 

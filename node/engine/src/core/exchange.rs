@@ -458,18 +458,22 @@ impl Core {
                     }
                 }
                 LevelOutput::Ask(host) => {
-                    let report = LevelReport {
-                        level: self.levels.own(),
-                        lost: Vec::new(),
-                    };
-                    self.outbox.send(
-                        &host,
-                        RequestId::of(own, TAG_LEVEL, 0, 0),
-                        &Message::Level(report),
-                    );
+                    let (id, message) = self.level_request();
+                    self.outbox.send(&host, id, &message);
                 }
             }
         }
+    }
+
+    pub(super) fn level_request(&self) -> (RequestId, Message<'static>) {
+        let report = LevelReport {
+            level: self.levels.own(),
+            lost: Vec::new(),
+        };
+        (
+            RequestId::of(self.config.core, TAG_LEVEL, 0, 0),
+            Message::Level(report),
+        )
     }
 
     fn drain_scans(&mut self) -> bool {
@@ -549,8 +553,8 @@ impl Core {
 
 /// The message in a form that every node of the ring may get.
 #[inline(always)]
-fn for_ring<'a>(mut message: Message<'a>, levels: &Levels) -> Message<'a> {
-    if levels.own() != Level::Upgraded {
+pub(super) fn for_ring<'a>(mut message: Message<'a>, levels: &Levels) -> Message<'a> {
+    if !levels.own().refuses_old() {
         message.remove_names();
     }
     message

@@ -17,6 +17,7 @@ use proto::time::Now;
 use smallvec::SmallVec;
 use thiserror::Error;
 
+use super::exchange::for_ring;
 use super::{
     Core, TAG_COPIES, TAG_CRAWL, TAG_LEVEL, TAG_OPERATION, TAG_RING, TAG_ROUTER, TAG_SCAN,
 };
@@ -67,10 +68,15 @@ impl Core {
     /// writes after it. Also removes the messages that the peer is too old for.
     pub fn remove_given_up(&mut self, peer: &NodeName, frames: &mut Vec<u8>) {
         let mut kept = Vec::with_capacity(frames.len());
+        let mut level = Some(self.level_request());
         for frame in codec::frames(frames).map_while(Result::ok) {
             let kind = frame.header.kind;
             if kind::needs_format_3(kind) && self.levels.is_old(peer) {
                 continue;
+            }
+            // A peer that has missed the upgrade would drop the names.
+            if let Some((id, level)) = level.take_if(|_| kind::is_labelled(kind)) {
+                codec::encode(&mut kept, id, &level);
             }
             let is_request = kind != kind::PING && codec::allowed(Role::Client, kind);
             if !is_request || self.gateway.is_waiting_for(frame.header.request, peer) {
@@ -122,9 +128,8 @@ impl Core {
                 name: from,
                 role,
             };
-            // Names show that the ring is upgraded, and may overtake that news.
-            if kind::is_labelled(frame.header.kind) && role == Role::Node {
-                self.upgrade();
+            if frame.header.kind == kind::LEVEL {
+                self.note_level(frame.body);
             }
             if let Some(request) = request {
                 self.take_sent(&sender, &frame.header, request, *probe);
@@ -142,6 +147,15 @@ impl Core {
             }
         }
         arrivals.len()
+    }
+
+    /// Takes over a peer's level before the next frames, which may have names. Core 0 answers.
+    #[cold]
+    fn note_level(&mut self, body: &[u8]) {
+        if let Ok(Message::Level(report)) = codec::decode(&self.config.params, kind::LEVEL, body) {
+            self.levels.handle_level(report.level);
+            self.drain_levels();
+        }
     }
 
     /// Decodes a frame if it is a request on a key, and begins to prefetch the record.
@@ -170,9 +184,6 @@ impl Core {
     ) -> Result<(), BrokenRule> {
         self.now = now;
         self.counters.frames_in += 1;
-        if kind::is_labelled(frame.header.kind) {
-            self.upgrade();
-        }
         let request = frame.header.request;
         let taken = match codec::decode(&self.config.params, frame.header.kind, frame.body) {
             Ok(ref message) if request.tag() == TAG_OPERATION => {
@@ -183,7 +194,7 @@ impl Core {
                 }
                 return Ok(());
             }
-            Ok(message) => self.take_answer(request, from, message),
+            Ok(message) => self.take_answer(request, from, for_ring(message, &self.levels)),
             Err(error) => Err(error.into()),
         };
         taken.inspect_err(|_| self.counters.misbehaviours += 1)
@@ -217,7 +228,7 @@ impl Core {
             TAG_COPIES => match message {
                 Message::CopiesReply(reply) => {
                     if matches!(reply, Reply::Held { .. }) {
-                        self.pager.forget();
+                        self.pager.forget_slot(Slot::new(request.instance()));
                     }
                     self.owner.handle_reply(from, request, reply, now);
                 }
@@ -250,7 +261,7 @@ impl Core {
     pub(super) fn take_frame(&mut self, sender: &Sender<'_>, header: &Header, body: &[u8]) {
         let taken = codec::decode(&self.config.params, header.kind, body)
             .map_err(BrokenRule::from)
-            .and_then(|message| self.take_message(sender, header, message));
+            .and_then(|message| self.take_message(sender, header, for_ring(message, &self.levels)));
         if let Err(broken) = taken {
             self.counters.misbehaviours += 1;
             let ReplyTo { core, link, .. } = sender.reply;
@@ -293,9 +304,7 @@ impl Core {
                 self.outbox.reply(reply, &Message::Summary(summary));
             }
             Message::CopiesAsk(ask) => self.owner.handle_ask(from, reply, ask, now),
-            Message::Level(report) => {
-                self.levels.handle_level(report.level);
-                self.drain_levels();
+            Message::Level(_) => {
                 self.outbox
                     .reply(reply, &Message::Level(self.levels.report()));
             }

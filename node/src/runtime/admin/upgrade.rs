@@ -44,7 +44,7 @@ pub(super) async fn post(
     excused.push(own);
 
     let levels = answers(&node, Core::ask_levels, &others, Level::Joining).await?;
-    let obstacles = levels.obstacles(&others, &excused);
+    let obstacles = levels.obstacles(&others, &node.current().config.bootstrapper, &excused);
     let mut reasons: BTreeSet<_> = obstacles.iter().map(ToString::to_string).collect();
     // A host whose disk is full could not store the level.
     let unfit = members

@@ -66,6 +66,17 @@ impl Hosts {
         assert_eq!(process.wait(secs(40)).code, Some(0));
     }
 
+    /// Stops all hosts, and gives them the manifests of b630adb.
+    fn stop_at_format_2(&mut self) {
+        for host in 0..3 {
+            self.stop(host);
+            let (path, mut manifest) = self.manifest(host);
+            manifest["format"] = 2.into();
+            manifest.as_object_mut().expect("an object").remove("level");
+            fs::write(path, manifest.to_string()).expect("the folder is ours");
+        }
+    }
+
     fn replace(&mut self, host: usize, program: &Path) {
         self.stop(host);
         self.launch(host, program);
@@ -221,13 +232,7 @@ fn an_upgrade_waits_for_a_host_that_is_away() {
     let program = binaries::chordite();
     let mut hosts = Hosts::start(&program);
     assert_eq!(hosts.formats(), [3; 3], "a new ring starts upgraded");
-    for host in 0..3 {
-        hosts.stop(host);
-        let (path, mut manifest) = hosts.manifest(host);
-        manifest["format"] = 2.into();
-        manifest.as_object_mut().expect("an object").remove("level");
-        fs::write(path, manifest.to_string()).expect("the folder is ours");
-    }
+    hosts.stop_at_format_2();
     hosts.launch_all(&program);
     let write = format!("SET {LONG} 1");
     assert_eq!(
@@ -249,6 +254,25 @@ fn an_upgrade_waits_for_a_host_that_is_away() {
     hosts.wait_whole();
     assert_eq!(hosts.formats(), [3; 3]);
     assert_eq!(hosts.run(2, "KEYS *"), format!("['{LONG}']"));
+}
+
+#[test]
+fn hosts_that_have_lost_their_data_do_not_upgrade_their_ring() {
+    let program = binaries::chordite();
+    let mut hosts = Hosts::start(&program);
+    hosts.stop_at_format_2();
+    for host in [0, 1] {
+        fs::remove_dir_all(hosts.plans[host].dir.join("data")).expect("it is there");
+        hosts.launch(host, &program);
+    }
+    hosts.wait_whole();
+    hosts.launch(2, &program);
+    hosts.wait_whole();
+    assert_eq!(hosts.run(0, &format!("SET {LONG} 1")), "OK");
+    assert_eq!(
+        (hosts.run(0, "KEYS *").as_str(), hosts.formats()[2]),
+        ("[]", 2)
+    );
 }
 
 const LONG: &str = "a-name-that-is-longer-than-32-bytes";
