@@ -30,8 +30,7 @@ mod tests {
 
     #[test]
     fn a_flag_overrides_the_preset() {
-        let given = ["successors=20", "hostkey=a", "hostcert=b", "ca_cert=c"];
-        let mut flags = Vec::from_iter(given.into_iter().filter_map(Flag::set));
+        let mut flags = Vec::from_iter(Flag::set("successors=20"));
         Preset::Paper.complete(&mut flags);
         let set: Vec<_> = flags
             .iter()

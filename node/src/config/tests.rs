@@ -225,10 +225,6 @@ const WRONG_LINES: &[(&str, &str)] = &[
         "finger_bits = 3: not one of these; allowed: 1 | 2 | 4 | 8",
     ),
     (
-        "lookup_shortcuts = some",
-        "lookup_shortcuts = some: not one of these; allowed: off | on",
-    ),
-    (
         "stabilize_interval = 5ms",
         "stabilize_interval = 5ms: too small; allowed: a duration from 10ms to 10m (units ms, \
          s, m, h, d; plain numbers are seconds)",

@@ -460,7 +460,12 @@ fn clients_may_send_only_their_own_requests() {
     let ok = |kind: &u8| allowed(Role::Client, *kind);
     let kinds: Vec<u8> = (0..=255).filter(ok).collect();
     let requests = [kind::PUT, kind::GET, kind::DELETE, kind::CHANGE];
-    let want = [&[kind::PING][..], &requests, &[kind::LOOKUP]].concat();
+    let want = [
+        &[kind::PING][..],
+        &requests,
+        &[kind::LOOKUP, kind::LABELLED_REQUEST],
+    ]
+    .concat();
     assert_eq!(kinds, want);
     assert!((0..=255).all(|kind| allowed(Role::Node, kind)));
 }
@@ -472,7 +477,7 @@ fn kinds_are_distinct() {
     let count = kinds.len();
     kinds.sort_unstable();
     kinds.dedup();
-    assert_eq!((count, kinds.len()), (35, 35));
+    assert_eq!((count, kinds.len()), (41, 41));
     for kind in 0..=255 {
         let known = kind::name(kind) != kind::name(0);
         assert_eq!(known, kinds.contains(&kind), "kind {kind}");
