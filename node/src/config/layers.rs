@@ -234,14 +234,25 @@ fn meant<'a>(key: &Key, value: Value<'a>) -> &'a str {
     let are_users = |text| ini::items(text).all(|user| User::parse(user).is_ok());
     match key.kind {
         // `#secret` may be a password. As a comment it would leave the node without one.
-        Kind::Users { .. } if value.literal().starts_with([';', '#']) => value.literal(),
+        Kind::Users { .. }
+            if value.list().is_empty() && value.literal().starts_with([';', '#']) =>
+        {
+            up_to_comment(value.literal())
+        }
         // The name of a user may look like the start of a comment.
-        Kind::Users { .. } if !are_users(value.list()) => value.literal(),
+        Kind::Users { .. } if !are_users(value.list()) => up_to_comment(value.literal()),
         Kind::Users { .. } | Kind::Names { .. } | Kind::Hosts { .. } | Kind::Paths { .. } => {
             value.list()
         }
         _ => value.single(),
     }
+}
+
+/// Drops the words of an unmistakable comment. Its mark stays, so that the rest is never blank.
+fn up_to_comment(text: &str) -> &str {
+    let mut ends = text.match_indices([';', '#']).map(|(at, _)| at + 1);
+    let end = ends.find(|end| text[*end..].starts_with(char::is_whitespace));
+    &text[..end.unwrap_or(text.len())]
 }
 
 fn find(name: &str, at: &str) -> Result<&'static Key, ConfigError> {

@@ -45,6 +45,22 @@ fn every_layer_goes_above_the_one_before() {
 }
 
 #[test]
+fn a_hash_in_a_comment_is_no_password() {
+    let hash = "ab".repeat(32);
+    for start in [
+        "newpass ; was ",
+        "newpass #was ",
+        "# ",
+        "newpass ; ann:read:",
+        "# ann:read:",
+    ] {
+        let said = error(&format!("{MINIMAL}requirepass = {start}{hash}"), &[], &[]);
+        assert!(said.contains("not the hash of a password"), "{said}");
+        assert!(!said.contains("newpass") && !said.contains(&hash), "{said}");
+    }
+}
+
+#[test]
 fn a_shared_windows_file_is_read() {
     let text = "\u{feff}hostkey = \"/k/key.pem\"\r\n[gossip]\r\ncache_size = 50\r\n[dht]\r\n\
                 ; ours\r\nhostcert = sub/cert.pem\r\nca_cert = a.pem, /b.pem\r\n\

@@ -53,7 +53,9 @@ impl User {
             .find(|(name, _)| name.eq_ignore_ascii_case(role));
         let (_, role) = known.ok_or("the role is not read, write or admin")?;
         // `sha256sum` and `openssl` print the name of their input beside the hash.
-        let hashes = hash.split_whitespace().flat_map(<[u8; 32]>::from_hex);
+        let words = hash.split_whitespace();
+        let before_comment = words.take_while(|word| !word.contains([';', '#']));
+        let hashes = before_comment.flat_map(<[u8; 32]>::from_hex);
         let [password] = hashes.collect::<Vec<_>>()[..] else {
             return Err(NO_HASH.into());
         };
