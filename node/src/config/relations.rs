@@ -228,8 +228,7 @@ impl Rule {
                     && c.memory_max / u64::from(c.shards)
                         > SLOT_TABLE_BYTES + dht_api::VALUE_BYTES_MAX as u64
             }
-            (_, "resp_address" | "cluster_address") => false,
-            (key, _) => may_move(key, settings),
+            (key, other) => may_move(key, settings) || may_move(other, settings),
         }
     }
 

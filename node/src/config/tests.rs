@@ -45,6 +45,21 @@ fn every_layer_goes_above_the_one_before() {
 }
 
 #[test]
+fn a_default_port_of_redis_gives_way_to_any_setting() {
+    let defaults = Config::defaults();
+    for address in [defaults.resp_address, defaults.cluster_address] {
+        let flags = ["resp", "cluster", "http"]
+            .map(|key| Flag::set(&format!("{key}_address={address}")).unwrap());
+        for one in flags.chunks(1) {
+            load(MINIMAL, &[], one).unwrap();
+        }
+        for two in flags.windows(2) {
+            assert!(error(MINIMAL, &[], two).contains("must differ"));
+        }
+    }
+}
+
+#[test]
 fn a_hash_in_a_comment_is_no_password() {
     let hash = "ab".repeat(32);
     for start in [

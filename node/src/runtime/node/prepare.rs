@@ -48,9 +48,15 @@ pub(crate) fn prepare(config: &Config) -> Result<Prepared, ServeError> {
     if let Some(address) = config.http_address {
         http.extend(open(config, "http_address", address, Service::Http)?);
     }
-    let (resp_address, resp) = bind_redis(config, "resp_address", config.resp_address, shards)?;
-    let (cluster_address, cluster) =
-        bind_redis(config, "cluster_address", config.cluster_address, shards)?;
+    let bind_resp = || bind_redis(config, "resp_address", config.resp_address, shards);
+    let bind_cluster = || bind_redis(config, "cluster_address", config.cluster_address, shards);
+    // A port that may move must not take the place of one that was asked for.
+    let ((resp_address, resp), (cluster_address, cluster)) = if config.may_move("cluster_address") {
+        (bind_resp()?, bind_cluster()?)
+    } else {
+        let cluster = bind_cluster()?;
+        (bind_resp()?, cluster)
+    };
     let doors = [
         ("api_address", &api),
         ("resp_address", &resp),
