@@ -134,6 +134,10 @@ impl ClientArgs {
             _ => return Err(error.into()),
         };
         let client = DhtClient::connect(&api, self.timeout).map_err(|_| error)?;
+        eprintln!(
+            "warning: no admin server answers, so the DHT API at {api} is used: values without \
+             --ttl get ttl_default, and a failed read looks like an absent value"
+        );
         Ok(Client::Dht(client))
     }
 }

@@ -2,12 +2,15 @@
 //! an absent value from a failed read.
 
 use std::net::SocketAddr;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use node::exit::Exit;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::key::Key;
 
 use super::{Got, NewValue, Written};
+use crate::cli::address;
 use crate::cli::admin::AdminArgs;
 use crate::cli::failure::Failure;
 use crate::cli::http::Response;
@@ -53,9 +56,29 @@ impl KvClient {
         Ok(deleted.as_ref().map(written))
     }
 
+    /// Repeats a request that the rate limit has refused, as long as the timeout allows.
+    fn ask_patiently(
+        &self,
+        method: &str,
+        path: &str,
+        body: &[u8],
+    ) -> Result<(SocketAddr, Response), Failure> {
+        let (start, mut admin) = (Instant::now(), self.0.clone());
+        loop {
+            let (node, answer) = admin.ask(method, path, body)?;
+            admin.timeout = self.0.timeout.saturating_sub(start.elapsed() + RETRY_PAUSE);
+            if answer.status != 429 || admin.timeout < RETRY_PAUSE {
+                return Ok((node, answer));
+            }
+            // Searching for the admin port again would spend the allowance.
+            admin.address = address::of_own(node);
+            thread::sleep(RETRY_PAUSE);
+        }
+    }
+
     /// The node's response; `None` when the value is absent.
     fn ask(&self, method: &str, path: &str, body: &[u8]) -> Result<Option<Response>, Failure> {
-        let (node, answer) = self.0.ask(method, path, body)?;
+        let (node, answer) = self.ask_patiently(method, path, body)?;
         match answer.status {
             200 => Ok(Some(answer)),
             404 => Ok(None),
@@ -92,3 +115,6 @@ fn version(answer: &Response) -> String {
 fn header(answer: &Response, name: &str) -> String {
     answer.header(name).unwrap_or("unknown").to_owned()
 }
+
+/// The wait after a 429. `Retry-After` has whole seconds, which is too long for most rates.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);

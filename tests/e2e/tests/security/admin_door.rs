@@ -5,8 +5,10 @@ use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
+use harness::binaries;
 use harness::deadline::{self, secs};
 use harness::http::{self, Reply};
+use harness::process::Process;
 use harness::serve::Serve;
 use harness::test_slots::Permit;
 
@@ -125,6 +127,19 @@ fn an_address_that_asks_the_admin_server_too_often_is_told_to_wait() {
     let line = "admin client 127.0.0.1 is slowed: requests_per_second is reached";
     node.wait_log(&[line]);
     assert_eq!(node.log().matches(line).count(), 1, "once a minute");
+}
+
+#[test]
+fn commands_for_values_wait_for_the_rate_limit() {
+    let limits = "[rate_limiter]\nrequests_per_second = 1\nburst_size = 1";
+    let node = Serve::single("admin", &[limits]);
+    let admin = node.plan.admin().to_string();
+    let put = Process::finish(
+        &binaries::chordite(),
+        &["put", "k", "v", "-a", &admin],
+        secs(20),
+    );
+    assert_eq!(put.code, Some(0), "{}", put.stderr);
 }
 
 #[test]
