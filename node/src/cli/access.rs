@@ -109,7 +109,10 @@ impl Put {
             (_, Some(file)) => read_file(file)?,
             _ => read_value(io::stdin().lock(), "standard input")?,
         };
-        check_length(value.len())?;
+        // Empty input often comes from a command that failed; an empty argument is meant.
+        if self.value.as_deref() != Some("") {
+            check_length(value.len())?;
+        }
         let ttl_s = self.hints.ttl.map_or(Some(0), whole_seconds);
         let ttl_s = ttl_s.ok_or_else(|| Failure::usage("--ttl is too long"))?;
         let new = NewValue {
@@ -167,12 +170,12 @@ fn read_value(source: impl Read, name: &str) -> Result<Vec<u8>, Failure> {
 
 pub(crate) fn check_length(length: usize) -> Result<(), Failure> {
     match length {
-        0 => Err(Failure::usage(format!(
-            "the value is empty; values have 1 to {VALUE_BYTES_MAX} bytes"
-        ))),
+        0 => Err(Failure::usage(
+            "the value is empty; if that is meant, run `chordite put KEY ''`",
+        )),
         1..=VALUE_BYTES_MAX => Ok(()),
         _ => Err(Failure::usage(format!(
-            "the value is too long; values have 1 to {VALUE_BYTES_MAX} bytes"
+            "the value is too long; values have at most {VALUE_BYTES_MAX} bytes"
         ))),
     }
 }

@@ -41,6 +41,9 @@ impl DhtClient {
 
     pub(super) fn put(&mut self, new: &NewValue<'_>) -> Result<Written, Failure> {
         let ttl_s = u16::try_from(new.ttl_s).map_err(|_| cannot("take a --ttl above 65535 s"))?;
+        if new.value.is_empty() {
+            return Err(cannot("take an empty value"));
+        }
         let mut put = Vec::new();
         dht_api::encode_put(&mut put, &new.key.current, ttl_s, 0, new.value).map_err(|_| {
             cannot(&format!(

@@ -37,6 +37,15 @@ fn put_get_and_del_over_both_apis() {
 }
 
 #[test]
+fn an_empty_argument_is_a_value() {
+    let node = Serve::single("empty", &[]);
+    let admin = node.plan.admin().to_string();
+    assert_eq!(run(&["put", "k", "", "-a", &admin]).code, Some(0));
+    let got = run(&["get", "k", "-a", &admin]);
+    assert_eq!((got.code, got.stdout.trim()), (Some(0), ""));
+}
+
+#[test]
 fn keys_may_be_long_or_hexadecimal() {
     let node = Serve::single("keys", &[]);
     let api = node.plan.api().to_string();
