@@ -109,6 +109,14 @@ pub(crate) const API_CONNECTIONS_MAX: usize = 16 * 1024;
 /// Time for a client to send a whole message, from its first byte on.
 pub(crate) const FRAME_DEADLINE: Duration = Duration::from_secs(10);
 
+/// A client gets one more second for so many bytes that have arrived.
+pub(crate) const UPLOAD_BYTES_PER_S_MIN: u32 = 8 * 1024;
+
+/// The time that a client earns by sending `bytes`.
+pub(crate) fn time_earned(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64) / UPLOAD_BYTES_PER_S_MIN
+}
+
 /// Time for a peer to finish TLS and the Hello exchange.
 pub(crate) const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
 

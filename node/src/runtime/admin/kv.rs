@@ -2,7 +2,6 @@
 //! request that the node could not serve (503).
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::rejection::QueryRejection;
@@ -22,7 +21,7 @@ use tokio::time::{Instant, timeout_at};
 use super::conditions::{Conditions, exactly};
 use super::{Refusal, bad, bad_query, is_on, name_in, parse_key, watch};
 use crate::config::{parse_duration, whole_seconds};
-use crate::runtime::limits::ADMIN_PEER_DEADLINE;
+use crate::runtime::limits::{ADMIN_PEER_DEADLINE, UPLOAD_BYTES_PER_S_MIN, time_earned};
 use crate::runtime::node::control::Call;
 use crate::runtime::node::{NoAnswer, Node};
 use crate::utc;
@@ -154,7 +153,7 @@ async fn receive(mut body: Body, value_max: u32) -> Result<Vec<u8>, Refusal> {
     }
     let (start, mut value) = (Instant::now(), Vec::new());
     while value.len() <= VALUE_BYTES_MAX {
-        let earned = Duration::from_secs((value.len() / UPLOAD_BYTES_PER_S_MIN) as u64);
+        let earned = time_earned(value.len()).min(start.elapsed());
         let frame = timeout_at(start + ADMIN_PEER_DEADLINE + earned, body.frame()).await;
         let Some(frame) = frame.map_err(too_slow)? else {
             break;
@@ -326,6 +325,3 @@ fn ttl_s(text: &str) -> Result<u32, Refusal> {
     let wrong = || bad("ttl is a time such as 30s, 12h or 7d");
     seconds.filter(|seconds| *seconds > 0).ok_or_else(wrong)
 }
-
-/// A client gets one more second for so many bytes of a value that have arrived.
-const UPLOAD_BYTES_PER_S_MIN: usize = 8 * 1024;

@@ -130,6 +130,19 @@ fn an_address_that_asks_the_admin_server_too_often_is_told_to_wait() {
 }
 
 #[test]
+fn an_upload_that_stops_loses_the_time_it_has_earned() {
+    let node = Serve::single("admin", &[]);
+    let mut stream = TcpStream::connect(node.plan.admin()).expect("a connection");
+    stream.set_read_timeout(Some(secs(30))).expect("a limit");
+    let head = "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n";
+    let request = head.to_owned() + &"x".repeat(900_000);
+    stream.write_all(request.as_bytes()).expect("it is open");
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).expect("an answer");
+    assert_eq!(&status, b"HTTP/1.1 408");
+}
+
+#[test]
 fn commands_for_values_wait_for_the_rate_limit() {
     let limits = "[rate_limiter]\nrequests_per_second = 1\nburst_size = 1";
     let node = Serve::single("admin", &[limits]);
