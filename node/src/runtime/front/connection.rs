@@ -13,7 +13,7 @@ use super::ordered::ApiQueue;
 use super::resp::{self, Session};
 use crate::runtime::deadlines::Watchdog;
 use crate::runtime::driver::Driver;
-use crate::runtime::limits::{KERNEL_BYTES, REST_MIN, SILENCE_MIN};
+use crate::runtime::limits::{KERNEL_BYTES, REST_MIN, SILENCE_MIN, time_earned};
 use crate::runtime::notify::Notify;
 use crate::runtime::rate_limits::Client;
 use crate::runtime::receive_buffer::ReceiveBuffer;
@@ -46,6 +46,8 @@ pub(crate) struct ApiConnection {
     sending_bytes: Cell<usize>,
     /// When the first bytes arrived during the send in progress, in monotonic time.
     blocked_since: Cell<Option<Duration>>,
+    /// The time that the client has earned by sending since then.
+    earned: Cell<Duration>,
     /// Whether the client has got more time for that send.
     is_extended: Cell<bool>,
     /// When the client last sent or received anything, in monotonic time.
@@ -109,6 +111,7 @@ impl ApiConnection {
             tls_bytes: Cell::default(),
             sending_bytes: Cell::default(),
             blocked_since: Cell::default(),
+            earned: Cell::default(),
             is_extended: Cell::default(),
             moved: Cell::new(shell.now().mono),
             is_silent: Cell::new(true),
@@ -121,16 +124,20 @@ impl ApiConnection {
         }
     }
 
-    /// Notes that the client has sent something at `now`.
-    pub(crate) fn received(&self, now: Duration) {
+    /// Notes that the client has sent `bytes` of requests at `now`.
+    pub(crate) fn received(&self, bytes: usize, now: Duration) {
         self.is_silent.set(false);
         self.moved(now);
         if self.is_blocked() {
-            // The time to read the answers counts from the end of a pipeline.
+            // The time to read the answers counts from the end of a pipeline, unless it trickles.
             let since = self.blocked_since.get().unwrap_or(now);
             self.blocked_since.set(Some(since));
+            let earned = self.earned.get() + time_earned(bytes);
+            self.earned.set(earned);
             if now > since + REST_MIN {
-                self.watchdog.closer().extend_timeout(now - since);
+                self.watchdog
+                    .closer()
+                    .extend_timeout(earned.min(now - since));
                 self.is_extended.set(true);
             }
         }
@@ -139,7 +146,7 @@ impl ApiConnection {
     /// Whether the writer waits for a Redis client. Many of these read no answer until they have
     /// sent their whole pipeline.
     pub(super) fn is_blocked(&self) -> bool {
-        self.sending_bytes.get() > 0 && self.speaks_resp()
+        self.sending_bytes.get() > 0 && self.is_logged_in()
     }
 
     /// Notes that the client has sent or received something at `now`.
@@ -180,6 +187,7 @@ impl ApiConnection {
         let kernel_bytes = if bytes > 0 { KERNEL_BYTES } else { 0 };
         self.sending_bytes.set(bytes + kernel_bytes);
         self.blocked_since.set(None);
+        self.earned.set(Duration::ZERO);
         if self.is_extended.take() {
             self.watchdog.closer().extend_timeout(Duration::ZERO);
         }

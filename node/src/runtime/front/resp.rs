@@ -202,6 +202,11 @@ impl ApiConnection {
         }
     }
 
+    /// Whether this is a Redis client that has logged in, or needs no password.
+    pub(super) fn is_logged_in(&self) -> bool {
+        matches!(&self.protocol, Protocol::Resp(session) if session.borrow().role.is_some())
+    }
+
     /// Ends a command that was waiting to go on, because the client sends nothing more.
     pub(super) fn end_command(&self) {
         if let Protocol::Resp(session) = &self.protocol

@@ -185,7 +185,7 @@ async fn open(
     connection.set_tls(SESSION_BYTES);
     connection.is_receiving.set(true);
     let turn = async || {
-        connection.received(shell.now().mono);
+        connection.received(0, shell.now().mono);
         connection.is_receiving.set(false);
         shell
             .ready
@@ -252,7 +252,8 @@ async fn read_requests(
             Ok(0) if connection.watchdog.has_expired() => return End::Broken,
             Ok(0) => return End::Finished,
             Ok(count) => {
-                connection.received(shell.now().mono);
+                let now = shell.now().mono;
+                connection.received(count, now);
                 if let Some(bytes) = reader.tls_bytes() {
                     connection.set_tls(bytes);
                     shell.spend(1 + count / BYTES_PER_WORK);

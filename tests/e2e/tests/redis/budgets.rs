@@ -111,6 +111,23 @@ fn unread_answers_leave_room_for_others_and_end_with_their_client() {
 }
 
 #[test]
+#[ignore = "long: outlasts the 30 s in which a client has to read"]
+fn a_trickle_of_commands_does_not_keep_unread_answers() {
+    let node = start(1, &[]);
+    let (mut stream, mut pipeline) = (dial(node.plan.resp()), Pipeline::default());
+    pipeline.add(&["SET", "k", &"x".repeat(VALUE_BYTES_MAX)], OK);
+    pipeline.check(&stream);
+    stream
+        .write_all(&b"GET k\r\n".repeat(50))
+        .expect("it is open");
+    deadline::until("the node closes the connection", secs(90), || {
+        deadline::pass(secs(2));
+        stream.write_all(b"PING\r\n").err()
+    });
+    await_rest(&node);
+}
+
+#[test]
 fn long_commands_that_fill_the_memory_do_not_wait_for_each_other() {
     let _permit = Permit::take(4);
     let node = start(1, &["buffers_max = 16MiB"]);
