@@ -51,6 +51,12 @@ impl Watchdog {
         self.due.set(None);
     }
 
+    /// Gives a running deadline `more` time, but none beyond `latest`.
+    pub(crate) fn postpone(&self, more: Duration, latest: Duration) {
+        let later = |due: Duration| (due + more).min(latest).max(due);
+        self.due.set(self.due.get().map(later));
+    }
+
     /// Whether a deadline runs.
     pub(crate) fn is_armed(&self) -> bool {
         self.due.get().is_some()

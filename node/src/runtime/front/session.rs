@@ -17,7 +17,7 @@ use crate::runtime::count::bump;
 use crate::runtime::deadlines::Watchdog;
 use crate::runtime::limits::{
     BACKLOG_PAUSE, BYTES_PER_WORK, FRAME_DEADLINE, HANDSHAKE_DEADLINE, LINGER_DEADLINE,
-    OUTPUT_BYTES_KEPT, RECEIVE_BYTES_MAX, WORK_PER_LOOK,
+    OUTPUT_BYTES_KEPT, RECEIVE_BYTES_MAX, WORK_PER_LOOK, time_earned,
 };
 use crate::runtime::listen::Acceptor;
 use crate::runtime::notify::{Gate, Notify, race};
@@ -231,7 +231,7 @@ async fn read_requests(
     buffer: &mut ReceiveBuffer,
 ) -> End {
     let shell = &connections.shell;
-    let mut overdraft = None;
+    let mut overdraft: Option<Overdraft<'_>> = None;
     loop {
         connection.is_receiving.set(true);
         let is_large = buffer.capacity() > RECEIVE_BYTES_MAX;
@@ -254,6 +254,11 @@ async fn read_requests(
             Ok(count) => {
                 let now = shell.now().mono;
                 connection.received(count, now);
+                // Others wait for the overdraft, so its holder gets no more time.
+                let watchdog = &connection.watchdog;
+                if watchdog.is_armed() && overdraft.is_none() && connection.is_logged_in() {
+                    watchdog.postpone(time_earned(count), now + FRAME_DEADLINE);
+                }
                 if let Some(bytes) = reader.tls_bytes() {
                     connection.set_tls(bytes);
                     shell.spend(1 + count / BYTES_PER_WORK);
@@ -361,7 +366,7 @@ async fn serve_received(
 }
 
 /// Sets the deadline for a message that has arrived only in part. It counts from the message's
-/// first byte: more bytes of the same message do not extend it.
+/// first byte: only a Redis client earns more time with more bytes.
 fn watch_frame(shell: &Shell, connection: &ApiConnection, unread: usize, received: usize) {
     let watchdog = &connection.watchdog;
     if unread == 0 {

@@ -111,6 +111,19 @@ fn unread_answers_leave_room_for_others_and_end_with_their_client() {
 }
 
 #[test]
+#[ignore = "long: outlasts the 10 s in which a short command has to arrive"]
+fn a_long_command_may_arrive_slowly() {
+    let node = start(1, &[]);
+    let (mut stream, mut pipeline) = (dial(node.plan.resp()), Pipeline::default());
+    pipeline.add(&["SET", "k", &"x".repeat(700_000)], OK);
+    for part in std::mem::take(&mut pipeline.commands).chunks(50_000) {
+        stream.write_all(part).expect("it is open");
+        deadline::pass(secs(1));
+    }
+    pipeline.check(&stream);
+}
+
+#[test]
 #[ignore = "long: outlasts the 30 s in which a client has to read"]
 fn a_trickle_of_commands_does_not_keep_unread_answers() {
     let node = start(1, &[]);
