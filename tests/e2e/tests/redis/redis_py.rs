@@ -117,6 +117,33 @@ fn info_tells_the_size_of_numbers() {
     assert!(info.contains("arch_bits:64"), "{info}");
 }
 
+#[test]
+fn info_has_every_number_that_redis_cli_stat_reads() {
+    let node = Serve::single("redis", &[]);
+    let mut client = connect(node.plan.resp());
+    assert_eq!(run(&mut client, "SET a 1"), "OK");
+    assert_eq!(
+        run(&mut client, "CONFIG GET databases"),
+        "['databases' '1']"
+    );
+    let info: String = redis::cmd("INFO").query(&mut client).expect("a text");
+    for field in [
+        "db0:keys=",
+        "used_memory:",
+        "connected_clients:",
+        "blocked_clients:",
+        "total_commands_processed:",
+        "total_connections_received:",
+        "rdb_bgsave_in_progress:",
+        "aof_rewrite_in_progress:",
+        "loading:",
+    ] {
+        let rest = info.lines().find_map(|line| line.strip_prefix(field));
+        let number = rest.and_then(|rest| rest.split(',').next()?.parse::<u64>().ok());
+        assert!(number.is_some(), "{field} in {info}");
+    }
+}
+
 /// Found by the tests of redis-py: deleted keys counted, so that the first answer had no keys.
 #[test]
 fn a_few_keys_among_deleted_ones_are_scanned_at_once() {
