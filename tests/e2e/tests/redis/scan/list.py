@@ -1,4 +1,4 @@
-"""Prints what redis-py lists through a port: each name in hexadecimal digits."""
+"""Prints what redis-py lists through a port, in hexadecimal digits."""
 
 import sys
 
