@@ -1,7 +1,7 @@
 //! The level of the ring as one core knows it, and what it has heard of its peers' levels.
 //!
 //! A core tells its level on each link that it has dialled, and to all peers and cores when the
-//! level rises. After any call that takes `&mut self`, call [`Levels::poll_output`] until it returns
+//! level rises. After any call that takes `&mut self`, call `Levels::poll_output` until it returns
 //! `None`, before any other output of the core.
 
 use std::collections::{BTreeMap, VecDeque};
