@@ -20,6 +20,7 @@ pub mod label;
 pub mod lifetimes;
 pub mod limits;
 pub mod link;
+pub mod mark;
 pub mod message;
 pub mod peer;
 pub mod planted;

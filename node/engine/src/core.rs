@@ -6,6 +6,7 @@
 //! `None`, then [`Core::poll_timeout`], and call [`Core::handle_timeout`] when that moment comes.
 //! Calls may be batched: draining once after several keeps frames for one peer together.
 
+mod copies;
 mod exchange;
 mod frames;
 mod lazy;

@@ -11,6 +11,7 @@
 //! After any call that takes `&mut self`, call [`Replica::poll_output`] until it returns `None`,
 //! then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
 
+mod doubt;
 mod followers;
 mod holders;
 pub mod message;
@@ -34,6 +35,7 @@ use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 
+pub use self::doubt::{DoubtReport, DoubtRules};
 pub use self::output::{Copies, CopiesReport, ReplicaConfig, ReplicaOutput};
 pub use self::places::Places;
 use self::queue::{Claims, Queue};

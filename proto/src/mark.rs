@@ -1,0 +1,54 @@
+//! Terms and marks: the record of which hosts keep a slot (docs/DESIGN.md).
+
+use std::sync::Arc;
+
+use crate::peer::NodeName;
+
+/// The number of a claim. A host refuses requests of a lower term than the one that it has logged.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Term {
+    /// Grows with each claim.
+    pub counter: u64,
+    /// A random number of the claimant's process, which breaks ties.
+    pub tie: u64,
+}
+
+/// Names the hosts that keep a slot. The greater of two marks is the newer one.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Mark {
+    /// The term of the host that made it.
+    pub term: Term,
+    /// Grows with each change of the group within the term.
+    pub step: u32,
+    /// A random number of the founding, or of the accepted loss, from which the copies stem.
+    pub origin: u64,
+    /// The hosts in ascending order: at least one, and at most [`GROUP_HOSTS_MAX`].
+    pub group: Arc<[NodeName]>,
+}
+
+impl Mark {
+    /// Whether a host is in the group.
+    #[must_use]
+    pub fn names(&self, host: &NodeName) -> bool {
+        self.group.contains(host)
+    }
+}
+
+/// All that a host keeps in its log about a slot, besides the records.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Standing {
+    /// The highest term that the host has accepted.
+    pub term: Term,
+    /// Its newest mark. It gets the first one when it has all records.
+    pub mark: Option<Mark>,
+    /// Its own name when it got the mark. An operator may have changed the name since.
+    pub name: Option<NodeName>,
+    /// Whether it has dropped the records. The mark then only points to other hosts.
+    pub is_void: bool,
+    /// Whether it was off for longer than `tombstone_age`, and so may have values whose tombstones
+    /// the others have forgotten.
+    pub is_stale: bool,
+}
+
+/// The most hosts in a group.
+pub const GROUP_HOSTS_MAX: usize = 64;
