@@ -10,8 +10,8 @@ use loadgen::commands::cli::{Cli, Command, CompareArgs, LoadArgs};
 use loadgen::commands::find_max::{Found, find};
 use loadgen::commands::merge::merge;
 use loadgen::driver::run::{Outcome, RunError, run};
-use loadgen::report::Summary;
 use loadgen::report::folder::renew_page;
+use loadgen::report::{Churn, Summary};
 use loadgen::{compare, table};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -104,9 +104,7 @@ fn show(arguments: &LoadArgs, outcome: &Outcome) -> ExitCode {
     let Summary { counts, churn, .. } = &outcome.summary;
     // While nodes are away, values may be missing for a moment. The lost ones are those that are
     // missing when all nodes are back.
-    let lost = churn
-        .as_ref()
-        .map_or(counts.lost, |churn| churn.kept.missing());
+    let lost = churn.as_ref().map_or(counts.lost, Churn::faults);
     let failed = counts.wrong + lost > 0;
     let strictly = arguments.strict && outcome.summary.errors_total() + counts.unsent > 0;
     if let Some(why) = &outcome.summary.failure {
@@ -162,7 +160,8 @@ fn watch_signals(interrupt: Arc<AtomicBool>) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Wrong or lost values or, with `--strict`, any error; a slower run in a comparison.
+/// Wrong or lost values, a broken promise or, with `--strict`, any error; a slower run in a
+/// comparison.
 const EXIT_FINDINGS: u8 = 1;
 const EXIT_USAGE: u8 = 2;
 const EXIT_NETWORK: u8 = 5;

@@ -12,6 +12,7 @@ pub mod hgrm;
 pub(crate) mod histogram;
 pub mod hlog;
 pub mod html;
+mod judged;
 pub mod plot;
 pub mod stats;
 pub mod table;
@@ -22,6 +23,8 @@ use std::path::Path;
 
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
+
+pub use self::judged::Judged;
 
 /// The version of the schema that this build writes.
 pub const SCHEMA: u32 = 1;
@@ -342,6 +345,17 @@ pub struct Churn {
     pub ring: Option<RingSettings>,
     /// Values that were read after the run, when all nodes were back.
     pub kept: Kept,
+    /// The counters and locks of `--judge`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub judged: Option<Judged>,
+}
+
+impl Churn {
+    /// The number of findings that fail the run.
+    #[must_use]
+    pub fn faults(&self) -> u64 {
+        self.kept.missing() + self.judged.as_ref().map_or(0, Judged::faults)
+    }
 }
 
 /// The settings of a ring that decide about the hops of lookups.

@@ -1,11 +1,14 @@
 //! `loadgen churn`: a run during which nodes of a local ring end and come back.
 //!
 //! The nodes are those of `chordite dev`, or those of a ring on other hosts. When the run is over,
-//! all nodes come back, and every value that was stored has to be there.
+//! all nodes come back, and every value that was stored has to be there. With `--judge`, the
+//! answers during the run count as well.
 
+mod calls;
 mod check;
 mod fleet;
 mod forecast;
+mod ledger;
 pub(crate) mod script;
 mod sessions;
 
@@ -23,10 +26,12 @@ use crate::SetupError;
 use crate::commands::cli::{ChurnArgs, Nodes};
 use crate::driver::run::{Outcome, RunError, run_on};
 use crate::plan::owners::Owners;
-use crate::report::{Churn, Summary};
+use crate::report::{Churn, Judged, Kept, Summary};
 use crate::workload::dataset::Dataset;
 pub(crate) use fleet::Commands;
 use fleet::{DevRing, Fleet};
+use ledger::Ledger;
+pub(crate) use ledger::Promise;
 use sessions::Sessions;
 pub use sessions::{Course, End, Habits};
 
@@ -62,6 +67,13 @@ pub fn run(
     plan.owners = Some(owners.clone());
 
     let data = Arc::new(Dataset::with_last_writes(&plan.data));
+    let preloaded = data.inserts.written();
+    let open = |judge| runtime.block_on(Ledger::open(fleet.clone(), judge, timeout));
+    let ledger = arguments
+        .judge()
+        .map(open)
+        .transpose()
+        .map_err(RunError::Ring)?;
     let (begin, begun) = oneshot::channel();
     let (end, ended) = oneshot::channel();
     let told = course.to_string();
@@ -69,16 +81,16 @@ pub fn run(
     let stored = data.clone();
     let driver = thread::spawn(move || {
         runtime.block_on(async {
-            let Some(events) = sessions.run(begun, ended).await else {
+            let Some(events) = sessions.run(begun, ended, ledger.clone()).await else {
                 return Ok(Churn::default());
             };
-            fleet.bring_back(timeout).await?;
-            let kept = check::read_all(fleet.nodes(), &stored, stored.inserts.written()).await?;
+            let (kept, judged) = conclude(&fleet, &stored, ledger, timeout).await?;
             Ok(Churn {
                 course: told,
                 events,
                 ring: settings,
                 kept,
+                judged,
             })
         })
     });
@@ -91,12 +103,49 @@ pub fn run(
         .join()
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     let mut outcome = outcome?;
-    let churn = churn.map_err(RunError::Ring)?;
+    let mut churn = churn.map_err(RunError::Ring)?;
+    // If the main load has inserted no key, all values that it missed are from before the churn.
+    if let Some(judged) = &mut churn.judged
+        && data.inserts.written() == preloaded
+    {
+        judged.absent += outcome.summary.counts.lost;
+        judged.broken += outcome.summary.counts.lost;
+    }
     count_nodes(&churn, &mut outcome.summary);
     outcome.summary.churn = Some(churn);
     forecast::add(&mut outcome.summary);
     outcome.write(out.as_deref())?;
     Ok(outcome)
+}
+
+/// Brings all nodes back, and checks the values. No value is read while slots stay in doubt.
+async fn conclude(
+    fleet: &Fleet,
+    data: &Arc<Dataset>,
+    ledger: Option<Arc<Ledger>>,
+    timeout: Option<Duration>,
+) -> io::Result<(Kept, Option<Judged>)> {
+    // A node with slots in doubt does not count as back.
+    if let Err(error) = fleet.bring_back(timeout).await {
+        let Some(ledger) = ledger else {
+            return Err(error);
+        };
+        let doubt = fleet.doubt().await;
+        if doubt.slots == 0 {
+            return Err(error);
+        }
+        let judged = Judged {
+            slots_in_doubt: doubt.slots,
+            awaited: doubt.awaited,
+            ..ledger.judged()
+        };
+        return Ok((Kept::default(), Some(judged)));
+    }
+    let kept = check::read_all(fleet.nodes(), data, data.inserts.written()).await?;
+    Ok(match ledger {
+        Some(ledger) => (kept, Some(ledger.close().await)),
+        None => (kept, None),
+    })
 }
 
 /// Finds the nodes of a run, after it has started a ring of its own if that is wanted.

@@ -56,7 +56,7 @@ fn verdict(summary: &Summary) -> (bool, String) {
         return (false, format!("The run failed: {failure}"));
     }
     let (counts, errors) = (&summary.counts, summary.errors_total());
-    let missing = summary.churn.as_ref().map_or(0, |it| it.kept.missing());
+    let missing = summary.churn.as_ref().map_or(0, super::Churn::faults);
     let faults = counts.wrong + counts.lost + counts.old + counts.misdirected + missing;
     let text = format!(
         "{} of {} requests answered; {errors} errors; {faults} results wrong, old or lost.",

@@ -224,6 +224,9 @@ impl Page {
             "after the run: {read} values read, {lost} lost, {wrong} wrong, {old} old, \
              {unread} unread"
         );
+        if let Some(judged) = &churn.judged {
+            self.text += &judged.to_string();
+        }
     }
 
     fn faults(&mut self, summary: &Summary) {

@@ -11,10 +11,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use http_body_util::{BodyExt as _, Empty};
+use http_body_util::{BodyExt as _, Full};
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
-use hyper::{Method, Request, StatusCode, header};
+use hyper::{Method, Request, Response, StatusCode, header};
 use hyper_util::rt::TokioIo;
 use proto::id::Id;
 use proto::peer::NodeName;
@@ -161,10 +161,27 @@ pub(super) struct Node {
     index: usize,
     pub(super) p2p: String,
     pub(super) admin: SocketAddr,
+    /// The address for Redis clients. Only `chordite dev` tells it.
+    #[serde(default)]
+    resp: String,
     state: String,
 }
 
-/// The part of a node's status that the simulator needs. Earlier builds do not tell all of it.
+impl Node {
+    /// The address for Redis clients, if it is known and needs no password.
+    pub(super) fn open_resp(&self) -> Option<SocketAddr> {
+        self.resp.parse().ok().filter(|_| password().is_none())
+    }
+}
+
+/// The slots in doubt, and the hosts that they wait for.
+#[derive(Default, Deserialize)]
+pub(super) struct Doubt {
+    pub(super) slots: u64,
+    pub(super) awaited: BTreeSet<String>,
+}
+
+/// The part of a node's status that a run needs. Earlier builds do not tell all of it.
 #[derive(Deserialize)]
 struct Status {
     ring: String,
@@ -173,6 +190,7 @@ struct Status {
     lookup_shortcuts: Option<bool>,
     stabilize_interval_ms: Option<u64>,
     uptime_s: u64,
+    doubt: Option<Doubt>,
 }
 
 #[derive(Deserialize)]
@@ -208,6 +226,7 @@ impl Fleet {
                 index,
                 p2p,
                 admin,
+                resp: String::new(),
                 state: String::new(),
             });
         }
@@ -229,7 +248,7 @@ impl Fleet {
         self.commands.is_none()
     }
 
-    fn node(&self, node: usize) -> Node {
+    pub(super) fn node(&self, node: usize) -> Node {
         let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         nodes[node].clone()
     }
@@ -269,6 +288,19 @@ impl Fleet {
             stabilize_interval_ms,
             started_unix_ms: started.as_millis() as u64,
         }))
+    }
+
+    /// The doubt of all nodes that answer.
+    pub(super) async fn doubt(&self) -> Doubt {
+        let mut all = Doubt::default();
+        for node in self.nodes() {
+            let status = json::<Status>(node.admin, "/status").await;
+            if let Some(doubt) = status.ok().and_then(|status| status.doubt) {
+                all.slots += doubt.slots;
+                all.awaited.extend(doubt.awaited);
+            }
+        }
+        all
     }
 
     /// Ends a node, or lets it come back.
@@ -403,6 +435,18 @@ pub(super) async fn ask(
     method: Method,
     path: &str,
 ) -> io::Result<(StatusCode, Bytes)> {
+    let answer = send(server, method, path, None, Bytes::new()).await?;
+    Ok((answer.status(), answer.into_body()))
+}
+
+/// Sends a request with a body, and with `tag` in `If-Match`.
+pub(super) async fn send(
+    server: SocketAddr,
+    method: Method,
+    path: &str,
+    tag: Option<header::HeaderValue>,
+    body: Bytes,
+) -> io::Result<Response<Bytes>> {
     let exchange = async {
         let stream = TcpStream::connect(server).await?;
         let handshake = http1::handshake(TokioIo::new(stream)).await;
@@ -412,23 +456,20 @@ pub(super) async fn ask(
             .method(method)
             .uri(path)
             .header(header::HOST, server.to_string());
-        if let Ok(password) = std::env::var("CHORDITE_PASSWORD") {
+        if let Some(tag) = tag {
+            request = request.header(header::IF_MATCH, tag);
+        }
+        if let Some(password) = password() {
             request = request.header(header::AUTHORIZATION, format!("Bearer {password}"));
         }
-        let request = request
-            .body(Empty::<Bytes>::new())
-            .map_err(io::Error::other)?;
+        let request = request.body(Full::new(body)).map_err(io::Error::other)?;
         let answer = sender
             .send_request(request)
             .await
             .map_err(io::Error::other)?;
-        let status = answer.status();
-        let body = answer
-            .into_body()
-            .collect()
-            .await
-            .map_err(io::Error::other)?;
-        Ok((status, body.to_bytes()))
+        let (head, body) = answer.into_parts();
+        let body = body.collect().await.map_err(io::Error::other)?;
+        Ok(Response::from_parts(head, body.to_bytes()))
     };
     let result = timeout(ANSWER_MAX, exchange).await;
     result
@@ -439,10 +480,14 @@ pub(super) async fn ask(
         })
 }
 
+fn password() -> Option<String> {
+    std::env::var("CHORDITE_PASSWORD").ok()
+}
+
 pub(super) const POLL: Duration = Duration::from_millis(100);
 
 /// Longer than a node needs to hand over its values and end.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+pub(super) const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// Time for all nodes to come back and to compare their copies.
 const BACK_MAX: Duration = Duration::from_secs(120);

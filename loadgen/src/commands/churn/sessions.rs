@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::fleet::{Fleet, POLL};
+use super::ledger::Ledger;
 use super::script::{self, Event, What};
 use crate::plan::owners::{Life, Owners};
 use crate::report::ChurnEvent;
@@ -129,16 +130,20 @@ impl Sessions {
     }
 
     /// Begins when the measured part does, at the time that `begun` tells. Ends when the sender of
-    /// `ended` is dropped. `None` if the run did not begin.
+    /// `ended` is dropped. `None` if the run did not begin. The `ledger` works meanwhile.
     pub(super) async fn run(
         self,
         begun: oneshot::Receiver<SystemTime>,
         ended: oneshot::Receiver<()>,
+        ledger: Option<Arc<Ledger>>,
     ) -> Option<Vec<ChurnEvent>> {
         let begin = begun.await.ok()?;
         sleep(begin.duration_since(SystemTime::now()).unwrap_or_default()).await;
         let sessions = Arc::new(self);
         let mut nodes = JoinSet::new();
+        if let Some(ledger) = ledger {
+            nodes.spawn(ledger.work(Arc::clone(&sessions.owners), sessions.seed));
+        }
         match &sessions.course {
             Course::Habits(habits) => {
                 for node in 0..sessions.fleet.nodes().len() {

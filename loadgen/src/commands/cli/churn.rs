@@ -9,7 +9,7 @@ use proto::message::LookupMode;
 
 use super::{LoadArgs, OPEN_DEPTH};
 use crate::SetupError;
-use crate::commands::churn::{Commands, Course, End, Habits, script};
+use crate::commands::churn::{Commands, Course, End, Habits, Promise, script};
 use crate::plan::{Load, Plan, Protocol};
 use crate::quantity::duration;
 use crate::workload::schedule::Arrivals;
@@ -80,6 +80,15 @@ struct NodeArgs {
     /// How nodes end
     #[arg(long, value_enum, default_value_t = End::Kill)]
     end: End,
+    /// Also use counters and locks. Fail if an answer breaks this promise, or if slots are in doubt
+    /// at the end [default without a value: complete]
+    #[arg(long, value_enum, value_name = "PROMISE")]
+    #[arg(num_args = 0..=1, default_missing_value = "complete")]
+    judge: Option<Promise>,
+    /// The number of these counters, and of the locks
+    #[arg(long, default_value_t = 300, value_name = "COUNT", requires = "judge")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    judge_keys: u16,
 }
 
 /// The nodes of a run with churn.
@@ -131,6 +140,11 @@ impl ChurnArgs {
 
     pub(crate) const fn timeout(&self) -> Option<Duration> {
         self.nodes.timeout
+    }
+
+    /// The promise to judge, and the number of counters for that.
+    pub(crate) fn judge(&self) -> Option<(Promise, u16)> {
+        Some((self.nodes.judge?, self.nodes.judge_keys))
     }
 
     pub(crate) fn course(&self) -> Result<Course, SetupError> {
@@ -231,6 +245,9 @@ mod tests {
         assert!((plan.mix.lookup_ratio - LOOKUPS).abs() < f64::EPSILON);
         for (arguments, why) in [
             ("--session 5s", "--identity"),
+            ("--dev 3 --judge all", "complete, writes"),
+            ("--dev 3 --judge --judge-keys 0", "--judge-keys"),
+            ("--dev 3 --judge-keys 5", "--judge [<PROMISE>]"),
             ("--dev 3 --identity x", "--identity"),
             ("--dev 3 --target 127.0.0.1:1", "--target"),
         ] {

@@ -152,11 +152,68 @@ fn a_script_ends_nodes_in_its_order() {
     let script = out.join("script.toml");
     fs::write(&script, SCRIPT).expect("the work folder is writable");
     let script = script.display().to_string();
-    let args = ["--dev", "5", "--script", &script, "--duration", "20s"];
+    let args = [
+        "--dev",
+        "5",
+        "--script",
+        &script,
+        "--duration",
+        "20s",
+        "--judge",
+    ];
     let events = churn(&args, &out);
     let ends: Vec<_> = events.iter().filter(|it| it.as_str() != "ready").collect();
     let wanted = ["pause", "resume", "kill", "start", "join", "leave", "start"];
     assert_eq!(ends, wanted, "{events:?}");
+    let judged = judged(&out);
+    let count = |name: &str| judged[name].as_u64().expect("a count");
+    assert!(
+        count("requests") > count("refused") + count("unknown"),
+        "{judged}"
+    );
+}
+
+fn judged(out: &Path) -> Value {
+    let summary = fs::read_to_string(out.join("summary.json")).expect("a summary");
+    let summary: Value = serde_json::from_str(&summary).expect("JSON");
+    summary["churn"]["judged"].clone()
+}
+
+/// Kills two of three nodes that keep no copies, until the run is over. Returns the exit code.
+fn without_two_owners(settings: &[&str], out: &Path) -> Option<i32> {
+    let kill = |node| format!("[[event]]\nat = 0.1\nwhat = 'kill'\nnode = {node}\n");
+    let script = out.join("script.toml");
+    fs::write(&script, kill(1) + &kill(2)).expect("the work folder is writable");
+    let (script, folder) = (script.display().to_string(), out.display().to_string());
+    let args = "churn --dev 3 --set replication=1 --set write_quorum=1 --set virtual_nodes=8 \
+                --set stabilize_interval=100ms --return 1h --keys 100 --warmup 0s --duration 8s \
+                --judge --judge-keys 50";
+    let args: Vec<_> = args.split(' ').collect();
+    let args = [&args, settings, &["--script", &script, "--out", &folder]].concat();
+    let ended = Process::finish(&binaries::loadgen(), &args, secs(150));
+    println!("{}{}", ended.stdout, ended.stderr);
+    ended.code
+}
+
+#[test]
+#[ignore = "long: a run of 8 s"]
+fn the_judge_fails_a_ring_without_data_folders() {
+    let out = workdir::create("forgetful");
+    assert_eq!(without_two_owners(&["--set", "data_dir="], &out), Some(1));
+    let judged = judged(&out);
+    for harm in ["absent", "counters_back", "locks_twice", "broken"] {
+        assert!(judged[harm].as_u64() > Some(0), "{harm}: {judged}");
+    }
+}
+
+#[test]
+#[ignore = "long: a run of 8 s"]
+fn the_judge_passes_a_ring_that_refuses_what_it_does_not_hold() {
+    let out = workdir::create("doubting");
+    assert_eq!(without_two_owners(&[], &out), Some(0));
+    let judged = judged(&out);
+    assert!(judged["refused"].as_u64() > Some(0), "{judged}");
+    assert_eq!(judged["absent"], 0, "{judged}");
 }
 
 /// Three hosts with the same ports. The commands pause and continue a node's process; on real hosts
