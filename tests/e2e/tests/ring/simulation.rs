@@ -5,6 +5,7 @@ use std::thread;
 
 use harness::test_slots::Permit;
 use sim::nodes::campaign::{Campaign, Totals, run_caught};
+use sim::nodes::marks::Mark;
 
 /// Seeds that found a bug, with a description of it. After a change of the simulator the same seed
 /// tests something else, so each bug also has a test beside the code that had it.
@@ -108,6 +109,15 @@ fn simulation_of_many_seeds() {
         "{} seeds failed",
         totals.failures.len()
     );
+    for promise in [
+        Mark::P1Applied,
+        Mark::P2Applied,
+        Mark::P3Applied,
+        Mark::P4Applied,
+    ] {
+        let seeds = totals.marks.of(promise);
+        assert!(seeds >= count / 20, "{promise:?} in only {seeds} seeds");
+    }
 }
 
 #[test]

@@ -36,6 +36,7 @@ impl Run {
             }
             self.look_at_member(node);
         }
+        self.look_at_upgrade();
         self.look_at_ring()
     }
 
@@ -73,7 +74,9 @@ impl Run {
         marks.hit_if(Mark::RecordsClaimed, counters.claimed_records > 0);
         marks.hit_if(Mark::WriteFoundAgain, counters.repeated_writes > 0);
         let memory = core.shard().memory();
-        if core.shard().is_serving() && memory.bytes_used > memory.memory_max + RECOVERY_BYTES {
+        if core.shard().is_serving()
+            && memory.bytes_used > self.swarm.setup.memory_max + RECOVERY_BYTES
+        {
             return Err(format!("core {number} of node {node} holds {memory:?}"));
         }
         Ok(())
@@ -162,16 +165,50 @@ impl Run {
 
     /// Whether every node serves its slots, and all hosts that should have copies have them.
     pub(super) fn are_level(&self) -> bool {
-        let nodes = 0..self.nodes.len();
-        let cores =
-            nodes.flat_map(|node| (0..self.swarm.setup.cores).map(move |core| (node, core)));
-        let mut cores = cores.filter_map(|(node, core)| self.world.core(node, core));
-        cores.all(|core| {
+        // A host without room leaves its slots to other hosts.
+        let without_room = || {
+            self.world
+                .cores()
+                .map(|it| it.doubt_report().without_room)
+                .sum::<u64>()
+        };
+        let are_served = self.world.cores().all(|core| {
             let report = core.copies_report();
-            // In a full memory there may be no room for copies.
-            let has_copies = report.incomplete() == 0 || self.is_tight();
-            report.unserved == 0 && report.misplaced == 0 && has_copies
-        })
+            if self.is_tight() {
+                // In a full memory there may be no room for copies.
+                return report.unserved == 0 && report.misplaced <= without_room();
+            }
+            report.unserved == 0 && report.misplaced == 0 && report.incomplete() == 0
+        });
+        are_served && !self.has_doubt()
+    }
+
+    pub(super) fn has_doubt(&self) -> bool {
+        self.world
+            .cores()
+            .any(|core| core.doubt_report().in_doubt > 0)
+    }
+
+    /// Describes the cores whose slots are not all level, one core a line.
+    pub(super) fn shown_copies(&self) -> String {
+        let setup = &self.swarm.setup;
+        let line = |(node, number): (usize, u8)| {
+            let core = self.world.core(node, number)?;
+            let (copies, doubt) = (core.copies_report(), core.doubt_report());
+            let own = setup
+                .slots
+                .iter()
+                .filter(|slot| slot.core(setup.cores) == number);
+            let slots: Vec<_> = own.filter(|slot| core.is_in_doubt(**slot)).collect();
+            let is_level = copies.unserved + copies.misplaced + copies.incomplete() == 0;
+            let level = core.levels().own();
+            (!is_level).then(|| {
+                format!("    core {node}.{number} ({level:?}): {copies:?}, {doubt:?} {slots:?}\n")
+            })
+        };
+        let cores =
+            (0..setup.nodes).flat_map(|node| (0..setup.cores).map(move |core| (node, core)));
+        cores.filter_map(line).collect()
     }
 
     /// The ring pointers of all live members.

@@ -1,7 +1,7 @@
 //! The clients of a world: they send requests, pass the answers to `history` to be judged, and
 //! check that every answer comes in time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use engine::request::Ticket;
@@ -16,7 +16,7 @@ use super::node_events::NodeState;
 use super::swarm::Load;
 use super::world::World;
 use crate::log_oracle::Found;
-use crate::log_script::{key_of, name_of};
+use crate::log_script::{key_of, name_of, number_of};
 
 /// The clients with their open requests.
 pub(super) struct Clients {
@@ -29,7 +29,17 @@ pub(super) struct Clients {
     forgotten: BTreeSet<Ticket>,
     /// For each node that was paused, the time at which the pause ends.
     excused: BTreeMap<usize, Duration>,
+    heard: VecDeque<Heard>,
     dice: Dice,
+}
+
+/// The end of a request of [`Clients::call`].
+pub(super) struct Heard {
+    pub(super) ticket: Ticket,
+    /// `None` if the node has ended.
+    pub(super) answer: Option<Answer<Vec<u8>>>,
+    /// Whether a repeatable write may have reached an owner more than once.
+    pub(super) may_repeat: bool,
 }
 
 /// An open request.
@@ -49,6 +59,8 @@ enum What {
     Delete(WriteId),
     Get,
     Lookup(Id),
+    /// A request on a counter or a lock.
+    Call,
 }
 
 impl Clients {
@@ -59,6 +71,7 @@ impl Clients {
             answer: None,
             forgotten: BTreeSet::new(),
             excused: BTreeMap::new(),
+            heard: VecDeque::new(),
             dice: Dice::new(seed ^ 0xc11e_0475),
         }
     }
@@ -163,6 +176,22 @@ impl Clients {
         self.ask(world, node, request, What::Lookup(target), sent)
     }
 
+    /// Sends a request on a counter or a lock. [`Clients::poll_heard`] returns its end.
+    pub(super) fn call(
+        &mut self,
+        world: &mut World,
+        history: &History,
+        node: usize,
+        request: Request<Vec<u8>>,
+    ) -> Option<Ticket> {
+        let sent = sight(world, history, number_of(&request.key)?);
+        self.ask(world, node, Question::Key(request), What::Call, sent)
+    }
+
+    pub(super) fn poll_heard(&mut self) -> Option<Heard> {
+        self.heard.pop_front()
+    }
+
     fn ask(
         &mut self,
         world: &mut World,
@@ -236,6 +265,15 @@ impl Clients {
         asked
             .judge(&answer, history, &now)
             .map_err(|why| format!("node {node} answers {ticket:?}: {why}"))?;
+        if matches!(asked.what, What::Call) {
+            let mut answer = answer.clone();
+            let may_repeat = answer.route_mut().is_some_and(|it| asked.may_repeat(*it));
+            self.heard.push_back(Heard {
+                ticket,
+                answer: Some(answer),
+                may_repeat,
+            });
+        }
         if self.awaited == Some(ticket) {
             self.awaited = None;
             self.answer = Some(answer);
@@ -261,6 +299,13 @@ impl Clients {
             if asked.node == node {
                 forgotten.insert(*ticket);
                 asked.give_up(history);
+                if matches!(asked.what, What::Call) {
+                    self.heard.push_back(Heard {
+                        ticket: *ticket,
+                        answer: None,
+                        may_repeat: true,
+                    });
+                }
             }
             asked.node != node
         });
@@ -326,7 +371,7 @@ impl Asked {
             }
             (What::Get, Answer::Absent(_)) => history.absent(&self.sent, now),
             (What::Lookup(target), Answer::Owner(found)) => check_owner(target, found),
-            (What::Get | What::Lookup(_), Answer::Failed(_)) => Ok(()),
+            (What::Get | What::Lookup(_), Answer::Failed(_)) | (What::Call, _) => Ok(()),
             (what, answer) => Err(format!("{what:?} is answered by {answer:?}")),
         }
     }
@@ -346,7 +391,7 @@ impl Asked {
     fn give_up(&self, history: &mut History) {
         match self.what {
             What::Put(id) | What::Delete(id) => history.unknown(id),
-            What::Get | What::Lookup(_) => {}
+            What::Get | What::Lookup(_) | What::Call => {}
         }
     }
 }
@@ -374,7 +419,8 @@ pub(super) fn walls(world: &World) -> Vec<u64> {
     nodes.map(|node| world.clocks(node).wall_ms).collect()
 }
 
-fn name(key: usize) -> proto::key::Key {
+/// The key with this number.
+pub(super) fn name(key: usize) -> proto::key::Key {
     key_of(u16::try_from(key).expect("few keys"))
 }
 
@@ -387,6 +433,7 @@ fn mark(answer: &Answer<Vec<u8>>, marks: &mut Marks) -> u8 {
         Answer::Absent(route) => *route,
         Answer::Owner(found) => found.route,
         Answer::Failed(failed) => {
+            marks.hit_if(Mark::RefusedInDoubt, failed.reason.contains("in doubt"));
             match failed.code {
                 FailureCode::Unknown => marks.hit(Mark::UnknownAnswer),
                 FailureCode::NoRoute => marks.hit(Mark::NoRouteAnswer),

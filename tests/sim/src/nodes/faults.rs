@@ -7,6 +7,7 @@ use super::marks::Mark;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
 use super::swarm::{Act, Profile};
+use super::tally::FaultKind;
 
 /// The end of a fault.
 #[derive(Clone, Debug)]
@@ -23,6 +24,10 @@ pub(super) enum Undo {
     Path(usize, usize),
     /// End the faults of a host's disks.
     Disk(usize),
+    /// Give a host its memory back.
+    Memory(usize),
+    /// Let all hosts dial a host again.
+    OneWayLinks(usize),
 }
 
 impl Run {
@@ -46,7 +51,7 @@ impl Run {
         self.plan_fault(fault, Duration::ZERO);
     }
 
-    fn act(&mut self, act: Act, node: usize) {
+    pub(super) fn act(&mut self, act: Act, node: usize) {
         match act {
             Act::Kill => self.kill(node),
             Act::CutPower => self.cut_power(node),
@@ -66,6 +71,19 @@ impl Run {
                 self.world.refuse_dials(node, true);
                 self.plan_undo(2_000, Undo::Dials(node));
             }
+            Act::Replace => self.begin_leave(node),
+            Act::RestartRing => self.restart_ring(),
+            Act::FillMemory => {
+                self.world.fill_memory(node, true);
+                self.plan_undo(8_000, Undo::Memory(node));
+            }
+            Act::OneWayLinks => {
+                let one = self.other(node);
+                let others = (0..self.nodes.len()).filter(|other| *other != node);
+                let hosts = others.filter(|other| *other == one || self.dice.one_in(2));
+                self.world.close_to(node, hosts.collect());
+                self.plan_undo(8_000, Undo::OneWayLinks(node));
+            }
             Act::SlowPath => self.slow_path(node),
             Act::SetClock => self.set_clock(node),
             Act::DiskErrors
@@ -75,6 +93,22 @@ impl Run {
             | Act::FlippedReads
             | Act::SlowDisk
             | Act::StickDisk => self.spoil_disk(act, node),
+        }
+    }
+
+    /// Ends all nodes in the same way, at once or within a second. They start together or seconds
+    /// apart.
+    fn restart_ring(&mut self) {
+        self.world.tally.count(FaultKind::RingRestart);
+        let act = [Act::Kill, Act::CutPower, Act::Leave][self.dice.index(3)];
+        let ends_ms = [1, 1_000][self.dice.index(2)];
+        let starts_ms = [20, 5_000][self.dice.index(2)];
+        for node in 0..self.nodes.len() {
+            let end = Duration::from_millis(self.dice.below(ends_ms));
+            let start = Duration::from_millis(ends_ms + 200 + self.dice.below(starts_ms));
+            self.plan(end, Todo::End(act, node));
+            self.nodes[node].is_awaited = true;
+            self.plan(start, Todo::Start(node));
         }
     }
 
@@ -176,7 +210,7 @@ impl Run {
         self.nodes[node].is_awaited = true;
         let pause_ms = match self.swarm.profile {
             Profile::Log => 10 + self.dice.below(300),
-            Profile::Ring | Profile::Mixed => 20 + self.dice.below(4_000),
+            Profile::Ring | Profile::Mixed | Profile::Crashes => 20 + self.dice.below(4_000),
             Profile::Calm => 3_000 + self.dice.below(3_000),
         };
         self.plan(Duration::from_millis(pause_ms), Todo::Start(node));
@@ -252,6 +286,7 @@ impl Run {
         let ahead_ms = self.dice.below(2 * most_ms).cast_signed() - most_ms.cast_signed();
         let drift_ppm = self.dice.below(400).cast_signed() - 200;
         self.world.set_clock(node, ahead_ms, drift_ppm);
+        self.promises.note_clock(ahead_ms);
         let after_ms = self.world.clocks(node).wall_ms;
         self.history
             .jump(node, self.world.now(), before_ms, after_ms);
@@ -303,6 +338,8 @@ impl Run {
                 self.world.set_path(b, a, path);
             }
             Undo::Disk(node) => self.mend(node),
+            Undo::Memory(node) => self.world.fill_memory(node, false),
+            Undo::OneWayLinks(node) => self.world.close_to(node, Vec::new()),
         }
     }
 
@@ -325,6 +362,8 @@ impl Run {
             self.undo(Undo::Resume(node));
             self.undo(Undo::Stall(node));
             self.undo(Undo::Dials(node));
+            self.undo(Undo::Memory(node));
+            self.undo(Undo::OneWayLinks(node));
             for other in 0..self.nodes.len() {
                 self.world.set_path(node, other, path);
             }

@@ -31,6 +31,8 @@ pub struct History {
     pub(super) is_calm: bool,
     /// Whether logs lose no acknowledged write, and with it the clock of its host.
     pub(super) is_strict: bool,
+    /// Whether the time of a version may lag behind the clock, as with `minority = refuse`.
+    pub(super) may_lag: bool,
     /// The number of disks that were lost.
     pub(super) disks_lost: usize,
     pub tally: Tally,
@@ -63,6 +65,16 @@ pub struct Tally {
     pub repeated: u64,
     /// Writes that a log was allowed to lose, because it answers before it syncs.
     pub lost_weakly: u64,
+    /// Answers about counters and locks that had to stem from a complete copy.
+    pub under_p1: u64,
+    /// Those of them that had to show all answered writes.
+    pub under_p2: u64,
+    /// Those of them that were given while a majority had to order the writes.
+    pub under_p3: u64,
+    /// Wrong answers about counters and locks that broke no promise.
+    pub not_promised: u64,
+    /// Records that hosts dropped because they were off for too long.
+    pub set_aside: u64,
 }
 
 impl AddAssign for Tally {
@@ -77,6 +89,11 @@ impl AddAssign for Tally {
         self.unknown_applied += other.unknown_applied;
         self.repeated += other.repeated;
         self.lost_weakly += other.lost_weakly;
+        self.under_p1 += other.under_p1;
+        self.under_p2 += other.under_p2;
+        self.under_p3 += other.under_p3;
+        self.not_promised += other.not_promised;
+        self.set_aside += other.set_aside;
     }
 }
 
@@ -144,6 +161,7 @@ impl History {
             named: BTreeMap::new(),
             is_calm,
             is_strict: false,
+            may_lag: false,
             disks_lost: 0,
             tally: Tally::default(),
         }
@@ -167,7 +185,7 @@ impl History {
             Outcome::Stored(version, hosts) if hosts > self.disks_lost => Some((version, *id)),
             _ => None,
         };
-        self.by_key[key].iter().filter_map(stored).max()
+        self.by_key.get(key)?.iter().filter_map(stored).max()
     }
 
     /// Notes that a put is sent. Its value is [`History::value`].

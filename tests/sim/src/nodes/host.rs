@@ -10,6 +10,7 @@ use engine::wal::disk::DiskDone;
 use proto::id::Id;
 use proto::message::level::Level;
 use proto::message::{LookupMode, Request};
+use proto::peer::NodeName;
 use proto::time::Now;
 
 use super::clock::HostClock;
@@ -32,6 +33,14 @@ pub(super) struct Host {
     pub(super) drives: Vec<Drive>,
     /// The level in its manifest.
     pub(super) level: Level,
+    /// Whether its manifest says that it has founded a ring.
+    pub(super) is_founder: bool,
+    /// The nodes through which its last process was to join.
+    pub(super) bootstrap: Vec<NodeName>,
+    /// Whether its memory limit is below what it holds.
+    pub(super) is_memory_full: bool,
+    /// The hosts whose dials its firewall drops.
+    pub(super) closed_to: Vec<usize>,
     pub(super) mood: DiskMood,
     pub(super) has_power: bool,
     /// Whether the host refuses connections although its node listens.
@@ -60,6 +69,8 @@ pub(super) struct Process {
     pub(super) is_graceful: bool,
     /// The request to leave the ring, until the core has answered it.
     pub(super) leave: Option<Ticket>,
+    /// Whether the node leaves for good when it stops.
+    pub(super) is_for_good: bool,
     pub(super) is_paused: bool,
     /// The beginning of the last pause.
     pub(super) paused_at: u64,
@@ -134,6 +145,9 @@ pub(super) enum Input {
     Admin(Ticket, AdminRequest),
     Scan(Ticket, ScanRequest),
     Upgrade,
+    AcceptLoss,
+    /// The memory limit has changed.
+    Renew,
     Mail(Parcel),
     Disk(DiskDone),
     SynAck(LinkId),
@@ -146,7 +160,9 @@ pub(super) enum Input {
     Ended(LinkId, Side),
     Open,
     RefuseClients,
-    Retire,
+    Retire {
+        is_for_good: bool,
+    },
     CloseLog,
 }
 
@@ -171,6 +187,10 @@ impl Host {
             last: drives.iter().map(|_| None).collect(),
             drives,
             level: Level::Joining,
+            is_founder: false,
+            bootstrap: Vec::new(),
+            is_memory_full: false,
+            closed_to: Vec::new(),
             mood,
             has_power: true,
             refuses_dials: false,

@@ -5,8 +5,8 @@ use std::time::Duration;
 use engine::wal::names::FileName;
 
 use super::drive::DiskMood;
-use super::host::Place;
-use super::link::Cargo;
+use super::host::{Input, Place};
+use super::link::{Cargo, LinkId};
 use super::net::{Path, Side, nanos};
 use super::tally::FaultKind;
 use super::world::{Event, World};
@@ -78,17 +78,51 @@ impl World {
             return 0;
         }
         let links = self.net.links_between(a, b);
-        for &link in &links {
-            self.tally.count(FaultKind::LinkBroken);
-            for side in [Side::Dialler, Side::Acceptor] {
-                self.lose_some(link, side);
-                self.transmit(link, side, Cargo::End);
-            }
-        }
+        links.iter().for_each(|link| self.break_link(*link));
         if !links.is_empty() {
             self.note(a, None, || format!("loses {} links with {b}", links.len()));
         }
         links.len()
+    }
+
+    fn break_link(&mut self, link: LinkId) {
+        self.tally.count(FaultKind::LinkBroken);
+        for side in [Side::Dialler, Side::Acceptor] {
+            self.lose_some(link, side);
+            self.transmit(link, side, Cargo::End);
+        }
+    }
+
+    /// Breaks the links that these hosts have dialled to a node, and drops their dials until the
+    /// next call. The node's own links to them go on working.
+    pub fn close_to(&mut self, node: usize, hosts: Vec<usize>) {
+        for &host in &hosts {
+            self.tally.count(FaultKind::OneWayLink);
+            if self.is_cut(host, node) || self.is_cut(node, host) {
+                continue;
+            }
+            for link in self.net.links_between(host, node) {
+                if self.net.link(link).host == node {
+                    self.break_link(link);
+                }
+            }
+        }
+        if self.hosts[node].closed_to != hosts {
+            self.note(node, None, || format!("drops the dials of {hosts:?}"));
+            self.hosts[node].closed_to = hosts;
+        }
+    }
+
+    /// Sets whether a host's memory limit is below what it holds, as a reload of its settings can.
+    pub fn fill_memory(&mut self, node: usize, is_full: bool) {
+        if std::mem::replace(&mut self.hosts[node].is_memory_full, is_full) == is_full {
+            return;
+        }
+        if is_full {
+            self.tally.count(FaultKind::MemoryFull);
+        }
+        self.note(node, None, || format!("memory is full: {is_full}"));
+        self.tell_all(node, || Input::Renew);
     }
 
     /// Sets whether a host refuses new connections, even while its node serves.
@@ -174,4 +208,4 @@ impl World {
 }
 
 /// The clock skew that docs/GUARANTEES.md allows for, in milliseconds.
-const SKEW_MS_MAX: u64 = 500;
+pub(super) const SKEW_MS_MAX: u64 = 500;

@@ -147,7 +147,12 @@ impl History {
         let host = self.host_of(found.version)?;
         let from = (write.sent.at, write.sent.walls[host]);
         let least_ms = self.hosts[host].wall.least(from, (now.at, now.walls[host])) + write.ttl_ms;
-        let most_ms = found.version.wall_ms() + write.ttl_ms;
+        let written_ms = if self.may_lag {
+            self.hosts[host].wall.latest(now.walls[host])
+        } else {
+            found.version.wall_ms()
+        };
+        let most_ms = written_ms + write.ttl_ms;
         if (least_ms..=most_ms).contains(&found.expiry_ms) {
             return Ok(());
         }

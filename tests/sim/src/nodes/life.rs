@@ -42,9 +42,14 @@ impl World {
             let config = self.setup.core(name, core, names.clone(), seed);
             let mut core = Core::new(config);
             core.restore_level(self.hosts[node].level);
+            core.set_doubt_rules(self.setup.doubt);
+            if self.hosts[node].is_founder {
+                core.restore_founder();
+            }
             seats.push(Seat::new(core, self.setup.nodes, cores));
         }
         let host = &mut self.hosts[node];
+        host.bootstrap = names;
         host.process = Some(Process {
             boot,
             since: self.now,
@@ -53,11 +58,18 @@ impl World {
             stage_until: 0,
             is_graceful: true,
             leave: None,
+            is_for_good: false,
             is_paused: false,
             paused_at: 0,
         });
         let now = host.now(self.now);
-        self.note(node, None, || "starts");
+        self.note(node, None, || {
+            if bootstrap.is_empty() {
+                "starts a ring"
+            } else {
+                "starts"
+            }
+        });
         for core in 0..cores {
             let place = Place::new(node, core, boot);
             let host = &mut self.hosts[node];
@@ -135,6 +147,7 @@ impl World {
         self.tally.count(FaultKind::Wipe);
         self.note(node, None, || "loses its disks");
         self.hosts[node].level = Level::Joining;
+        self.hosts[node].is_founder = false;
         for core in 0..usize::from(self.setup.cores) {
             self.hosts[node].drives[core] = Drive::new(self.dice.roll());
             self.hosts[node].last[core] = None;
@@ -165,6 +178,15 @@ impl World {
         }
         self.look_again(Place::new(node, 0, boot));
         true
+    }
+
+    /// The same for a node that is not to come back.
+    pub fn leave_for_good(&mut self, node: usize) -> bool {
+        let leaves = self.leave(node);
+        if let Some(process) = &mut self.hosts[node].process {
+            process.is_for_good |= leaves;
+        }
+        leaves
     }
 
     /// Pauses a process (SIGSTOP). Returns `false` when no process runs or it is paused already.
@@ -306,8 +328,10 @@ impl World {
                 self.deliver(place, Input::Admin(ticket, AdminRequest::Leave));
             }
             (Stage::Retiring, _) => {
+                let process = self.hosts[usize::from(place.node)].process.as_ref();
+                let is_for_good = process.is_some_and(|process| process.is_for_good);
                 for core in 0..self.setup.cores {
-                    self.deliver(Place { core, ..place }, Input::Retire);
+                    self.deliver(Place { core, ..place }, Input::Retire { is_for_good });
                 }
             }
             (Stage::Closing, _) => {

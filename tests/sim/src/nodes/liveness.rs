@@ -4,16 +4,17 @@
 
 use std::time::Duration;
 
-use engine::core::Core;
 use engine::request::Ticket;
 use engine::store::record::is_expired;
 use proto::chord::{Step, StepRule};
 use proto::id::Id;
+use proto::message::level::Level;
 use proto::message::{Answer, FailureCode, LookupMode};
 
 use super::checks::shown;
-use super::clients::{Clients, sight};
+use super::clients::{Clients, name, sight};
 use super::history::History;
+use super::marks::Mark;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
 use super::scans;
@@ -30,6 +31,9 @@ impl Run {
         self.undo_all();
         let core = self.choose_core();
         let before = self.copies(&core);
+        self.call_all();
+        let is_p4 = self.promises.has_marks() && !self.may_need_operator();
+        self.marks.hit_if(Mark::P4Applied, is_p4);
         if !self.settle(&core)? {
             return Ok(());
         }
@@ -38,6 +42,7 @@ impl Run {
             self.check_copies(&core)?;
         }
         self.check_survivors(&core)?;
+        self.audit()?;
         self.check_lookups(&core)?;
         self.check_records(&core)?;
         // With little memory, records come and go during a scan.
@@ -60,6 +65,8 @@ impl Run {
         // A crashed node may be the only other one with a value. Calm seeds then end no node.
         let has_crashed = |node| self.world.state(node) != NodeState::Serving;
         let ends_none = self.swarm.is_calm && (0..nodes).any(has_crashed);
+        // Most promises end with a lost disk.
+        let ends_none = ends_none || self.dice.one_in(2);
         let mut core: Vec<usize> = (0..nodes)
             .filter(|_| !self.dice.one_in(4) || ends_none)
             .collect();
@@ -80,8 +87,9 @@ impl Run {
     }
 
     /// Waits until the ring is ideal. Meanwhile it does the work of an operator: it starts nodes
-    /// that are down, and restarts nodes whose log has failed or that have no ring to join. Returns
-    /// false if a node has no room for the records of a slot, and so must not serve it.
+    /// that are down, and restarts nodes whose log has failed or that have no ring to join. Where
+    /// the ring does not promise to end all doubt, it accepts the loss. Returns false if a node of a
+    /// ring without marks has no room for the records of a slot, and so must not serve it.
     fn settle(&mut self, core: &[usize]) -> Result<bool, String> {
         let begun = self.world.now();
         let refusals = |run: &Self| core.iter().map(|it| run.memory_refusals(*it)).sum::<u64>();
@@ -90,6 +98,7 @@ impl Run {
         // have ended.
         let quiet = begun + self.swarm.setup.request_deadline + RIPPLES;
         let mut refused_at = begun;
+        let mut accepts_at = quiet;
         while self.world.now() < bound {
             for node in core {
                 self.see_to(*node);
@@ -100,25 +109,33 @@ impl Run {
             self.run_to(next)?;
             let takes_writes = |node: usize| !self.is_full(node) && !self.is_poisoned(node);
             let is_well = |node: &usize| self.is_whole(*node) && takes_writes(*node);
-            let is_settled = core.iter().all(is_well) && self.is_ideal() && self.are_level();
-            if self.world.now() >= quiet && is_settled {
+            if !core.iter().all(is_well) || !self.is_ideal() {
+                accepts_at = accepts_at.max(next + OPERATOR_PAUSE);
+            } else if next >= quiet && self.are_level() {
                 return Ok(true);
+            } else if next >= accepts_at && self.may_need_operator() && self.has_doubt() {
+                self.accept_loss();
+                accepts_at = next + OPERATOR_PAUSE;
             }
             if refusals(self) > refused {
                 refused_at = next;
             }
         }
-        if self.is_tight() && refused_at + REFUSALS_PAUSE > bound {
+        let is_old = |node: &usize| self.world.hosts[*node].level == Level::Compatible;
+        if core.iter().any(is_old) && self.is_tight() && refused_at + REFUSALS_PAUSE > bound {
             return Ok(false);
         }
         let states = core.iter().map(|node| self.world.state(*node));
         let states: Vec<_> = states.collect();
-        let cores = core.iter().filter_map(|node| self.world.core(*node, 0));
-        let copies: Vec<_> = cores.map(Core::copies_report).collect();
+        let fault = match (self.has_doubt(), self.may_need_operator()) {
+            _ if !self.is_ideal() => "the ring is not ideal",
+            (true, false) => "P4 is broken: slots stay in doubt",
+            (true, true) => "slots stay in doubt although an operator accepts their loss",
+            (false, _) => "not all nodes are ready with level slots",
+        };
         Err(format!(
-            "healed at {begun:?}, and at {bound:?} the ring is not ideal or lacks copies: \
-             {states:?}, ideal: {}, copies of the first cores: {copies:?}\n{}",
-            self.is_ideal(),
+            "{fault}; healed at {begun:?}, nodes {core:?} are {states:?}\n{}{}",
+            self.shown_copies(),
             shown(&self.members())
         ))
     }
@@ -164,6 +181,11 @@ impl Run {
             let newest = now
                 .newest
                 .filter(|(_, id)| !self.history.may_have_expired(*id, &now));
+            // A full host drops tombstones, and an older value may take the place.
+            let newest = newest.filter(|(version, id)| {
+                let is_put = self.history.writes[id.0].bytes.is_some();
+                self.keeps_tombstones() || is_put && !self.history.may_be_hidden(*version, &now)
+            });
             match (held, newest) {
                 (Some(held), Some((newest, id))) if held.entry.version < newest => {
                     let (version, lost) = (held.entry.version, self.history.shown(id));
@@ -244,7 +266,14 @@ impl Run {
         let step = 1 + self.dice.index(core.len() - 1);
         let (node, owner) = (core[at], core[(at + step) % core.len()]);
         let keys = 0..self.swarm.load.keys;
-        let is_meant = |key: &usize| self.owns(owner, *key) && !self.encloses(node, owner, *key);
+        let is_meant = |key: &usize| {
+            // With `minority = refuse`, the owner may need the node for its majority.
+            let has_third = || self.placement()(name(*key).slot()).len() >= 3 && !self.is_tight();
+            self.owns(owner, *key)
+                && self.serves(owner, *key)
+                && !self.encloses(node, owner, *key)
+                && (!self.swarm.setup.doubt.needs_majority || has_third())
+        };
         let Some(key) = keys.into_iter().find(is_meant) else {
             return Ok(());
         };
@@ -307,6 +336,14 @@ impl Run {
         ring.is_some_and(|ring| ring.view().owner_of(&position).is_some())
     }
 
+    fn serves(&self, node: usize, key: usize) -> bool {
+        let key = name(key);
+        let core = self
+            .world
+            .core(node, key.slot().core(self.swarm.setup.cores));
+        core.is_some_and(|core| core.serves(&key))
+    }
+
     /// Checks that every node reads what the owner of a key holds.
     fn check_key(&mut self, core: &[usize], key: usize) -> Result<(), String> {
         let owners = core.iter().copied().filter(|node| self.owns(*node, key));
@@ -334,6 +371,10 @@ impl Run {
         let answer = self.insist(node, |clients, world, history| {
             clients.get(world, history, node, key)
         })?;
+        // An owner without room leaves the slot to another host.
+        let has_left = self.is_tight() && !self.serves(owner, key);
+        let other = (0..self.nodes.len()).find(|other| has_left && self.serves(*other, key));
+        let owner = other.unwrap_or(owner);
         let held = self.records(owner).remove(&name);
         let is_same = |held: &Option<Found>| match (&answer, held) {
             (Answer::Absent(_), None) => true,
@@ -417,7 +458,7 @@ impl Run {
         }
     }
 
-    fn await_answer(
+    pub(super) fn await_answer(
         &mut self,
         node: usize,
         asked: Option<Ticket>,
@@ -439,14 +480,22 @@ impl Run {
     }
 
     fn is_memory_full(&self, answer: &Answer<Vec<u8>>) -> bool {
-        self.is_tight()
-            && matches!(answer, Answer::Failed(failed)
-                if failed.code == FailureCode::MemoryFull)
+        let Answer::Failed(failed) = answer else {
+            return false;
+        };
+        // With `minority = refuse`, writes also stop when most holders are full.
+        let lacks_majority = self.swarm.setup.doubt.needs_majority
+            && matches!(failed.code, FailureCode::TooFewHosts | FailureCode::Unknown)
+            && (0..self.nodes.len()).any(|node| self.memory_refusals(node) > 0);
+        self.is_tight() && (failed.code == FailureCode::MemoryFull || lacks_majority)
     }
 }
 
 /// A node that has no room for the records of a slot asks for them again after less than this time.
 const REFUSALS_PAUSE: Duration = Duration::from_secs(2);
+
+/// The time for which an operator watches an ideal ring before accepting a loss.
+const OPERATOR_PAUSE: Duration = Duration::from_secs(2);
 
 /// Most attempts of one request.
 const TRIES_MAX: usize = 4;

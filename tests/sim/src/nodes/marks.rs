@@ -103,11 +103,31 @@ pub enum Mark {
     CopyReplaced,
     /// A host removed a copy that other hosts should have.
     CopyReleased,
+    /// A ring was upgraded, and all its marks became durable.
+    Upgraded,
+    /// A node left for good, and its disks were wiped.
+    LeftForGood,
+    /// A request was refused because its slot was in doubt.
+    RefusedInDoubt,
+    /// A read showed a value while its slot was in doubt.
+    ShownInDoubt,
+    /// A slot became known after `doubt_wait`.
+    SlotPresumed,
+    /// A slot became known by an operator's command.
+    LossAccepted,
+    /// Through all faults, answers had to stem from complete copies.
+    P1Applied,
+    /// Through all faults, known slots had to have all answered writes.
+    P2Applied,
+    /// Through all faults, a majority had to order the writes.
+    P3Applied,
+    /// After the faults, all slots had to become known without a command.
+    P4Applied,
 }
 
 impl Mark {
     /// All marks, in the order of their declaration.
-    pub const ALL: [Self; 48] = [
+    pub const ALL: [Self; 58] = [
         Self::TornTailCut,
         Self::ManySegmentsRecovered,
         Self::OrderChecked,
@@ -156,6 +176,16 @@ impl Mark {
         Self::WriteFoundAgain,
         Self::CopyReplaced,
         Self::CopyReleased,
+        Self::Upgraded,
+        Self::LeftForGood,
+        Self::RefusedInDoubt,
+        Self::ShownInDoubt,
+        Self::SlotPresumed,
+        Self::LossAccepted,
+        Self::P1Applied,
+        Self::P2Applied,
+        Self::P3Applied,
+        Self::P4Applied,
     ];
 }
 

@@ -59,6 +59,8 @@ pub enum NodeEvent {
         peer: usize,
         reason: String,
     },
+    /// A node dropped records because it was off for longer than `tombstone_age`.
+    SetAside { node: usize, records: u64 },
     /// The answer to an operator's request.
     Admin {
         node: usize,

@@ -1,10 +1,13 @@
 //! Reports the inputs and outputs of cores: as text to the watcher, and as bytes to the hash of a
-//! run.
+//! run. It also notes when a slot is in doubt while clients read it.
+
+use std::time::Duration;
 
 use engine::output::Output;
 use engine::wal::disk::{DiskDone, DiskOp};
-use proto::message::Answer;
+use proto::slot::Slot;
 
+use super::entries::CLIENT_LINKS;
 use super::host::{Asked, Input, Place};
 use super::link::LinkId;
 use super::net::Side;
@@ -12,7 +15,40 @@ use super::watch::{Spoken, plain};
 use super::world::World;
 use crate::disk::describe;
 
+/// A slot that clients are reading.
+#[derive(Default)]
+pub(super) struct DoubtWatch {
+    readers: usize,
+    /// The last turn in which a core had the slot in doubt.
+    doubted_at: Option<Duration>,
+}
+
 impl World {
+    /// Begins to watch a slot for a read.
+    pub(super) fn watch_doubt(&mut self, slot: Slot) {
+        self.doubts.entry(slot).or_default().readers += 1;
+    }
+
+    /// Ends a watch. Returns when the slot was last seen in doubt.
+    pub(super) fn unwatch_doubt(&mut self, slot: Slot) -> Option<Duration> {
+        let watch = self.doubts.get_mut(&slot)?;
+        watch.readers -= 1;
+        let doubted_at = watch.doubted_at;
+        self.doubts.retain(|_, watch| watch.readers > 0);
+        doubted_at
+    }
+
+    pub(super) fn note_doubt(&mut self, at: Place) {
+        for (slot, watch) in &mut self.doubts {
+            let seat = self.hosts[usize::from(at.node)].seat(at);
+            if slot.core(self.setup.cores) == at.core
+                && seat.is_some_and(|seat| seat.core.is_in_doubt(*slot))
+            {
+                watch.doubted_at = Some(Duration::from_nanos(self.now));
+            }
+        }
+    }
+
     pub(super) fn observe_timeout(&mut self, to: Place) {
         if self.is_observed() {
             self.take(to, TIMEOUT, &[]);
@@ -59,7 +95,16 @@ impl World {
             }
             other => self.take(from, OUTPUT, plain(other).as_bytes()),
         }
-        let told = self.has_watcher().then(|| self.tell_output(output));
+        // `answer_client` reports the answers to clients.
+        let is_answer = matches!(
+            output,
+            Output::Answers(_)
+                | Output::Reply {
+                    link: CLIENT_LINKS..,
+                    ..
+                }
+        );
+        let told = (self.has_watcher() && !is_answer).then(|| self.tell_output(output));
         if let Some(told) = told {
             self.note(usize::from(from.node), Some(from.core), || told);
         }
@@ -109,17 +154,6 @@ impl World {
             Output::Reply { link, frames } => {
                 let to = self.net.link(LinkId::of_core(*link)).node(Side::Dialler);
                 format!("=> {to}: {}", Spoken(&self.setup.params, frames))
-            }
-            Output::Answers(answers) => {
-                let mut told = Vec::new();
-                answers.each(|ticket, answer| {
-                    let heard = match answer {
-                        Answer::Value(it) => format!("{} {} B", it.version, it.value.len()),
-                        answer => format!("{answer:?}"),
-                    };
-                    told.push(format!("client {} hears: {heard}", ticket.0));
-                });
-                told.join("; ")
             }
             Output::Disk(job) => format!("disk begins {}: {}", job.id.0, describe(&job.op)),
             other => shown(&plain(other)).to_owned(),

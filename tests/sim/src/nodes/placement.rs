@@ -134,7 +134,7 @@ impl Run {
     /// Tells the nodes that should have a slot, the serving one first: the next ones on the ring,
     /// as far as the successor list of the first one reaches. A zone gets a second copy only when
     /// all other zones have one.
-    fn placement(&self) -> impl Fn(Slot) -> Vec<usize> + '_ {
+    pub(super) fn placement(&self) -> impl Fn(Slot) -> Vec<usize> + '_ {
         let (setup, members) = (&self.swarm.setup, self.members());
         let all = (0..setup.nodes)
             .flat_map(|node| (0..setup.virtual_nodes).map(move |number| (node, number)));

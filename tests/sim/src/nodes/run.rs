@@ -20,18 +20,20 @@ use proto::version::{VersionClock, WriteId};
 
 use super::agenda::Agenda;
 use super::checks::Seen;
-use super::clients::{Clients, sight, walls};
+use super::clients::{Clients, name, sight, walls};
 use super::faults::Undo;
 use super::held::{Excuse, Held, held_in};
 use super::history::{self, History, number_of};
 use super::host::Input;
+use super::ledger::Ledger;
 use super::marks::{Mark, Marks};
 use super::net::nanos;
 use super::node_events::{NodeEvent, NodeState};
 use super::order::check_order;
+use super::promises::{Marking, Promises};
 use super::scans;
 use super::setup::Setup;
-use super::swarm::Swarm;
+use super::swarm::{Act, Profile, Swarm};
 use super::tally::Tally;
 use super::watch::Watcher;
 use super::world::World;
@@ -77,8 +79,8 @@ pub(super) struct Run {
     pub(super) seen: Seen,
     pub(super) plans: Agenda<Todo>,
     pub(super) is_liveness: bool,
-    /// The ring begins with format 2, and is upgraded amid the faults.
-    pub(super) was_compatible: bool,
+    pub(super) ledger: Ledger,
+    pub(super) promises: Promises,
     pub(super) listings: BTreeMap<Ticket, Result<Listing, ScanError>>,
     /// The run stops at this time, even when it is not done.
     until: Duration,
@@ -128,8 +130,10 @@ pub(super) enum Todo {
     Look,
     /// Compare all records of a node with the history.
     Scan(usize),
-    /// An operator upgrades the ring.
-    Upgrade,
+    /// Clients use a counter or a lock.
+    Call,
+    /// End a node as a part of a restart of the ring.
+    End(Act, usize),
     /// A client lists keys amid the faults.
     List(usize),
 }
@@ -170,7 +174,8 @@ impl Run {
         let keys = swarm.load.keys;
         let mut history = History::new(&names, keys, seed, swarm.is_calm);
         history.is_strict = swarm.is_strict();
-        let mut run = Self {
+        history.may_lag = swarm.setup.doubt.needs_majority;
+        Self {
             history,
             clients: Clients::new(seed),
             marks: Marks::default(),
@@ -179,14 +184,13 @@ impl Run {
             seen: Seen::default(),
             plans: Agenda::new(),
             is_liveness: false,
-            was_compatible: seed.is_multiple_of(3),
+            ledger: Ledger::new(keys),
+            promises: Promises::default(),
             listings: BTreeMap::new(),
             until: Duration::MAX,
             world,
             swarm,
-        };
-        run.plan_all();
-        run
+        }
     }
 
     fn plan_all(&mut self) {
@@ -206,19 +210,24 @@ impl Run {
         for fault in 0..self.swarm.faults.len() {
             self.plan_fault(fault, START_OF_FAULTS);
         }
-        if self.was_compatible {
+        self.plan(START_OF_CLIENTS, Todo::Call);
+        self.plan(START_OF_CLIENTS, Todo::Ask);
+    }
+
+    fn run(&mut self) -> Result<(), String> {
+        if self.swarm.is_compatible {
             self.world
                 .hosts
                 .iter_mut()
                 .for_each(|host| host.level = Level::Compatible);
-            self.plan(self.swarm.safety / 2, Todo::Upgrade);
+            let at = self.dice.below(nanos(self.swarm.safety / 2));
+            self.promises.marking = Marking::Planned(START_OF_FAULTS + Duration::from_nanos(at));
         }
-        self.plan(START_OF_CLIENTS, Todo::Ask);
         self.plan(LOOK_PAUSE, Todo::Look);
-    }
-
-    fn run(&mut self) -> Result<(), String> {
+        self.open_ledger()?;
+        self.plan_all();
         self.run_to(self.swarm.safety)?;
+        self.count_promises()?;
         self.live()
     }
 
@@ -262,7 +271,13 @@ impl Run {
     fn carry_out(&mut self, todo: Todo) -> Result<(), String> {
         match todo {
             Todo::Ask => self.ask(),
-            Todo::Upgrade => drop(self.world.tell(0, |_| Input::Upgrade)),
+            Todo::Call | Todo::End(..) if self.is_liveness => {}
+            Todo::Call => {
+                self.call_any();
+                let pause = self.around(CALL_PAUSE);
+                self.plan(pause, Todo::Call);
+            }
+            Todo::End(act, node) => self.act(act, node),
             Todo::List(node) => {
                 self.world
                     .tell(node, |ticket| Input::Scan(ticket, scans::request(0)));
@@ -304,7 +319,8 @@ impl Run {
         Duration::from_nanos(nanos / 2 + self.dice.below(nanos.max(1)))
     }
 
-    /// Starts a node that is down. The node founds a ring when no other node has one.
+    /// Starts a node that is down. The node starts a ring when no other node has one. In most
+    /// seeds, a node with empty disks leaves that to a node that has been in the ring.
     pub(super) fn start(&mut self, node: usize) {
         self.nodes[node].is_awaited = false;
         let is_down = matches!(self.world.state(node), NodeState::Down | NodeState::Off);
@@ -317,7 +333,12 @@ impl Run {
             let is_up = !matches!(self.world.state(*other), NodeState::Down | NodeState::Off);
             is_up && (self.is_member(*other) || self.nodes[*other].founds)
         };
-        let founds = !others.iter().any(has_ring);
+        let is_blank = |node: usize| self.world.hosts[node].level == Level::Joining;
+        let may_return = |other: &usize| !is_blank(*other) && !self.nodes[*other].is_dead;
+        let waits = is_blank(node) && !self.swarm.may_refound && others.iter().any(may_return);
+        let founds = !waits && !others.iter().any(has_ring);
+        let is_first = self.world.hosts.iter().all(|host| host.boots == 0);
+        self.promises.was_refounded |= founds && is_blank(node) && !is_first;
         let mut mood = self.world.disk(node);
         // A wrong bit in batches that are not attested looks like a torn tail. Do not flip bits in
         // reads when the last process ended before its logs were at rest.
@@ -348,6 +369,9 @@ impl Run {
             .hear(&mut self.world, &mut self.history, &mut self.marks)?;
         while let Some(event) = self.world.poll_event() {
             self.take_note(event)?;
+        }
+        while let Some(heard) = self.clients.poll_heard() {
+            self.judge_call(&heard)?;
         }
         if ring_changed && self.swarm.is_calm {
             self.look_at_calm_ring()?;
@@ -380,9 +404,20 @@ impl Run {
                 // A log that refuses writes never attests its last batch, even in an orderly stop.
                 self.nodes[node].was_at_rest = gracefully && !self.has_refused(node);
                 self.ended(node);
+                if gracefully {
+                    self.end_leave(node);
+                }
                 self.come_back(node);
                 Ok(())
             }
+            // Only this profile has a `tombstone_age` that is shorter than a run.
+            NodeEvent::SetAside { records, .. } if self.swarm.profile == Profile::Log => {
+                self.history.tally.set_aside += records;
+                Ok(())
+            }
+            NodeEvent::SetAside { node, records } => Err(format!(
+                "node {node} sets {records} records aside before `tombstone_age`"
+            )),
             NodeEvent::Misbehaved { node, peer, reason } => Err(format!(
                 "node {node} closed a link because node {peer} broke the protocol: {reason}"
             )),
@@ -414,6 +449,9 @@ impl Run {
             lasting.map(|key| host.greatest[key]).unwrap_or_default()
         };
         let is_hidden = |key: &Key, version| {
+            if number_of(key).is_some_and(|key| self.ledger.deletes(key)) {
+                return true;
+            }
             let key = number_of(key).filter(|key| *key < self.swarm.load.keys);
             key.is_some_and(|key| {
                 let now = sight(&self.world, &self.history, key);
@@ -484,6 +522,7 @@ impl Run {
 
     /// The process of a node has ended: its clients get no more answers.
     pub(super) fn ended(&mut self, node: usize) {
+        self.note_end(node);
         self.clients.forget(node, &mut self.history);
         let last = |core: &u8| self.world.last_core(node, *core);
         let dropped =
@@ -500,7 +539,10 @@ impl Run {
         if !is_served(self.world.state(node)) || self.world.is_paused(node) {
             return Ok(());
         }
-        let records = self.held(node);
+        let mut records = self.held(node);
+        for account in &self.ledger.accounts {
+            records.remove(&name(account.key));
+        }
         let (at, walls) = (self.world.now(), walls(&self.world));
         self.history.scan(node, &records, at, &walls)
     }
@@ -562,6 +604,9 @@ const START_OF_CLIENTS: Duration = Duration::from_millis(300);
 /// When the first faults may happen.
 const START_OF_FAULTS: Duration = Duration::from_millis(1_000);
 
+/// Mean time between two requests on counters and locks.
+const CALL_PAUSE: Duration = Duration::from_millis(120);
+
 /// Time between two checks of all nodes.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
 
@@ -580,7 +625,6 @@ mod tests {
         let mut run = runs
             .find(|run| run.swarm.setup.log.is_some())
             .expect("some seeds have logs");
-        run.plans = Agenda::new();
         let mut stop = |is_broken: bool| {
             run.start(0);
             run.run_to(run.world.now() + Duration::from_secs(2))?;

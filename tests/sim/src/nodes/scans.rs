@@ -9,6 +9,7 @@ use proto::key::Key;
 use proto::message::level::Level;
 
 use super::host::Input;
+use super::ledger::LEDGER_KEYS;
 use super::run::Run;
 use crate::log_script::{key_of, name_of};
 
@@ -84,13 +85,13 @@ fn served(run: &Run, healed: &[usize]) -> Result<BTreeSet<(Key, bool)>, String> 
     let mut found = BTreeSet::new();
     for &node in healed {
         let (held, wall_ms) = (run.held(node), run.world.clocks(node).wall_ms);
-        for number in (0..run.swarm.load.keys).filter(|key| run.owns(node, *key)) {
+        for number in (0..run.swarm.load.keys + LEDGER_KEYS).filter(|key| run.owns(node, *key)) {
             let (key, name) = (key_of(number as u16), name_of(number as u16));
             let record = held.get(&key).filter(|it| it.value.is_some());
             let Some(record) = record.filter(|it| !is_expired(it.expiry_ms, wall_ms)) else {
                 continue;
             };
-            if !run.was_compatible && record.name.as_deref() != name {
+            if !run.swarm.is_compatible && record.name.as_deref() != name {
                 return Err(format!("key {number} has lost its name on node {node}"));
             }
             found.insert((key, record.name.is_some() || !key.is_hashed()));

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use engine::core::CoreConfig;
-use engine::replica::ReplicaConfig;
+use engine::replica::{DoubtRules, ReplicaConfig};
 use engine::shard::ShardConfig;
 use engine::wal::settings::{LogConfig, SyncPolicy};
 use proto::chord::{ChordConfig, Pace, RouterConfig};
@@ -35,6 +35,8 @@ pub struct Setup {
     pub reach_timeout: Duration,
     /// The time that a lost host has to come back before another one gets copies in its place.
     pub repair_delay: Duration,
+    /// The settings that decide when a slot is known.
+    pub doubt: DoubtRules,
     /// The number of zones; 0 if the nodes have none.
     pub zones: usize,
     /// The longest time for which a tombstone is kept, in milliseconds.
@@ -97,6 +99,7 @@ impl Setup {
             slots: Slot::all().collect(),
             reach_timeout: Duration::from_millis(500),
             repair_delay: Duration::ZERO,
+            doubt: DoubtRules::standard(true),
             zones: 0,
             tombstone_age_ms: 86_400_000,
             virtual_nodes: 1,

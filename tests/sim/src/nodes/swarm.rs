@@ -11,6 +11,7 @@ use harness::random::Dice;
 use proto::slot::Slot;
 
 use super::drive::DiskMood;
+use super::ledger::LEDGER_KEYS;
 use super::net::Path;
 use super::setup::{LogSetup, Setup};
 use crate::log_script::key_of;
@@ -28,6 +29,10 @@ pub struct Swarm {
     /// Whether the ring changes only in the ways that the proof of its invariant assumes. The
     /// invariant must then hold after every change.
     pub is_calm: bool,
+    /// Whether the ring begins with format 2, and is upgraded amid the faults.
+    pub is_compatible: bool,
+    /// Whether a host with empty disks founds a ring while the hosts of the first one are down.
+    pub may_refound: bool,
 }
 
 /// A kind of seed.
@@ -41,6 +46,8 @@ pub enum Profile {
     Calm,
     /// A little of everything.
     Mixed,
+    /// Nodes that crash, leave and run full, many at a time, and are never cut off or slow.
+    Crashes,
 }
 
 /// The requests of the clients.
@@ -105,6 +112,14 @@ pub enum Act {
     SlowDisk,
     /// Make the disks stuck for a while.
     StickDisk,
+    /// End all nodes and start them again, together or one after the other.
+    RestartRing,
+    /// Leave a host no room in its memory for a while.
+    FillMemory,
+    /// Let some hosts not dial a host that can dial them, for a while.
+    OneWayLinks,
+    /// Make a node of a level ring leave for good. A host with empty disks takes its name.
+    Replace,
 }
 
 impl Swarm {
@@ -112,18 +127,22 @@ impl Swarm {
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let mut dice = Dice::new(seed ^ 0x5a17_0f5e_ed00);
-        let profile = match dice.below(10) {
+        let profile = match dice.below(12) {
             0..=3 => Profile::Log,
             4..=6 => Profile::Ring,
             7 => Profile::Calm,
+            8 | 9 => Profile::Crashes,
             _ => Profile::Mixed,
         };
         let mut setup = setup(seed, profile, &mut dice);
         let faults = faults(profile, &setup, &mut dice);
         let safety = Duration::from_millis(12_000 + dice.below(16_000));
         let load = load(profile, &mut dice);
-        setup.slots = slots(load.keys);
+        setup.slots = slots(load.keys + LEDGER_KEYS);
+        let serves = !setup.doubt.needs_majority;
         Self {
+            is_compatible: serves && dice.one_in(4),
+            may_refound: serves && dice.one_in(4),
             load,
             setup,
             safety,
@@ -147,6 +166,7 @@ fn setup(seed: u64, profile: Profile, dice: &mut Dice) -> Setup {
         Profile::Ring => 3 + dice.index(5),
         Profile::Calm => 5 + dice.index(4),
         Profile::Mixed => 2 + dice.index(4),
+        Profile::Crashes => 2 + dice.index(5),
     };
     let is_log = profile == Profile::Log;
     let mut setup = Setup::new(seed, nodes);
@@ -169,6 +189,7 @@ fn setup(seed: u64, profile: Profile, dice: &mut Dice) -> Setup {
     setup.stabilize_interval = Duration::from_millis([250, 500, 1_000][dice.index(3)]);
     setup.finger_bits = [1, 2, 4][dice.index(3)];
     let sync = match dice.below(8) {
+        _ if profile == Profile::Crashes => SyncPolicy::Always,
         0 => SyncPolicy::Interval(Duration::from_millis(25)),
         1 => SyncPolicy::Never,
         _ => SyncPolicy::Always,
@@ -219,6 +240,14 @@ fn setup(seed: u64, profile: Profile, dice: &mut Dice) -> Setup {
             setup.zones = 2 + dice.index(2);
         }
     }
+    let has_cuts = matches!(profile, Profile::Ring | Profile::Mixed);
+    setup.doubt.needs_majority = dice.one_in(if has_cuts { 3 } else { 6 });
+    if setup.doubt.needs_majority && dice.one_in(2) {
+        // Only a group of three goes on without one of its hosts.
+        (setup.copies, setup.write_quorum) = (3, 2);
+    }
+    let wait_ms = [None, None, Some(60_000), Some(5_000), Some(1_500), Some(0)];
+    setup.doubt.doubt_wait = wait_ms[dice.index(wait_ms.len())].map(Duration::from_millis);
     setup
 }
 
@@ -230,7 +259,7 @@ fn slots(keys: usize) -> Vec<Slot> {
 }
 
 fn path(profile: Profile, dice: &mut Dice) -> Path {
-    let is_rough = profile != Profile::Calm && dice.one_in(2);
+    let is_rough = !matches!(profile, Profile::Calm | Profile::Crashes) && dice.one_in(2);
     Path {
         delay_max: Duration::from_micros(200 + dice.below(5_000)),
         slow_one_in: if is_rough { 50 + dice.below(200) } else { 0 },
@@ -244,12 +273,12 @@ fn load(profile: Profile, dice: &mut Dice) -> Load {
     let keys = if is_log {
         4 + dice.index(60)
     } else {
-        8 + dice.index(32)
+        4 + dice.index(26)
     };
     let pause_ms = if is_log {
         8 + dice.below(40)
     } else {
-        30 + dice.below(120)
+        50 + dice.below(200)
     };
     Load {
         keys,
@@ -274,9 +303,15 @@ fn faults(profile: Profile, setup: &Setup, dice: &mut Dice) -> Vec<(Act, Duratio
     for (act, mean_ms) in kinds(profile) {
         let needs_peers = matches!(
             act,
-            Act::Partition | Act::BreakLinks | Act::RefuseDials | Act::SlowPath
+            Act::Partition | Act::BreakLinks | Act::RefuseDials | Act::SlowPath | Act::OneWayLinks
         );
-        if *mean_ms == 0 || (needs_peers && setup.nodes < 2) || dice.one_in(2) {
+        let is_off = match act {
+            // A lost disk ends most promises.
+            Act::Wipe => !dice.one_in(4),
+            _ if profile == Profile::Crashes => dice.one_in(3),
+            _ => dice.one_in(2),
+        };
+        if is_off || (needs_peers && setup.nodes < 2) {
             continue;
         }
         let mean_ms = mean_ms / 2 + dice.below(*mean_ms);
@@ -307,6 +342,7 @@ const fn kinds(profile: Profile) -> &'static [(Act, u64)] {
             (Act::FlippedReads, 5_000),
             (Act::SlowDisk, 4_000),
             (Act::StickDisk, 5_000),
+            (Act::RestartRing, 20_000),
         ],
         Profile::Ring => &[
             (Act::Kill, 5_000),
@@ -321,6 +357,18 @@ const fn kinds(profile: Profile) -> &'static [(Act, u64)] {
             (Act::SlowPath, 3_000),
             (Act::SetClock, 3_000),
             (Act::SlowDisk, 8_000),
+            (Act::RestartRing, 16_000),
+            (Act::FillMemory, 10_000),
+            (Act::OneWayLinks, 8_000),
+            (Act::Replace, 5_000),
+        ],
+        Profile::Crashes => &[
+            (Act::Kill, 2_500),
+            (Act::CutPower, 4_000),
+            (Act::Leave, 5_000),
+            (Act::RestartRing, 9_000),
+            (Act::FillMemory, 12_000),
+            (Act::Replace, 3_000),
         ],
         Profile::Calm => &[
             (Act::Kill, 7_000),
@@ -348,6 +396,9 @@ const fn kinds(profile: Profile) -> &'static [(Act, u64)] {
             (Act::FlippedReads, 8_000),
             (Act::SlowDisk, 5_000),
             (Act::StickDisk, 6_000),
+            (Act::RestartRing, 16_000),
+            (Act::FillMemory, 10_000),
+            (Act::OneWayLinks, 8_000),
         ],
     }
 }
@@ -371,7 +422,13 @@ mod tests {
             acts.dedup();
             acts.len()
         };
-        for profile in [Profile::Log, Profile::Ring, Profile::Calm, Profile::Mixed] {
+        for profile in [
+            Profile::Log,
+            Profile::Ring,
+            Profile::Calm,
+            Profile::Mixed,
+            Profile::Crashes,
+        ] {
             assert_eq!(acts(profile), kinds(profile).len(), "{profile:?}");
         }
     }

@@ -65,11 +65,17 @@ pub enum FaultKind {
     SlowMail,
     /// A message between two cores overtook an earlier one from a third core.
     ReorderedMail,
+    /// A host could not dial another one, which could dial it.
+    OneWayLink,
+    /// A host had no room for more records.
+    MemoryFull,
+    /// All nodes ended, and started again.
+    RingRestart,
 }
 
 impl FaultKind {
     /// All kinds, in the order of their declaration.
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 33] = [
         Self::SlowMessage,
         Self::LinkBroken,
         Self::DialRefused,
@@ -100,11 +106,20 @@ impl FaultKind {
         Self::ClockBack,
         Self::SlowMail,
         Self::ReorderedMail,
+        Self::OneWayLink,
+        Self::MemoryFull,
+        Self::RingRestart,
     ];
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Tally([u64; FaultKind::ALL.len()]);
+
+impl Default for Tally {
+    fn default() -> Self {
+        Self([0; FaultKind::ALL.len()])
+    }
+}
 
 impl Tally {
     pub(super) const fn count(&mut self, kind: FaultKind) {

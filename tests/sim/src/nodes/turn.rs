@@ -5,23 +5,22 @@
 use std::mem;
 use std::time::Duration;
 
-use engine::core::Core;
+use engine::core::{Core, CoreRenewal};
 use engine::mail::Parcel;
 use engine::output::Output;
-use engine::owner::LocalRead;
-use engine::request::Ticket;
 use engine::shard::Phase;
 use engine::wal::disk::DiskJob;
 use proto::codec::frames;
-use proto::key::Key;
-use proto::message::level::FEATURE_FORMAT_3;
-use proto::message::{Action, Answer, Role, Route, Value};
+use proto::message::Role;
+use proto::message::level::{FEATURE_FORMAT_3, Level};
 use proto::time::Now;
 
 use super::clock::NANOS_PER_MS;
-use super::host::{Asked, Dialled, Input, Place, Stage};
+use super::entries::CLIENT_LINKS;
+use super::host::{Dialled, Input, Place, Stage};
 use super::link::LinkId;
 use super::net::{Side, nanos};
+use super::node_events::NodeEvent;
 use super::tally::FaultKind;
 use super::world::{Event, World};
 
@@ -106,6 +105,7 @@ impl World {
     }
 
     fn turn(&mut self, to: Place) {
+        self.note_doubt(to);
         let host = &mut self.hosts[usize::from(to.node)];
         let now = host.now(self.now);
         let is_paused = host.process.as_ref().is_some_and(|it| it.is_paused);
@@ -129,6 +129,7 @@ impl World {
         }
         self.settle(to, Core::poll_output);
         self.tell_unreachable(to, now);
+        self.note_doubt(to);
         let Some(seat) = self.seat(to) else { return };
         if seat.inbox.is_empty() {
             seat.inbox = inbox;
@@ -151,22 +152,28 @@ impl World {
         match output {
             Output::Send { to, frames } => self.send(from, &to, frames),
             Output::EndIfStuck { peer, .. } => self.end_if_stuck(from, &peer),
+            Output::Reply { link, frames } if link >= CLIENT_LINKS => {
+                self.reply_to_client(from, link, &frames);
+            }
             Output::Reply { link, frames } => self.reply(from, LinkId::of_core(link), frames),
             Output::Close { link, reason } => {
                 self.refuse(LinkId::of_core(link), Side::Acceptor, reason);
             }
             Output::Answers(answers) => answers.each(|ticket, answer| {
-                let node = usize::from(from.node);
-                self.answers.push_back((node, ticket, answer.into_owned()));
+                self.answer_client(from, ticket, answer.into_owned());
             }),
             // Only the connections of a real front have an order to keep.
             Output::Later(_) => {}
             Output::Admin { ticket, answer } => self.operated(from, ticket, answer),
             Output::Mail { to, parcel } => self.post(from, to, parcel),
-            Output::Disk(job) => self.begin_job(from, job),
+            Output::Disk(job) => {
+                self.set_aside(from);
+                self.begin_job(from, job);
+            }
             Output::Level(level) => {
                 let host = &mut self.hosts[usize::from(from.node)];
                 host.level = host.level.max(level);
+                host.is_founder |= level == Level::Founding;
             }
         }
     }
@@ -178,6 +185,7 @@ impl World {
                 self.hand_frames(to, link, Side::Acceptor, &frames, now);
             }
             Input::Ask(ticket, asked) => self.hand_request(to, ticket, asked, now),
+            Input::Renew => self.renew(to),
             Input::SynAck(link) => self.shake(link),
             Input::Hello(link) => {
                 self.welcome(link);
@@ -212,14 +220,20 @@ impl World {
             Input::Admin(ticket, request) => core.handle_admin(ticket, request, now),
             Input::Scan(ticket, request) => core.handle_scan(ticket, request, now),
             Input::Upgrade => core.upgrade(),
+            Input::AcceptLoss => {
+                core.accept_loss(now);
+            }
             Input::Mail(parcel) => core.handle_mail(parcel, now),
             Input::Disk(done) => core.handle_disk(done, now),
             Input::RefuseClients => core.refuse_clients(),
-            Input::Retire => core.retire(false, now),
+            Input::Retire { is_for_good } => core.retire(is_for_good, now),
             Input::CloseLog => core.close_log(now),
             Input::Open => {
                 core.start(now);
                 seat.is_open = true;
+                if self.hosts[usize::from(to.node)].is_memory_full {
+                    self.renew(to);
+                }
                 self.opened(to);
             }
             other => unreachable!("{other:?} is handled elsewhere"),
@@ -250,27 +264,6 @@ impl World {
                 }
             }
         }
-    }
-
-    /// Half of the reads take the fast path of the DHT API, the others take the path of native
-    /// clients.
-    fn hand_request(&mut self, to: Place, ticket: Ticket, asked: Asked, now: Now) {
-        let is_fast = self.dice.one_in(2);
-        let Some(seat) = self.seat(to) else { return };
-        let request = match asked {
-            Asked::Lookup(target, mode) => {
-                return seat.core.handle_lookup(ticket, target, mode, now);
-            }
-            Asked::Key(request) => request,
-        };
-        if request.action == Action::Get
-            && is_fast
-            && let Some(answer) = read_local(&mut seat.core, &request.key, now)
-        {
-            let node = usize::from(to.node);
-            return self.answers.push_back((node, ticket, answer));
-        }
-        seat.core.handle_request(ticket, request.borrowed(), now);
     }
 
     fn hand_end(&mut self, to: Place, link: LinkId, side: Side, now: Now) {
@@ -361,6 +354,36 @@ impl World {
         self.agenda.plan(at, event);
     }
 
+    /// Takes the records that a real node would save in a file.
+    fn set_aside(&mut self, from: Place) {
+        let node = usize::from(from.node);
+        while let Some(records) = self.seat(from).and_then(|seat| seat.core.poll_set_aside()) {
+            let records = records.len() as u64;
+            self.note(node, Some(from.core), || {
+                format!("sets {records} records aside")
+            });
+            self.node_events
+                .push_back(NodeEvent::SetAside { node, records });
+        }
+    }
+
+    /// Gives a core the memory limit that its host has now.
+    fn renew(&mut self, to: Place) {
+        let host = &mut self.hosts[usize::from(to.node)];
+        let renewal = CoreRenewal {
+            memory_max: if host.is_memory_full {
+                FULL_MEMORY_MAX
+            } else {
+                self.setup.memory_max
+            },
+            request_deadline: self.setup.request_deadline,
+            bootstrappers: host.bootstrap.clone(),
+        };
+        if let Some(seat) = host.seat(to) {
+            seat.core.renew(&renewal);
+        }
+    }
+
     fn begin_job(&mut self, from: Place, job: DiskJob) {
         let host = &mut self.hosts[usize::from(from.node)];
         let drive = &mut host.drives[usize::from(from.core)];
@@ -389,26 +412,13 @@ impl World {
     }
 }
 
-/// Reads a key on the fast path. Returns `None` when that path cannot answer.
-fn read_local(core: &mut Core, key: &Key, now: Now) -> Option<Answer<Vec<u8>>> {
-    let mut prepared = core.prepare(key);
-    core.warm(&mut prepared);
-    match core.read_local(prepared, key, now) {
-        LocalRead::Value(record) => Some(Answer::Value(Value {
-            version: record.version,
-            expiry_ms: record.expiry_ms,
-            route: Route::default(),
-            value: record.value.to_vec(),
-        })),
-        LocalRead::Absent => Some(Answer::Absent(Route::default())),
-        LocalRead::Pending | LocalRead::Near(_) | LocalRead::Elsewhere(_) => None,
-    }
-}
-
 /// A number that grows whenever a node's own members change their pointers.
 fn epoch_of(core: &Core) -> Option<u64> {
     core.ring().map(|ring| ring.view().epoch)
 }
+
+/// A memory limit below the size of an empty store.
+const FULL_MEMORY_MAX: u64 = 1 << 15;
 
 /// The longest delay of a timer, in nanoseconds.
 const TIMER_SLACK: u64 = Duration::from_micros(200).as_nanos() as u64;

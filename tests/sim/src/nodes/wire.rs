@@ -314,6 +314,9 @@ impl World {
         if !matches!(cargo, Cargo::Syn) || it.status(Side::Dialler) != Status::Opening {
             return;
         }
+        if self.hosts[node].closed_to.contains(&it.node(Side::Dialler)) {
+            return;
+        }
         let listeners = self.listeners(node);
         if listeners.is_empty() || self.hosts[node].refuses_dials {
             if !listeners.is_empty() {

@@ -5,7 +5,7 @@
 //! the faults, `life` starts and ends processes, and `turn` and `wire` do what `node::runtime` does
 //! around a core.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use proto::chord::Phase;
 use proto::chord::invariant::MemberState;
 use proto::message::Answer;
 use proto::peer::NodeName;
+use proto::slot::Slot;
 use proto::time::Now;
 
 use super::agenda::Agenda;
@@ -27,6 +28,7 @@ use super::host::{Asked, Host, Input, Place, Seat, Stage};
 use super::link::{Cargo, LinkId};
 use super::net::{Net, Side};
 use super::node_events::{NodeEvent, NodeState, Step};
+use super::observe::DoubtWatch;
 use super::setup::Setup;
 use super::tally::Tally;
 use super::watch::{Digest, Line, Watcher};
@@ -47,6 +49,7 @@ pub struct World {
     pub(super) node_events: VecDeque<NodeEvent>,
     pub(super) ring_changed: bool,
     pub(super) digest: Option<Digest>,
+    pub(super) doubts: BTreeMap<Slot, DoubtWatch>,
     watcher: Option<Watcher>,
     tickets: u64,
     steps: u64,
@@ -120,6 +123,7 @@ impl World {
             node_events: VecDeque::new(),
             ring_changed: false,
             digest: None,
+            doubts: BTreeMap::new(),
             watcher: None,
             tickets: 0,
             steps: 0,
@@ -266,6 +270,29 @@ impl World {
         let ticket = self.ticket();
         self.deliver(place, input(ticket));
         Some(ticket)
+    }
+
+    /// Gives an input to all cores of a node, if they have read their logs.
+    pub(super) fn tell_all(&mut self, node: usize, input: fn() -> Input) {
+        let host = &self.hosts[node];
+        let boot = host.boots;
+        if host
+            .process
+            .as_ref()
+            .is_some_and(|it| it.stage > Stage::Recovering)
+        {
+            for core in 0..self.setup.cores {
+                self.deliver(Place::new(node, core, boot), input());
+            }
+        }
+    }
+
+    /// The cores of all processes.
+    pub(super) fn cores(&self) -> impl Iterator<Item = &Core> {
+        let processes = self.hosts.iter().filter_map(|host| host.process.as_ref());
+        processes
+            .flat_map(|process| &process.seats)
+            .map(|seat| &seat.core)
     }
 
     /// The next answer to a client, with the node that gave it.

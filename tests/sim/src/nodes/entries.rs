@@ -1,0 +1,107 @@
+//! Gives a client's request to a core through one of the entries that the real servers use.
+
+use engine::core::Core;
+use engine::owner::{LocalRead, Prepared};
+use engine::request::{AtOnce, Ticket};
+use proto::codec;
+use proto::message::{Action, Answer, Message, Request, RequestId, Role, Route, Value};
+use proto::time::Now;
+
+use super::host::{Asked, Place};
+use super::world::World;
+
+impl World {
+    pub(super) fn hand_request(&mut self, to: Place, ticket: Ticket, asked: Asked, now: Now) {
+        let (node, entry) = (usize::from(to.node), self.dice.below(4));
+        let Some(seat) = self.hosts[node].seat(to) else {
+            return;
+        };
+        let core = &mut seat.core;
+        let request = match asked {
+            Asked::Lookup(target, mode) => return core.handle_lookup(ticket, target, mode, now),
+            Asked::Key(request) => request,
+        };
+        let request = request.borrowed();
+        match entry {
+            // HTTP.
+            0 => {
+                core.handle_request(ticket, request, now);
+            }
+            // A native client, which has a link for each request.
+            1 => {
+                let mut bytes = Vec::new();
+                codec::encode(&mut bytes, RequestId(1), &Message::Request(request));
+                let (link, frames) = (CLIENT_LINKS + ticket.0, codec::frames(&bytes).flatten());
+                core.handle_frames(link, &self.names[node], Role::Client, frames, now);
+            }
+            _ => {
+                if let Some(answer) = ask_prepared(core, ticket, request, now) {
+                    self.answer_client(to, ticket, answer);
+                }
+            }
+        }
+    }
+
+    /// Takes the frames that a core sends to a native client.
+    pub(super) fn reply_to_client(&mut self, from: Place, link: u64, bytes: &[u8]) {
+        for frame in codec::frames(bytes) {
+            let frame = frame.expect("cores send complete frames");
+            match codec::decode(&self.setup.params, frame.header.kind, frame.body) {
+                Ok(Message::Answer(answer)) => {
+                    self.answer_client(from, Ticket(link - CLIENT_LINKS), answer.into_owned());
+                }
+                other => panic!("a native client gets {other:?}"),
+            }
+        }
+    }
+
+    pub(super) fn answer_client(&mut self, from: Place, ticket: Ticket, answer: Answer<Vec<u8>>) {
+        let node = usize::from(from.node);
+        self.note(node, Some(from.core), || {
+            let heard = match &answer {
+                Answer::Value(it) => format!("{} {} B", it.version, it.value.len()),
+                answer => format!("{answer:?}"),
+            };
+            format!("client {} hears: {heard}", ticket.0)
+        });
+        self.answers.push_back((node, ticket, answer));
+    }
+}
+
+/// The way of the Redis protocol and the DHT API. Returns the answer if it is known at once.
+fn ask_prepared(
+    core: &mut Core,
+    ticket: Ticket,
+    mut request: Request<&[u8]>,
+    now: Now,
+) -> Option<Answer<Vec<u8>>> {
+    let mut prepared = core.prepare(&request.key);
+    core.warm(&mut prepared);
+    if request.action == Action::Get {
+        match core.read_local(prepared, &request.key, now) {
+            LocalRead::Value(record) => {
+                return Some(Answer::Value(Value {
+                    version: record.version,
+                    expiry_ms: record.expiry_ms,
+                    route: Route::default(),
+                    value: record.value.to_vec(),
+                }));
+            }
+            LocalRead::Absent => return Some(Answer::Absent(Route::default())),
+            LocalRead::Pending | LocalRead::Near(_) | LocalRead::Elsewhere(_) => {}
+        }
+    }
+    let mut known = None;
+    let at_once = AtOnce {
+        probe: match prepared {
+            Prepared::Here(probe) => Some(probe),
+            Prepared::Near(_) | Prepared::Elsewhere(_) => None,
+        },
+        on_answer: &mut |answer| known = Some(answer.clone().into_owned()),
+    };
+    core.handle_or_answer(ticket, &mut request, now, at_once);
+    known
+}
+
+/// The links of native clients have numbers from this one on.
+pub(super) const CLIENT_LINKS: u64 = 1 << 32;
