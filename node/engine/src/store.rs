@@ -4,8 +4,10 @@
 //! wheels find those that have expired, and lists connect the records of each slot. `filing` keeps
 //! the four consistent. A record that does not fit is refused and changes nothing.
 
+mod digest;
 mod filing;
 mod index;
+mod leaves;
 mod lists;
 #[cfg(test)]
 mod model;
@@ -15,6 +17,7 @@ mod promise;
 pub mod record;
 mod size_class;
 mod slab;
+mod slots;
 #[cfg(test)]
 mod tests;
 mod wheel;
@@ -29,17 +32,19 @@ use proto::version::Version;
 use thiserror::Error;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+pub use self::digest::digest_of;
 pub(crate) use self::filing::Place;
 use self::filing::due_s;
 use self::index::Index;
-use self::lists::Lists;
+pub use self::leaves::KeyRange;
 pub(crate) use self::origin::{Origin, Segments};
 pub use self::prefetch::prefetch;
 pub(crate) use self::prefetch::{prefetch_start, prefetch_whole};
 pub(crate) use self::promise::{Before, Promise};
-use self::record::{Record, RecordRef, SLOT_LINKS, is_forgotten, later};
+use self::record::{Record, RecordRef, is_forgotten, later};
 pub(crate) use self::slab::SlabCursor;
 use self::slab::{Handle, Slab};
+use self::slots::{LIST_RECORDS_MAX, Slots};
 use self::wheel::Wheel;
 
 /// Bytes of memory that an empty store takes: the first record of each slot.
@@ -72,7 +77,7 @@ pub struct Store {
     wheel: Wheel,
     /// Finds tombstones that are no longer needed.
     graves: Wheel,
-    slots: Lists<SLOT_LINKS>,
+    slots: Slots,
     /// For each slot, its values and those of them that expire. The table has a fixed size, and does
     /// not count towards the cap.
     tallies: Vec<[u32; 2]>,
@@ -225,7 +230,7 @@ impl Store {
             slab: Slab::new(),
             wheel: Wheel::new(),
             graves: Wheel::new(),
-            slots: Lists::new(usize::from(SLOTS)),
+            slots: Slots::new(LIST_RECORDS_MAX),
             tallies: vec![[0; 2]; usize::from(SLOTS)],
             seed,
             memory_max: limits.memory_max,
@@ -285,7 +290,7 @@ impl Store {
     /// Prefetches the record that a new record of this slot is linked with.
     #[inline]
     pub(crate) fn warm_slot(&self, slot: Slot) {
-        if let Some(first) = self.slots.first(usize::from(slot.number())) {
+        if let Some(first) = self.slots.first(slot) {
             prefetch(self.slab.slot(first).slot_links_start());
         }
     }
@@ -373,7 +378,13 @@ impl Store {
 
     /// Removes all records of a slot.
     pub(crate) fn drop_slot(&mut self, slot: Slot) {
-        while let Some(handle) = self.slots.first(usize::from(slot.number())) {
+        self.drop_records(slot, self.records_in(slot));
+    }
+
+    /// Removes `count` records of a slot, which must have as many.
+    pub(crate) fn drop_records(&mut self, slot: Slot, count: usize) {
+        for _ in 0..count {
+            let handle = self.slots.first(slot).expect("the slot has more records");
             let hash = self.hash(self.slab.slot(handle).key());
             self.unfile(hash, handle);
         }
@@ -486,19 +497,52 @@ impl Store {
     /// Whether a slot has any value or tombstone.
     #[must_use]
     pub fn has_records(&self, slot: Slot) -> bool {
-        self.slots.first(usize::from(slot.number())).is_some()
+        self.slots.first(slot).is_some()
     }
 
     /// Visits all records of a slot, including tombstones.
     pub fn walk(&self, slot: Slot, wall_ms: u64, mut visit: impl FnMut(&Record<'_>)) {
-        let mut next = self.slots.first(usize::from(slot.number()));
-        while let Some(handle) = next {
-            let record = self.slab.slot(handle).record();
-            if !is_forgotten(record.end_ms, wall_ms) {
-                visit(&record);
-            }
-            next = Lists::<SLOT_LINKS>::after(&self.slab, handle);
-        }
+        self.slots
+            .within(&self.slab, slot, (None, None))
+            .for_each(|handle| {
+                let record = self.slab.slot(handle).record();
+                if !is_forgotten(record.end_ms, wall_ms) {
+                    visit(&record);
+                }
+            });
+    }
+
+    /// Visits at most 1,024 records of a slot in any order, including ended ones: all whose keys are
+    /// after `after`, up to and including the returned key. `None` is the end of the slot.
+    pub fn walk_from(
+        &self,
+        slot: Slot,
+        after: Option<Key>,
+        mut visit: impl FnMut(&Record<'_>),
+    ) -> Option<Key> {
+        let last = self.slots.step(slot, after);
+        let handles = self.slots.within(&self.slab, slot, (after, last));
+        handles.for_each(|handle| visit(&self.slab.slot(handle).record()));
+        last
+    }
+
+    /// The key that so many calls of [`Store::walk_from`] reach. It looks at no record.
+    #[must_use]
+    pub fn bound(&self, slot: Slot, after: Option<Key>, steps: usize) -> Option<Key> {
+        (0..steps).try_fold(after, |after, _| self.slots.step(slot, after).map(Some))?
+    }
+
+    /// The sum of [`digest_of`] over the records of a range that have not ended at `at_ms`. If it
+    /// takes a long walk to find the ended ones, they all stay in the sum.
+    #[must_use]
+    pub fn digest(&self, slot: Slot, range: KeyRange, at_ms: u64) -> u64 {
+        self.slots.digest(&self.slab, slot, range, at_ms)
+    }
+
+    /// The number of values and tombstones in a slot.
+    #[must_use]
+    pub fn records_in(&self, slot: Slot) -> usize {
+        self.slots.len(slot)
     }
 
     /// The second of the monotonic clock in which [`Store::advance`] may next find something to do.
@@ -535,7 +579,7 @@ impl Store {
     /// All memory in use, in bytes: the pages of records, the index and the lists.
     #[must_use]
     pub fn bytes_used(&self) -> u64 {
-        let lists = self.wheel.heap_bytes() + self.graves.heap_bytes() + self.slots.heap_bytes();
+        let lists = self.wheel.heap_bytes() + self.graves.heap_bytes() + SLOT_TABLE_BYTES;
         size_of::<Self>() as u64 + self.slab.heap_bytes() + self.index.heap_bytes() + lists
     }
 

@@ -6,6 +6,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::digest::Outline;
 use super::index::Index;
 use super::promise::Before;
 use super::record::{
@@ -115,8 +116,29 @@ impl Store {
         let Some(handle) = handle else {
             return false;
         };
+        if self.slots.has_digests() {
+            return self.renew_digested(handle, *record, origin, now);
+        }
         let slot = self.slab.slot_mut(handle);
         renew_record(slot, record, origin.segment as u16, now.wall_ms)
+    }
+
+    /// Like [`Store::renew`], in a store that keeps digests.
+    #[inline(never)]
+    fn renew_digested(
+        &mut self,
+        handle: Handle,
+        record: Record<'_>,
+        origin: Origin,
+        now: Now,
+    ) -> bool {
+        let old = Outline::of(self.slab.slot(handle));
+        let slot = self.slab.slot_mut(handle);
+        let is_renewed = renew_record(slot, &record, origin.segment as u16, now.wall_ms);
+        if is_renewed {
+            self.slots.replace(&self.slab, origin.slot, &old, handle);
+        }
+        is_renewed
     }
 
     /// Checks that there is memory for `record` at `place`.
@@ -147,7 +169,14 @@ impl Store {
             return PutOutcome::Inserted;
         };
         let was_shown = self.slab.slot(handle).shown(now.wall_ms).is_some();
+        let old = self
+            .slots
+            .has_digests()
+            .then(|| Outline::of(self.slab.slot(handle)));
         let handle = self.replace(place.hash, handle, record, now);
+        if let Some(old) = old {
+            self.slots.replace(&self.slab, origin.slot, &old, handle);
+        }
         self.set_segment(handle, origin.segment);
         if was_shown {
             PutOutcome::Replaced
@@ -219,7 +248,6 @@ impl Store {
 
     fn insert(&mut self, hash: u64, record: &Record<'_>, slot: Option<Slot>, now: Now) -> Handle {
         let slot = slot.unwrap_or_else(|| record.key.slot());
-        let list = usize::from(slot.number());
         self.warm_slot(slot);
         if let Some(handles) = self.index.to_move(hash) {
             handles.for_each(|handle| self.slab.slot(Handle(handle)).prefetch_key());
@@ -228,7 +256,7 @@ impl Store {
         let hash_of = hash_of(&self.slab, self.seed);
         self.index.insert(hash, handle.0, hash_of);
         self.schedule(handle, record, now);
-        self.slots.push(&mut self.slab, list, handle);
+        self.slots.link(&mut self.slab, slot, handle);
         *self.count_mut(record.value.is_none()) += 1;
         self.payload_bytes += payload_bytes(record);
         self.recount(slot, [0; 2], counts(record));
@@ -332,12 +360,11 @@ impl Store {
     pub(super) fn remove_unlinked(&mut self, hash: u64, handle: Handle) {
         let record = self.slab.slot(handle).record();
         let (payload, is_tombstone) = (payload_bytes(&record), record.value.is_none());
-        if !is_tombstone {
-            self.recount(record.key.slot(), counts(&record), [0; 2]);
-        }
+        let slot = record.key.slot();
+        self.recount(slot, counts(&record), [0; 2]);
         self.payload_bytes -= payload;
         *self.count_mut(is_tombstone) -= 1;
-        self.slots.unlink(&mut self.slab, handle);
+        self.slots.unlink(&mut self.slab, slot, handle);
         let hash_of = hash_of(&self.slab, self.seed);
         let is_removed = self.index.remove(hash, handle.0, hash_of);
         assert!(is_removed, "a record that was found is in the index");

@@ -7,13 +7,13 @@ use super::slab::{Handle, Slab};
 /// Lists that use the pair of links at offset `AT` of a record.
 pub(crate) struct Lists<const AT: usize> {
     /// The first record of each list.
-    heads: Box<[u32]>,
+    heads: Vec<u32>,
 }
 
 impl<const AT: usize> Lists<AT> {
     /// `count` empty lists.
     pub(crate) fn new(count: usize) -> Self {
-        let heads = vec![NONE; count].into_boxed_slice();
+        let heads = vec![NONE; count];
         Self { heads }
     }
 
@@ -28,9 +28,20 @@ impl<const AT: usize> Lists<AT> {
         handle(self.heads[list])
     }
 
-    /// The record behind this one.
-    pub(crate) fn after(slab: &Slab, at: Handle) -> Option<Handle> {
-        handle(slab.slot(at).links(AT).1)
+    /// The records of a list.
+    pub(crate) fn iter(&self, slab: &Slab, list: usize) -> impl Iterator<Item = Handle> {
+        std::iter::successors(self.first(list), |at| handle(slab.slot(*at).links(AT).1))
+    }
+
+    /// Adds an empty list, and returns its number.
+    pub(crate) fn add(&mut self) -> usize {
+        self.heads.push(NONE);
+        self.heads.len() - 1
+    }
+
+    /// Empties a list. Its records have to be pushed to other lists.
+    pub(crate) fn clear(&mut self, list: usize) {
+        self.heads[list] = NONE;
     }
 
     /// Puts a record at the front of a list.

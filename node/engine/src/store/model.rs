@@ -287,7 +287,39 @@ impl Run {
             });
         }
         assert!(seen.is_empty(), "every record is in the list of its slot");
+        (0..u16::from(SLOTS_USED)).for_each(|number| self.check_steps(Slot::new(number)));
         self.check_parts();
+    }
+
+    /// Walks and digests of a slot, from bounds that are keys of it and from others.
+    fn check_steps(&self, slot: Slot) {
+        let (store, wall_ms) = (&self.store, self.now.wall_ms);
+        let keys: Vec<_> = self.model.keys().filter(|key| key.slot() == slot).collect();
+        assert_eq!(store.records_in(slot), keys.len());
+        let [low, high] = [1, 4].map(|at| Some(key(slot.number() as u8 + at * SLOTS_USED)));
+        for range in [
+            (None, None),
+            (low, None),
+            (None, high),
+            (low, high),
+            (high, low),
+        ] {
+            let keys = keys.iter().filter(|key| leaves::contains(range, ***key));
+            let records: Vec<_> = keys.map(|key| store.record(key).unwrap()).collect();
+            for at_ms in [wall_ms, wall_ms + 65_000, 0, wall_ms] {
+                let left = records.iter().filter(|it| !is_expired(it.end_ms, at_ms));
+                let sum = left.map(digest_of).fold(0, u64::wrapping_add);
+                assert_eq!(store.digest(slot, range, at_ms), sum);
+            }
+            if range.1.is_none() {
+                assert!(
+                    records
+                        .iter()
+                        .map(|it| it.key)
+                        .eq(walked(store, slot, range.0))
+                );
+            }
+        }
     }
 
     /// The byte accounting, and that slab, index, wheels and lists hold the same records.
@@ -317,6 +349,61 @@ impl Run {
         assert_eq!(store.slab.recount(&handles), store.slab.heap_bytes());
         assert!(store.bytes_used() <= store.memory_max());
     }
+}
+
+/// The keys after `start` in order, with each step checked on the way.
+fn walked(store: &Store, slot: Slot, start: Option<Key>) -> Vec<Key> {
+    let (mut all, mut after) = (Vec::new(), start);
+    for steps in 1.. {
+        let mut keys = Vec::new();
+        let last = store.walk_from(slot, after, |record| keys.push(record.key));
+        assert_eq!(store.bound(slot, start, steps), last);
+        assert!(keys.len() <= LIST_RECORDS_MAX);
+        assert!(keys.iter().all(|key| leaves::contains((after, last), *key)));
+        keys.sort_unstable();
+        all.extend(keys);
+        if last.is_none() {
+            assert_eq!(store.bound(slot, start, steps + 1), None);
+            break;
+        }
+        after = last;
+    }
+    all
+}
+
+#[test]
+fn a_large_slot_is_walked_and_compared_in_steps() {
+    let (mut store, slot) = (Run::new(1 << 30).store, Slot::of_name(b"tag"));
+    let record = |number: u64| {
+        let key = Key::from_name(format!("{{tag}}{number}"));
+        Record::new(key, Version::default(), number % 2 * 500, b"")
+    };
+    let mut records: Vec<_> = (0..40_000).map(record).collect();
+    for record in &records {
+        store.put(record, Now::default()).unwrap();
+    }
+    records.sort_by_key(|record| record.key);
+    assert!(
+        records
+            .iter()
+            .map(|it| it.key)
+            .eq(walked(&store, slot, None))
+    );
+    let sum = |records: &[Record<'_>], at_ms| {
+        let left = records.iter().filter(|it| !is_expired(it.end_ms, at_ms));
+        left.map(digest_of).fold(0, u64::wrapping_add)
+    };
+    let part = (Some(records[99].key), Some(records[5_000].key));
+    assert_eq!(
+        store.digest(slot, part, 500),
+        sum(&records[100..=5_000], 500)
+    );
+    // Too many leaves have ended records, until these are swept.
+    assert_eq!(store.digest(slot, (None, None), 500), sum(&records, 0));
+    store.advance(Now::at_ms(9_000), usize::MAX);
+    assert_eq!(store.digest(slot, (None, None), 500), sum(&records, 500));
+    store.drop_slot(slot);
+    assert!(store.is_empty() && !store.has_records(slot) && !store.slots.has_digests());
 }
 
 /// A case that `a_full_store_refuses_and_keeps_all_values` found. It depends on the last bytes of
@@ -439,6 +526,16 @@ proptest! {
     #[test]
     fn a_store_does_what_its_model_does(ops in proptest::collection::vec(op(), 1..120)) {
         let mut run = Run::new(1 << 30);
+        ops.iter().for_each(|op| run.apply(op));
+    }
+
+    #[test]
+    fn so_it_does_with_slots_that_are_split(
+        ops in proptest::collection::vec(op(), 1..200),
+        list_max in 1..4usize,
+    ) {
+        let mut run = Run::new(1 << 30);
+        run.store.slots = Slots::new(list_max);
         ops.iter().for_each(|op| run.apply(op));
     }
 

@@ -1,0 +1,255 @@
+//! Finds the records of each slot, and their digest, in steps of bounded length.
+//!
+//! A small slot is one list, whose digest is cached until it changes. A large slot has several
+//! leaves. The cache and the leaves do not count towards the memory cap: the cache has a fixed size,
+//! and a leaf takes some 150 bytes.
+
+use std::cell::{Cell, OnceCell};
+use std::collections::BTreeMap;
+
+use proto::key::Key;
+use proto::slot::{SLOTS, Slot};
+
+use super::digest::{Outline, Sum};
+use super::leaves::{KeyRange, Leaf, Leaves, contains, covers};
+use super::lists::Lists;
+use super::record::SLOT_LINKS;
+use super::slab::{Handle, Slab};
+
+pub(super) struct Slots {
+    /// The list of each small slot has the slot's number. The lists of leaves follow.
+    lists: Lists<SLOT_LINKS>,
+    free_lists: Vec<usize>,
+    /// The number of records in each slot, or [`LARGE`].
+    lens: Vec<u16>,
+    large: BTreeMap<Slot, Leaves>,
+    /// The digests of small slots. A node that never compares copies does not have this table.
+    sums: OnceCell<Vec<Cell<Sum>>>,
+    /// The most records in a list.
+    list_max: usize,
+}
+
+impl Slots {
+    pub(super) fn new(list_max: usize) -> Self {
+        Self {
+            lists: Lists::new(usize::from(SLOTS)),
+            free_lists: Vec::new(),
+            lens: vec![0; usize::from(SLOTS)],
+            large: BTreeMap::new(),
+            sums: OnceCell::new(),
+            list_max,
+        }
+    }
+
+    /// Adds a new record.
+    #[inline]
+    pub(super) fn link(&mut self, slab: &mut Slab, slot: Slot, handle: Handle) {
+        let (after, list, len) = if let Some(leaves) = self.touch(slot) {
+            let record = Outline::of(slab.slot(handle));
+            let (after, leaf) = leaves.find(record.key);
+            leaf.add(&record);
+            (after, leaf.list, leaf.len)
+        } else {
+            self.lens[index(slot)] += 1;
+            (None, index(slot), usize::from(self.lens[index(slot)]))
+        };
+        self.lists.push(slab, list, handle);
+        if len > self.list_max {
+            self.split(slab, slot, after, list);
+        }
+    }
+
+    /// Removes a record that is still in the slab.
+    pub(super) fn unlink(&mut self, slab: &mut Slab, slot: Slot, handle: Handle) {
+        let emptied = self.lists.unlink(slab, handle);
+        let Some(leaves) = self.touch(slot) else {
+            self.lens[index(slot)] -= 1;
+            return;
+        };
+        let record = Outline::of(slab.slot(handle));
+        let (after, leaf) = leaves.find(record.key);
+        leaf.subtract(&record);
+        let Some(emptied) = emptied else {
+            return;
+        };
+        leaves.remove(after);
+        if leaves.all().len() == 1 {
+            let (_, &mut Leaf { list, len, .. }) = leaves.find(record.key);
+            self.lists.move_all(slab, list, index(slot));
+            self.lens[index(slot)] = len as u16;
+            self.free_lists.push(list);
+            self.large.remove(&slot);
+        }
+        self.free_lists.push(emptied);
+    }
+
+    /// Notes that a record has moved to `to`, with its links.
+    #[inline]
+    pub(super) fn relink(&mut self, slab: &mut Slab, to: Handle) {
+        self.lists.relink(slab, to);
+    }
+
+    /// Whether any digest is kept. If not, [`Slots::replace`] need not be called.
+    #[inline(always)]
+    pub(super) fn has_digests(&self) -> bool {
+        !self.large.is_empty() || self.sums.get().is_some()
+    }
+
+    /// Notes that the record at `new` has replaced `old`. `slot` is given if it was computed already.
+    #[inline]
+    pub(super) fn replace(&mut self, slab: &Slab, slot: Option<Slot>, old: &Outline, new: Handle) {
+        if let Some(leaves) = self.touch(slot.unwrap_or_else(|| old.key.slot())) {
+            let (_, leaf) = leaves.find(old.key);
+            leaf.subtract(old);
+            leaf.add(&Outline::of(slab.slot(new)));
+        }
+    }
+
+    /// Any record of a slot.
+    #[inline]
+    pub(super) fn first(&self, slot: Slot) -> Option<Handle> {
+        let in_leaf = || self.lists.first(self.leaves(slot)?.all().next()?.list);
+        self.lists.first(index(slot)).or_else(in_leaf)
+    }
+
+    /// The number of records in a slot.
+    pub(super) fn len(&self, slot: Slot) -> usize {
+        match self.leaves(slot) {
+            Some(leaves) => leaves.all().map(|leaf| leaf.len).sum(),
+            None => usize::from(self.lens[index(slot)]),
+        }
+    }
+
+    /// The end of a step that begins after a key; `None` is the end of the slot.
+    pub(super) fn step(&self, slot: Slot, after: Option<Key>) -> Option<Key> {
+        self.leaves(slot)?.step(after, self.list_max)
+    }
+
+    /// The records of a range.
+    pub(super) fn within(
+        &self,
+        slab: &Slab,
+        slot: Slot,
+        range: KeyRange,
+    ) -> impl Iterator<Item = Handle> {
+        let leaves = self.leaves(slot).into_iter();
+        let lists = leaves.flat_map(move |it| it.within(range).map(|(_, leaf)| leaf.list));
+        lists
+            .chain([index(slot)])
+            .flat_map(|list| self.lists.iter(slab, list))
+            .filter(move |handle| contains(range, Key::from_bytes(*slab.slot(*handle).key())))
+    }
+
+    pub(super) fn digest(&self, slab: &Slab, slot: Slot, range: KeyRange, at_ms: u64) -> u64 {
+        if let Some(leaves) = self.leaves(slot) {
+            return self.digest_leaves(slab, leaves, range, at_ms);
+        }
+        let sum = || self.sum(slab, index(slot), range, at_ms);
+        if range != (None, None) || self.len(slot) < CACHED_RECORDS_MIN {
+            return sum().digest;
+        }
+        let unknown = || vec![Cell::new(Sum::UNKNOWN); usize::from(SLOTS)];
+        let cached = &self.sums.get_or_init(unknown)[index(slot)];
+        if !cached.get().holds_at(at_ms) {
+            cached.set(sum());
+        }
+        cached.get().digest
+    }
+
+    /// Ended records are left out of all leaves or of none, because two hosts with equal
+    /// records may have different leaves.
+    fn digest_leaves(&self, slab: &Slab, leaves: &Leaves, range: KeyRange, at_ms: u64) -> u64 {
+        let may_have_ended = |leaf: &Leaf| leaf.whole_until_ms.get() < at_ms;
+        let mut to_walk = leaves.within(range).filter(|it| may_have_ended(it.1));
+        let is_exact = to_walk.nth(WALKED_LEAVES_MAX).is_none();
+        let at_ms = if is_exact { at_ms } else { 0 };
+        let digests = leaves.within(range).map(|(own, leaf)| {
+            let is_covered = covers(range, own);
+            if is_covered && at_ms <= leaf.whole_until_ms.get() {
+                return leaf.digest;
+            }
+            let sum = self.sum(slab, leaf.list, range, at_ms);
+            if is_covered && sum.first_ms == 0 {
+                leaf.whole_until_ms.set(sum.last_ms);
+            }
+            sum.digest
+        });
+        digests.fold(0, u64::wrapping_add)
+    }
+
+    fn sum(&self, slab: &Slab, list: usize, range: KeyRange, at_ms: u64) -> Sum {
+        let handles = self.lists.iter(slab, list);
+        let records = handles.map(|handle| Outline::of(slab.slot(handle)));
+        Sum::of(records.filter(|it| contains(range, it.key)), at_ms)
+    }
+
+    /// Makes two leaves of a list whose range begins after `after`.
+    #[cold]
+    fn split(&mut self, slab: &mut Slab, slot: Slot, after: Option<Key>, list: usize) {
+        let handles = self.lists.iter(slab, list);
+        let records: Vec<_> = handles.map(|it| (it, Outline::of(slab.slot(it)))).collect();
+        let mut keys: Vec<_> = records.iter().map(|(_, record)| record.key).collect();
+        let median = *keys.select_nth_unstable((records.len() - 1) / 2).1;
+        self.lists.clear(list);
+        if list != index(slot) {
+            self.free_lists.push(list);
+        }
+        let mut leaf = || Leaf::new(self.free_lists.pop().unwrap_or_else(|| self.lists.add()));
+        let mut halves = [leaf(), leaf()];
+        for (handle, record) in records.iter().rev() {
+            let half = &mut halves[usize::from(record.key > median)];
+            half.add(record);
+            self.lists.push(slab, half.list, *handle);
+        }
+        let ([lower, upper], leaves) = (halves, self.large.entry(slot).or_default());
+        leaves.insert(after, lower);
+        leaves.insert(Some(median), upper);
+        self.lens[index(slot)] = LARGE;
+    }
+
+    #[inline]
+    fn leaves(&self, slot: Slot) -> Option<&Leaves> {
+        (self.lens[index(slot)] == LARGE).then(|| &self.large[&slot])
+    }
+
+    /// Forgets the cached digest of a slot that changes. Returns its leaves, if it is large.
+    #[inline]
+    fn touch(&mut self, slot: Slot) -> Option<&mut Leaves> {
+        if let Some(sums) = self.sums.get() {
+            sums[index(slot)].set(Sum::UNKNOWN);
+        }
+        let is_large = !self.large.is_empty() && self.lens[index(slot)] == LARGE;
+        is_large.then(|| self.large.get_mut(&slot))?
+    }
+}
+
+fn index(slot: Slot) -> usize {
+    usize::from(slot.number())
+}
+
+/// The most records in a small slot, in a leaf, and in a step of a walk.
+pub(super) const LIST_RECORDS_MAX: usize = 1_024;
+
+/// The most leaves that a digest walks to leave out ended records.
+const WALKED_LEAVES_MAX: usize = 16;
+
+/// The digest of fewer records is not worth a cache.
+const CACHED_RECORDS_MIN: usize = 3;
+
+const LARGE: u16 = u16::MAX;
+
+const _: () = assert!(LIST_RECORDS_MAX + 1 < LARGE as usize);
+
+#[cfg(test)]
+impl Slots {
+    /// Every record of the first slots and of all leaves, with the links checked on the way.
+    pub(super) fn handles(
+        &self,
+        slab: &Slab,
+        slots: std::ops::Range<usize>,
+    ) -> std::collections::BTreeSet<u32> {
+        let leaves = self.large.values().flat_map(Leaves::all);
+        let lists = slots.chain(leaves.map(|leaf| leaf.list));
+        self.lists.handles(slab, lists)
+    }
+}
