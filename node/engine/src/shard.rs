@@ -8,6 +8,7 @@
 
 mod apply;
 mod in_flight;
+mod standings;
 #[cfg(test)]
 mod tests;
 
@@ -22,6 +23,7 @@ use thiserror::Error;
 pub use self::apply::restore;
 use self::in_flight::InFlight;
 pub(super) use self::in_flight::Last;
+use self::standings::Standings;
 use super::store::record::RecordRef;
 use super::store::{Probe, PutError, Segments, Store, StoreLimits, Swept};
 use super::wal::disk::{DiskDone, DiskJob};
@@ -46,6 +48,7 @@ pub struct Shard {
     store: Store,
     backing: Backing,
     in_flight: InFlight,
+    standings: Standings,
     committed: Lsn,
     dropped: VecDeque<Dropped>,
     recovered: Option<RecoveryReport>,
@@ -74,6 +77,8 @@ struct Recovering {
     recovery: Recovery,
     config: LogConfig,
     memory_max: u64,
+    /// Why the records exceed the cap, if they do. Only a log with marks may open then.
+    excess: Option<String>,
 }
 
 /// The state of a shard, for reports.
@@ -160,6 +165,7 @@ impl Shard {
             store: Store::new(StoreLimits { memory_max }, config.seed),
             backing: Backing::Memory,
             in_flight: InFlight::new(),
+            standings: Standings::default(),
             committed: Lsn(0),
             dropped: VecDeque::new(),
             recovered: None,
@@ -185,6 +191,7 @@ impl Shard {
             recovery: Recovery::new(log.recovery(), files),
             config: log,
             memory_max,
+            excess: None,
         }));
         shard
     }
@@ -246,6 +253,7 @@ impl Shard {
     pub fn poll_timeout(&self) -> Option<Duration> {
         let sweep = self.store.next_sweep_s().map(Duration::from_secs);
         let log = match &self.backing {
+            Backing::Open(_) if self.standings.are_due() => Some(Duration::ZERO),
             Backing::Open(log) => log.poll_timeout(),
             Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => None,
         };
@@ -294,6 +302,7 @@ impl Shard {
         let Backing::Open(log) = &mut self.backing else {
             return None;
         };
+        self.standings.append(log, self.stamp);
         let job = log.poll_job(now);
         self.has_compacted = job.is_some();
         job
@@ -395,7 +404,9 @@ impl Shard {
     #[must_use]
     pub fn is_log_at_rest(&self) -> bool {
         match &self.backing {
-            Backing::Open(log) => log.is_at_rest(),
+            Backing::Open(log) => {
+                log.is_at_rest() && (self.standings.are_appended() || self.is_stuck())
+            }
             Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => true,
         }
     }

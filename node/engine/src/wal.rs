@@ -23,4 +23,5 @@ pub mod reader;
 pub mod recovery;
 pub mod report;
 pub mod settings;
+pub mod standing;
 mod syncs;

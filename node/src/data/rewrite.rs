@@ -243,7 +243,9 @@ fn fill(
     for ((shard, path), store) in new.shards().zip(survivors.stores()) {
         let config = layout.log(shard);
         let state = (survivors.stamp(), survivors.now());
-        written.push(writing::write_shard(store, &path, config, state, watch)?);
+        let standings = survivors.standings(shard);
+        let entries = writing::write_shard(store, &standings, &path, config, state, watch)?;
+        written.push(entries);
     }
     check(new, &written, layout, watch)
 }
@@ -258,8 +260,11 @@ fn check(
     watch.begin(Phase::Checking, new.segment_bytes()?);
     for ((shard, path), &written) in new.shards().zip(written) {
         let config = layout.recovery(shard, false);
-        let found = reading::read_shard(&path, config, watch, |_| Ok(()))?;
-        let read = found.report.records;
+        let mut read = 0;
+        let found = reading::read_shard(&path, config, watch, |_| {
+            read += 1;
+            Ok(())
+        })?;
         match found.outcome {
             Err(error) => return Err(RewriteError::Recovery { shard, error }),
             Ok(_) if read != written => {

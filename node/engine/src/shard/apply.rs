@@ -17,6 +17,7 @@ use crate::wal::disk::DiskDone;
 use crate::wal::entry::Entry;
 use crate::wal::log::{AppendError, Log};
 use crate::wal::names::{Lsn, SegmentNumber};
+use crate::wal::recovery::RecoveryError;
 
 impl Shard {
     /// Applies a record that has a version already. `slot` is the slot of its key, if it was
@@ -65,8 +66,29 @@ impl Shard {
         slot: Slot,
         now: Now,
     ) -> Result<Applied, WriteError> {
+        self.apply_within(extended(self.store.memory_max()), record, slot, now)
+    }
+
+    /// Like [`Shard::apply_copy`], without a memory cap. The next start reads the log if it has marks
+    /// and its records take at most twice the cap.
+    pub fn apply_beyond_cap(
+        &mut self,
+        record: &Record<'_>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<Applied, WriteError> {
+        self.apply_within(u64::MAX, record, slot, now)
+    }
+
+    fn apply_within(
+        &mut self,
+        cap: u64,
+        record: &Record<'_>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<Applied, WriteError> {
         let memory_max = self.store.memory_max();
-        self.store.set_memory_max(extended(memory_max));
+        self.store.set_memory_max(cap);
         let applied = self.apply(record, Some(slot), now);
         self.store.set_memory_max(memory_max);
         applied
@@ -171,7 +193,7 @@ impl Shard {
     /// Removes all records of a slot, because other hosts have them. While a write of the slot is
     /// in flight, or the log refuses writes, the records stay. That does no harm.
     pub fn drop_slot(&mut self, slot: Slot) {
-        if !self.is_serving() || self.is_storing(slot) {
+        if !self.prepare_drop(slot) {
             return;
         }
         if let Backing::Open(log) = &mut self.backing {
@@ -182,6 +204,27 @@ impl Shard {
         }
         // If the process ends before the log has the entry, the records are just there again.
         self.store.drop_slot(slot);
+    }
+
+    /// Like [`Shard::drop_slot`], but removes only some thousand records. The log learns of the drop
+    /// in the last step, so a restart before it may bring back any of the records.
+    pub fn drop_step(&mut self, slot: Slot) {
+        if self.store.records_in(slot) <= DROP_RECORDS_MAX {
+            self.drop_slot(slot);
+        } else if self.prepare_drop(slot) {
+            self.store.drop_records(slot, DROP_RECORDS_MAX);
+        }
+    }
+
+    /// Returns whether the records of a slot may go. The log must first have the standing that says so.
+    fn prepare_drop(&mut self, slot: Slot) -> bool {
+        if !self.is_serving() || self.is_storing(slot) {
+            return false;
+        }
+        if let Backing::Open(log) = &mut self.backing {
+            self.standings.append(log, self.stamp);
+        }
+        self.standings.are_appended()
     }
 
     /// Stores the records that the log has committed, and forgets those that it has dropped.
@@ -223,6 +266,7 @@ impl Shard {
             });
             self.dropped.push_back(dropped);
         }
+        self.standings.settle(log);
         if let Some(error) = log.unsettled() {
             self.backing = Backing::Failed(error);
         }
@@ -251,7 +295,18 @@ impl Shard {
         reading
             .recovery
             .handle_disk_grouped(done, |segment, entries| {
-                let put = restore(store, stamp, segment, entries, now);
+                for entry in entries {
+                    if let Entry::Standing(entry) = entry {
+                        self.standings.restore(*entry, segment);
+                    }
+                }
+                let mut put = restore(store, stamp, segment, entries, now);
+                if let (Err(error), None) = (&put, &reading.excess) {
+                    // A claim may have taken records beyond the cap, and its marks may still follow.
+                    reading.excess = Some(show_full(error, memory_max));
+                    store.set_memory_max(extended(memory_max).saturating_mul(2));
+                    put = restore(store, stamp, segment, entries, now);
+                }
                 put.map_err(|error| show_full(&error, memory_max))
             });
         self.end_recovery(now);
@@ -267,6 +322,11 @@ impl Shard {
         };
         self.recovered = Some(reading.recovery.report().clone());
         self.store.set_memory_max(reading.memory_max);
+        let excess = reading
+            .excess
+            .take()
+            .filter(|_| !self.standings.has_marks());
+        let outcome = excess.map_or(outcome, |reason| Err(RecoveryError::Memory { reason }));
         self.backing = match outcome {
             Ok(start) => {
                 self.store.shrink_to_fit();
@@ -377,3 +437,6 @@ impl ShardCounters {
         }
     }
 }
+
+/// The most records that one [`Shard::drop_step`] removes.
+const DROP_RECORDS_MAX: usize = 8_192;

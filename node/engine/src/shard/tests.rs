@@ -1,5 +1,7 @@
 //! A shard alone, and with a log on a disk in memory.
 
+mod standings;
+
 use proto::slot::Slot;
 use proto::version::Version;
 

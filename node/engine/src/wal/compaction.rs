@@ -57,6 +57,11 @@ impl Compaction {
         self.pass.is_some()
     }
 
+    /// How many segments are being compacted.
+    pub(super) fn segments(&self) -> usize {
+        self.pass.as_ref().map_or(0, |pass| pass.segments)
+    }
+
     /// The segments that are being compacted.
     pub(super) fn numbers(&self) -> Segments {
         self.pass

@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::{xxh3_64_with_secret, xxh3_64_with_seed};
 
 use super::buffer::Buffer;
 use super::names::Lsn;
+use super::standing::StandingEntry;
 use crate::store::record::Record;
 
 /// An entry of a log.
@@ -22,7 +23,7 @@ use crate::store::record::Record;
 /// offset  bytes  field
 ///      0      8  checksum: XXH3 of everything after it, seeded with the segment's salt
 ///      8      4  length of the entry with this header, without the padding after it
-///     12      1  kind: 1 commit, 2 record, 3 dropped slot
+///     12      1  kind: 1 commit, 2 record, 3 dropped slot, 5 standing
 ///     13      1  flags of a record: 1 tombstone, 2 has an end, 4 has a label
 ///     14      2  zeros
 ///     16      8  lsn
@@ -30,9 +31,9 @@ use crate::store::record::Record;
 ///            0…7 zeros up to the next multiple of 8
 /// ```
 ///
-/// Format 3 adds the label to format 2. It also reserves kind 4 for a group of records that are
-/// applied together or not at all, and kind 5 for a mark of a slot. A segment of encrypted batches
-/// gets another version in its header.
+/// Format 3 adds the label and kind 5 to format 2. It also reserves kind 4 for a group of records
+/// that are applied together or not at all. A segment of encrypted batches gets another version in
+/// its header.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Entry<'a> {
     /// The head of a batch; starts a block.
@@ -62,6 +63,8 @@ pub enum Entry<'a> {
     ///     26     22  zeros
     /// ```
     DroppedSlot(Slot),
+    /// The standing of some slots. It replaces their earlier ones.
+    Standing(StandingEntry<'a>),
 }
 
 /// The fields of an [`Entry::Commit`].
@@ -137,6 +140,7 @@ impl<'a> Entry<'a> {
             [KIND_DROPPED_SLOT, 0, 0, 0] if length == FORMAT_1_DELETE_BYTES => {
                 Self::Record(record_at(TOMBSTONE, body)?)
             }
+            [KIND_STANDING, 0, 0, 0] => Self::Standing(StandingEntry::decode(body)?),
             _ => return None,
         };
         Some(Placed {
@@ -164,6 +168,12 @@ impl<'a> Entry<'a> {
                 entry[..HEAD_BYTES].copy_from_slice(&head);
                 entry[HEAD_BYTES..HEAD_BYTES + 2].copy_from_slice(&slot.number().to_le_bytes());
                 return out.extend(&entry);
+            }
+            Self::Standing(standing) => {
+                let end = out.len() + self.padded_bytes();
+                out.extend(&entry_head([KIND_STANDING, 0], self.length(), lsn));
+                out.extend(standing.as_bytes());
+                return out.resize(end);
             }
             Self::Record(record) => record,
         };
@@ -204,7 +214,7 @@ impl<'a> Entry<'a> {
         match self {
             Self::Record(record) => record.value.is_none(),
             Self::DroppedSlot(_) => true,
-            Self::Commit(_) => false,
+            Self::Commit(_) | Self::Standing(_) => false,
         }
     }
 
@@ -213,6 +223,7 @@ impl<'a> Entry<'a> {
             Self::Commit(_) => COMMIT_BYTES,
             Self::Record(record) => RECORD_BYTES + record.body_bytes(),
             Self::DroppedSlot(_) => DROPPED_SLOT_BYTES,
+            Self::Standing(standing) => HEAD_BYTES + standing.as_bytes().len(),
         }
     }
 }
@@ -365,6 +376,7 @@ pub const ALIGN_BYTES: usize = 8;
 pub(super) const KIND_COMMIT: u8 = 1;
 pub(super) const KIND_RECORD: u8 = 2;
 pub(super) const KIND_DROPPED_SLOT: u8 = 3;
+pub(super) const KIND_STANDING: u8 = 5;
 
 /// The flags of records.
 const TOMBSTONE: u8 = 1;

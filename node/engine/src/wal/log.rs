@@ -2,6 +2,7 @@
 //! writes, and the next job for the disk. `recovery` reads a log at the start.
 
 mod results;
+mod standings;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -13,6 +14,7 @@ use proto::key::{KEY_BYTES, Key};
 use proto::time::Now;
 
 use self::results::Round;
+pub(crate) use self::standings::Demands;
 use self::write::batch_bytes;
 use super::batch::{BATCH_BYTES_MAX, Batch, Place};
 use super::buffer::{BLOCK_BYTES, Buffer};
@@ -67,6 +69,7 @@ pub struct Log {
     /// The greatest version stamp given or seen.
     stamp: u64,
     live_bytes: u64,
+    demands: Demands,
     round: Round,
     seal: Seal,
     is_closing: bool,
@@ -240,6 +243,7 @@ impl Log {
             durable: appended.min(start.attested),
             stamp: start.stamp,
             live_bytes: 0,
+            demands: Demands::default(),
             round: Round::default(),
             seal,
             is_closing: false,
@@ -282,7 +286,7 @@ impl Log {
                 bytes,
                 segment_bytes,
             };
-            let refusal = self.refusal_of(entry.is_delete());
+            let refusal = self.refusal_of(entry.is_delete() && self.leaves_reserve(bytes));
             if let Some(error) = refusal.or(is_too_long.then_some(too_long)) {
                 return Err(error);
             }
@@ -416,7 +420,8 @@ impl Log {
         is_replaced: impl Fn(&Store, &Key) -> bool,
     ) {
         let records = store.len() + store.tombstones();
-        self.live_bytes = store.payload_bytes() + records * RECORD_BYTES_ABOVE_PAYLOAD;
+        self.live_bytes =
+            store.payload_bytes() + records * RECORD_BYTES_ABOVE_PAYLOAD + self.demands.live_bytes;
         self.now = now.mono;
         if !self.may_compact() {
             return;
@@ -443,6 +448,9 @@ impl Log {
             compaction.drain(self.appended);
         }
         self.compaction = compaction;
+        if self.held_up().is_some() {
+            return;
+        }
         let freed = self.compaction.poll_freed(self.durable);
         if freed > 0 {
             self.free_oldest(freed);

@@ -9,7 +9,8 @@ use proto::planted::{self, Bug};
 use super::buffer::BLOCK_BYTES;
 use super::entry::{
     ALIGN_BYTES, COMMIT_BYTES, Checksums, DROPPED_SLOT_BYTES, ENTRY_BYTES_MAX, Entry, FLAGS_MAX,
-    FORMAT_1_DELETE_BYTES, KIND_COMMIT, KIND_DROPPED_SLOT, KIND_RECORD, Placed, RECORD_BYTES,
+    FORMAT_1_DELETE_BYTES, KIND_COMMIT, KIND_DROPPED_SLOT, KIND_RECORD, KIND_STANDING, Placed,
+    RECORD_BYTES,
 };
 use super::names::Lsn;
 
@@ -215,6 +216,7 @@ impl<'a> Reader<'a> {
             KIND_COMMIT => length == COMMIT_BYTES && at.is_multiple_of(BLOCK_BYTES),
             KIND_RECORD => (RECORD_BYTES..=ENTRY_BYTES_MAX).contains(&length),
             KIND_DROPPED_SLOT => matches!(length, DROPPED_SLOT_BYTES | FORMAT_1_DELETE_BYTES),
+            KIND_STANDING => (COMMIT_BYTES..=ENTRY_BYTES_MAX).contains(&length),
             _ => false,
         };
         // Lsns only grow within a segment. This saves hashing most old records of a recycled file.

@@ -3,6 +3,7 @@
 
 mod records;
 mod segment;
+mod standing;
 
 use std::path::Path;
 

@@ -1,8 +1,10 @@
 //! Collects the records to keep: the newest one of every key, unless it is no longer needed. Each
 //! record goes into the store of its new shard.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use proto::mark::Standing;
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -11,10 +13,12 @@ use crate::engine::store::record::Record;
 use crate::engine::store::{Store, StoreLimits};
 use crate::engine::wal::entry::Entry;
 use crate::engine::wal::names::SegmentNumber;
+use crate::engine::wal::standing::{EncodedStanding, STANDING_COPIES};
 
 /// The records of the new generation.
 pub(crate) struct Survivors {
     stores: Vec<Store>,
+    standings: BTreeMap<Slot, Standing>,
     /// The greatest version stamp seen.
     stamp: u64,
     now: Now,
@@ -33,6 +37,7 @@ impl Survivors {
         };
         Self {
             stores: (0..shards).map(store).collect(),
+            standings: BTreeMap::new(),
             stamp: 0,
             now,
         }
@@ -43,6 +48,12 @@ impl Survivors {
         let slot = match entry {
             Entry::Commit(commit) => {
                 self.observe(commit.stamp);
+                return Ok(());
+            }
+            Entry::Standing(entry) => {
+                let standings = std::iter::repeat(entry.standing());
+                self.standings
+                    .extend(entry.slots().into_iter().zip(standings));
                 return Ok(());
             }
             Entry::Record(record) => record.key.slot(),
@@ -95,6 +106,20 @@ impl Survivors {
     /// The number of tombstones to keep: they are written as well.
     pub(crate) fn tombstones(&self) -> u64 {
         self.stores.iter().map(Store::tombstones).sum()
+    }
+
+    /// The entries with the standings of a new shard's slots.
+    pub(crate) fn standings(&self, shard: u16) -> Vec<EncodedStanding> {
+        let mut equals: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (slot, standing) in &self.standings {
+            if shard_of(*slot, self.stores.len()) == usize::from(shard) {
+                equals.entry(standing).or_default().push(*slot);
+            }
+        }
+        let copies = std::iter::repeat_n(&equals, STANDING_COPIES).flatten();
+        copies
+            .map(|(standing, slots)| EncodedStanding::new(standing, slots))
+            .collect()
     }
 
     pub(crate) fn stores(&self) -> &[Store] {

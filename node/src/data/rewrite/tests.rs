@@ -163,6 +163,7 @@ fn read_all(dir: &Path) -> Result<(Seen, Buried), RecoveryError> {
                         buried.insert(record.key, (record.version, record.end_ms));
                     }
                 }
+                Entry::Standing(_) => {}
                 Entry::DroppedSlot(slot) => {
                     seen.retain(|key, _| key.slot() != *slot);
                     buried.retain(|key, _| key.slot() != *slot);

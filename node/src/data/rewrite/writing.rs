@@ -14,11 +14,13 @@ use crate::engine::wal::entry::Entry;
 use crate::engine::wal::log::{AppendError, Log, LogStart};
 use crate::engine::wal::names::{Lsn, SegmentNumber};
 use crate::engine::wal::settings::LogConfig;
+use crate::engine::wal::standing::EncodedStanding;
 
-/// Writes all records of `store` to the empty folder at `path` and returns their number. `now` is
-/// the time that decides which records have expired.
+/// Writes all records of `store` and the `standings` to the empty folder at `path`, and returns the
+/// number of entries. `now` is the time that decides which records have expired.
 pub(super) fn write_shard(
     store: &Store,
+    standings: &[EncodedStanding],
     path: &Path,
     config: LogConfig,
     (stamp, now): (u64, Now),
@@ -34,6 +36,9 @@ pub(super) fn write_shard(
             }
         });
         written?;
+    }
+    for standing in standings {
+        writer.append(&Entry::Standing(standing.entry()))?;
     }
     writer.finish()
 }
@@ -85,7 +90,9 @@ impl<'a, 'b> Writer<'a, 'b> {
         }
         appended.map_err(|error| self.refused(error))?;
         self.records += 1;
-        self.watch.wrote_record();
+        if !matches!(entry, Entry::Standing(_)) {
+            self.watch.wrote_record();
+        }
         self.pending_bytes += entry.padded_bytes();
         if self.pending_bytes >= TURN_BYTES {
             self.turn()?;

@@ -218,7 +218,7 @@ impl Rig {
                 found.push(match entry {
                     Entry::Commit(commit) => (lsn, 0, Some(commit)),
                     Entry::Record(record) => (lsn, record.key.as_bytes()[0], None),
-                    Entry::DroppedSlot(_) => (lsn, u8::MAX, None),
+                    Entry::DroppedSlot(_) | Entry::Standing(_) => (lsn, u8::MAX, None),
                 });
                 at += bytes;
             }

@@ -40,7 +40,7 @@ impl Log {
 
     /// Closes the open batch, if there is one, and opens one with room for `bytes`.
     #[cold]
-    fn next_batch(&mut self, bytes: usize) -> Result<(), AppendError> {
+    pub(super) fn next_batch(&mut self, bytes: usize) -> Result<(), AppendError> {
         if self.open.is_some() {
             if self.closed.len() >= CLOSED_MAX {
                 return Err(AppendError::Busy);
@@ -62,7 +62,7 @@ impl Log {
     }
 
     /// The greatest offset at which the current segment would end with an entry of `bytes` more.
-    fn end_after(&self, bytes: usize) -> u64 {
+    pub(super) fn end_after(&self, bytes: usize) -> u64 {
         let open = self.open.as_ref().map_or(0, Batch::padded_bytes);
         self.tail.offset + open + batch_bytes(bytes)
     }
@@ -72,11 +72,16 @@ impl Log {
     fn may_move(&self, bytes: usize) -> bool {
         let end = self.end_after(bytes);
         let segment_bytes = u64::from(self.config.segment_bytes);
-        let has_spare = self.spares.front().is_some_and(|spare| spare.is_made);
+        let has_spare = self.has_spare();
         if self.is_full() && !has_spare {
             return self.tail.is_made && end <= segment_bytes / 8 * 7;
         }
         self.tail.is_made && (has_spare || end <= segment_bytes)
+    }
+
+    /// Whether the next segment is ready.
+    pub(super) fn has_spare(&self) -> bool {
+        self.spares.front().is_some_and(|spare| spare.is_made)
     }
 
     /// Whether all segments are ready that may be prepared ahead of their use.
@@ -125,8 +130,7 @@ impl Log {
         if !self.tail.is_made {
             return Err(AppendError::Busy);
         }
-        let is_ready = self.spares.front().is_some_and(|spare| spare.is_made);
-        if self.is_full() && !is_ready {
+        if self.is_full() && !self.has_spare() {
             return Err(self.refusal().unwrap_or(AppendError::Busy));
         }
         let next = self.spares.pop_front();
@@ -240,8 +244,12 @@ impl Log {
     }
 
     pub(super) fn poll_sync(&mut self, id: JobId) -> Option<DiskOp> {
-        let wanted = self.compaction.wanted();
-        let is_wanted = wanted.is_some_and(|lsn| lsn > self.durable && lsn <= self.written);
+        let mut wanted = self
+            .compaction
+            .wanted()
+            .into_iter()
+            .chain(self.demands.awaited);
+        let is_wanted = wanted.any(|lsn| lsn > self.durable && lsn <= self.written);
         let is_last = self.is_closing && !self.owes_batches() && self.written > self.durable;
         self.syncs
             .poll_op(id, self.written, is_wanted || is_last, self.now)

@@ -232,7 +232,7 @@ impl Walk {
         if matches!(placed.entry, Entry::Commit(_)) {
             return Ok(());
         }
-        self.report.records += 1;
+        self.report.records += u64::from(!matches!(placed.entry, Entry::Standing(_)));
         place.group.push(placed.entry);
         if place.group.len() == GROUP_ENTRIES {
             place.hand_on(sink)?;
@@ -248,7 +248,7 @@ impl Walk {
                 commit.stamp
             }
             Entry::Record(record) => record.version.stamp,
-            Entry::DroppedSlot(_) => 0,
+            Entry::DroppedSlot(_) | Entry::Standing(_) => 0,
         };
         self.stamp = self.stamp.max(stamp);
     }

@@ -6,6 +6,7 @@ use node::engine::wal::names::SegmentNumber;
 use node::utc;
 use serde::Serialize;
 
+use super::standing::StandingReport;
 use crate::cli::failure::Failure;
 use crate::cli::print;
 
@@ -55,6 +56,8 @@ struct RecordReport {
     durable_lsn: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     batch_bytes: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    standing: Option<StandingReport>,
 }
 
 impl Lines {
@@ -133,6 +136,7 @@ impl RecordReport {
             slot: None,
             durable_lsn: None,
             batch_bytes: None,
+            standing: None,
         };
         match &placed.entry {
             Entry::Commit(commit) => Self {
@@ -155,6 +159,11 @@ impl RecordReport {
                 value_bytes: record.value.map(<[u8]>::len),
                 ..bare
             },
+            Entry::Standing(entry) => Self {
+                kind: "mark",
+                standing: Some(StandingReport::of(*entry)),
+                ..bare
+            },
             Entry::DroppedSlot(slot) => Self {
                 kind: "drop",
                 slot: Some(slot.number()),
@@ -172,9 +181,10 @@ impl RecordReport {
             kind,
             ..
         } = self;
-        let what = match (&self.key, &self.version, self.slot) {
-            (Some(key), Some(version), _) => format!("{key}  {version}"),
-            (_, _, Some(slot)) => format!("slot {slot}"),
+        let what = match (&self.key, &self.version, self.slot, &self.standing) {
+            (Some(key), Some(version), ..) => format!("{key}  {version}"),
+            (.., Some(standing)) => standing.line(),
+            (_, _, Some(slot), _) => format!("slot {slot}"),
             _ => format!(
                 "durable up to {}, {} bytes",
                 self.durable_lsn.unwrap_or_default(),

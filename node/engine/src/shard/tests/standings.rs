@@ -1,0 +1,190 @@
+//! Standings on their way through a log that is compacted, runs full or fails.
+
+use proto::mark::{GROUP_HOSTS_MAX, Mark, Standing, Term};
+use proto::peer::NodeName;
+
+use super::*;
+use crate::wal::disk::{DiskErrorKind, DiskOp};
+
+const SLOT: Slot = Slot::new(5);
+
+fn marked(counter: u64) -> Standing {
+    let (name, term) = (NodeName::parse("a:1").unwrap(), Term { counter, tie: 3 });
+    let group = [name.clone()].into();
+    Standing {
+        term,
+        mark: Some(Mark {
+            term,
+            step: 4,
+            origin: 5,
+            group,
+        }),
+        name: Some(name),
+        is_void: counter & 1 != 0,
+        is_stale: counter & 2 != 0,
+    }
+}
+
+fn fresh() -> (Shard, MemoryDisk, Now) {
+    let mut disk = MemoryDisk::default();
+    (started(&mut disk, 1_000), disk, Now::at_ms(1_000))
+}
+
+fn assert_survives(shard: &Shard, disk: &MemoryDisk) {
+    let again = started(&mut disk.clone(), 1_000);
+    assert!(Slot::all().all(|slot| again.standing(slot) == shard.standing(slot)));
+    assert_eq!(
+        (again.has_marks(), again.stamp()),
+        (shard.has_marks(), shard.stamp())
+    );
+}
+
+#[test]
+fn without_a_log_a_standing_is_synced_at_once() {
+    let mut shard = Shard::new(CONFIG);
+    assert_eq!(
+        shard.set_standing(SLOT, marked(1)),
+        shard.standings_synced()
+    );
+    assert!(shard.has_marks() && *shard.standing(SLOT) == marked(1));
+    shard.set_standing(SLOT, Standing::default());
+    assert!(!shard.has_marks() && !shard.is_stuck());
+}
+
+#[test]
+fn the_longest_standing_fits_the_smallest_segment_and_a_stop_writes_it() {
+    let (mut shard, mut disk, now) = fresh();
+    let host = vec!["h".repeat(63); 4].join(".");
+    let name = |port| NodeName::parse(&format!("{host}:{port}")).unwrap();
+    let mut longest = marked(1);
+    longest.mark.as_mut().unwrap().group = (10_000..).take(GROUP_HOSTS_MAX).map(name).collect();
+    for slot in Slot::all() {
+        shard.set_standing(slot, longest.clone());
+    }
+    let ticket = shard.set_standing(SLOT, Standing::default());
+    shard.close_log();
+    assert!(!shard.is_log_at_rest() && !shard.is_storing(SLOT));
+    run(&mut shard, &mut disk, now);
+    assert!(shard.is_log_at_rest() && shard.standings_synced() == ticket);
+    assert_survives(&shard, &disk);
+}
+
+#[test]
+fn an_unchanged_standing_is_synced_with_the_stamp_whatever_fsync_says() {
+    let (mut disk, now, sync) = (MemoryDisk::default(), Now::at_ms(1_000), SyncPolicy::Never);
+    let mut shard = Shard::with_log(CONFIG, LogConfig { sync, ..LOG }, &[]);
+    run(&mut shard, &mut disk, now);
+    for stamp in [7, 8] {
+        shard.observe(stamp);
+        let ticket = shard.set_standing(SLOT, marked(1));
+        while shard.standings_synced() < ticket {
+            let job = shard.poll_job(now).unwrap();
+            let is_sync = matches!(job.op, DiskOp::Sync { .. });
+            shard.handle_disk(disk.carry_out(job), now);
+            assert_eq!(shard.standings_synced() == ticket, is_sync);
+        }
+        assert_eq!(shard.appended(), shard.committed());
+        assert_survives(&shard, &disk);
+    }
+}
+
+#[test]
+fn compaction_keeps_the_last_standings_and_comes_to_rest() {
+    let (mut shard, mut disk, now) = fresh();
+    for slot in Slot::all() {
+        shard.set_standing(slot, marked(u64::from(slot.number() % 900)));
+    }
+    for counter in 0..400 {
+        shard.set_standing(SLOT, marked(counter));
+        run(&mut shard, &mut disk, now);
+    }
+    let moved = compact(&mut shard, &mut disk);
+    assert!(moved > 0 && shard.poll_timeout().is_none());
+    assert!(matches!(shard.phase(), Phase::Open(log) if log.segments_freed > 20));
+    assert_survives(&shard, &disk);
+}
+
+#[test]
+fn deletes_leave_room_for_standings_and_refused_ones_are_retried() {
+    let (mut shard, mut disk, now) = fresh();
+    shard.set_standing(SLOT, marked(0));
+    disk.is_full = true;
+    for tag in 0..40 {
+        let put = Record::new(key(tag), version(1_000, 1), 0, &[1; 3_600]);
+        let record = shard.refusal().map_or(put, |_| deletion(tag, put.version));
+        let is_taken = shard.apply(&record, None, now).is_ok();
+        assert!(tag < 39 || !is_taken);
+        run(&mut shard, &mut disk, now);
+    }
+    assert!(!shard.is_stuck());
+    let tickets = [1, 2, 3, 4].map(|counter| {
+        let ticket = shard.set_standing(SLOT, marked(counter));
+        run(&mut shard, &mut disk, now);
+        ticket
+    });
+    assert!((tickets[0]..tickets[3]).contains(&shard.standings_synced()));
+    assert!(shard.is_stuck() && shard.is_log_at_rest());
+    disk.is_full = false;
+    compact(&mut shard, &mut disk);
+    assert!(!shard.is_stuck() && shard.standings_synced() >= tickets[3]);
+    assert_survives(&shard, &disk);
+}
+
+#[test]
+fn standings_that_were_dropped_with_their_segment_are_appended_again() {
+    let (mut shard, mut disk, now) = fresh();
+    disk.is_full = true;
+    let set = |number| shard.set_standing(Slot::new(number), marked(number.into()));
+    let ticket = (0..900).map(set).max().unwrap();
+    run(&mut shard, &mut disk, now);
+    assert!(shard.poll_dropped().is_some() && shard.is_stuck());
+    assert_eq!(shard.standings_synced(), 0);
+    disk.is_full = false;
+    compact(&mut shard, &mut disk);
+    assert!(shard.standings_synced() >= ticket);
+    assert_survives(&shard, &disk);
+}
+
+#[test]
+fn a_standing_outlasts_a_stall_but_not_a_broken_disk() {
+    for (error, heals) in [(DiskErrorKind::Full, true), (DiskErrorKind::Broken, false)] {
+        let (mut shard, mut disk, now) = fresh();
+        disk.write_error = Some(error);
+        let ticket = shard.set_standing(SLOT, marked(1));
+        run(&mut shard, &mut disk, now);
+        assert!(shard.is_stuck() && shard.standings_synced() < ticket);
+        disk.write_error = None;
+        compact(&mut shard, &mut disk);
+        assert_eq!(shard.standings_synced() == ticket, heals);
+        assert_eq!(started(&mut disk, 5_000).has_marks(), heals);
+    }
+}
+
+#[test]
+fn a_log_beyond_the_cap_opens_if_it_has_marks_and_its_slot_goes_in_steps() {
+    let ((mut shard, mut disk, now), slot) = (fresh(), Slot::of_name(b"tag"));
+    for number in 0..20_000 {
+        let key = Key::from_name(format!("{{tag}}{number}"));
+        let record = Record::new(key, version(1, 1), 0, b"");
+        shard.apply_beyond_cap(&record, slot, now).unwrap();
+        if number % 200 == 199 {
+            run(&mut shard, &mut disk, now);
+        }
+    }
+    let mut unmarked = Shard::with_log(CONFIG, LOG, &disk.files());
+    run(&mut unmarked, &mut disk, now);
+    assert!(matches!(
+        unmarked.phase(),
+        Phase::Failed(RecoveryError::Memory { .. })
+    ));
+    shard.set_standing(slot, marked(0));
+    run(&mut shard, &mut disk, now);
+    let mut shard = started(&mut disk, 1_000);
+    for left in [11_808, 3_616, 0] {
+        shard.drop_step(slot);
+        assert_eq!(shard.store().len(), left);
+    }
+    run(&mut shard, &mut disk, now);
+    let shard = started(&mut disk, 1_000);
+    assert!(shard.has_marks() && shard.store().is_empty());
+}

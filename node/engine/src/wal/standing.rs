@@ -1,0 +1,187 @@
+//! The entry of a log that gives one standing to some slots, byte by byte.
+
+use proto::mark::{Mark, Standing, Term};
+use proto::peer::NodeName;
+use proto::slot::{SLOTS, Slot};
+
+/// The fields of an entry of kind 5. A name is its length in 2 bytes, and then its text.
+///
+/// ```text
+/// offset  bytes  field
+///     24      4  flags: 1 has a mark, 2 has a name, 4 void, 8 stale
+///     28      4  n
+///     32      n  slots: 2 bytes for each, or a bitmap of all slots if n is 2,048
+///            16  term: counter, tie
+///                the host's own name, if it has one
+///            16  term of the mark, if there is one, and then:
+///             4  step
+///             8  origin
+///                the names of the group, up to the end of the entry
+/// ```
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StandingEntry<'a>(&'a [u8]);
+
+/// Owns the bytes of a [`StandingEntry`].
+#[derive(Clone, Debug)]
+pub struct EncodedStanding(Vec<u8>);
+
+impl<'a> StandingEntry<'a> {
+    /// The entry with these fields, if they are valid.
+    #[cold]
+    pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
+        standing_in(bytes).map(|_| Self(bytes))
+    }
+
+    /// The standing of its slots.
+    #[must_use]
+    pub fn standing(self) -> Standing {
+        standing_in(self.0).expect("the entry was checked")
+    }
+
+    /// Its slots.
+    #[must_use]
+    pub fn slots(self) -> Vec<Slot> {
+        let (_, bytes) = Fields(self.0).head().expect("the entry was checked");
+        if bytes.len() == BITMAP_BYTES {
+            let is_set = |(at, bit): (usize, u8)| bytes[at] & bit != 0;
+            return Slot::all().filter(|slot| is_set(bit_of(*slot))).collect();
+        }
+        let numbers = bytes.as_chunks().0.iter().copied().map(u16::from_le_bytes);
+        numbers.map(Slot::new).collect()
+    }
+
+    pub(super) const fn as_bytes(self) -> &'a [u8] {
+        self.0
+    }
+}
+
+impl EncodedStanding {
+    /// Encodes the standing of these slots.
+    #[must_use]
+    pub fn new(standing: &Standing, slots: &[Slot]) -> Self {
+        let flag = |is_set, flag| if is_set { flag } else { 0 };
+        let flags = flag(standing.mark.is_some(), HAS_MARK)
+            | flag(standing.name.is_some(), HAS_NAME)
+            | flag(standing.is_void, VOID)
+            | flag(standing.is_stale, STALE);
+        let mut out = Self(flags.to_le_bytes().to_vec());
+        out.put_slots(slots);
+        out.put_term(standing.term);
+        standing.name.iter().for_each(|name| out.put_name(name));
+        if let Some(mark) = &standing.mark {
+            out.put_term(mark.term);
+            out.0.extend(mark.step.to_le_bytes());
+            out.0.extend(mark.origin.to_le_bytes());
+            mark.group.iter().for_each(|name| out.put_name(name));
+        }
+        out
+    }
+
+    /// The entry.
+    #[must_use]
+    pub fn entry(&self) -> StandingEntry<'_> {
+        StandingEntry(&self.0)
+    }
+
+    fn put_slots(&mut self, slots: &[Slot]) {
+        let bytes = slots_bytes(slots.len());
+        self.0.extend((bytes as u32).to_le_bytes());
+        if bytes < BITMAP_BYTES {
+            let numbers = slots.iter().flat_map(|slot| slot.number().to_le_bytes());
+            return self.0.extend(numbers);
+        }
+        let mut bitmap = [0; BITMAP_BYTES];
+        for (at, bit) in slots.iter().copied().map(bit_of) {
+            bitmap[at] |= bit;
+        }
+        self.0.extend(bitmap);
+    }
+
+    fn put_term(&mut self, term: Term) {
+        self.0.extend(term.counter.to_le_bytes());
+        self.0.extend(term.tie.to_le_bytes());
+    }
+
+    fn put_name(&mut self, name: &NodeName) {
+        self.0.extend((name.as_str().len() as u16).to_le_bytes());
+        self.0.extend(name.as_str().as_bytes());
+    }
+}
+
+/// The bytes that so many slots take in an entry.
+pub(crate) fn slots_bytes(slots: usize) -> usize {
+    BITMAP_BYTES.min(2 * slots)
+}
+
+fn standing_in(bytes: &[u8]) -> Option<Standing> {
+    let mut fields = Fields(bytes);
+    let (flags, _) = fields.head()?;
+    let mut standing = Standing {
+        term: fields.term()?,
+        is_void: flags & VOID != 0,
+        is_stale: flags & STALE != 0,
+        ..Standing::default()
+    };
+    if flags & HAS_NAME != 0 {
+        standing.name = Some(fields.name()?);
+    }
+    if flags & HAS_MARK != 0 {
+        standing.mark = Some(fields.mark()?);
+    }
+    fields.0.is_empty().then_some(standing)
+}
+
+/// The fields that are not read yet.
+struct Fields<'a>(&'a [u8]);
+
+impl<'a> Fields<'a> {
+    /// The flags and the bytes of the slots.
+    fn head(&mut self) -> Option<(u32, &'a [u8])> {
+        let flags = u32::from_le_bytes(self.array()?);
+        let bytes = u32::from_le_bytes(self.array()?) as usize;
+        let is_valid = flags <= FLAGS_MAX && bytes <= BITMAP_BYTES && bytes.is_multiple_of(2);
+        is_valid.then_some((flags, self.0.split_off(..bytes)?))
+    }
+
+    fn mark(&mut self) -> Option<Mark> {
+        Some(Mark {
+            term: self.term()?,
+            step: u32::from_le_bytes(self.array()?),
+            origin: u64::from_le_bytes(self.array()?),
+            group: std::iter::from_fn(|| (!self.0.is_empty()).then(|| self.name()))
+                .collect::<Option<_>>()?,
+        })
+    }
+
+    fn term(&mut self) -> Option<Term> {
+        Some(Term {
+            counter: u64::from_le_bytes(self.array()?),
+            tie: u64::from_le_bytes(self.array()?),
+        })
+    }
+
+    fn name(&mut self) -> Option<NodeName> {
+        let bytes = usize::from(u16::from_le_bytes(self.array()?));
+        NodeName::parse(str::from_utf8(self.0.split_off(..bytes)?).ok()?).ok()
+    }
+
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.0.split_off(..N)?.try_into().ok()
+    }
+}
+
+/// The byte and the bit of a slot in a bitmap.
+fn bit_of(slot: Slot) -> (usize, u8) {
+    (usize::from(slot.number() / 8), 1 << (slot.number() % 8))
+}
+
+/// Each entry is written so many times, so that one bad byte does not cost its slots their mark.
+pub const STANDING_COPIES: usize = 2;
+
+const BITMAP_BYTES: usize = SLOTS as usize / 8;
+
+const HAS_MARK: u32 = 1;
+const HAS_NAME: u32 = 2;
+const VOID: u32 = 4;
+const STALE: u32 = 8;
+const FLAGS_MAX: u32 = HAS_MARK | HAS_NAME | VOID | STALE;

@@ -1,0 +1,61 @@
+//! Shows an entry with the term and the mark of some slots.
+
+use node::engine::wal::standing::StandingEntry;
+use proto::mark::Term;
+use serde::Serialize;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub(super) struct StandingReport {
+    slots: Vec<u16>,
+    term: String,
+    mark: Option<MarkReport>,
+    /// The host's own name when it got the mark.
+    name: Option<String>,
+    is_void: bool,
+    is_stale: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+struct MarkReport {
+    term: String,
+    step: u32,
+    origin: String,
+    group: Vec<String>,
+}
+
+impl StandingReport {
+    pub(super) fn of(entry: StandingEntry<'_>) -> Self {
+        let standing = entry.standing();
+        Self {
+            slots: entry.slots().iter().map(|slot| slot.number()).collect(),
+            term: show(standing.term),
+            mark: standing.mark.map(|mark| MarkReport {
+                term: show(mark.term),
+                step: mark.step,
+                origin: format!("{:016x}", mark.origin),
+                group: mark.group.iter().map(ToString::to_string).collect(),
+            }),
+            name: standing.name.map(|name| name.to_string()),
+            is_void: standing.is_void,
+            is_stale: standing.is_stale,
+        }
+    }
+
+    pub(super) fn line(&self) -> String {
+        let slots = match &self.slots[..] {
+            [slot] => format!("slot {slot}"),
+            slots => format!("{} slots", slots.len()),
+        };
+        let mark = self.mark.as_ref().map_or("no mark".to_owned(), |mark| {
+            let group = mark.group.join(" ");
+            format!("mark {} step {} for {group}", mark.term, mark.step)
+        });
+        let void = if self.is_void { ", dropped" } else { "" };
+        let stale = if self.is_stale { ", stale" } else { "" };
+        format!("{slots}, term {}, {mark}{void}{stale}", self.term)
+    }
+}
+
+fn show(term: Term) -> String {
+    format!("{}.{:016x}", term.counter, term.tie)
+}
