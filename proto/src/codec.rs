@@ -19,6 +19,7 @@ mod copies;
 mod decode;
 mod encode;
 mod error;
+mod group;
 pub mod kind;
 mod labelled;
 pub(crate) mod protocol_1;

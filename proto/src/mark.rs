@@ -50,5 +50,23 @@ pub struct Standing {
     pub is_stale: bool,
 }
 
+impl Standing {
+    /// The standing of a host that has never heard of the slot.
+    pub const BLANK: Self = Self {
+        term: Term { counter: 0, tie: 0 },
+        mark: None,
+        name: None,
+        is_void: false,
+        is_stale: false,
+    };
+
+    /// Whether the host is in the group of its own mark.
+    #[must_use]
+    pub fn is_member(&self) -> bool {
+        let own = self.mark.as_ref().zip(self.name.as_ref());
+        own.is_some_and(|(mark, name)| mark.names(name))
+    }
+}
+
 /// The most hosts in a group.
 pub const GROUP_HOSTS_MAX: usize = 64;

@@ -9,6 +9,7 @@ mod aliases;
 mod change;
 pub mod copies;
 mod data;
+pub mod group;
 pub mod level;
 pub mod scan;
 mod summary;
@@ -208,8 +209,11 @@ impl Message<'_> {
     /// The copies of records in the message.
     pub(crate) const fn records(&self) -> &[copies::Copied] {
         match self {
-            Self::CopiesAsk(copies::Ask::Store { records, .. })
-            | Self::CopiesReply(copies::Reply::Fetched { records }) => records.as_slice(),
+            Self::CopiesAsk(ask) => match ask.bare() {
+                copies::Ask::Store { records, .. } => records.as_slice(),
+                _ => &[],
+            },
+            Self::CopiesReply(copies::Reply::Fetched { records }) => records.as_slice(),
             _ => &[],
         }
     }
@@ -218,6 +222,10 @@ impl Message<'_> {
         match self {
             Self::CopiesAsk(copies::Ask::Store { records, .. })
             | Self::CopiesReply(copies::Reply::Fetched { records }) => records,
+            Self::CopiesAsk(copies::Ask::InTerm(_, ask)) => match &mut **ask {
+                copies::Ask::Store { records, .. } => records,
+                _ => &mut [],
+            },
             _ => &mut [],
         }
     }

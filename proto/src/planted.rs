@@ -79,6 +79,26 @@ pub enum Bug {
     NearerCounted,
     /// A write counts the copy of a host that should have none any more.
     SurplusCounted,
+    /// A host answers a claim without logging its term.
+    TermNotLogged,
+    /// A host drops its mark together with the records.
+    MarkDropped,
+    /// Half of a group make a slot known without `doubt_wait`.
+    HalfAtOnce,
+    /// Half of a group never make a slot known.
+    HalfNever,
+    /// A claimant serves before the others have its first mark.
+    ServesBeforeMark,
+    /// A first mark leaves out the hosts that have not answered.
+    AbsentForgotten,
+    /// A serving host removes a host in reach without dismissing it.
+    NoDismiss,
+    /// A host that refuses a record loses its mark.
+    RefusalCostsMark,
+    /// With `minority = refuse`, a group shrinks without waiting for a majority.
+    ChangeUnconfirmed,
+    /// With `minority = refuse`, a host stamps by its clock although it may have been replaced.
+    StampsUnbounded,
 }
 
 impl Bug {

@@ -364,6 +364,69 @@ pub(crate) struct LookupAnswer<'a> {
     pub(crate) path: Vec<Peer<'a>>,
 }
 
+/// Goes before the body of a `CopiesAsk`.
+#[derive(Archive, Serialize)]
+pub(crate) struct Mandate {
+    pub(crate) term: [u64; 2],
+    pub(crate) clock: u64,
+    pub(crate) origin: Option<u64>,
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Mark {
+    pub(crate) term: [u64; 2],
+    pub(crate) step: u32,
+    pub(crate) origin: u64,
+    /// Names of nodes, separated by spaces.
+    pub(crate) group: Box<str>,
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Holding {
+    pub(crate) digest: u64,
+    pub(crate) term: [u64; 2],
+    pub(crate) mark: Option<Mark>,
+    pub(crate) name: Option<Box<str>>,
+    pub(crate) is_void: bool,
+    pub(crate) is_stale: bool,
+    pub(crate) is_live: bool,
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) enum GroupAsk {
+    Mark {
+        mark: Mark,
+        clock: u64,
+        copy: u8,
+    },
+    Dismiss([u64; 2]),
+    CatchUp {
+        member: u16,
+        digest: u64,
+        at_ms: u64,
+        is_full: bool,
+    },
+    Offer {
+        holding: Holding,
+        at_ms: u64,
+        is_gone: bool,
+    },
+    CompareRange {
+        range: [Option<[u8; 32]>; 2],
+        digest: u64,
+        at_ms: u64,
+    },
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) enum GroupReply {
+    Held { holding: Holding, clock: u64 },
+    Outdated([u64; 2]),
+    Marked([u64; 2], u32, u8),
+    Dismissed([u64; 2]),
+    Progress([u64; 2], u8),
+}
+
 #[derive(Archive, Serialize)]
 pub(crate) struct Level<'a> {
     pub(crate) level: u8,

@@ -3,6 +3,7 @@
 //! A code never gets another meaning. An unknown code is the peer's fault, because a released
 //! version of the protocol gets no new codes.
 
+use crate::message::group::{CopyState, Progress};
 use crate::message::level::Level;
 use crate::message::{Condition, Edit, FailureCode, LookupFailure, LookupMode, Returned, Role};
 
@@ -77,6 +78,10 @@ codes!(Edit, "edit", {
     Add = 4,
     AddFraction = 5,
 });
+
+codes!(CopyState, "state of a copy", { Unseen = 0, Merged = 1, InSync = 2 });
+
+codes!(Progress, "progress", { Ready = 0, Wait = 1, Stranger = 2 });
 
 codes!(Returned, "returned value", { Nothing = 0, Old = 1, New = 2 });
 

@@ -3,37 +3,29 @@
 use rkyv::Archived;
 use rkyv::vec::ArchivedVec;
 
+use super::encode::append;
 use super::error::DecodeError;
+use super::group;
 use crate::key::Key;
 use crate::message::copies::{Ask, Copied, Entry, Reply};
 use crate::peer::NodeName;
 use crate::version::Version;
 use crate::wire;
 
-/// The values in a request, one after the other.
-pub(super) fn values_of_ask(ask: &Ask) -> Vec<u8> {
-    match ask {
-        Ask::Store { records, .. } => values_of(records),
-        _ => Vec::new(),
-    }
-}
-
-/// The values in an answer, one after the other.
-pub(super) fn values_of_reply(reply: &Reply) -> Vec<u8> {
-    match reply {
-        Reply::Fetched { records } => values_of(records),
-        _ => Vec::new(),
-    }
-}
-
 fn values_of(records: &[Copied]) -> Vec<u8> {
     let values = records.iter().filter_map(|copied| copied.value.as_deref());
     values.collect::<Vec<_>>().concat()
 }
 
-/// The request as it is written. `values` are those of its records.
-pub(super) fn ask<'a>(ask: &Ask, values: &'a [u8]) -> wire::CopiesAsk<'a> {
-    match ask {
+/// Appends the body of a request.
+pub(super) fn append_ask(out: &mut Vec<u8>, ask: &Ask) {
+    let values;
+    let ask = match ask {
+        Ask::InTerm(mandate, ask) => {
+            group::append_mandate(out, mandate);
+            return append_ask(out, ask);
+        }
+        Ask::Group(ask) => return group::append_ask(out, ask),
         Ask::Claim {
             member,
             clock,
@@ -50,7 +42,10 @@ pub(super) fn ask<'a>(ask: &Ask, values: &'a [u8]) -> wire::CopiesAsk<'a> {
         } => wire::CopiesAsk::Store {
             member: *member,
             number: *number,
-            records: written(records, values),
+            records: {
+                values = values_of(records);
+                written(records, &values)
+            },
         },
         Ask::Compare {
             member,
@@ -78,12 +73,15 @@ pub(super) fn ask<'a>(ask: &Ask, values: &'a [u8]) -> wire::CopiesAsk<'a> {
             at_ms: *at_ms,
             is_gone: u8::from(*is_gone),
         },
-    }
+    };
+    append(out, &ask);
 }
 
-/// The answer as it is written. `values` are those of its records.
-pub(super) fn reply<'a>(reply: &'a Reply, values: &'a [u8]) -> wire::CopiesReply<'a> {
-    match reply {
+/// Appends the body of an answer.
+pub(super) fn append_reply(out: &mut Vec<u8>, reply: &Reply) {
+    let values;
+    let reply = match reply {
+        Reply::Group(reply) => return group::append_reply(out, reply),
         Reply::Held { digest, clock } => wire::CopiesReply::Held {
             digest: *digest,
             clock: *clock,
@@ -114,9 +112,13 @@ pub(super) fn reply<'a>(reply: &'a Reply, values: &'a [u8]) -> wire::CopiesReply
             are_level: u8::from(*are_level),
         },
         Reply::Fetched { records } => wire::CopiesReply::Fetched {
-            records: written(records, values),
+            records: {
+                values = values_of(records);
+                written(records, &values)
+            },
         },
-    }
+    };
+    append(out, &reply);
 }
 
 fn written<'a>(records: &[Copied], values: &'a [u8]) -> wire::Records<'a> {

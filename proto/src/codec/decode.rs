@@ -14,7 +14,7 @@ use rkyv::vec::ArchivedVec;
 
 use super::code::Code;
 use super::error::DecodeError;
-use super::{copies, kind, labelled, scan};
+use super::{copies, group, kind, labelled, scan};
 use crate::copy_rules::{CopyRules, ZONE_BYTES_MAX, Zone};
 use crate::id::Id;
 use crate::key::Key;
@@ -74,6 +74,9 @@ pub fn decode<'a>(
         kind::JOIN_ANSWER => body.join_answer(),
         kind::LEAVE => body.leave(),
         kind::COPIES_ASK => body.copies_ask(),
+        kind::ASK_IN_TERM => group::read_in_term(params, body.body).ok_or_else(|| body.malformed()),
+        kind::GROUP_ASK => group::read_ask(body.root()?).ok_or_else(|| body.malformed()),
+        kind::GROUP_REPLY => group::read_reply(body.root()?).ok_or_else(|| body.malformed()),
         kind::COPIES_REPLY => body.copies_reply(),
         kind::LEAVING => body.empty(Message::Leaving),
         kind::GET_SUMMARY => body.empty(Message::GetSummary),

@@ -78,14 +78,8 @@ fn append_body(out: &mut Vec<u8>, message: &Message<'_>) {
         }
         Message::Page(page) => append(out, &scan::page(page, &scan::names_of(page))),
         Message::Summary(summary) => append_summary(out, summary),
-        Message::CopiesAsk(ask) => {
-            let values = copies::values_of_ask(ask);
-            append(out, &copies::ask(ask, &values));
-        }
-        Message::CopiesReply(reply) => {
-            let values = copies::values_of_reply(reply);
-            append(out, &copies::reply(reply, &values));
-        }
+        Message::CopiesAsk(ask) => copies::append_ask(out, ask),
+        Message::CopiesReply(reply) => copies::append_reply(out, reply),
         Message::Late { at_ms } => append(out, &wire::Late { at_ms: *at_ms }),
         Message::Request(request) => append_request(out, request),
         Message::Answer(answer) => append_answer(out, answer),

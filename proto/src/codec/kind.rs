@@ -17,12 +17,13 @@
 //! Only for peers that know format 3:
 //!  80  Level           81  Scan              82  Page
 //!  83  LabelledRequest 84  LabelledAsk       85  LabelledReply
+//!  86  AskInTerm       87  GroupAsk          88  GroupReply
 //! ```
 //!
 //! Within one version of the protocol a number never gets another layout: a changed message gets a
 //! new number. All numbers are below 256, and so different from those of the DHT API, 500 to 689.
 
-use crate::message::copies::Copied;
+use crate::message::copies::{Ask, Copied, Reply};
 use crate::message::{Action, Answer, Message, Role};
 
 /// `Hello`.
@@ -107,6 +108,12 @@ pub const LABELLED_REQUEST: u8 = 83;
 pub const LABELLED_ASK: u8 = 84;
 /// `CopiesReply` with names.
 pub const LABELLED_REPLY: u8 = 85;
+/// `CopiesAsk` with a term.
+pub const ASK_IN_TERM: u8 = 86;
+/// `CopiesAsk` about a group.
+pub const GROUP_ASK: u8 = 87;
+/// `CopiesReply` about a group.
+pub const GROUP_REPLY: u8 = 88;
 
 /// The kind of a message.
 #[inline]
@@ -165,6 +172,9 @@ pub(super) const fn unlabelled(message: &Message<'_>) -> u8 {
         Message::NotOwner => NOT_OWNER,
         Message::Late { .. } => LATE,
         Message::Lookup(_) => LOOKUP,
+        Message::CopiesAsk(Ask::InTerm(..)) => ASK_IN_TERM,
+        Message::CopiesAsk(Ask::Group(_)) => GROUP_ASK,
+        Message::CopiesReply(Reply::Group(_)) => GROUP_REPLY,
         Message::CopiesAsk(_) => COPIES_ASK,
         Message::CopiesReply(_) => COPIES_REPLY,
         Message::Leaving => LEAVING,
@@ -211,6 +221,9 @@ pub const fn name(kind: u8) -> &'static str {
         LOOKUP => "Lookup",
         LOOKUP_ANSWER => "LookupAnswer",
         COPIES_ASK => "CopiesAsk",
+        ASK_IN_TERM => "AskInTerm",
+        GROUP_ASK => "GroupAsk",
+        GROUP_REPLY => "GroupReply",
         COPIES_REPLY => "CopiesReply",
         LEAVING => "Leaving",
         GET_SUMMARY => "GetSummary",
@@ -237,6 +250,18 @@ pub const fn is_on_key(kind: u8) -> bool {
 #[must_use]
 pub const fn is_labelled(kind: u8) -> bool {
     matches!(kind, LABELLED_REQUEST | LABELLED_ASK | LABELLED_REPLY)
+}
+
+/// Whether messages of this kind are requests about the copies of a slot.
+#[must_use]
+pub const fn is_on_copies(kind: u8) -> bool {
+    matches!(kind, COPIES_ASK | LABELLED_ASK | ASK_IN_TERM | GROUP_ASK)
+}
+
+/// Whether the receiver of such a request has to know that the ring is upgraded.
+#[must_use]
+pub const fn needs_upgrade(kind: u8) -> bool {
+    is_labelled(kind) || matches!(kind, ASK_IN_TERM | GROUP_ASK)
 }
 
 /// Whether a peer without format 3 would close its link at a message of this kind.

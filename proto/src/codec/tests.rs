@@ -2,6 +2,7 @@
 //! The golden bytes are those of `golden.txt`; hostile ones are cut or changed from good ones.
 
 mod format_3;
+mod group;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -301,6 +302,7 @@ fn samples() -> Vec<Message<'static>> {
     samples.extend(answers());
     samples.extend(copies());
     samples.extend(format_3::samples());
+    samples.extend(group::samples());
     samples
 }
 
@@ -472,12 +474,20 @@ fn clients_may_send_only_their_own_requests() {
 
 #[test]
 fn kinds_are_distinct() {
-    let mut kinds: Vec<u8> = samples().iter().map(kind::of).collect();
+    // A request with names has one kind, with or without a term.
+    let is_twin = |it: &&Message<'_>| {
+        kind::of(it) == kind::LABELLED_ASK && kind::unlabelled(it) == kind::ASK_IN_TERM
+    };
+    let mut kinds: Vec<u8> = samples()
+        .iter()
+        .filter(|it| !is_twin(it))
+        .map(kind::of)
+        .collect();
     kinds.dedup();
     let count = kinds.len();
     kinds.sort_unstable();
     kinds.dedup();
-    assert_eq!((count, kinds.len()), (41, 41));
+    assert_eq!((count, kinds.len()), (44, 44));
     for kind in 0..=255 {
         let known = kind::name(kind) != kind::name(0);
         assert_eq!(known, kinds.contains(&kind), "kind {kind}");

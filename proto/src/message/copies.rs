@@ -1,6 +1,7 @@
 //! The messages that hosts send each other about the copies of one slot. The request id names the
 //! slot and the exchange that a message belongs to.
 
+use super::group::{GroupAsk, GroupReply, Mandate};
 use crate::key::Key;
 use crate::peer::NodeName;
 use crate::version::Version;
@@ -65,9 +66,23 @@ pub enum Ask {
         /// its place.
         is_gone: bool,
     },
+    /// A `Claim`, `Store` or `Compare` in a ring that keeps marks. A host with a higher term
+    /// answers [`GroupReply::Outdated`].
+    InTerm(Mandate, Box<Ask>),
+    /// A request that only a ring with marks knows.
+    Group(GroupAsk),
 }
 
 impl Ask {
+    /// The request without its term.
+    #[must_use]
+    pub const fn bare(&self) -> &Self {
+        match self {
+            Self::InTerm(_, ask) => ask,
+            _ => self,
+        }
+    }
+
     /// The wall clock of the sender, if the request tells it.
     #[must_use]
     pub const fn at_ms(&self) -> Option<u64> {
@@ -76,7 +91,8 @@ impl Ask {
             | Self::Compare { at_ms, .. }
             | Self::List { at_ms, .. }
             | Self::Spare { at_ms, .. } => Some(*at_ms),
-            Self::Store { .. } | Self::Fetch { .. } | Self::Remind => None,
+            Self::InTerm(_, ask) => ask.at_ms(),
+            Self::Store { .. } | Self::Fetch { .. } | Self::Remind | Self::Group(_) => None,
         }
     }
 }
@@ -136,6 +152,8 @@ pub enum Reply {
         /// The records.
         records: Vec<Copied>,
     },
+    /// An answer that only a ring with marks knows.
+    Group(GroupReply),
 }
 
 /// A record in a list.

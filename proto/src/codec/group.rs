@@ -1,0 +1,241 @@
+//! Encodes and decodes the messages about the group of a slot.
+
+use rkyv::Archived;
+use rkyv::rancor::Failure;
+
+use super::code::Code;
+use super::encode::append;
+use super::kind;
+use crate::key::Key;
+use crate::mark::{GROUP_HOSTS_MAX, Mark, Standing, Term};
+use crate::message::Message;
+use crate::message::copies::{Ask, Reply};
+use crate::message::group::{GroupAsk, GroupReply, Holding, Mandate};
+use crate::peer::{NodeName, RingParams};
+use crate::wire;
+
+pub(super) fn append_mandate(out: &mut Vec<u8>, mandate: &Mandate) {
+    let Mandate {
+        term: own,
+        clock,
+        origin,
+    } = *mandate;
+    append(
+        out,
+        &wire::Mandate {
+            term: term(own),
+            clock,
+            origin,
+        },
+    );
+}
+
+pub(super) fn append_ask(out: &mut Vec<u8>, ask: &GroupAsk) {
+    use wire::GroupAsk as Written;
+    let ask = match *ask {
+        GroupAsk::Mark {
+            mark: ref it,
+            clock,
+            copy,
+        } => Written::Mark {
+            mark: mark(it),
+            clock,
+            copy: copy.to_byte(),
+        },
+        GroupAsk::Dismiss(it) => Written::Dismiss(term(it)),
+        GroupAsk::CatchUp {
+            member,
+            digest,
+            at_ms,
+            is_full,
+        } => Written::CatchUp {
+            member,
+            digest,
+            at_ms,
+            is_full,
+        },
+        GroupAsk::Offer {
+            holding: ref it,
+            at_ms,
+            is_gone,
+        } => Written::Offer {
+            holding: holding(it),
+            at_ms,
+            is_gone,
+        },
+        GroupAsk::CompareRange {
+            range,
+            digest,
+            at_ms,
+        } => Written::CompareRange {
+            range: [range.0, range.1].map(|key| key.map(|key| *key.as_bytes())),
+            digest,
+            at_ms,
+        },
+    };
+    append(out, &ask);
+}
+
+pub(super) fn append_reply(out: &mut Vec<u8>, reply: &GroupReply) {
+    use wire::GroupReply as Written;
+    let reply = match *reply {
+        GroupReply::Held {
+            holding: ref it,
+            clock,
+        } => Written::Held {
+            holding: holding(it),
+            clock,
+        },
+        GroupReply::Outdated(it) => Written::Outdated(term(it)),
+        GroupReply::Marked(it, step, copy) => Written::Marked(term(it), step, copy.to_byte()),
+        GroupReply::Dismissed(it) => Written::Dismissed(term(it)),
+        GroupReply::Progress(it, progress) => Written::Progress(term(it), progress.to_byte()),
+    };
+    append(out, &reply);
+}
+
+const fn term(term: Term) -> [u64; 2] {
+    [term.counter, term.tie]
+}
+
+fn mark(mark: &Mark) -> wire::Mark {
+    let names: Vec<_> = mark.group.iter().map(NodeName::as_str).collect();
+    wire::Mark {
+        term: term(mark.term),
+        step: mark.step,
+        origin: mark.origin,
+        group: names.join(" ").into(),
+    }
+}
+
+fn holding(holding: &Holding) -> wire::Holding {
+    let standing = &holding.standing;
+    wire::Holding {
+        digest: holding.digest,
+        term: term(standing.term),
+        mark: standing.mark.as_ref().map(mark),
+        name: standing.name.as_ref().map(|name| name.as_str().into()),
+        is_void: standing.is_void,
+        is_stale: standing.is_stale,
+        is_live: holding.is_live,
+    }
+}
+
+pub(super) fn read_in_term(params: &RingParams, body: &[u8]) -> Option<Message<'static>> {
+    let (head, rest) = body.split_at_checked(size_of::<wire::ArchivedMandate>())?;
+    let read = rkyv::api::low::access::<wire::ArchivedMandate, Failure>(head).ok()?;
+    let mandate = Mandate {
+        term: read_term(&read.term),
+        clock: read.clock.to_native(),
+        origin: read.origin.as_ref().map(|origin| origin.to_native()),
+    };
+    match super::decode(params, kind::COPIES_ASK, rest).ok()? {
+        Message::CopiesAsk(ask) => Some(Message::CopiesAsk(Ask::InTerm(mandate, Box::new(ask)))),
+        _ => None,
+    }
+}
+
+pub(super) fn read_ask(ask: &wire::ArchivedGroupAsk) -> Option<Message<'static>> {
+    use wire::ArchivedGroupAsk as Read;
+    let ask = match ask {
+        Read::Mark { mark, clock, copy } => GroupAsk::Mark {
+            mark: read_mark(mark)?,
+            clock: clock.to_native(),
+            copy: Code::from_byte(*copy)?,
+        },
+        Read::Dismiss(term) => GroupAsk::Dismiss(read_term(term)),
+        Read::CatchUp {
+            member,
+            digest,
+            at_ms,
+            is_full,
+        } => GroupAsk::CatchUp {
+            member: member.to_native(),
+            digest: digest.to_native(),
+            at_ms: at_ms.to_native(),
+            is_full: *is_full,
+        },
+        Read::Offer {
+            holding,
+            at_ms,
+            is_gone,
+        } => GroupAsk::Offer {
+            holding: read_holding(holding)?,
+            at_ms: at_ms.to_native(),
+            is_gone: *is_gone,
+        },
+        Read::CompareRange {
+            range,
+            digest,
+            at_ms,
+        } => GroupAsk::CompareRange {
+            range: range
+                .map(|key| key.as_ref().copied().map(Key::from_bytes))
+                .into(),
+            digest: digest.to_native(),
+            at_ms: at_ms.to_native(),
+        },
+    };
+    Some(Message::CopiesAsk(Ask::Group(ask)))
+}
+
+pub(super) fn read_reply(reply: &wire::ArchivedGroupReply) -> Option<Message<'static>> {
+    use wire::ArchivedGroupReply as Read;
+    let reply = match reply {
+        Read::Held { holding, clock } => GroupReply::Held {
+            holding: read_holding(holding)?,
+            clock: clock.to_native(),
+        },
+        Read::Outdated(term) => GroupReply::Outdated(read_term(term)),
+        Read::Marked(term, step, copy) => {
+            GroupReply::Marked(read_term(term), step.to_native(), Code::from_byte(*copy)?)
+        }
+        Read::Dismissed(term) => GroupReply::Dismissed(read_term(term)),
+        Read::Progress(term, progress) => {
+            GroupReply::Progress(read_term(term), Code::from_byte(*progress)?)
+        }
+    };
+    Some(Message::CopiesReply(Reply::Group(reply)))
+}
+
+fn read_term([counter, tie]: &Archived<[u64; 2]>) -> Term {
+    Term {
+        counter: counter.to_native(),
+        tie: tie.to_native(),
+    }
+}
+
+/// The mark, if its group has valid names in ascending order, and not too many.
+fn read_mark(mark: &wire::ArchivedMark) -> Option<Mark> {
+    let names = mark.group.split(' ').take(GROUP_HOSTS_MAX + 1);
+    let group: Vec<_> = names
+        .map(|name| NodeName::parse(name).ok())
+        .collect::<Option<_>>()?;
+    let is_valid = group.len() <= GROUP_HOSTS_MAX && group.is_sorted_by(|one, next| one < next);
+    is_valid.then(|| Mark {
+        term: read_term(&mark.term),
+        step: mark.step.to_native(),
+        origin: mark.origin.to_native(),
+        group: group.into(),
+    })
+}
+
+fn read_holding(holding: &wire::ArchivedHolding) -> Option<Box<Holding>> {
+    let mark = match holding.mark.as_ref() {
+        Some(mark) => Some(read_mark(mark)?),
+        None => None,
+    };
+    let name = holding.name.as_deref().map(NodeName::parse);
+    let standing = Standing {
+        term: read_term(&holding.term),
+        mark,
+        name: name.transpose().ok()?,
+        is_void: holding.is_void,
+        is_stale: holding.is_stale,
+    };
+    Some(Box::new(Holding {
+        digest: holding.digest.to_native(),
+        standing,
+        is_live: holding.is_live,
+    }))
+}
