@@ -182,6 +182,7 @@ impl Core {
     /// Sets the level that an earlier process has stored. Call this before any input.
     pub fn restore_level(&mut self, level: Level) {
         self.levels = Levels::stored(level);
+        self.owner.handle_level(level, self.now);
     }
 
     /// Begins to read the log, if there is one. `files` are the files in the folder of this core's
@@ -403,9 +404,10 @@ impl Core {
                 return Some(Output::Disk(job));
             }
             // The log may have dropped records, and the answers to that may append others.
-            let appended = self.shard().appended();
+            let logged = |core: &Self| (core.shard().appended(), core.replica().ticket());
+            let before = logged(self);
             self.drain_owner();
-            if self.outbox.is_empty() && self.shard().appended() == appended {
+            if self.outbox.is_empty() && logged(self) == before {
                 self.owner.note_drained(Owner::poll_timeout);
             }
         }

@@ -77,21 +77,20 @@ impl Counters {
 
     /// Counts the records in a message that makes copies equal.
     pub(super) fn count_copies(&mut self, message: &ReplicaOutput) {
-        let (ReplicaOutput::Ask {
-            ask:
+        let records = match message {
+            ReplicaOutput::Ask { ask, .. } => match ask.bare() {
                 Ask::Store {
                     number: PUSHED,
                     records,
                     ..
-                },
-            ..
-        }
-        | ReplicaOutput::Reply {
-            reply: Reply::Fetched { records },
-            ..
-        }) = message
-        else {
-            return;
+                } => records,
+                _ => return,
+            },
+            ReplicaOutput::Reply {
+                reply: Reply::Fetched { records },
+                ..
+            } => records,
+            _ => return,
         };
         let values = records.iter().filter_map(|copied| copied.value.as_ref());
         self.copied_records += records.len() as u64;

@@ -91,6 +91,8 @@ pub enum Mail {
     },
     /// The answer to a `Request` comes later, because it has to wait for the disk.
     Later(Ticket),
+    /// A host without room passes its requests on to this node.
+    Ward(NodeName),
     /// A host is about to leave the ring.
     Leaving(NodeName),
     /// The level of the ring has risen.

@@ -22,8 +22,8 @@ use super::values::{Answers, Usual};
 pub(super) struct Outbox {
     core: u8,
     queue: VecDeque<Output>,
-    /// A level to store. It overtakes the queue, whose outputs may still grow.
-    pub(super) level: Option<Level>,
+    /// Levels to store. They overtake the queue, whose outputs may still grow.
+    pub(super) levels: VecDeque<Level>,
     /// The number of outputs taken out so far. The indices in the maps below count these as well.
     popped: usize,
     links: BTreeMap<u64, usize>,
@@ -52,7 +52,7 @@ impl Outbox {
         Self {
             core,
             queue: VecDeque::new(),
-            level: None,
+            levels: VecDeque::new(),
             popped: 0,
             links: BTreeMap::new(),
             peers: BTreeMap::new(),
@@ -173,12 +173,12 @@ impl Outbox {
 
     /// Whether there is no output.
     pub(super) fn is_empty(&self) -> bool {
-        self.queue.is_empty() && self.level.is_none()
+        self.queue.is_empty() && self.levels.is_empty()
     }
 
     /// Takes out the next output.
     pub(super) fn pop(&mut self) -> Option<Output> {
-        if let Some(level) = self.level.take() {
+        if let Some(level) = self.levels.pop_front() {
             return Some(Output::Level(level));
         }
         let output = self.queue.pop_front()?;

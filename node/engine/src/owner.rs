@@ -10,17 +10,21 @@ mod answers;
 mod clocks;
 mod commit_times;
 mod copies;
+mod doubt;
+mod marks;
 mod outcome;
 #[cfg(test)]
 mod tests;
 mod waits;
 mod writes;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::iter;
 use std::time::Duration;
 
+use proto::id::Id;
 use proto::key::Key;
+use proto::message::copies::Copied;
 use proto::message::{Action, Answer, Failed, FailureCode, Request, Stored};
 use proto::peer::{NodeName, Peer};
 use proto::slot::{Slot, SlotSet};
@@ -28,15 +32,16 @@ use proto::time::Now;
 use proto::version::VersionClock;
 
 pub use self::answers::LocalRead;
-use self::answers::{expiry_ms, given_up, refusal, show};
+use self::answers::{expiry_ms, given_up, refusal};
 use self::clocks::PeerClocks;
 use self::commit_times::CommitTimes;
+use self::marks::Marking;
 pub use self::outcome::whole_number;
 use self::waits::{Until, Waiter, Waits, Wanted};
 use self::writes::Drafts;
 use super::counters::Counters;
 use super::mail::SharedView;
-use super::replica::Replica;
+use super::replica::{DoubtRules, Replica};
 use super::request::{Asker, Terms, Ticket, failure};
 use super::shard::{Phase, Shard, ShardConfig, WriteError};
 use super::store::Probe;
@@ -93,8 +98,14 @@ pub struct Owner {
     drafts: Drafts,
     /// The last answer that had to wait for other hosts, or that belongs to a change.
     seen: Option<Answer<Vec<u8>>>,
-    /// The last lsn whose commit the copies know of.
-    committed: Lsn,
+    /// The state of the log that the copies know: the last lsn and the last standing on the disk,
+    /// and whether it is stuck.
+    committed: (Lsn, u64, bool),
+    marking: Marking,
+    /// Records that were set aside, until the shell saves them.
+    set_aside: Vec<Copied>,
+    /// Hosts that pass their requests on to this one, and that its view does not name.
+    wards: BTreeSet<NodeName>,
     sweep: Sweep,
     counters: Counters,
     commit_times: CommitTimes,
@@ -126,7 +137,14 @@ pub enum Prepared {
 impl Owner {
     /// An owner with an empty shard. [`Owner::recover`] reads the log.
     #[must_use]
-    pub fn new(config: OwnerConfig, replica: Replica) -> Self {
+    pub fn new(config: OwnerConfig, mut replica: Replica) -> Self {
+        replica.set_doubt_rules(DoubtRules::standard(config.log.is_some()));
+        // The seed is secret, and the tie is not.
+        let tie = Id::digest(&[
+            &config.shard.seed.to_le_bytes(),
+            &config.id_high.to_le_bytes(),
+        ])
+        .high();
         Self {
             shard: Shard::new(config.shard),
             replica,
@@ -140,7 +158,10 @@ impl Owner {
             displaced: Vec::new(),
             drafts: Drafts::default(),
             seen: None,
-            committed: Lsn(0),
+            committed: (Lsn(0), 0, false),
+            marking: Marking::new(tie, config.shard.tombstone_age_ms),
+            set_aside: Vec::new(),
+            wards: BTreeSet::new(),
             sweep: Sweep::default(),
             counters: Counters::default(),
             commit_times: CommitTimes::default(),
@@ -208,7 +229,13 @@ impl Owner {
         self.serves(|| request.slot())
     }
 
-    /// The same for a slot, which a node that is alone does not compute.
+    /// Whether this core serves the slot of a request, or has it in doubt.
+    #[inline(always)]
+    pub(super) fn takes<V>(&self, request: &mut Request<V>) -> bool {
+        self.is_serving(request) || self.replica.is_in_doubt(|| request.slot())
+    }
+
+    /// Whether this core serves a slot, which a node that is alone does not compute.
     pub(super) fn serves(&self, slot: impl FnOnce() -> Slot) -> bool {
         self.is_alone || self.replica.is_serving(slot())
     }
@@ -224,13 +251,16 @@ impl Owner {
     /// requests on.
     pub(super) fn is_heir(&self, host: &NodeName, slot: Slot) -> bool {
         let named = self.view.closest_following(&slot.position(), |_| true);
-        named.is_some_and(|named| named.name() == host)
+        named.is_some_and(|named| named.name() == host) || self.wards.contains(host)
     }
 
     /// The host that probably still serves a slot, if the ring names this one for the slot and this
-    /// one has not begun to claim it: the next host on the ring.
+    /// one has not begun to claim it: its deputy, or the next host on the ring.
     pub(super) fn former_host(&self, slot: Slot) -> Option<NodeName> {
         let own = self.view.owner_of(&slot.position())?;
+        if let Some(deputy) = self.replica.deputy(slot) {
+            return Some(deputy.clone());
+        }
         let mut hosts = own.successors.iter().map(Peer::name);
         let next = hosts.find(|host| *host != own.me.name())?;
         self.replica.may_serve(slot, next).then(|| next.clone())
@@ -239,7 +269,7 @@ impl Owner {
     /// Whether this core serves the key of a request now, or another core of this node has the key.
     pub(super) fn can_serve<V>(&self, request: &mut Request<V>) -> bool {
         self.serving(request) == Serving::Here
-            && (self.core_of(request) != self.config.core || self.is_serving(request))
+            && (self.core_of(request) != self.config.core || self.takes(request))
     }
 
     /// The first pass over the keys that a turn reads or writes: finds out where each key is, and
@@ -312,6 +342,13 @@ impl Owner {
         probe: Option<Probe>,
         now: Now,
     ) -> Option<Answer<&[u8]>> {
+        if self.replica.is_in_doubt(|| request.key.slot())
+            && let Some(failed) = doubt::refusal(&self.replica, &self.shard, request, now)
+        {
+            self.counters
+                .count_answer(terms, request.is_write(), true, now);
+            return Some(terms.settle(Answer::Failed(failed)));
+        }
         let held_bytes = request.held_bytes();
         // A write cannot be refused any more once it is appended: first make sure that its answer
         // may wait.
@@ -329,7 +366,7 @@ impl Owner {
                     value,
                 } => {
                     let expiry_ms = expiry_ms(ttl_s, now.wall_ms);
-                    let version = self.next_version(write, now);
+                    let version = self.next_version(&request.key, write, now);
                     let record = Record {
                         name: request.name,
                         ..Record::new(request.key, version, expiry_ms, value)
@@ -383,6 +420,10 @@ impl Owner {
                 (Err(failed), _) => terms.settle(Answer::Failed(failed)),
                 (Ok(hosts), Wanted::Written(written)) => written.answer(hosts, &terms),
                 (Ok(_), Wanted::Read(key)) => {
+                    if !self.is_known(&key) && !self.replica.is_in_doubt(|| key.slot()) {
+                        self.displaced.push((terms, key));
+                        continue;
+                    }
                     if let Some(until) = self.unconfirmed(&key) {
                         self.show_later(until, terms, &key, now);
                         continue;
@@ -446,6 +487,8 @@ impl Owner {
             self.follow_view(now);
         }
         self.replica.handle_timeout(&mut self.shard, now);
+        self.marking
+            .handle_timeout(Slot::new(self.config.core.into()), &mut self.shard, now);
         self.look_around();
         if self.sweep.begin(now.mono) {
             self.end_overdue(now);
@@ -470,6 +513,7 @@ impl Owner {
             self.sweep.next(),
             copies,
             settles,
+            self.marking.poll_timeout(),
         ];
         due.into_iter().flatten().min()
     }
@@ -528,8 +572,17 @@ impl Owner {
 
     /// Answers a read whose key is not pending.
     fn answer_read(&mut self, terms: Terms, probe: Probe, key: &Key, now: Now) -> Answer<&[u8]> {
-        self.counters.count_answer(&terms, false, false, now);
-        show(self.find(probe, key, now))
+        let found = self.shard.read(probe, key, now);
+        let answer = doubt::answer(&self.replica, key, found, self.is_known(key));
+        self.counters.count_get(found.is_some());
+        self.counters
+            .count_answer(&terms, false, answer.is_failed(), now);
+        answer
+    }
+
+    /// Whether the lack of a record means that the key is absent.
+    fn is_known(&self, key: &Key) -> bool {
+        !self.replica.keeps_marks() || self.serves(|| key.slot())
     }
 
     /// Reads a key that is not pending, and counts the read.

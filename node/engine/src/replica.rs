@@ -2,89 +2,86 @@
 //!
 //! For each slot one host serves: the live host nearest to the slot's position. It keeps copies on
 //! the hosts after it. A host that begins to serve first *claims* the slot: each host that it can
-//! reach hands over the records that the claimant lacks, and follows it from then on. A host stores
-//! records only for the host that it follows, so that two hosts cannot both get answers to writes.
+//! reach hands over the records that the claimant lacks, and follows it from then on. The *marks*
+//! in the answers tell whether a complete copy was among them. If not, the slot is *in doubt*.
 //!
-//! `holders` has the part of the serving host, and `followers` that of the hosts with the other
-//! copies.
+//! Each slot has these machines, which `slot` connects:
+//!
+//! - `leadership` claims the slot. `catch_up`, `evidence` and `group` are its stages, and
+//!   `follower` is its other side.
+//! - `repair` makes copies equal, with a `session` for each other host.
+//! - `stream` sends the writes, and counts the hosts that have them.
+//!
+//! This file passes each input to the slots that it concerns.
 //!
 //! After any call that takes `&mut self`, call [`Replica::poll_output`] until it returns `None`,
 //! then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
 
+mod catch_up;
+mod context;
 mod doubt;
-mod followers;
-mod holders;
+mod evidence;
+mod follower;
+mod group;
+mod leadership;
 pub mod message;
 mod output;
-mod places;
+mod placement;
+mod queries;
 mod queue;
 mod reach;
 mod records;
-mod share;
-mod talk;
-mod writes;
+mod repair;
+mod session;
+mod slot;
+mod slots;
+mod stream;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proto::copy_rules::Zone;
 use proto::message::ReplyTo;
 use proto::message::copies::{Ask, Reply};
+use proto::message::group::GroupAsk;
 use proto::peer::{NodeName, RingParams};
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 
+use self::context::{Context, Host, PROBE_ROUND};
 pub use self::doubt::{DoubtReport, DoubtRules};
+use self::evidence::Evidence;
 pub use self::output::{Copies, CopiesReport, ReplicaConfig, ReplicaOutput};
-pub use self::places::Places;
-use self::queue::{Claims, Queue};
-use self::reach::{HAND_OVER_PAUSE, RETRY, Reach};
-pub use self::share::Share;
-use self::share::{LOOK_PAUSE, OwedAnswer, Role, Slots};
-use self::talk::next_comparison;
+pub use self::placement::{Placement, Placement as Places};
+use self::reach::LOOK_PAUSE;
+use self::slot::Loss;
+pub use self::slot::{SlotState, SlotState as Share};
+use self::slots::Slots;
 use super::mail::SharedView;
+use super::store::record::Record;
 use super::wal::names::Lsn;
 
 /// The copies of a core's slots.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Replica {
-    config: ReplicaConfig,
-    places: Places,
+    host: Host,
     slots: Slots,
-    /// The number of slots that the ring names this host for, and that it does not serve yet.
-    unserved: usize,
-    claims: Claims,
-    /// Slots in which something waits for this host's disk.
-    waiting: BTreeSet<Slot>,
-    queue: Queue,
-    reach: Reach,
-    /// Hosts that have left the ring and may still hand over records.
-    left: BTreeSet<NodeName>,
-    /// Hosts that serve slots of this one. They may not be among the hosts after this one.
-    reminding: BTreeSet<NodeName>,
-    /// Whether this host has not served all its slots since it joined the ring.
-    is_new: bool,
-    /// Whether this host leaves the ring or has left it, whether it did so on purpose, and whether
-    /// it will not come back.
-    is_leaving: bool,
+    /// Whether this host has left the ring on purpose, and whether it had no records then.
     is_retired: bool,
-    is_gone: bool,
+    was_empty: bool,
     /// Hosts that were told that this one leaves, and those of them that have not confirmed it.
     told: BTreeSet<NodeName>,
     untold: BTreeSet<NodeName>,
-    /// The number of the last write that was sent to holders.
-    number: u64,
-    /// The same when the holders last changed. A host that is no holder has no later write.
-    number_at_change: u64,
+    /// When the hosts that slots in doubt wait for are tried next.
+    probe_at: Option<Duration>,
     /// No slot has anything to do before this time.
     next_look: Option<Duration>,
-    outputs: VecDeque<ReplicaOutput>,
 }
 
 impl Replica {
     /// The copies of `slots`, which are those of one core of the host `name`, in ascending order.
-    /// The host follows no other one and serves nothing.
+    /// The host follows no other one, serves nothing, and keeps no marks.
     #[must_use]
     pub fn new(
         config: ReplicaConfig,
@@ -92,81 +89,116 @@ impl Replica {
         name: &NodeName,
         slots: Vec<Slot>,
     ) -> Self {
-        let mut places = Places::new(params, name, config.copies);
-        places.set_zone(name, config.zone);
+        let mut placement = Placement::new(params, name, config.copies);
+        placement.set_zone(name, config.zone);
         Self {
-            config,
-            places,
+            host: Host::new(config, placement),
             slots: Slots::new(slots),
-            unserved: 0,
-            claims: Claims::default(),
-            waiting: BTreeSet::new(),
-            queue: Queue::default(),
-            reach: Reach::default(),
-            left: BTreeSet::new(),
-            reminding: BTreeSet::new(),
-            is_new: true,
-            is_leaving: false,
             is_retired: false,
-            is_gone: false,
+            was_empty: false,
             told: BTreeSet::new(),
             untold: BTreeSet::new(),
-            number: PUSHED,
-            number_at_change: PUSHED,
+            probe_at: None,
             next_look: None,
-            outputs: VecDeque::new(),
         }
+    }
+
+    /// Replaces the rules of a node with a data folder. Call this before any input.
+    pub const fn set_doubt_rules(&mut self, rules: DoubtRules) {
+        self.host.rules = rules;
+    }
+
+    /// Keeps marks from now on. `tie` is a random number of this process. The slots that this host
+    /// serves get their first marks, and all slots if it `founds` the ring.
+    pub fn begin_marks(&mut self, tie: u64, founds: bool, copies: &mut impl Copies, now: Now) {
+        self.host.tie = Some(tie);
+        let floor = copies.stamp();
+        self.step_all(
+            |_| true,
+            copies,
+            now,
+            |state, cx| state.begin_marks(founds.then_some(tie), floor, cx),
+        );
+    }
+
+    /// Keeps no marks any more, because the ring has given way to one with old nodes.
+    pub fn end_marks(&mut self, copies: &mut impl Copies, now: Now) {
+        self.host.tie = None;
+        self.step_all(|_| true, copies, now, SlotState::end_marks);
+    }
+
+    /// This host was off for longer than `tombstone_age`. Call this before any message.
+    pub fn handle_absence(&mut self, copies: &mut impl Copies, now: Now) {
+        self.step_all(
+            |_| true,
+            copies,
+            now,
+            |_, cx| {
+                if cx.copies.has_records(cx.slot) {
+                    cx.log(|standing| standing.is_stale = true);
+                }
+            },
+        );
+    }
+
+    /// Makes the slots that are in doubt known, with the records of the hosts in reach.
+    pub fn accept_loss(&mut self, copies: &mut impl Copies, now: Now) {
+        let is_in_doubt = |state: &SlotState| state.leadership.awaited().is_some();
+        self.step_all(is_in_doubt, copies, now, |state, _| {
+            state.leadership.accept_loss()
+        });
     }
 
     /// Takes over a new routing view.
     pub fn handle_view(&mut self, view: &SharedView, copies: &mut impl Copies, now: Now) {
         let is_member = view.is_serving();
-        if self.places.is_member() && !is_member {
+        if self.places().is_member() && !is_member {
             self.leave(copies, now);
         }
-        self.is_new |= !self.places.is_member();
+        let host = &mut self.host;
+        host.is_new |= !host.placement.is_member();
         // A host that has left remembers its neighbours, because they take over its records.
-        if self.is_leaving && view.own.is_empty() {
+        if host.is_leaving && view.own.is_empty() {
             return;
         }
-        let is_back = is_member && self.is_leaving && !self.is_retired;
-        let kept_until = now.mono + self.config.repair_delay;
-        if !self.places.set_view(view, kept_until) && !is_back {
+        let is_back = is_member && host.is_leaving && !self.is_retired;
+        if !host
+            .placement
+            .set_view(view, now.mono + host.config.repair_delay)
+            && !is_back
+        {
             return;
         }
-        self.number_at_change = self.number;
-        let given_up = self.places.next_given_up();
-        given_up.into_iter().for_each(|at| self.expect(at));
+        host.number_at_change = host.number;
         if is_back {
-            self.is_leaving = false;
+            host.is_leaving = false;
             self.told.clear();
         }
-        if self.is_leaving {
+        self.expect(self.places().next_given_up());
+        if self.host.is_leaving {
             self.tell_leaving();
         }
+        let named = view.own_slots();
         for slot in self.slots.select(|_| true) {
-            let is_named = !self.is_leaving && self.places.is_named(slot);
-            let share = self.slots.get_mut(slot);
-            if share.role == Role::Serving && share.is_named && !is_named {
-                // Usually the other host claims the slot by itself.
-                share.due = Some(now.mono + HAND_OVER_PAUSE);
-            }
-            share.is_named = is_named;
+            let is_named = !self.host.is_leaving && named.contains(slot);
+            let state = self.slots.get_mut(slot);
+            state.leadership.set_named(is_named, now.mono);
             if is_back {
-                (share.is_owing, share.is_needed) = (false, false);
+                state.follower.owe(false, false, now.mono);
             }
+            let is_served = self.is_serving(slot) || self.is_in_doubt(|| slot);
+            self.slots.unserved.set(slot, is_named && !is_served);
         }
-        self.unserved = self.slots.select(Share::is_unserved).len();
-        self.is_new &= !is_member || !self.is_whole();
-        self.doubt_followed(copies, now);
-        self.look_after_all(copies, now);
+        self.host.is_new &= !is_member || !self.is_whole();
+        self.check_partners(copies, now);
+        self.advance_all(copies, now);
     }
 
     /// Notes the zone of a host.
     pub fn handle_zone(&mut self, host: &NodeName, zone: Zone, copies: &mut impl Copies, now: Now) {
-        if self.places.set_zone(host, zone) {
-            self.number_at_change = self.number;
-            self.look_after_all(copies, now);
+        if self.host.placement.set_zone(host, zone) {
+            self.host.number_at_change = self.host.number;
+            self.advance_all(copies, now);
         }
     }
 
@@ -180,62 +212,28 @@ impl Replica {
         copies: &mut impl Copies,
         now: Now,
     ) {
-        if !self.slots.has(slot) {
+        if self.slots.get(slot).is_none() {
             return;
         }
-        match ask {
-            Ask::Claim {
-                member,
-                clock,
-                at_ms,
-            } => {
-                if let Some(distance) = self.places.distance(slot, from, member) {
-                    copies.observe(clock);
-                    self.take_claim(slot, (from, to), distance, at_ms, copies, now);
-                }
-            }
-            Ask::Store {
-                member,
-                number,
-                records,
-            } => {
-                if self.may_store(slot, from, to, member, now) {
-                    self.store(slot, (from, to), number, &records, copies, now);
-                }
-            }
-            Ask::Compare {
-                member,
-                digest,
-                at_ms,
-            } => {
-                if self.is_leaving || self.may_store(slot, from, to, member, now) {
-                    let answer = OwedAnswer::Compared { digest, at_ms };
-                    self.owe(slot, from, to, answer, copies);
-                }
-            }
-            Ask::List { after, at_ms } => {
-                let (entries, is_last) = records::page(slot, after, at_ms, copies);
-                self.reply(to, Reply::Listed { entries, is_last });
-            }
-            Ask::Fetch { keys } => {
-                let records = records::fetch(slot, &keys, copies);
-                self.reply(to, Reply::Fetched { records });
-            }
-            Ask::Remind => self.take_reminder(slot, from, to),
-            Ask::Spare {
-                digest,
-                at_ms,
-                is_gone,
-            } => {
-                let until = now.mono + self.config.repair_delay;
-                if is_gone && self.places.forget_lost(from, until) {
-                    self.look_after_all(copies, now);
-                }
-                let reply = self.judge_spare(slot, from, digest, at_ms, copies, now);
-                self.reply(to, reply);
-            }
+        let is_gone = matches!(
+            ask,
+            Ask::Spare { is_gone: true, .. } | Ask::Group(GroupAsk::Offer { is_gone: true, .. })
+        );
+        if is_gone
+            && self
+                .host
+                .placement
+                .forget_lost(from, now.mono + self.host.config.repair_delay)
+        {
+            self.advance_all(copies, now);
         }
-        self.heard(from, slot, copies, now);
+        let is_back = self.host.reach.hear(from);
+        self.step(slot, copies, now, |state, cx| {
+            state.handle_ask((from, to), ask, cx)
+        });
+        if is_back {
+            self.advance_all(copies, now);
+        }
     }
 
     /// Handles the answer of a host. `round` is that of the request.
@@ -248,171 +246,178 @@ impl Replica {
         copies: &mut impl Copies,
         now: Now,
     ) {
-        if !self.slots.has(slot) {
+        let Some(state) = self.slots.get(slot) else {
             return;
+        };
+        let is_refusal = reply == Reply::Failed && state.leadership.is_leading();
+        if is_refusal && self.host.reach.refuse(from, now.mono) {
+            self.lose(from, Loss::Refusal, copies, now);
         }
-        if matches!(reply, Reply::Held { .. }) {
-            self.reach.note_claim_answered(from, now.mono);
-        }
-        let share = self.slots.get_mut(slot);
-        let is_current = share.is_awaited(from, round);
-        let is_asked =
-            |host: &NodeName| share.role == Role::Claiming && share.talks.contains_key(host);
+        let is_back = self.host.reach.hear(from);
         match reply {
-            reply if share.role == Role::Holder && is_current => {
-                self.take_verdict(slot, reply, now);
+            Reply::Stored { number } if number != PUSHED => {
+                let state = self.slots.get_mut(slot);
+                state.stream.confirm(from, number);
+                state.answer_writes(slot, copies.committed(), &mut self.host);
+                self.slots.refile_writes(slot, copies.committed());
             }
-            _ if share.role == Role::Holder => {}
-            Reply::Follows { .. } if is_current && planted::is(Bug::RefusalIgnored) => {
-                share.talks.remove(from);
+            Reply::Fetched { .. } if round == PROBE_ROUND => {
+                let misses = |evidence: &Evidence| evidence.missing().any(|it| it == from);
+                self.step_all(
+                    |it| it.leadership.doubtful().is_some_and(misses),
+                    copies,
+                    now,
+                    SlotState::reclaim,
+                );
             }
-            // The host has followed another one since it answered the claim, or before.
-            Reply::Follows { .. } if share.role == Role::Serving || is_current => {
-                let was_claiming = share.role == Role::Claiming;
-                self.stop(slot);
-                if was_claiming {
-                    self.postpone(slot, now);
+            reply => self.step(slot, copies, now, |state, cx| {
+                if is_refusal {
+                    state.lose(from, Loss::Refusal, cx);
                 }
-            }
-            Reply::Elsewhere { host } if host == self.places.name || is_asked(&host) => {}
-            Reply::Elsewhere { host } if share.role == Role::Claiming => {
-                self.ask_for_claim(slot, &host, false, copies, now);
-            }
-            Reply::Elsewhere { host } => {
-                share.nearest = Some(host);
-                share.due = Some(now.mono);
-            }
-            Reply::Stored { number } if number != PUSHED => share.writes.confirm(from, number),
-            Reply::Failed => {
-                self.reach.refuse(from);
-                return self.give_up(from, copies, now);
-            }
-            reply if is_current => self.go_on(from, slot, reply, copies, now),
-            // The answer to the claim comes too late, and the host may have newer records.
-            Reply::Held { .. } if share.role == Role::Serving => {
-                self.talk_to(slot, from, true, copies);
-            }
-            Reply::Held { .. } if !share.talks.contains_key(from) => {
-                self.ask_for_claim(slot, from, true, copies, now);
-            }
-            _ => {}
+                state.handle_reply(from, round, reply, cx);
+            }),
         }
-        self.heard(from, slot, copies, now);
+        if is_back {
+            self.advance_all(copies, now);
+        }
     }
 
     /// The link to a host is refused, broken or silent.
     pub fn handle_unreachable(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
         // A host that leaves has to remember which others have left.
-        if !self.is_leaving {
-            self.left.remove(host);
+        if !self.host.is_leaving {
+            self.host.left.remove(host);
         }
         self.untold.remove(host);
-        self.do_without(host, copies, now);
-        self.refuse_owed_claims(host);
+        self.lose(host, Loss::Link, copies, now);
     }
 
-    /// Goes on without a host that is out of reach or does not do its part.
-    fn do_without(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
-        let retry_at = self.reach.lose(host, now.mono);
-        self.expect(retry_at);
-        for slot in self.slots.select(|share| share.depends_on(host)) {
-            let share = self.slots.get_mut(slot);
-            if share.is_following(host) {
-                share.unfollow();
-            }
-            if !planted::is(Bug::LevelForEver) {
-                share.level.remove(host);
-            }
-            share.writes.give_up(host, now.mono);
-            if let Some(talk) = share.talks.remove(host)
-                && share.role == Role::Claiming
-                && !talk.is_repeated
-            {
-                // Perhaps only the link has broken.
-                self.ask_for_claim(slot, host, true, copies, now);
-            }
-            self.look_after(slot, copies, now);
+    /// A host leaves the ring. It serves nothing any more, but still hands over records.
+    pub fn handle_leaving(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
+        if self.host.left.insert(host.clone()) || !self.keeps_marks() {
+            self.step_all(
+                |_| true,
+                copies,
+                now,
+                |state, cx| state.handle_leaving(host, cx),
+            );
+        }
+    }
+
+    /// A host has confirmed that it knows that this one leaves.
+    pub fn handle_told(&mut self, host: &NodeName) {
+        self.untold.remove(host);
+    }
+
+    /// This core did not run for longer than [`ReplicaConfig::pause_max`], so that others may have
+    /// begun to serve its slots. Claims these again before it answers anybody.
+    pub fn handle_pause(&mut self, copies: &mut impl Copies, now: Now) {
+        if self.has_partners() && !planted::is(Bug::SleeperAnswers) {
+            self.step_all(|_| true, copies, now, SlotState::handle_pause);
         }
     }
 
     /// The log has dropped all records from this lsn on.
     pub fn handle_dropped(&mut self, from: Lsn, copies: &mut impl Copies, now: Now) {
-        let lacks_records = |share: &Share| share.taken >= Some(from);
         let kept = Lsn(from.0.saturating_sub(1));
-        for slot in self
-            .slots
-            .select(|it| it.is_waiting(kept) || lacks_records(it))
-        {
-            let share = self.slots.get_mut(slot);
-            let writes = &mut share.writes.unanswered;
-            let lost = writes.extract_if(.., |write| write.lsn >= from).count();
-            if lost > 0 {
-                // The holders may have these writes, and the tombstones among them end some day.
-                share.level.clear();
-            }
-            for talk in share.talks.values_mut() {
-                talk.covers = talk.covers.min(kept);
-            }
-            let has_lost = lacks_records(share);
-            let dropped = share.owed.partition_point(|owed| owed.lsn < from);
-            for owed in share.owed.split_off(dropped) {
-                self.reply(owed.to.0, Reply::Failed);
-            }
-            self.slots.note_writes(slot);
-            if has_lost {
-                // This host lacks the records of others again, so it has to ask for them again.
-                self.slots.get_mut(slot).taken = None;
-                self.stop(slot);
-                self.postpone(slot, now);
-            }
-            self.look_after(slot, copies, now);
-        }
+        self.step_all(
+            |it| it.is_waiting(kept),
+            copies,
+            now,
+            |state, cx| state.handle_dropped(kept, cx),
+        );
     }
 
-    /// Call this when the log has committed more records.
+    /// Call this when the log has committed more records or standings, or is stuck.
     pub fn handle_committed(&mut self, copies: &mut impl Copies, now: Now) {
-        for slot in std::mem::take(&mut self.waiting) {
-            self.pay(slot, copies);
-            self.look_after(slot, copies, now);
+        for slot in self.slots.take_waiting() {
+            self.step(slot, copies, now, |_, _| {});
         }
     }
 
     /// Call this at the time given by [`Replica::poll_timeout`].
     pub fn handle_timeout(&mut self, copies: &mut impl Copies, now: Now) {
-        if self.next_look.is_none_or(|at| at > now.mono) {
+        if self.next_look.take_if(|at| *at <= now.mono).is_none() {
             return;
         }
-        self.next_look = None;
-        self.try_away_again(copies, now);
+        self.retry_away(copies, now);
+        self.probe_missing(now);
         self.replace_lost(copies, now);
-        let due = self.slots.take_due(self.config.reach_timeout, now.mono);
-        let silent = self.silent(&due, now);
-        for host in self.reach.still_silent(silent) {
-            self.give_up(&host, copies, now);
+        let reach_timeout = self.host.config.reach_timeout;
+        let due = self.slots.take_due(reach_timeout, now.mono);
+        let mut silent = BTreeSet::new();
+        for &slot in &due {
+            let cx = Context {
+                slot,
+                now,
+                host: &mut self.host,
+                copies,
+            };
+            silent.extend(self.slots.get_mut(slot).silent(&cx));
         }
-        let is_due = |at: Option<Duration>| at.is_some_and(|at| at <= now.mono);
+        for host in self.host.reach.still_silent(silent) {
+            self.lose(&host, Loss::Silence, copies, now);
+        }
         for slot in due {
-            let share = self.slots.get_mut(slot);
-            if is_due(share.due) && !share.is_doubted {
-                share.due = None;
-                self.remind(slot, now);
-            }
-            let share = self.slots.get_mut(slot);
-            if is_due(share.compare_at) {
-                share.compare_at = None;
-                self.compare_again(slot, copies, now);
-            }
-            self.look_after(slot, copies, now);
+            self.step(slot, copies, now, SlotState::handle_timeout);
         }
         self.start_queued(copies, now);
         let next = [
-            self.slots.next_due(self.config.reach_timeout),
-            self.reach.retry_at(),
-            self.places.next_given_up(),
-            self.queue.next_due(now.mono),
+            self.slots.next_due(reach_timeout),
+            self.host.reach.retry_at(),
+            self.places().next_given_up(),
+            self.host.queue.next_due(now.mono),
+            self.probe_at,
         ];
-        let next = next.into_iter().flatten().min();
-        self.next_look = next.map(|at| at.max(now.mono + LOOK_PAUSE));
+        self.next_look = next
+            .into_iter()
+            .flatten()
+            .min()
+            .map(|at| at.max(now.mono + LOOK_PAUSE));
+    }
+
+    /// The version stamp of the next write of a slot, if the clock must not give it.
+    pub fn next_stamp(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) -> Option<u64> {
+        if !self.needs_majority() || !self.is_serving(slot) || planted::is(Bug::StampsUnbounded) {
+            return None;
+        }
+        let stream = &mut self.slots.get_mut(slot).stream;
+        let stamp = stream.next_stamp(now);
+        copies.observe(stream.bound());
+        Some(stamp)
+    }
+
+    /// Sends a write to the holders. This host serves the slot, and has appended the record with
+    /// this lsn. Ends in a [`ReplicaOutput::Stored`] or [`ReplicaOutput::Unknown`].
+    pub fn write(
+        &mut self,
+        slot: Slot,
+        record: &Record<'_>,
+        lsn: Lsn,
+        copies: &impl Copies,
+        now: Now,
+    ) {
+        let state = self.slots.get_mut(slot);
+        state.write((slot, record, lsn), &mut self.host, now);
+        state.answer_writes(slot, copies.committed(), &mut self.host);
+        self.slots.refile_writes(slot, copies.committed());
+        self.expect(Some(now.mono + self.host.config.reach_timeout));
+    }
+
+    /// Compares all copies now.
+    pub fn compare_all(&mut self, now: Now) {
+        for slot in self.slots.select(|it| it.leadership.is_leading()) {
+            self.slots.get_mut(slot).compare_at = Some(now.mono);
+            self.slots.plan(slot, now.mono);
+            self.expect(Some(now.mono));
+        }
+    }
+
+    /// Stops to serve, because this host is about to leave the ring: for good, or until it starts
+    /// again. See [`Replica::has_handed_over`].
+    pub fn retire(&mut self, is_for_good: bool, copies: &impl Copies, now: Now) {
+        (self.is_retired, self.host.is_gone) = (true, is_for_good);
+        self.leave(copies, now);
     }
 
     /// When [`Replica::handle_timeout`] is due, in monotonic time.
@@ -423,179 +428,232 @@ impl Replica {
 
     /// The next effect.
     pub fn poll_output(&mut self) -> Option<ReplicaOutput> {
-        self.outputs.pop_front()
-    }
-
-    /// Whether this host answers clients about a slot.
-    #[must_use]
-    pub fn is_serving(&self, slot: Slot) -> bool {
-        self.slots.is_served(slot)
-    }
-
-    /// This host's part in a slot, unless the slot belongs to another core.
-    #[must_use]
-    pub fn share(&self, slot: Slot) -> Option<&Share> {
-        self.slots.get(slot)
-    }
-
-    /// Begins to load this host's part in a slot into the processor's cache.
-    pub fn prefetch(&self, slot: Slot) {
-        self.slots.prefetch(slot);
-    }
-
-    /// The place of this host in the ring.
-    #[must_use]
-    pub const fn places(&self) -> &Places {
-        &self.places
-    }
-
-    /// Whether this host serves slots and knows no other host for their copies.
-    #[must_use]
-    pub fn lacks_hosts(&self) -> bool {
-        let mut shares = self.slots.iter().map(|(_, share)| share);
-        self.places.neighbours().next().is_none() && shares.any(|it| it.role == Role::Serving)
-    }
-
-    /// Whether this host serves all slots that the ring names it for.
-    #[must_use]
-    pub const fn is_whole(&self) -> bool {
-        self.unserved == 0
+        loop {
+            match self.host.outputs.pop_front()? {
+                // A later request of the same turn counts on the records.
+                ReplicaOutput::Drop { slot }
+                    if !self.slots.get_mut(slot).follower.is_dropping() => {}
+                output => return Some(output),
+            }
+        }
     }
 }
 
 impl Replica {
-    /// Goes on without a host that does not do its part. Its claims are not repeated.
-    fn give_up(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
-        for slot in self.slots.select(|share| share.talks.contains_key(host)) {
-            let talk = self.slots.get_mut(slot).talks.get_mut(host);
-            talk.into_iter().for_each(|talk| talk.is_repeated = true);
-        }
-        self.do_without(host, copies, now);
-    }
-
-    fn reply(&mut self, to: ReplyTo, reply: Reply) {
-        self.outputs.push_back(ReplicaOutput::Reply { to, reply });
-    }
-
-    fn ask(&mut self, to: &NodeName, slot: Slot, ask: Ask) {
-        let share = self.slots.get_mut(slot);
-        let round = share.talks.get(to).map_or(share.round, |talk| talk.round).0;
-        let to = to.clone();
-        self.outputs.push_back(ReplicaOutput::Ask {
-            to,
+    /// Passes an input to a slot, and lets it take its next steps.
+    fn step(
+        &mut self,
+        slot: Slot,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
+    ) {
+        let was_whole = self.is_whole();
+        let state = self.slots.get_mut(slot);
+        let mut cx = Context {
             slot,
-            round,
-            ask,
-        });
-    }
-
-    fn set_role(&mut self, slot: Slot, role: Role) {
-        let share = self.slots.get_mut(slot);
-        self.unserved -= usize::from(share.is_unserved());
-        self.claims.count -= usize::from(share.role == Role::Claiming);
-        self.slots.set_role(slot, role);
-        let share = self.slots.get_mut(slot);
-        self.unserved += usize::from(share.is_unserved());
-        self.claims.count += usize::from(share.role == Role::Claiming);
-    }
-
-    /// Something is due for a slot at this time.
-    fn plan(&mut self, slot: Slot, at: Duration) {
-        self.slots.plan(slot, at);
-        self.expect(at);
-    }
-
-    /// Something is due at this time.
-    fn expect(&mut self, at: Duration) {
-        self.next_look = Some(self.next_look.map_or(at, |next| next.min(at)));
-    }
-
-    /// A host that has sent something is in reach.
-    fn heard(&mut self, from: &NodeName, slot: Slot, copies: &mut impl Copies, now: Now) {
-        if self.reach.hear(from) {
-            self.look_after_all(copies, now);
+            now,
+            host: &mut self.host,
+            copies,
+        };
+        input(state, &mut cx);
+        state.advance(&mut cx);
+        self.refile(slot, copies, now);
+        if self.is_whole() && !was_whole {
+            self.host.reminding.clear();
+            self.host.reach.end_claims();
+            self.host.is_new = false;
         }
-        self.look_after(slot, copies, now);
-    }
-
-    fn look_after_all(&mut self, copies: &mut impl Copies, now: Now) {
-        for slot in self.slots.select(Share::is_of_interest) {
-            self.look_after(slot, copies, now);
-        }
-    }
-
-    /// Begins the next step for a slot, if there is one.
-    fn look_after(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {
-        let share = self.slots.get_mut(slot);
-        let is_named = share.is_named;
-        if share.role == Role::Holder && is_named && share.due.is_none() {
-            if self.follows_nearer(slot) {
-                self.doubt(slot, copies, now);
-            } else {
-                self.claim(slot, copies, now);
-            }
-        }
-        if self.slots.get_mut(slot).role == Role::Claiming {
-            self.choose_source(slot, copies);
-        }
-        let share = self.slots.get_mut(slot);
-        let has_answers = share.talks.is_empty() || planted::is(Bug::ServesAtOnce);
-        if share.role == Role::Claiming && has_answers {
-            // A holder compares its copy less often.
-            (share.refused, share.compare_at) = (0, None);
-            self.set_role(slot, Role::Serving);
-            records::take_head_start(copies, now);
-            if self.is_whole() {
-                self.reminding.clear();
-                self.reach.end_claims();
-                self.is_new = false;
-            }
-        }
-        let share = self.slots.get_mut(slot);
-        if share.compare_at.is_none() && self.places.has_others() {
-            let is_loose = share.role == Role::Holder && share.follows.is_none();
-            // An answer is owed for records on their way to the disk, which are not found yet.
-            let is_owing = !share.owed.is_empty();
-            let at = if share.is_needed {
-                now.mono + HAND_OVER_PAUSE
-            } else if is_loose && (is_owing || copies.has_records(slot)) {
-                // No host has asked for this copy, which may have what the others lack.
-                now.mono + RETRY
-            } else {
-                next_comparison(slot, share.role, self.config.compare_interval, now)
-            };
-            share.compare_at = Some(at);
-        }
-        if share.role == Role::Serving {
-            if !is_named {
-                share.due.get_or_insert(now.mono + RETRY);
-            }
-            self.end_rest(slot, copies, now);
-            self.talk_to_holders(slot, copies, now);
-            self.answer_writes(slot, copies);
-        }
-        let share = self.slots.get_mut(slot);
-        let next = share.next_due(self.config.reach_timeout);
-        if share.is_waiting(copies.committed()) {
-            self.waiting.insert(slot);
-        }
-        next.into_iter().for_each(|at| self.plan(slot, at));
-        self.queue.set(slot, self.slots.get_mut(slot));
         self.start_queued(copies, now);
     }
 
-    /// Continues queued exchanges as far as their limits allow.
-    fn start_queued(&mut self, copies: &impl Copies, now: Now) {
-        while let Some(slot) = self.queue.next(now.mono) {
-            self.leave_queue(slot, copies, now);
+    fn step_all(
+        &mut self,
+        is_meant: impl Fn(&SlotState) -> bool,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl Fn(&mut SlotState, &mut Context<'_>),
+    ) {
+        for slot in self.slots.select(is_meant) {
+            self.step(slot, copies, now, &input);
         }
-        let due = self.queue.next_due(now.mono);
-        due.into_iter().for_each(|at| self.expect(at));
+    }
+
+    fn advance_all(&mut self, copies: &mut dyn Copies, now: Now) {
+        self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
+    }
+
+    fn refile(&mut self, slot: Slot, copies: &dyn Copies, now: Now) {
+        let due = self
+            .slots
+            .refile(slot, &mut self.host, copies.committed(), now.mono);
+        self.expect(due);
+        if self.probe_at.is_none() && !self.slots.doubtful.is_empty() {
+            self.probe_at = Some(now.mono + PROBE_PAUSE);
+            self.expect(self.probe_at);
+        }
+    }
+
+    fn expect(&mut self, due: Option<Duration>) {
+        self.next_look = self.next_look.into_iter().chain(due).min();
+    }
+
+    /// Starts queued sessions as far as their limits allow.
+    fn start_queued(&mut self, copies: &mut dyn Copies, now: Now) {
+        while let Some(slot) = self.host.queue.next(now.mono) {
+            let state = self.slots.get_mut(slot);
+            let mandate = state.sending(&self.host).mandate;
+            state.repair.start_queued(
+                mandate,
+                &mut Context {
+                    slot,
+                    now,
+                    host: &mut self.host,
+                    copies,
+                },
+            );
+            self.refile(slot, copies, now);
+        }
+        self.expect(self.host.queue.next_due(now.mono));
+    }
+
+    /// Goes on without a host that is out of reach or does not do its part.
+    fn lose(&mut self, host: &NodeName, loss: Loss, copies: &mut dyn Copies, now: Now) {
+        if loss != Loss::Refusal {
+            self.host.reach.lose(host, now.mono);
+        }
+        self.expect(self.host.reach.retry_at());
+        self.step_all(
+            |it| it.depends_on(host),
+            copies,
+            now,
+            |state, cx| state.lose(host, loss, cx),
+        );
+    }
+
+    /// Stops to serve, because this host is in no ring.
+    fn leave(&mut self, copies: &dyn Copies, now: Now) {
+        if std::mem::replace(&mut self.host.is_leaving, true) {
+            return;
+        }
+        self.was_empty = copies.committed() == copies.appended();
+        self.host.queue.clear();
+        for slot in self.slots.select(|_| true) {
+            self.was_empty &= !copies.has_records(slot);
+            self.slots
+                .get_mut(slot)
+                .leave(slot, &mut self.host, copies, now.mono);
+            self.refile(slot, copies, now);
+        }
+        self.tell_leaving();
+    }
+
+    fn tell_leaving(&mut self) {
+        for to in self.host.placement.neighbours() {
+            if self.told.insert(to.clone()) {
+                self.untold.insert(to.clone());
+                self.host
+                    .outputs
+                    .push_back(ReplicaOutput::Leaving { to: to.clone() });
+            }
+        }
+    }
+
+    /// After a change of the ring, asks each followed host about one slot, and each host of a group
+    /// that is no holder any more. Nothing else would tell that such a host is gone.
+    fn check_partners(&mut self, copies: &mut dyn Copies, now: Now) {
+        let mut asked = BTreeMap::new();
+        for (slot, state) in self.slots.iter() {
+            let is_former = |it: &&NodeName| {
+                state.leadership.group().is_some() && !self.places().holders(slot).contains(it)
+            };
+            for host in state
+                .repair
+                .in_sync()
+                .iter()
+                .filter(is_former)
+                .chain(state.followed())
+            {
+                if !asked.contains_key(host) {
+                    asked.insert(host.clone(), slot);
+                }
+            }
+        }
+        for (host, slot) in asked {
+            self.step(slot, copies, now, |state, cx| {
+                match state.leadership.is_complete() {
+                    true => state.repair.compare(&host, true, cx),
+                    false => state.follower.check(cx),
+                }
+            });
+        }
+    }
+
+    /// Tries to reach the hosts that are away, each with the comparison of one slot. Forgets those
+    /// that should have no copy.
+    fn retry_away(&mut self, copies: &mut dyn Copies, now: Now) {
+        for host in self.host.reach.take_retries(now.mono) {
+            let needs_it = |(slot, state): &(Slot, &SlotState)| {
+                state.leadership.is_complete() && state.targets(*slot, &self.host).contains(&host)
+            };
+            let slot = self.slots.iter().find(needs_it).map(|(slot, _)| slot);
+            match slot {
+                Some(slot) => self.step(slot, copies, now, |state, cx| {
+                    state.repair.compare(&host, true, cx)
+                }),
+                None => self.host.reach.forget(&host),
+            }
+        }
+    }
+
+    /// Tries to reach the hosts that the claims of slots in doubt have missed.
+    fn probe_missing(&mut self, now: Now) {
+        if self.probe_at.take_if(|at| *at <= now.mono).is_none() {
+            return;
+        }
+        let mut missing = BTreeMap::new();
+        for (slot, state) in self.slots.iter() {
+            let hosts = state
+                .leadership
+                .doubtful()
+                .into_iter()
+                .flat_map(Evidence::missing);
+            missing.extend(hosts.map(|host| (host, slot)));
+        }
+        for (host, slot) in missing {
+            self.host
+                .ask(host, slot, PROBE_ROUND, Ask::Fetch { keys: Vec::new() });
+            self.probe_at = Some(now.mono + PROBE_PAUSE);
+        }
+    }
+
+    /// Gives up the lost hosts that have not come back in time. Other hosts get copies in their
+    /// place, for a few slots at a time, so that enough time is left for clients.
+    fn replace_lost(&mut self, copies: &mut dyn Copies, now: Now) {
+        if !self.host.placement.give_up_overdue(now.mono) {
+            return;
+        }
+        let portion =
+            (self.host.config.repair_delay / REPAIR_SHARE).min(REPAIR_TIME_MAX) / REPAIR_PORTIONS;
+        self.step_all(SlotState::is_of_interest, copies, now, |state, cx| {
+            if !state.is_urgent() && !cx.holders().iter().all(|it| state.repair.is_in_sync(it)) {
+                state
+                    .repair
+                    .rest(now.mono + portion * (u32::from(cx.slot.number()) % REPAIR_PORTIONS));
+            }
+        });
     }
 }
 
 /// The number of a `Store` that makes copies equal and is not a client's write.
 pub(super) const PUSHED: u64 = 0;
+
+const PROBE_PAUSE: Duration = Duration::from_millis(400);
+/// The copies of a lost host are replaced within this share of `repair_delay`, but within no more
+/// than this time, in so many portions.
+const REPAIR_SHARE: u32 = 4;
+const REPAIR_TIME_MAX: Duration = Duration::from_secs(4);
+const REPAIR_PORTIONS: u32 = 64;
 
 #[cfg(test)]
 mod tests;

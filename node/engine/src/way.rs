@@ -48,7 +48,7 @@ pub(super) fn detour(
     request: &mut Request<&[u8]>,
     now: Now,
 ) -> Option<Detour> {
-    if !owner.is_serving(request) {
+    if !owner.takes(request) {
         return Some(unserved(owner, *asker, request));
     }
     if asker.is_client() {

@@ -574,7 +574,7 @@ impl Shell {
     fn set_alarm(&self) {
         let core = self.core.borrow();
         // Turns that come regularly show whether the core was paused.
-        let is_watched = core.replica().places().has_others();
+        let is_watched = core.replica().has_partners();
         let was_watched = self.is_watched.replace(is_watched);
         if is_watched && !was_watched {
             // Pauses count from here on.

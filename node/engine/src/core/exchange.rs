@@ -134,7 +134,9 @@ impl Core {
             }
             Mail::Later(ticket) => drop(self.outbox.push(Output::Later(ticket))),
             Mail::Leaving(host) => self.owner.handle_leaving(&host, self.now),
+            Mail::Ward(host) => self.owner.add_ward(host),
             Mail::Level(level) => {
+                self.owner.handle_level(level, self.now);
                 self.levels.raise(level);
                 self.drain_levels();
             }
@@ -161,7 +163,7 @@ impl Core {
             }
             Mail::Frame { reply, header, .. } => {
                 // The sender must not believe that this node has the record.
-                if matches!(header.kind, kind::COPIES_ASK | kind::LABELLED_ASK) {
+                if kind::is_on_copies(header.kind) {
                     let refused = Message::CopiesReply(Reply::Failed);
                     self.outbox.reply(*reply, &refused);
                 }
@@ -169,6 +171,7 @@ impl Core {
             }
             Mail::Reply { .. } | Mail::Scan(..) | Mail::Page(..) => false,
             Mail::Answer { .. }
+            | Mail::Ward(_)
             | Mail::Later(_)
             | Mail::Leaving(_)
             | Mail::Level(_)
@@ -207,18 +210,19 @@ impl Core {
         while let Some(message) = self.owner.poll_message(now) {
             self.send_about_copies(message);
         }
-        while let Some((terms, key)) = self.owner.poll_displaced() {
-            self.turn_away(terms, Request::get(key));
-            self.drain_gateway();
-        }
+
         loop {
             while let Some((first, stored)) = self.owner.poll_stored(now) {
                 self.outbox.answer_stored(first, stored);
             }
-            let Some((asker, answer)) = self.owner.poll_answer(now) else {
+            if let Some((asker, answer)) = self.owner.poll_answer(now) {
+                self.outbox.answer(asker, answer);
+            } else if let Some((terms, key)) = self.owner.poll_displaced() {
+                self.turn_away(terms, Request::get(key));
+                self.drain_gateway();
+            } else {
                 break;
-            };
-            self.outbox.answer(asker, answer);
+            }
         }
     }
 
@@ -289,6 +293,7 @@ impl Core {
             }
             ReplicaOutput::Stored { .. }
             | ReplicaOutput::Unknown { .. }
+            | ReplicaOutput::SetAside { .. }
             | ReplicaOutput::Drop { .. } => unreachable!("the owner keeps these to itself"),
         }
     }
@@ -452,7 +457,8 @@ impl Core {
         while let Some(output) = self.levels.poll_output() {
             match output {
                 LevelOutput::Risen(level) => {
-                    self.outbox.level = Some(level);
+                    self.outbox.levels.push_back(level);
+                    self.owner.handle_level(level, self.now);
                     for core in (0..self.config.cores).filter(|core| *core != own) {
                         self.outbox.mail(core, Mail::Level(level));
                     }

@@ -8,6 +8,7 @@ use proto::chord::Misbehaviour;
 use proto::codec::{self, kind};
 use proto::frame::{Frame, Header, RELAYED};
 use proto::message::copies::Reply;
+use proto::message::group::GroupReply;
 use proto::message::{
     Answer, Failed, FailureCode, Message, ReplyTo, Request, RequestId, Role, Summary,
 };
@@ -75,7 +76,7 @@ impl Core {
                 continue;
             }
             // A peer that has missed the upgrade would drop the names.
-            if let Some((id, level)) = level.take_if(|_| kind::is_labelled(kind)) {
+            if let Some((id, level)) = level.take_if(|_| kind::needs_upgrade(kind)) {
                 codec::encode(&mut kept, id, &level);
             }
             let is_request = kind != kind::PING && codec::allowed(Role::Client, kind);
@@ -227,7 +228,10 @@ impl Core {
             },
             TAG_COPIES => match message {
                 Message::CopiesReply(reply) => {
-                    if matches!(reply, Reply::Held { .. }) {
+                    if matches!(
+                        reply,
+                        Reply::Held { .. } | Reply::Group(GroupReply::Held { .. })
+                    ) {
                         self.pager.forget_slot(Slot::new(request.instance()));
                     }
                     self.owner.handle_reply(from, request, reply, now);
@@ -248,7 +252,7 @@ impl Core {
             kind::GET_NEIGHBOURS | kind::NOTIFY | kind::JOIN | kind::LEAVE | kind::LEVEL => 0,
             kind::FOUND | kind::LOOKUP_FAILED => header.request.core(),
             kind::GET_SUMMARY => u8::try_from(header.request.instance()).unwrap_or(0),
-            kind::COPIES_ASK | kind::LABELLED_ASK | kind::SCAN => {
+            kind if kind::is_on_copies(kind) || kind == kind::SCAN => {
                 Slot::new(header.request.instance()).core(self.config.cores)
             }
             _ => return None,
@@ -303,7 +307,7 @@ impl Core {
                 let summary = Box::new(self.summary());
                 self.outbox.reply(reply, &Message::Summary(summary));
             }
-            Message::CopiesAsk(ask) => self.owner.handle_ask(from, reply, ask, now),
+            Message::CopiesAsk(ask) => self.take_ask(from, reply, ask),
             Message::Level(_) => {
                 self.outbox
                     .reply(reply, &Message::Level(self.levels.report()));

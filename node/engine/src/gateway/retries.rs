@@ -182,11 +182,14 @@ pub(super) fn is_lost(operation: &Operation, lost: &BTreeMap<NodeName, Lost>) ->
     lost.is_some_and(|lost| !lost.was_up || !operation.is_write())
 }
 
-/// Whether a peer has refused a request, and has changed nothing.
+/// Whether a peer has refused a request for a reason that may pass soon, and has changed nothing.
 pub(super) fn is_refusal(message: &Message<'_>) -> bool {
     match message {
         Message::NotOwner | Message::Late { .. } => true,
-        Message::Answer(Answer::Failed(failed)) => failed.code != FailureCode::Unknown,
+        Message::Answer(Answer::Failed(failed)) => matches!(
+            failed.code,
+            FailureCode::NotMember | FailureCode::NoRoute | FailureCode::Overloaded
+        ),
         _ => false,
     }
 }

@@ -6,28 +6,33 @@ use std::time::Duration;
 
 use proto::copy_rules::Zone;
 use proto::key::Key;
-use proto::message::copies::{Ask, Reply};
+use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::{ReplyTo, Request, RequestId};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{Version, WriteId};
 
-use super::answers::{self, show};
 use super::waits::{Until, Waiter, Wanted, Written};
 use super::{Owner, Shard};
+use super::{answers, doubt};
 use crate::mail::SharedView;
-use crate::replica::{Copies, CopiesReport, Replica, ReplicaOutput};
+use crate::replica::message::copy_of;
+use crate::replica::{Copies, CopiesReport, DoubtRules, PUSHED, Replica, ReplicaOutput};
 use crate::request::Terms;
 use crate::shard::WriteError;
+use crate::store::KeyRange;
 use crate::store::record::Record;
 use crate::wal::names::Lsn;
+use proto::mark::Standing;
+use proto::message::level::Level;
 
 impl Owner {
     /// Takes over a new routing view. If no slot waits for this host, the copies follow after a
     /// pause: while a ring forms, the neighbours of a host change again and again. A host that has
     /// nowhere to keep its copies does not wait.
     pub fn handle_view(&mut self, view: &SharedView, now: Now) {
+        self.marking.begin(&mut self.replica, &mut self.shard, now);
         let followed = self.replica.places().view();
         let is_urgent = !view.owns_no_more(followed) || self.replica.lacks_hosts();
         let is_followed = view.own == followed.own;
@@ -51,12 +56,22 @@ impl Owner {
 
     /// Handles a request of another host about the copies of a slot.
     pub fn handle_ask(&mut self, from: &NodeName, to: ReplyTo, ask: Ask, now: Now) {
+        self.marking.begin(&mut self.replica, &mut self.shard, now);
         if let Some(at_ms) = ask.at_ms() {
             self.peer_clocks.note(from, at_ms, now);
         }
         let (slot, shard) = (slot_of(to.request), &mut self.shard);
+        if let Ask::Store {
+            number: PUSHED,
+            records,
+            ..
+        } = ask.bare()
+            && self.replica.deputy(slot).is_some()
+        {
+            self.counters.claimed_records += records.len() as u64;
+        }
         self.replica.prefetch(slot);
-        if let Ask::Store { records, .. } = &ask
+        if let Ask::Store { records, .. } = ask.bare()
             && let [copied] = &records[..]
         {
             // The cache misses of the slot and of the key overlap.
@@ -78,6 +93,31 @@ impl Owner {
         self.replica
             .handle_reply(from, slot, round, reply, shard, now);
         self.look_around();
+    }
+
+    /// The ring has this level, or had it once.
+    pub(crate) fn handle_level(&mut self, level: Level, now: Now) {
+        self.marking
+            .handle_level(level, &mut self.replica, &mut self.shard, now);
+        self.look_around();
+    }
+
+    /// Takes the requests that a host passes on.
+    pub(crate) fn add_ward(&mut self, host: NodeName) {
+        self.wards.insert(host);
+    }
+
+    pub(crate) const fn set_doubt_rules(&mut self, rules: DoubtRules) {
+        self.replica.set_doubt_rules(rules);
+    }
+
+    pub(crate) fn accept_loss(&mut self, now: Now) {
+        self.replica.accept_loss(&mut self.shard, now);
+        self.look_around();
+    }
+
+    pub(crate) fn poll_set_aside(&mut self) -> Option<Vec<Copied>> {
+        (!self.set_aside.is_empty()).then(|| std::mem::take(&mut self.set_aside))
     }
 
     /// A host cannot be reached.
@@ -151,8 +191,13 @@ impl Owner {
 
     /// The next message to another host about copies.
     pub fn poll_message(&mut self, now: Now) -> Option<ReplicaOutput> {
-        if self.committed != self.shard.committed() {
-            self.committed = self.shard.committed();
+        let is_stuck = self.replica.keeps_marks() && self.shard.is_stuck();
+        let committed = (
+            self.shard.committed(),
+            self.shard.standings_synced(),
+            is_stuck,
+        );
+        if std::mem::replace(&mut self.committed, committed) != committed {
             self.replica.handle_committed(&mut self.shard, now);
             self.look_around();
         }
@@ -169,7 +214,8 @@ impl Owner {
                         self.displace(waiter);
                     }
                 }
-                ReplicaOutput::Drop { slot } => self.shard.drop_slot(slot),
+                ReplicaOutput::Drop { slot } => self.shard.drop_step(slot),
+                ReplicaOutput::SetAside { records } => self.set_aside.extend(records),
                 message => {
                     self.counters.count_copies(&message);
                     return Some(message);
@@ -191,7 +237,7 @@ impl Owner {
     /// Notes whether this node is the only one in the ring and serves every slot.
     pub(super) fn look_around(&mut self) {
         let view = &self.view;
-        self.is_alone = view.hops.is_empty() && view.is_serving() && self.replica.is_whole();
+        self.is_alone = view.hops.is_empty() && view.is_serving() && self.replica.is_plain();
     }
 
     /// Ends a wait because too few hosts have confirmed a write, or another host has claimed the
@@ -218,7 +264,8 @@ impl Owner {
         now: Now,
     ) -> Option<Until> {
         let slot = slot.unwrap_or_else(|| record.key.slot());
-        if !self.replica.is_serving(slot) || self.replica.is_single(slot) {
+        let is_here = self.replica.is_serving(slot) || self.replica.is_in_doubt(|| slot);
+        if !is_here || self.replica.is_single(slot) {
             return None;
         }
         self.replica.prefetch(slot);
@@ -301,7 +348,8 @@ impl Owner {
     /// wait longer, and a key that is always being written could never be read.
     pub(super) fn show_later(&mut self, until: Until, terms: Terms, key: &Key, now: Now) {
         let found = self.shard.read(self.shard.prepare(key), key, now);
-        let answer = Box::new(show(found).into_owned());
+        let answer =
+            Box::new(doubt::answer(&self.replica, key, found, self.is_known(key)).into_owned());
         self.counters.waited_reads += 1;
         self.wait(until, terms, Wanted::Seen(*key, answer), 0);
     }
@@ -326,6 +374,56 @@ impl Copies for Shard {
 
     fn walk(&self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
         self.store().walk(slot, 0, visit);
+    }
+
+    fn apply_beyond_cap(
+        &mut self,
+        record: &Record<'_>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        self.apply_beyond_cap(record, slot, now).map(|_| ())
+    }
+
+    fn walk_from(
+        &self,
+        slot: Slot,
+        after: Option<Key>,
+        visit: &mut dyn FnMut(&Record<'_>),
+    ) -> Option<Key> {
+        self.store().walk_from(slot, after, visit)
+    }
+
+    fn bound(&self, slot: Slot, after: Option<Key>, steps: usize) -> Option<Key> {
+        self.store().bound(slot, after, steps)
+    }
+
+    fn digest(&self, slot: Slot, range: KeyRange, at_ms: u64) -> u64 {
+        self.store().digest(slot, range, at_ms)
+    }
+
+    fn copy(&self, _: Slot, key: &Key) -> Option<Copied> {
+        self.store().record(key).as_ref().map(copy_of)
+    }
+
+    fn clear(&mut self, slot: Slot) {
+        self.drop_slot(slot);
+    }
+
+    fn standing(&self, slot: Slot) -> &Standing {
+        self.standing(slot)
+    }
+
+    fn set_standing(&mut self, slot: Slot, standing: Standing) -> u64 {
+        self.set_standing(slot, standing)
+    }
+
+    fn standings_synced(&self) -> u64 {
+        self.standings_synced()
+    }
+
+    fn is_stuck(&self) -> bool {
+        self.is_stuck()
     }
 
     fn has_records(&self, slot: Slot) -> bool {

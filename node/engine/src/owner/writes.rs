@@ -108,6 +108,13 @@ impl Owner {
             };
             record = &named;
         }
+        let lasting;
+        if !self.is_alone
+            && (self.replica.needs_majority() || self.replica.is_in_doubt(slot_of_key))
+        {
+            lasting = self.lasting(record, now);
+            record = &lasting;
+        }
         let written = Written::Stored(record.version);
         let probe = probe.unwrap_or_else(|| self.shard.prepare(&record.key));
         let applied = self.shard.apply_prepared(probe, record, slot, now);
@@ -156,14 +163,57 @@ impl Owner {
     }
 
     /// A version above all versions that this core has seen.
-    pub(super) fn next_version(&mut self, write: WriteId, now: Now) -> Version {
+    pub(super) fn next_version(&mut self, key: &Key, write: WriteId, now: Now) -> Version {
         self.clock.observe(self.shard.stamp());
-        self.clock.next(now.wall_ms, write)
+        let version = self.clock.next(now.wall_ms, write);
+        if self.replica.needs_majority() {
+            self.bounded(key, version, now)
+        } else {
+            version
+        }
+    }
+
+    /// The version with a stamp that a majority has allowed: see `replica::stream`.
+    #[cold]
+    fn bounded(&mut self, key: &Key, version: Version, now: Now) -> Version {
+        let Some(stamp) = self.replica.next_stamp(key.slot(), &mut self.shard, now) else {
+            return version;
+        };
+        let least = self
+            .shard
+            .newest(key, now)
+            .map_or(0, |it| it.version.stamp.saturating_add(1));
+        Version {
+            stamp: stamp.max(least),
+            ..version
+        }
+    }
+
+    /// The record with an end that hides the older ones for `tombstone_age` from now. In doubt these
+    /// are not known, and a bounded stamp may be old.
+    #[cold]
+    fn lasting<'a>(&self, record: &Record<'a>, now: Now) -> Record<'a> {
+        let old_end_ms = match self.replica.needs_majority() {
+            true => self.shard.newest(&record.key, now).map(|it| it.end_ms),
+            false => Some(0),
+        };
+        let age_ms = self
+            .config
+            .shard
+            .tombstone_age_ms
+            .saturating_add(now.wall_ms.saturating_sub(record.version.wall_ms()));
+        old_end_ms.map_or(*record, |end_ms| record.replacing(end_ms, age_ms))
     }
 
     /// Whether this core has the newest record of the key in memory. If not, the disk has it at
     /// this moment, and a change has to be tried again.
     pub fn can_change(&mut self, request: &Request<&[u8]>, now: Now) -> bool {
+        if self.replica.needs_majority()
+            && request.is_write()
+            && self.replica.lacks_stamps(request.key.slot())
+        {
+            return false;
+        }
         if !matches!(request.action, Action::Change(_)) || newest(self, &request.key, now).is_some()
         {
             return true;
@@ -235,7 +285,7 @@ impl Owner {
                 ));
             }
             Effect::Put(value, expiry_ms) => {
-                let version = self.next_version(change.write, now);
+                let version = self.next_version(&key, change.write, now);
                 (changed.version, changed.expiry_ms) = (version, *expiry_ms);
                 changed.value_bytes = length(value);
                 if change.returned == Returned::New {
@@ -247,7 +297,7 @@ impl Owner {
                 }
             }
             Effect::Delete => {
-                let version = self.next_version(change.write, now);
+                let version = self.next_version(&key, change.write, now);
                 (changed.version, changed.expiry_ms) = (Version::default(), 0);
                 changed.value_bytes = 0;
                 Record::tombstone(key, version, 0)
@@ -284,7 +334,7 @@ impl Owner {
             None if self.version_of(&key, write, now).is_some() => {}
             None => return Ok((Written::Absent, self.unconfirmed(&key))),
         }
-        let version = self.next_version(write, now);
+        let version = self.next_version(&key, write, now);
         // The shard computes how long the tombstone is needed, because that depends on the record
         // before it.
         let tombstone = Record::tombstone(key, version, 0);

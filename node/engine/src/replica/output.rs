@@ -3,14 +3,18 @@
 use std::time::Duration;
 
 use proto::copy_rules::Zone;
+use proto::key::Key;
+use proto::mark::Standing;
 use proto::message::ReplyTo;
-use proto::message::copies::{Ask, Reply};
+use proto::message::copies::{Ask, Copied, Reply};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 
+use super::message::copy_of;
 use crate::shard::WriteError;
-use crate::store::record::Record;
+use crate::store::record::{Record, is_expired};
+use crate::store::{KeyRange, digest_of};
 use crate::wal::names::Lsn;
 
 /// The settings of the copies.
@@ -70,7 +74,8 @@ impl CopiesReport {
     }
 }
 
-/// The records of a core, as the copies see them.
+/// The records of a core, as the copies see them. The provided methods walk the whole slot, and
+/// keep no standings.
 pub trait Copies {
     /// Applies a record that has a version.
     fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError>;
@@ -95,6 +100,84 @@ pub trait Copies {
     fn stamp(&self) -> u64;
     /// Notes a version stamp, so that the next write gets a greater one.
     fn observe(&mut self, stamp: u64);
+
+    /// Like [`Copies::apply`], without a memory cap.
+    fn apply_beyond_cap(
+        &mut self,
+        record: &Record<'_>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        self.apply(record, slot, now)
+    }
+
+    /// Visits the next records after a key, in any order. Returns the key up to which these are all,
+    /// or `None` at the end of the slot.
+    fn walk_from(
+        &self,
+        slot: Slot,
+        after: Option<Key>,
+        visit: &mut dyn FnMut(&Record<'_>),
+    ) -> Option<Key> {
+        self.walk(slot, &mut |record| {
+            if Some(record.key) > after {
+                visit(record);
+            }
+        });
+        None
+    }
+
+    /// The key that so many calls of [`Copies::walk_from`] would reach.
+    fn bound(&self, _slot: Slot, _after: Option<Key>, _steps: usize) -> Option<Key> {
+        None
+    }
+
+    /// A number that is equal only for copies with the same records in a range, apart from those that
+    /// have ended at `at_ms`. It is 0 without records.
+    fn digest(&self, slot: Slot, (after, last): KeyRange, at_ms: u64) -> u64 {
+        let mut sum = 0u64;
+        self.walk(slot, &mut |record| {
+            let is_inside = Some(record.key) > after && last.is_none_or(|last| record.key <= last);
+            if is_inside && !is_expired(record.end_ms, at_ms) {
+                sum = sum.wrapping_add(digest_of(record));
+            }
+        });
+        sum
+    }
+
+    /// The committed record of a key.
+    fn copy(&self, slot: Slot, key: &Key) -> Option<Copied> {
+        let mut found = None;
+        self.walk(slot, &mut |record| {
+            if record.key == *key {
+                found = Some(copy_of(record));
+            }
+        });
+        found
+    }
+
+    /// Removes all records of a slot, if the log allows it now.
+    fn clear(&mut self, _slot: Slot) {}
+
+    /// The last standing that was set for a slot.
+    fn standing(&self, _slot: Slot) -> &Standing {
+        &Standing::BLANK
+    }
+
+    /// Logs a standing behind all records so far, and returns its ticket. Tickets ascend.
+    fn set_standing(&mut self, _slot: Slot, _standing: Standing) -> u64 {
+        0
+    }
+
+    /// The ticket up to which all standings are on the disk.
+    fn standings_synced(&self) -> u64 {
+        0
+    }
+
+    /// Whether the log takes no standings, for a reason that lasts.
+    fn is_stuck(&self) -> bool {
+        false
+    }
 }
 
 /// An effect of the machine.
@@ -132,7 +215,13 @@ pub enum ReplicaOutput {
         /// The number of hosts, this one included.
         hosts: usize,
     },
-    /// Remove all records of a slot: enough other hosts have them.
+    /// These records were removed, because this host was off for longer than `tombstone_age`. Save
+    /// them for the operator.
+    SetAside {
+        /// The records.
+        records: Vec<Copied>,
+    },
+    /// Remove records of a slot: enough other hosts have them. It comes again while any are left.
     Drop {
         /// The slot.
         slot: Slot,

@@ -9,8 +9,7 @@ use proto::slot::Slot;
 
 use super::message::record_of;
 use super::records::size;
-use super::share::{Role, Share};
-use super::talk::Stage;
+use super::session::{Stage, SyncSession};
 
 /// The slots with exchanges in progress, and those that have to wait.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -27,12 +26,10 @@ pub(super) struct Queue {
 
 impl Queue {
     /// Notes the state of a slot's exchanges.
-    pub(super) fn set(&mut self, slot: Slot, share: &Share) {
-        // A client may wait for the comparison if writes are in progress.
-        let is_comparison = share.role != Role::Claiming && share.writes.is_empty();
-        let mut stages = share.talks.values().map(|talk| &talk.stage);
-        let is_queued = stages.clone().any(|stage| *stage == Stage::Queued);
-        if stages.any(Stage::is_moving) {
+    pub(super) fn set(&mut self, slot: Slot, sessions: &[SyncSession], is_urgent: bool) {
+        let is_comparison = !is_urgent;
+        let is_queued = sessions.iter().any(|it| it.stage == Stage::Queued);
+        if sessions.iter().any(SyncSession::is_moving) {
             self.moving.insert(slot);
         } else {
             self.moving.remove(&slot);

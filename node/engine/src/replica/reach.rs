@@ -11,6 +11,8 @@ pub(super) struct Reach {
     away: BTreeSet<NodeName>,
     /// Those of them that are in reach and cannot store records.
     refusing: BTreeSet<NodeName>,
+    /// Those of them that have sent nothing since.
+    lost: BTreeSet<NodeName>,
     retry_at: Option<Duration>,
     /// Hosts that were silent at the last look.
     suspects: BTreeSet<NodeName>,
@@ -25,19 +27,29 @@ impl Reach {
         self.away.contains(host)
     }
 
+    /// Whether a host is away for another reason than that it refuses records.
+    pub(super) fn is_lost(&self, host: &NodeName) -> bool {
+        self.lost.contains(host)
+    }
+
     /// A host cannot be reached. Returns when to try again.
     pub(super) fn lose(&mut self, host: &NodeName, now: Duration) -> Duration {
         self.away.insert(host.clone());
+        self.lost.insert(host.clone());
         *self.retry_at.get_or_insert(now + RETRY)
     }
 
     /// A host is in reach and cannot store records. It counts as away until the next attempt.
-    pub(super) fn refuse(&mut self, host: &NodeName) {
-        self.refusing.insert(host.clone());
+    /// Returns whether that is news.
+    pub(super) fn refuse(&mut self, host: &NodeName, now: Duration) -> bool {
+        self.lose(host, now);
+        self.lost.remove(host);
+        self.refusing.insert(host.clone())
     }
 
     /// A host has sent something. Returns whether it was away before.
     pub(super) fn hear(&mut self, host: &NodeName) -> bool {
+        self.lost.remove(host);
         !self.refusing.contains(host) && self.away.remove(host)
     }
 
@@ -93,6 +105,7 @@ impl Reach {
     /// A host should have no copy, so that it does not matter whether it is away.
     pub(super) fn forget(&mut self, host: &NodeName) {
         self.away.remove(host);
+        self.lost.remove(host);
     }
 }
 
@@ -102,3 +115,5 @@ pub(super) const HAND_OVER_PAUSE: Duration = Duration::from_millis(100);
 
 /// The time between attempts to reach a host, and between reminders.
 pub(super) const RETRY: Duration = Duration::from_secs(1);
+/// The least time between two looks at all slots for what is due.
+pub(super) const LOOK_PAUSE: Duration = Duration::from_millis(20);

@@ -1,80 +1,61 @@
 //! Compares, lists and copies the records of a slot. Records that have ended at the asking host's
 //! time are left out everywhere, so that it does not matter when a host removes them.
 
-use std::collections::BTreeMap;
-
 use proto::key::{KEY_BYTES, Key};
 use proto::message::copies::{Copied, Entry};
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::stamp_at;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::Copies;
-use super::message::{copy_of, entry_of, newest_of};
+use super::message::{entry_of, newest_of, record_of};
+use crate::store::KeyRange;
 use crate::store::record::{Record, is_expired};
 
-/// Visits the records of a slot that have not ended at `at_ms`.
-fn walk(slot: Slot, at_ms: u64, copies: &impl Copies, mut visit: impl FnMut(&Record<'_>)) {
-    copies.walk(slot, &mut |record| {
-        if !is_expired(record.end_ms, at_ms) {
-            visit(record);
-        }
-    });
-}
-
-/// A number that is equal for equal copies.
-pub(super) fn digest(slot: Slot, at_ms: u64, copies: &impl Copies) -> u64 {
-    let mut sum = 0u64;
-    walk(slot, at_ms, copies, |record| {
-        let mut bytes = [0; KEY_BYTES + 24];
-        let fields = [record.version.stamp, record.version.source, record.end_ms];
-        bytes[..KEY_BYTES].copy_from_slice(record.key.as_bytes());
-        for (place, field) in bytes[KEY_BYTES..].chunks_mut(8).zip(fields) {
-            place.copy_from_slice(&field.to_le_bytes());
-        }
-        sum = sum.wrapping_add(xxh3_64(&bytes));
-    });
-    sum
-}
-
-/// The digest with which a host offers its copy. While records are on their way to its disk, the
-/// digest differs from that of every copy. So the serving host compares the records, which waits
-/// for the disk, before it releases them.
-pub(super) fn digest_to_offer(slot: Slot, at_ms: u64, copies: &impl Copies) -> u64 {
-    let unseen = copies.is_storing(slot).then(|| copies.appended().0);
-    digest(slot, at_ms, copies).wrapping_add(unseen.unwrap_or(0))
-}
-
-/// The first records after a key, and whether these are the last ones.
+/// The first records of a range in the order of their keys, and the bound up to which these are
+/// all. Before the end of the range, that bound is the key of the last one.
 pub(super) fn page(
     slot: Slot,
-    after: Option<Key>,
+    (mut after, last): KeyRange,
     at_ms: u64,
-    copies: &impl Copies,
-) -> (Vec<Entry>, bool) {
-    let entries = between(slot, (after, None), at_ms, copies);
-    let is_last = entries.len() <= PAGE_ENTRIES_MAX;
-    let first = entries.into_values().take(PAGE_ENTRIES_MAX);
-    (first.collect(), is_last)
+    copies: &dyn Copies,
+) -> (Vec<Entry>, Option<Key>) {
+    let mut entries = Vec::new();
+    loop {
+        after = copies.walk_from(slot, after, &mut |record| {
+            if !is_expired(record.end_ms, at_ms) && last.is_none_or(|last| record.key <= last) {
+                entries.push(entry_of(record));
+            }
+        });
+        if after.is_none() || last.is_some() && after >= last || entries.len() > PAGE_ENTRIES_MAX {
+            break;
+        }
+    }
+    entries.sort_unstable_by_key(|entry| entry.key);
+    if entries.len() <= PAGE_ENTRIES_MAX {
+        return (entries, last);
+    }
+    entries.truncate(PAGE_ENTRIES_MAX);
+    let last = entries.last().map(|entry| entry.key);
+    (entries, last)
 }
 
-/// The records of these keys, as many as one message may have, but at least one.
-pub(super) fn fetch(slot: Slot, keys: &[Key], copies: &impl Copies) -> Vec<Copied> {
-    let mut wanted = keys.to_vec();
-    wanted.sort_unstable();
-    let mut records = Vec::new();
-    let mut bytes = 0;
-    copies.walk(slot, &mut |record| {
-        let size = size(record);
-        let fits = records.is_empty() || bytes + size <= FETCH_BYTES_MAX;
-        if fits && wanted.binary_search(&record.key).is_ok() {
-            bytes += size;
-            records.push(copy_of(record));
+/// The records of the first keys, as many as one message may have, but at least one. Also returns
+/// the number of keys that this covers.
+pub(super) fn fetch(slot: Slot, keys: &[Key], copies: &dyn Copies) -> (Vec<Copied>, usize) {
+    let (mut records, mut bytes) = (Vec::new(), 0);
+    for (used, key) in keys.iter().enumerate() {
+        let Some(copied) = copies.copy(slot, key) else {
+            continue;
+        };
+        bytes += size(&record_of(&copied));
+        if bytes > FETCH_BYTES_MAX && !records.is_empty() {
+            return (records, used);
         }
-    });
-    records
+        records.push(copied);
+    }
+    (records, keys.len())
 }
 
 /// The bytes of a record in a message.
@@ -82,41 +63,23 @@ pub(super) fn size(record: &Record<'_>) -> usize {
     record.content_bytes() + RECORD_BYTES
 }
 
-/// The records whose keys are after the first bound, and not after the second one.
-pub(super) fn between(
-    slot: Slot,
-    (after, last): (Option<Key>, Option<Key>),
-    at_ms: u64,
-    copies: &impl Copies,
-) -> BTreeMap<Key, Entry> {
-    let mut entries = BTreeMap::new();
-    walk(slot, at_ms, copies, |record| {
-        let is_after = after.is_none_or(|after| record.key > after);
-        if is_after && last.is_none_or(|last| record.key <= last) {
-            entries.insert(record.key, entry_of(record));
-        }
-    });
-    entries
-}
-
-/// The keys of which `one` has a newer record than `other`, or the same one with a later end.
-pub(super) fn newer<'a>(
-    one: &'a BTreeMap<Key, Entry>,
-    other: &'a BTreeMap<Key, Entry>,
-) -> impl Iterator<Item = Key> + 'a {
-    let newer = one.values().filter(move |entry| {
-        let other = other.get(&entry.key);
-        let is_newer = |other: &Entry| {
+/// The keys of which `one` has a newer record than `other`, or the same one with a later end. Both
+/// are in the order of their keys.
+pub(super) fn newer(one: &[Entry], other: &[Entry]) -> Vec<Key> {
+    let mut others = other.iter().peekable();
+    let newer = one.iter().filter(|entry| {
+        while others.next_if(|other| other.key < entry.key).is_some() {}
+        let other = others.next_if(|other| other.key == entry.key);
+        other.is_none_or(|other| {
             !newest_of(other).outranks(&newest_of(entry)) && !planted::is(Bug::FirstCopyKept)
-        };
-        other.is_none_or(is_newer)
+        })
     });
-    newer.map(|entry| entry.key)
+    newer.map(|entry| entry.key).collect()
 }
 
 /// Sets the clock for versions ahead, so that the last writes of the host that has served before do
 /// not beat those of this one. That host may go on writing for as long as the claim takes.
-pub(super) fn take_head_start(copies: &mut impl Copies, now: Now) {
+pub(super) fn take_head_start(copies: &mut dyn Copies, now: Now) {
     if !planted::is(Bug::NoHeadStart) {
         copies.observe(stamp_at(now.wall_ms.saturating_add(HEAD_START_MS)));
     }

@@ -170,7 +170,7 @@ fn a_holder_asks_the_host_that_one_out_of_reach_has_named() {
     holder.store(1);
     let asked = holder.pass(Duration::from_millis(1_100));
     let (asked, round) = asked.into_iter().next().expect("the copy is offered");
-    holder.replica.reach.lose(&asked, holder.now.mono);
+    holder.replica.host.reach.lose(&asked, holder.now.mono);
     let host = holder.others[0].clone();
     let (reply, slot) = (Reply::Elsewhere { host }, holder.slot);
     let (records, now) = (&mut holder.records, holder.now);
@@ -354,7 +354,7 @@ fn a_claimant_hears_that_a_host_does_not_follow_it_any_longer() {
     replica.handle_ask(claimant, to, slot, ask, &mut records, now);
     assert_eq!(answers(replica), []);
     replica.handle_unreachable(claimant, &mut records, now);
-    let host = replica.places.name.clone();
+    let host = replica.host.name().clone();
     assert_eq!(answers(replica), [(to, Reply::Follows { host })]);
 }
 

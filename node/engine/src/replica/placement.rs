@@ -18,7 +18,7 @@ use crate::mail::SharedView;
 
 /// The place of this host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Places {
+pub struct Placement {
     pub(super) name: NodeName,
     params: RingParams,
     view: SharedView,
@@ -71,7 +71,7 @@ impl Hash for Found {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
-impl Places {
+impl Placement {
     /// The place of the host `name`, which is in no ring.
     pub(super) fn new(params: &RingParams, name: &NodeName, copies: usize) -> Self {
         Self {
@@ -379,8 +379,8 @@ mod tests {
             Arc::new(RoutingView::new(1, vec![own], hops))
         }
 
-        fn places(&self, others: &[usize]) -> Places {
-            let mut places = Places::new(&self.params, self.peers[0].name(), 3);
+        fn places(&self, others: &[usize]) -> Placement {
+            let mut places = Placement::new(&self.params, self.peers[0].name(), 3);
             places.set_view(&self.view(others), UNTIL);
             places
         }
@@ -404,7 +404,7 @@ mod tests {
         }
 
         /// The holders that have a copy only because another host was lost.
-        fn substitutes(&self, places: &Places, slot: Slot) -> Vec<usize> {
+        fn substitutes(&self, places: &Placement, slot: Slot) -> Vec<usize> {
             let mut holders = places.holders(slot).to_vec();
             holders.retain(|host| places.is_substitute(slot, host));
             self.numbers(&holders)
@@ -487,7 +487,7 @@ mod tests {
     fn no_place_is_kept_for_a_host_that_an_old_list_names_after_it_has_left() {
         let world = World::new(6);
         let (mut places, slot) = (world.places(&[1, 3, 4, 5]), world.slot());
-        let list_and_lose = |places: &mut Places| {
+        let list_and_lose = |places: &mut Placement| {
             places.set_view(&world.view(&[1, 2, 3, 4, 5]), UNTIL * 2);
             places.set_view(&world.view(&[1, 3, 4, 5]), UNTIL * 2);
             world.substitutes(places, slot)

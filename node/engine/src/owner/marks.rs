@@ -1,0 +1,107 @@
+//! Switches the marks of slots on and off with the level of the ring, and notices at the start that
+//! the host was off for longer than `tombstone_age`.
+
+use std::time::Duration;
+
+use proto::message::level::Level;
+use proto::slot::Slot;
+use proto::time::Now;
+use proto::version::stamp_at;
+
+use crate::replica::Replica;
+use crate::shard::Shard;
+
+#[derive(Debug, Default)]
+pub(super) struct Marking {
+    level: Level,
+    /// The level that the replica follows. There is none before the log is read.
+    applied: Option<Level>,
+    /// A random number of this process.
+    tie: u64,
+    /// Whether this host has founded the ring. It logs the marks only when it meets another host,
+    /// and again if it has crashed at that moment.
+    is_founder: bool,
+    tombstone_age_ms: u64,
+    /// When the log next gets the time, so that an idle host does not seem to have been off.
+    heartbeat_at: Option<Duration>,
+}
+
+impl Marking {
+    pub(super) fn new(tie: u64, tombstone_age_ms: u64) -> Self {
+        Self {
+            tie,
+            tombstone_age_ms,
+            ..Self::default()
+        }
+    }
+
+    /// A core may hear of the founding after a higher level.
+    pub(super) fn handle_level(
+        &mut self,
+        level: Level,
+        replica: &mut Replica,
+        shard: &mut Shard,
+        now: Now,
+    ) {
+        self.level = self.level.max(level);
+        self.is_founder |= level == Level::Founding;
+        if self.applied.is_some() {
+            self.apply(replica, shard, now);
+        }
+    }
+
+    /// Call this before each view and each request of another host.
+    #[inline]
+    pub(super) fn begin(&mut self, replica: &mut Replica, shard: &mut Shard, now: Now) {
+        if self.applied.is_some() || !shard.is_serving() {
+            return;
+        }
+        let was_off = shard.stamp() < stamp_at(now.wall_ms.saturating_sub(self.tombstone_age_ms));
+        let is_stale = was_off && shard.has_marks();
+        self.apply(replica, shard, now);
+        if is_stale {
+            replica.handle_absence(shard, now);
+        }
+    }
+
+    fn apply(&mut self, replica: &mut Replica, shard: &mut Shard, now: Now) {
+        let before = self.applied.replace(self.level);
+        let keeps_marks = self.level.refuses_old();
+        // A founder that has joined an older ring vouches for nothing at its upgrade, and neither
+        // does a host that knew no level.
+        let is_own_ring = self.level == Level::New || before == Some(Level::Founding);
+        let founds = self.is_founder && is_own_ring && !shard.has_marks();
+        if keeps_marks && before == Some(Level::Joining) || !keeps_marks && replica.keeps_marks() {
+            replica.end_marks(shard, now);
+        }
+        if keeps_marks && (founds || !replica.keeps_marks()) {
+            replica.begin_marks(self.tie, founds, shard, now);
+        }
+        self.heartbeat_at =
+            (keeps_marks && shard.has_log()).then(|| now.mono + self.heartbeat_pause());
+    }
+
+    /// `slot` is any slot of the shard.
+    pub(super) fn handle_timeout(&mut self, slot: Slot, shard: &mut Shard, now: Now) {
+        if self.heartbeat_at.is_some_and(|at| at <= now.mono) {
+            self.heartbeat_at = Some(now.mono + self.heartbeat_pause());
+            // The last room on a full disk is for marks.
+            if shard.refusal().is_none() {
+                shard.observe(stamp_at(now.wall_ms));
+                shard.set_standing(slot, shard.standing(slot).clone());
+            }
+        }
+    }
+
+    pub(super) const fn poll_timeout(&self) -> Option<Duration> {
+        self.heartbeat_at
+    }
+
+    fn heartbeat_pause(&self) -> Duration {
+        Duration::from_millis((self.tombstone_age_ms / HEARTBEATS).max(HEARTBEAT_MS_MIN))
+    }
+}
+
+/// The heartbeats within `tombstone_age`.
+const HEARTBEATS: u64 = 16;
+const HEARTBEAT_MS_MIN: u64 = 500;

@@ -1,0 +1,196 @@
+//! A host that the ring names copies a slot before it claims it. Meanwhile the old host goes on to
+//! serve, sends the records, and gets the requests. That also lasts while the named host has no room.
+
+use std::time::Duration;
+
+use proto::mark::Term;
+use proto::message::ReplyTo;
+use proto::message::copies::Reply;
+use proto::message::group::{GroupAsk, GroupReply, Progress};
+use proto::peer::NodeName;
+
+use super::context::{Context, Host, Unhashed};
+use super::reach::RETRY;
+
+/// The side of the named host.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct CatchUp {
+    /// The host that may serve the slot.
+    source: NodeName,
+    /// The hosts that were asked before.
+    tried: Vec<NodeName>,
+    /// Whether the source owes an answer by `due`. Otherwise it is asked again then.
+    is_asked: bool,
+    due: Duration,
+    /// Whether the source has said that it serves.
+    is_served: bool,
+    /// Whether a claim of this host has failed for lack of room.
+    is_full: bool,
+}
+
+impl CatchUp {
+    /// Asks the first host that may serve the slot, if there is any.
+    pub(super) fn begin(
+        hint: Option<&NodeName>,
+        is_full: bool,
+        cx: &mut Context<'_>,
+    ) -> Option<Self> {
+        let source = next_source(hint, &[], cx)?;
+        let mut catch_up = Self {
+            source,
+            tried: Vec::new(),
+            is_asked: false,
+            due: cx.now.mono,
+            is_served: false,
+            is_full,
+        };
+        catch_up.advance(cx);
+        Some(catch_up)
+    }
+
+    pub(super) const fn source(&self) -> &NodeName {
+        &self.source
+    }
+
+    pub(super) const fn is_served(&self) -> bool {
+        self.is_served
+    }
+
+    pub(super) const fn lacks_room(&self, host: &Host) -> bool {
+        self.is_served && (self.is_full || host.is_full)
+    }
+
+    pub(super) const fn next_due(&self) -> Duration {
+        self.due
+    }
+
+    pub(super) fn silent(&self, now: Duration) -> Option<&NodeName> {
+        (self.is_asked && self.due <= now).then_some(&self.source)
+    }
+
+    /// The source serves the slot.
+    pub(super) fn wait(&mut self, cx: &Context<'_>) {
+        (self.is_asked, self.is_served) = (false, true);
+        self.due = cx.now.mono + REPEAT_PAUSE;
+    }
+
+    /// Asks another host. Returns false if none is left.
+    pub(super) fn move_on(&mut self, hint: Option<&NodeName>, cx: &mut Context<'_>) -> bool {
+        self.tried.push(self.source.clone());
+        let Some(source) = next_source(hint, &self.tried, cx) else {
+            return false;
+        };
+        (self.source, self.due) = (source, cx.now.mono);
+        (self.is_asked, self.is_served, self.is_full) = (false, false, false);
+        self.advance(cx);
+        true
+    }
+
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+        if self.is_asked || self.due > cx.now.mono {
+            return;
+        }
+        let is_patient = cx.host.is_new || self.is_served;
+        let timeout = if is_patient {
+            cx.host.patience()
+        } else {
+            cx.host.config.reach_timeout
+        };
+        (self.is_asked, self.due) = (true, cx.now.mono + timeout);
+        let (at_ms, is_full) = (cx.now.wall_ms, self.lacks_room(cx.host) || self.is_full);
+        let ask = GroupAsk::CatchUp {
+            member: cx.member(),
+            digest: cx.digest(at_ms),
+            at_ms,
+            is_full,
+        };
+        cx.ask_group(&self.source, ask);
+    }
+}
+
+fn next_source(hint: Option<&NodeName>, tried: &[NodeName], cx: &Context<'_>) -> Option<NodeName> {
+    let host = &*cx.host;
+    let mut hosts = hint.into_iter().chain(host.placement.hosts_after(cx.slot));
+    hosts
+        .find(|it| *it != host.name() && !tried.contains(it) && !host.reach.is_lost(it))
+        .cloned()
+}
+
+/// The side of the serving host: the hosts that catch up. They get all writes.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Learners(Vec<Learner>);
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Learner {
+    host: NodeName,
+    /// Its request, until it is told to claim.
+    to: Option<Unhashed<ReplyTo>>,
+    is_full: bool,
+    /// It is forgotten then, unless it asks again.
+    until: Duration,
+}
+
+impl Learners {
+    pub(super) fn add(&mut self, host: &NodeName, to: ReplyTo, is_full: bool, now: Duration) {
+        self.remove(host);
+        self.0.push(Learner {
+            host: host.clone(),
+            to: Some(Unhashed(to)),
+            is_full,
+            until: now + REPEAT_PAUSE * 2,
+        });
+    }
+
+    pub(super) fn remove(&mut self, host: &NodeName) {
+        self.0.retain(|it| it.host != *host);
+    }
+
+    pub(super) fn hosts(&self) -> impl Iterator<Item = &NodeName> {
+        self.0.iter().map(|it| &it.host)
+    }
+
+    pub(super) fn contains(&self, host: &NodeName) -> bool {
+        self.hosts().any(|it| it == host)
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether this host has to serve in place of one without room.
+    pub(super) fn has_full(&self) -> bool {
+        self.0.iter().any(|it| it.is_full)
+    }
+
+    pub(super) fn next_due(&self) -> Option<Duration> {
+        self.0.iter().map(|it| it.until).min()
+    }
+
+    /// Tells the learners to claim for which `is_ready` returns true. Its second argument says
+    /// whether the learner is full.
+    pub(super) fn release(
+        &mut self,
+        is_ready: impl Fn(&NodeName, bool) -> bool,
+        term: Term,
+        host: &mut Host,
+        now: Duration,
+    ) {
+        self.0.retain(|it| it.until > now);
+        for learner in self
+            .0
+            .iter_mut()
+            .filter(|it| is_ready(&it.host, it.is_full))
+        {
+            if let Some(Unhashed(to)) = learner.to.take() {
+                (learner.until, learner.is_full) = (now + RETRY, false);
+                host.reply(
+                    to,
+                    Reply::Group(GroupReply::Progress(term, Progress::Ready)),
+                );
+            }
+        }
+    }
+}
+
+/// The time between two requests of a host that waits.
+const REPEAT_PAUSE: Duration = Duration::from_secs(2);

@@ -1,0 +1,256 @@
+//! The state that all slots of a core share, and the context in which one slot takes a step.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::mark::{Mark, Standing, Term};
+use proto::message::ReplyTo;
+use proto::message::copies::{Ask, Reply};
+use proto::message::group::{GroupAsk, GroupReply, Mandate};
+use proto::peer::NodeName;
+use proto::slot::Slot;
+use proto::time::Now;
+
+use super::message::copy_of;
+use super::queue::{Claims, Queue};
+use super::reach::Reach;
+use super::{Copies, DoubtRules, PUSHED, Placement, ReplicaConfig, ReplicaOutput};
+
+/// This host, as one core knows it.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(super) struct Host {
+    pub(super) config: ReplicaConfig,
+    pub(super) rules: DoubtRules,
+    /// The tie of this process's terms, if the ring keeps marks.
+    pub(super) tie: Option<u64>,
+    pub(super) placement: Placement,
+    pub(super) reach: Reach,
+    pub(super) claims: Claims,
+    pub(super) queue: Queue,
+    /// Hosts that have left the ring and may still hand over records.
+    pub(super) left: BTreeSet<NodeName>,
+    /// Hosts that serve slots of this one. They may not be among the hosts after this one.
+    pub(super) reminding: BTreeSet<NodeName>,
+    /// Whether this host has not served all its slots since it joined the ring.
+    pub(super) is_new: bool,
+    /// Whether this host leaves the ring or has left it, and whether it will not come back.
+    pub(super) is_leaving: bool,
+    pub(super) is_gone: bool,
+    /// Whether it has refused the last records that were sent to make its copies equal.
+    pub(super) is_full: bool,
+    /// The number of the last write that was sent to holders.
+    pub(super) number: u64,
+    /// The same when the holders last changed. A host that is no holder has no later write.
+    pub(super) number_at_change: u64,
+    /// The ticket of the last standing that was set.
+    pub(super) ticket: u64,
+    /// See [`super::DoubtReport`].
+    pub(super) presumed: u64,
+    pub(super) given_up: u64,
+    /// The groups of recent marks. Most slots have the same group as many others.
+    groups: Unhashed<BTreeSet<Arc<[NodeName]>>>,
+    pub(super) outputs: VecDeque<ReplicaOutput>,
+}
+
+impl Host {
+    pub(super) fn new(config: ReplicaConfig, placement: Placement) -> Self {
+        Self {
+            config,
+            rules: DoubtRules::standard(true),
+            tie: None,
+            placement,
+            reach: Reach::default(),
+            claims: Claims::default(),
+            queue: Queue::default(),
+            left: BTreeSet::new(),
+            reminding: BTreeSet::new(),
+            is_new: true,
+            is_leaving: false,
+            is_gone: false,
+            is_full: false,
+            number: PUSHED,
+            number_at_change: PUSHED,
+            ticket: 0,
+            presumed: 0,
+            given_up: 0,
+            groups: Unhashed::default(),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    pub(super) const fn name(&self) -> &NodeName {
+        &self.placement.name
+    }
+
+    pub(super) const fn keeps_marks(&self) -> bool {
+        self.tie.is_some()
+    }
+
+    pub(super) const fn needs_majority(&self) -> bool {
+        self.keeps_marks() && self.rules.needs_majority
+    }
+
+    /// The time that a host has for an answer for which no client waits.
+    pub(super) fn patience(&self) -> Duration {
+        self.config.reach_timeout * PATIENCE
+    }
+
+    pub(super) fn ask(&mut self, to: &NodeName, slot: Slot, round: u32, ask: Ask) {
+        let to = to.clone();
+        self.outputs.push_back(ReplicaOutput::Ask {
+            to,
+            slot,
+            round,
+            ask,
+        });
+    }
+
+    pub(super) fn reply(&mut self, to: ReplyTo, reply: Reply) {
+        self.outputs.push_back(ReplicaOutput::Reply { to, reply });
+    }
+
+    fn intern(&mut self, group: &mut Arc<[NodeName]>) {
+        let groups = &mut self.groups.0;
+        if let Some(known) = groups.get(&**group) {
+            return group.clone_from(known);
+        }
+        if groups.len() >= GROUPS_MAX {
+            groups.clear();
+        }
+        groups.insert(Arc::clone(group));
+    }
+}
+
+/// All that a step of one slot may read and change besides the slot's own state.
+pub(super) struct Context<'a> {
+    pub(super) slot: Slot,
+    pub(super) now: Now,
+    pub(super) host: &'a mut Host,
+    pub(super) copies: &'a mut dyn Copies,
+}
+
+impl Context<'_> {
+    pub(super) fn ask(&mut self, to: &NodeName, round: u32, ask: Ask) {
+        self.host.ask(to, self.slot, round, ask);
+    }
+
+    pub(super) fn ask_group(&mut self, to: &NodeName, ask: GroupAsk) {
+        self.ask(to, NO_ROUND, Ask::Group(ask));
+    }
+
+    pub(super) fn reply_group(&mut self, to: ReplyTo, reply: GroupReply) {
+        self.host.reply(to, Reply::Group(reply));
+    }
+
+    pub(super) fn holders(&self) -> Arc<[NodeName]> {
+        self.host.placement.holders(self.slot)
+    }
+
+    /// The number of this host's virtual node that is nearest to the slot.
+    pub(super) fn member(&self) -> u16 {
+        self.host.placement.member_number(self.slot)
+    }
+
+    pub(super) fn is_due(&self, at: Option<Duration>) -> bool {
+        at.is_some_and(|at| at <= self.now.mono)
+    }
+
+    pub(super) fn digest(&self, at_ms: u64) -> u64 {
+        self.copies.digest(self.slot, (None, None), at_ms)
+    }
+
+    pub(super) fn standing(&self) -> &Standing {
+        let standing = self.copies.standing(self.slot);
+        if self.host.keeps_marks() {
+            standing
+        } else {
+            &Standing::BLANK
+        }
+    }
+
+    /// Changes the standing, and logs it if it differs.
+    pub(super) fn log(&mut self, change: impl FnOnce(&mut Standing)) {
+        let mut standing = self.standing().clone();
+        change(&mut standing);
+        if self.host.keeps_marks() && standing != *self.standing() {
+            assert!(standing.term >= self.standing().term, "terms ascend");
+            self.host.ticket = self.copies.set_standing(self.slot, standing);
+        }
+    }
+
+    pub(super) fn log_term(&mut self, term: Term) {
+        if term > self.standing().term {
+            self.log(|standing| standing.term = term);
+        }
+    }
+
+    /// Logs a mark. `is_complete` says that this host has all records.
+    pub(super) fn log_mark(&mut self, mark: &mut Mark, is_complete: bool) {
+        self.host.intern(&mut mark.group);
+        let name = self.host.name().clone();
+        self.log(|standing| {
+            standing.term = standing.term.max(mark.term);
+            (standing.mark, standing.name) = (Some(mark.clone()), Some(name));
+            standing.is_void &= !is_complete;
+            standing.is_stale &= !is_complete;
+        });
+    }
+
+    /// Whether a standing is on the disk. A host whose log takes nothing must still hand over its
+    /// records and show them, so it goes on with the standing in memory. A majority cannot rest on
+    /// that.
+    pub(super) fn is_logged(&self, ticket: u64) -> bool {
+        ticket <= self.copies.standings_synced()
+            || !self.host.needs_majority() && self.copies.is_stuck()
+    }
+
+    /// Removes a stale copy before it can bring back deleted values. Returns false if the log does
+    /// not allow that now.
+    pub(super) fn set_aside(&mut self) -> bool {
+        if self.copies.is_storing(self.slot) {
+            return false;
+        }
+        let mut records = Vec::new();
+        self.copies
+            .walk(self.slot, &mut |record| records.push(copy_of(record)));
+        self.log(|standing| standing.is_void = true);
+        self.copies.clear(self.slot);
+        if self.copies.has_records(self.slot) {
+            return false;
+        }
+        self.log(|standing| standing.is_stale = false);
+        self.host
+            .outputs
+            .push_back(ReplicaOutput::SetAside { records });
+        true
+    }
+}
+
+/// The request with the sender's term, if the ring keeps marks.
+pub(super) fn in_term(mandate: Option<Mandate>, ask: Ask) -> Ask {
+    match mandate {
+        Some(mandate) => Ask::InTerm(mandate, Box::new(ask)),
+        None => ask,
+    }
+}
+
+/// A part of the state that depends on all earlier steps and not on their outcome, such as the
+/// number of a request. Hashes leave it out. The explorer hashes whether an answer is awaited
+/// instead.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Unhashed<T>(pub(super) T);
+
+impl<T> Hash for Unhashed<T> {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+/// The round of a request whose answer says by itself what it belongs to. Other even rounds are
+/// those of offers, and odd ones those of sessions.
+pub(super) const NO_ROUND: u32 = u32::MAX - 1;
+/// The round of a request that only finds out whether a host is in reach.
+pub(super) const PROBE_ROUND: u32 = u32::MAX - 3;
+
+const PATIENCE: u32 = 8;
+const GROUPS_MAX: usize = 1_024;

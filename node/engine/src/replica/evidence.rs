@@ -1,0 +1,190 @@
+//! The answers to a claim, and the rules by which they make a slot known (docs/DESIGN.md).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use proto::mark::Mark;
+use proto::message::group::Holding;
+use proto::peer::NodeName;
+use proto::planted::{self, Bug};
+
+use super::DoubtRules;
+
+/// The answers to one claim, the claimant's own among them.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Evidence {
+    /// The answer of a host is removed if the host is lost before its last page is taken.
+    answers: BTreeMap<NodeName, Holding>,
+    asked: BTreeSet<NodeName>,
+    /// Hosts with stale copies whose records the claimant has not taken.
+    skipped: BTreeSet<NodeName>,
+    /// The newest mark in any answer, also in one that was removed.
+    newest: Option<Mark>,
+}
+
+/// The rule by which a slot is known.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Verdict {
+    /// A live host, the whole group, or a majority has answered.
+    Known,
+    /// Half of the group has answered, and `doubt_wait` is over.
+    Presumed,
+    /// The loss of the other copies is accepted.
+    GivenUp,
+    InDoubt,
+}
+
+/// The settings, and how long the slot has been in doubt.
+#[derive(Clone, Copy)]
+pub(super) struct Patience {
+    pub(super) rules: DoubtRules,
+    pub(super) waited: Duration,
+    pub(super) accepts_loss: bool,
+}
+
+impl Evidence {
+    pub(super) fn note_asked(&mut self, host: &NodeName) {
+        self.asked.insert(host.clone());
+        self.remove(host);
+    }
+
+    pub(super) fn add(&mut self, host: &NodeName, holding: Holding) {
+        if holding.standing.mark > self.newest {
+            self.newest.clone_from(&holding.standing.mark);
+        }
+        self.answers.insert(host.clone(), holding);
+    }
+
+    pub(super) fn remove(&mut self, host: &NodeName) {
+        self.answers.remove(host);
+        self.skipped.remove(host);
+    }
+
+    pub(super) fn skip(&mut self, host: &NodeName) {
+        self.skipped.insert(host.clone());
+    }
+
+    pub(super) fn is_skipped(&self, host: &NodeName) -> bool {
+        self.skipped.contains(host)
+    }
+
+    pub(super) fn was_asked(&self, host: &NodeName) -> bool {
+        self.asked.contains(host)
+    }
+
+    pub(super) const fn answers(&self) -> &BTreeMap<NodeName, Holding> {
+        &self.answers
+    }
+
+    /// The hosts that were asked and have not answered.
+    pub(super) fn missing(&self) -> impl Iterator<Item = &NodeName> {
+        self.asked
+            .iter()
+            .filter(|host| !self.answers.contains_key(host))
+    }
+
+    /// The hosts that the answers name, and that were not asked yet. After a cut, live hosts of
+    /// another group than the newest have records as well.
+    pub(super) fn unasked(&self) -> BTreeSet<NodeName> {
+        let live = self.answers.values().filter(|it| it.is_live);
+        let others = live
+            .flat_map(|it| &it.standing.mark)
+            .flat_map(|mark| mark.group.iter());
+        let named = self.group().chain(others);
+        named
+            .filter(|host| !self.was_asked(host))
+            .cloned()
+            .collect()
+    }
+
+    pub(super) fn origin(&self) -> Option<u64> {
+        self.newest.as_ref().map(|mark| mark.origin)
+    }
+
+    /// The group of the newest mark, with the names that its hosts have now.
+    pub(super) fn group(&self) -> impl Iterator<Item = &NodeName> {
+        let names = self.newest.iter().flat_map(|mark| mark.group.iter());
+        names.map(|name| {
+            let had_name = |it: &Holding| it.standing.name.as_ref() == Some(name);
+            if self.answers.get(name).is_some_and(had_name) {
+                return name;
+            }
+            let renamed = self.answers.iter().find(|(_, it)| had_name(it));
+            renamed.map_or(name, |(host, _)| host)
+        })
+    }
+
+    pub(super) fn is_in_group(&self, host: &NodeName) -> bool {
+        self.group().any(|it| it == host)
+    }
+
+    /// Whether a host of the group has answered with a copy that was complete once.
+    pub(super) fn is_keeper(&self, host: &NodeName) -> bool {
+        self.answers.get(host).is_some_and(|it| self.is_marked(it)) && self.is_in_group(host)
+    }
+
+    fn is_marked(&self, holding: &Holding) -> bool {
+        let origin = holding.standing.mark.as_ref().map(|mark| mark.origin);
+        origin.is_some() && origin == self.origin() && !holding.standing.is_void
+    }
+
+    /// The verdict on the copies that the claimant has taken.
+    pub(super) fn verdict(&self, patience: Patience) -> Verdict {
+        self.judge(patience, |host, _| !self.is_skipped(host))
+    }
+
+    /// The hosts with stale copies that the claimant must not take: the slot is known without them,
+    /// or is in doubt even with them. A copy of another origin may be the only one of its values.
+    pub(super) fn unwanted(&self, patience: Patience) -> Vec<NodeName> {
+        let stale = self
+            .answers
+            .iter()
+            .filter(|(host, it)| it.standing.is_stale && !self.is_skipped(host));
+        let unwanted = stale.filter(|(host, holding)| {
+            let mut marks = holding.standing.mark.iter();
+            let is_related = marks.all(|mark| Some(mark.origin) == self.origin());
+            let without = self.judge(patience, |_, it| !it.standing.is_stale);
+            match self.verdict(patience) {
+                Verdict::InDoubt => true,
+                Verdict::GivenUp => false,
+                Verdict::Known | Verdict::Presumed => {
+                    is_related && (without == Verdict::Known || !self.is_in_group(host))
+                }
+            }
+        });
+        unwanted.map(|(host, _)| host.clone()).collect()
+    }
+
+    fn judge(&self, patience: Patience, counts: impl Fn(&NodeName, &Holding) -> bool) -> Verdict {
+        let (mut hosts, mut answered, mut marked, mut has_live) = (0, 0, 0, false);
+        for host in self.group() {
+            hosts += 1;
+            if let Some(holding) = self.answers.get(host).filter(|it| counts(host, it)) {
+                answered += 1;
+                marked += usize::from(self.is_marked(holding));
+                has_live |= holding.is_live && self.is_marked(holding);
+            }
+        }
+        let Patience {
+            rules,
+            waited,
+            accepts_loss,
+        } = patience;
+        let is_over = |time: Option<Duration>| time.is_some_and(|time| time <= waited);
+        let is_enough = if rules.needs_majority {
+            marked * 2 > hosts
+        } else {
+            has_live
+        };
+        let is_half = marked > 0 && marked * 2 >= hosts && !rules.needs_majority;
+        if is_enough || answered == hosts && marked > 0 || is_half && planted::is(Bug::HalfAtOnce) {
+            Verdict::Known
+        } else if is_half && is_over(rules.doubt_wait) && !planted::is(Bug::HalfNever) {
+            Verdict::Presumed
+        } else if accepts_loss || is_over(rules.give_up_after) {
+            Verdict::GivenUp
+        } else {
+            Verdict::InDoubt
+        }
+    }
+}

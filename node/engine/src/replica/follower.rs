@@ -1,0 +1,523 @@
+//! The part of a host that keeps a copy of a slot for another one: it stores the records and marks
+//! of the host that it follows, asks whether its copy is still needed, and hands it over when it
+//! leaves the ring.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use proto::id::Id;
+use proto::mark::{Mark, Term};
+use proto::message::ReplyTo;
+use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::group::{CopyState, GroupAsk, GroupReply, Holding};
+use proto::peer::{NodeName, Peer};
+use proto::planted::{self, Bug};
+
+use super::ReplicaOutput;
+use super::context::{Context, Host, Unhashed};
+use super::message::record_of;
+use super::reach::{HAND_OVER_PAUSE, RETRY};
+use super::slots::next_comparison;
+use crate::wal::names::Lsn;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Follower {
+    /// The host whose records this one stores, and its distance from the slot.
+    followed: Option<(NodeName, Id)>,
+    /// The host that is nearest to the slot, if another host has named it.
+    nearest: Option<NodeName>,
+    /// Whether this host has had all records, and has been sent every write since.
+    is_live: bool,
+    /// The term in which it has last shown its copy, unless it may have missed a record since.
+    shown_in: Option<Term>,
+    /// Grows whenever an earlier answer to an offer becomes void.
+    round: Unhashed<u32>,
+    /// Whether the followed host owes the answer to a check whether it serves, and to an offer.
+    is_checked: bool,
+    is_offered: bool,
+    /// The deadline of the last check. The slot is not claimed before.
+    checked_until: Option<Duration>,
+    /// When the copy is offered next, and the offers in a row that may have had newer records.
+    offer_at: Option<Duration>,
+    offers: u32,
+    /// Whether the copy is released, and records are left to be removed.
+    is_dropping: bool,
+    /// Whether this host leaves, and the next serving host may lack records.
+    is_owing: bool,
+    /// Whether this host leaves, and some host that should have a copy may lack records.
+    is_needed: bool,
+    /// Answers that wait for this host's disk, in the order of their lsns.
+    deferred: VecDeque<Deferred>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Deferred {
+    lsn: Lsn,
+    ticket: u64,
+    host: NodeName,
+    to: Unhashed<ReplyTo>,
+    answer: Answer,
+}
+
+/// An answer that has to wait until the disk has everything that was appended before.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) enum Answer {
+    Held { at_ms: u64 },
+    Compared { digest: u64, at_ms: u64 },
+    Stored { number: u64 },
+    Marked(Term, u32, CopyState),
+}
+
+/// The sender of a request, and where the answer goes.
+pub(super) type Asker<'a> = (&'a NodeName, ReplyTo);
+
+impl Follower {
+    pub(super) fn followed(&self) -> Option<&NodeName> {
+        self.followed.as_ref().map(|(host, _)| host)
+    }
+
+    /// The followed host, if it is nearer to the slot than `distance`.
+    pub(super) fn nearer_than(&self, distance: Option<Id>) -> Option<&NodeName> {
+        let followed = self
+            .followed
+            .as_ref()
+            .filter(|(_, it)| Some(*it) < distance);
+        followed.map(|(host, _)| host)
+    }
+
+    pub(super) fn is_awaited(&self, from: &NodeName, round: u32) -> bool {
+        self.followed() == Some(from) && round == self.round.0
+    }
+
+    pub(super) const fn is_live(&self) -> bool {
+        self.is_live
+    }
+
+    pub(super) const fn is_dropping(&self) -> bool {
+        self.is_dropping
+    }
+
+    pub(super) const fn is_owing(&self) -> bool {
+        self.is_owing
+    }
+
+    pub(super) const fn is_needed(&self) -> bool {
+        self.is_needed
+    }
+
+    pub(super) const fn is_checking(&self) -> bool {
+        self.checked_until.is_some()
+    }
+
+    /// Whether no serving host is known to have seen this copy.
+    pub(super) const fn is_loose(&self) -> bool {
+        self.followed.is_none() || self.is_offered
+    }
+
+    pub(super) fn deferred(&self) -> impl Iterator<Item = (&NodeName, ReplyTo)> {
+        self.deferred.iter().map(|it| (&it.host, it.to.0))
+    }
+
+    pub(super) fn next_due(&self) -> Option<Duration> {
+        self.offer_at.into_iter().chain(self.checked_until).min()
+    }
+
+    pub(super) fn silent(&self, cx: &Context<'_>) -> Option<&NodeName> {
+        self.followed()
+            .filter(|_| self.is_checked && cx.is_due(self.checked_until))
+    }
+
+    pub(super) fn holding(&self, digest: u64, cx: &Context<'_>) -> Holding {
+        Holding {
+            digest,
+            standing: cx.standing().clone(),
+            is_live: self.is_live,
+        }
+    }
+
+    /// This host serves the slot as known.
+    pub(super) const fn enliven(&mut self) {
+        self.is_live = true;
+    }
+
+    /// This host may have missed a record.
+    pub(super) const fn lapse(&mut self) {
+        (self.is_live, self.shown_in) = (false, None);
+    }
+
+    /// Follows no host any more, and ignores the answers to earlier offers.
+    pub(super) fn unfollow(&mut self) {
+        self.void_answers();
+        (
+            self.followed,
+            self.checked_until,
+            self.offer_at,
+            self.offers,
+        ) = (None, None, None, 0);
+    }
+
+    pub(super) const fn end_check(&mut self) {
+        (self.is_checked, self.checked_until) = (false, None);
+    }
+
+    const fn void_answers(&mut self) {
+        self.round.0 = self.round.0.wrapping_add(2) % ROUNDS;
+        (self.is_checked, self.is_offered, self.is_dropping) = (false, false, false);
+    }
+
+    /// Follows a host that claims the slot.
+    pub(super) fn follow_claim(&mut self, host: &NodeName, distance: Id, now: Duration) {
+        if self.is_offered {
+            self.offer_again(now);
+        }
+        let offer_at = self.offer_at;
+        self.unfollow();
+        (self.followed, self.offer_at) = (Some((host.clone(), distance)), offer_at);
+    }
+
+    /// Follows a host that sends records or compares them. Returns false if the ring allows no
+    /// such virtual node.
+    pub(super) fn follow(&mut self, host: &NodeName, member: u16, cx: &Context<'_>) -> bool {
+        let soon = cx.now.mono + RETRY;
+        if self.followed() != Some(host) {
+            let Some(distance) = cx.host.placement.distance(cx.slot, host, member) else {
+                return false;
+            };
+            // Perhaps no other host knows of this copy, and this one stops to serve before it has
+            // the records.
+            (self.followed, self.offer_at) = (Some((host.clone(), distance)), Some(soon));
+        } else if self.is_offered {
+            self.offer_again(cx.now.mono);
+        } else if self.offers == 0 {
+            self.offer_at.take_if(|at| *at > soon);
+        }
+        self.void_answers();
+        true
+    }
+
+    /// Applies records. Returns false if this host has no room for them.
+    pub(super) fn store(&mut self, records: &[Copied], cx: &mut Context<'_>) -> bool {
+        for copied in records {
+            cx.copies.observe(copied.entry.version.stamp);
+            if cx
+                .copies
+                .apply(&record_of(copied), cx.slot, cx.now)
+                .is_err()
+            {
+                if planted::is(Bug::RefusalCostsMark) {
+                    cx.log(|standing| standing.mark = None);
+                }
+                self.lapse();
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Logs a mark. A host gets its first one only when it has all records.
+    pub(super) fn take_mark(
+        &mut self,
+        asker: Asker<'_>,
+        mut mark: Mark,
+        copy: CopyState,
+        cx: &mut Context<'_>,
+    ) {
+        let is_in_sync = copy == CopyState::InSync;
+        if is_in_sync && self.shown_in != Some(mark.term) {
+            // The serving host means the copy before a restart, a pause or a refusal.
+            cx.host.reply(asker.1, Reply::Failed);
+        }
+        let copy = if self.shown_in == Some(mark.term) {
+            copy
+        } else {
+            CopyState::Unseen
+        };
+        let is_in_sync = copy == CopyState::InSync;
+        if cx
+            .standing()
+            .mark
+            .as_ref()
+            .map_or(is_in_sync, |own| *own <= mark)
+        {
+            cx.log_mark(&mut mark, is_in_sync);
+            if copy == CopyState::Merged && cx.standing().is_stale {
+                cx.log(|standing| standing.is_stale = false);
+            }
+            let is_member = mark.names(cx.host.name());
+            self.is_live = is_member && (self.is_live || is_in_sync);
+            if is_member && is_in_sync && !cx.host.is_leaving {
+                // The serving host has seen the copy, and needs it.
+                (self.offer_at, self.offers) = (None, 0);
+            } else if !is_member && cx.copies.has_records(cx.slot) {
+                self.offer_by(cx.now.mono + RETRY);
+            }
+        }
+        self.defer(asker, Answer::Marked(mark.term, mark.step, copy), cx);
+    }
+
+    /// Answers once this host's disk has everything that is appended now.
+    pub(super) fn defer(&mut self, (host, to): Asker<'_>, answer: Answer, cx: &mut Context<'_>) {
+        let (is_early, ticket) = match answer {
+            Answer::Stored { .. } => (planted::is(Bug::StoredBeforeDisk), 0),
+            Answer::Held { .. } => (planted::is(Bug::HeldBeforeDisk), cx.host.ticket),
+            Answer::Compared { .. } => (false, 0),
+            Answer::Marked(..) => (false, cx.host.ticket),
+        };
+        if matches!(answer, Answer::Held { .. } | Answer::Compared { .. }) {
+            self.shown_in = Some(cx.standing().term);
+        }
+        if is_early {
+            return self.send(to, answer, cx);
+        }
+        let lsn = cx.copies.appended();
+        assert!(
+            self.deferred.back().is_none_or(|last| last.lsn <= lsn),
+            "answers keep their order"
+        );
+        self.deferred.push_back(Deferred {
+            lsn,
+            ticket,
+            host: host.clone(),
+            to: Unhashed(to),
+            answer,
+        });
+    }
+
+    /// Sends the answers whose time has come.
+    pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
+        while let Some(first) = self.deferred.front()
+            && first.lsn <= cx.copies.committed()
+            && cx.is_logged(first.ticket)
+        {
+            let (to, answer) = (first.to.0, first.answer);
+            self.deferred.pop_front();
+            self.send(to, answer, cx);
+            // Only a slot with writes needs the memory again.
+            if self.deferred.is_empty() && !matches!(answer, Answer::Stored { .. }) {
+                self.deferred = VecDeque::new();
+            }
+        }
+    }
+
+    fn send(&self, to: ReplyTo, answer: Answer, cx: &mut Context<'_>) {
+        let clock = cx.copies.stamp();
+        let reply = match answer {
+            Answer::Held { at_ms } if cx.host.keeps_marks() => {
+                let holding = Box::new(self.holding(cx.digest(at_ms), cx));
+                Reply::Group(GroupReply::Held { holding, clock })
+            }
+            Answer::Held { at_ms } => Reply::Held {
+                digest: cx.digest(at_ms),
+                clock,
+            },
+            Answer::Compared { digest, at_ms } => Reply::Compared {
+                is_same: digest == cx.digest(at_ms),
+            },
+            Answer::Stored { number } => Reply::Stored { number },
+            Answer::Marked(term, step, copy) => Reply::Group(GroupReply::Marked(term, step, copy)),
+        };
+        cx.host.reply(to, reply);
+    }
+
+    /// The log has dropped the records after `kept`.
+    pub(super) fn handle_dropped(&mut self, kept: Lsn, host: &mut Host) {
+        let mut has_refused = false;
+        self.deferred.retain_mut(|it| {
+            let is_refused = it.lsn > kept && matches!(it.answer, Answer::Stored { .. });
+            if is_refused {
+                host.reply(it.to.0, Reply::Failed);
+            }
+            has_refused |= is_refused;
+            it.lsn = it.lsn.min(kept);
+            !is_refused
+        });
+        if has_refused {
+            self.lapse();
+        }
+    }
+
+    /// Refuses the waiting claims of a host that this one follows no longer. Perhaps only one link
+    /// has broken: then the claimant is there, and claims again.
+    pub(super) fn refuse_claims(&mut self, claimant: &NodeName, host: &mut Host) {
+        self.deferred.retain(|it| {
+            let is_claim = it.host == *claimant && matches!(it.answer, Answer::Held { .. });
+            if is_claim {
+                host.reply(
+                    it.to.0,
+                    Reply::Follows {
+                        host: host.name().clone(),
+                    },
+                );
+            }
+            !is_claim
+        });
+    }
+
+    /// Asks the followed host whether it serves the slot, because another host wants to.
+    pub(super) fn check(&mut self, cx: &mut Context<'_>) {
+        if self.followed.is_some() && !self.is_checked {
+            self.is_checked = true;
+            self.checked_until = Some(cx.now.mono + cx.host.config.reach_timeout);
+            self.send_offer(cx);
+        }
+    }
+
+    /// Sets what this host has to hand over before it may end.
+    pub(super) fn owe(&mut self, is_owing: bool, is_needed: bool, now: Duration) {
+        (self.is_owing, self.is_needed) = (is_owing, is_needed);
+        self.offer_at = is_needed.then_some(now + HAND_OVER_PAUSE);
+    }
+
+    pub(super) fn offer_by(&mut self, at: Duration) {
+        self.offer_at = Some(self.offer_at.map_or(at, |planned| planned.min(at)));
+    }
+
+    /// The serving host may lack records of this copy, and the link may break while it takes them.
+    fn offer_again(&mut self, now: Duration) {
+        self.offer_by(now + RETRY * (1 << self.offers));
+        self.offers = OFFER_DOUBLINGS.min(self.offers + 1);
+    }
+
+    /// Handles the timers. A host that is about to claim the slot offers nothing.
+    pub(super) fn handle_timeout(&mut self, will_claim: bool, cx: &mut Context<'_>) {
+        if !self.is_checked && cx.is_due(self.checked_until) {
+            self.checked_until = None;
+        }
+        if self.offer_at.take_if(|at| *at <= cx.now.mono).is_none() || will_claim {
+            return;
+        }
+        let has_records = cx.copies.has_records(cx.slot);
+        self.is_dropping &= has_records && !cx.copies.is_stuck();
+        if self.is_dropping {
+            return self.drop_records(cx);
+        }
+        // A host that leaves must not overlook records that are still on their way to its disk.
+        let is_storing = cx.host.is_leaving && cx.copies.is_storing(cx.slot);
+        if !has_records && !is_storing && !cx.standing().is_member() {
+            (self.is_owing, self.is_needed) = (false, false);
+            return;
+        }
+        if self.followed.is_none()
+            && let Some(host) = self.nearest(cx)
+        {
+            // It may have a nearer member, which does no harm: its next message tells.
+            let distance = cx.host.placement.distance(cx.slot, &host, 0);
+            self.followed = distance.map(|distance| (host, distance));
+        }
+        self.is_offered = self.followed.is_some();
+        self.send_offer(cx);
+    }
+
+    /// Plans the next offer, unless there is one.
+    pub(super) fn plan(&mut self, cx: &Context<'_>) {
+        if self.offer_at.is_some() || !cx.host.placement.has_others() {
+            return;
+        }
+        let has_copy = || {
+            !self.deferred.is_empty() || cx.copies.has_records(cx.slot) || cx.standing().is_member()
+        };
+        let is_awaited = self.is_owing || self.is_needed && cx.host.is_gone;
+        self.offer_at = Some(if is_awaited && !self.is_offered {
+            cx.now.mono + HAND_OVER_PAUSE
+        } else if self.is_needed || self.followed.is_none() && has_copy() {
+            // No host has asked for this copy, which may have what the others lack.
+            cx.now.mono + RETRY
+        } else {
+            next_comparison(3, cx)
+        });
+    }
+
+    fn send_offer(&self, cx: &mut Context<'_>) {
+        let Some(host) = self.followed() else { return };
+        let (at_ms, is_gone) = (cx.now.wall_ms, cx.host.is_gone);
+        // While records are on their way to the disk, the digest differs from that of every copy.
+        // So the serving host compares the records, which waits for the disk, before it releases.
+        let unseen = cx
+            .copies
+            .is_storing(cx.slot)
+            .then(|| cx.copies.appended().0);
+        let digest = cx.digest(at_ms).wrapping_add(unseen.unwrap_or(0));
+        let ask = match cx.host.keeps_marks() {
+            true => Ask::Group(GroupAsk::Offer {
+                holding: Box::new(self.holding(digest, cx)),
+                at_ms,
+                is_gone,
+            }),
+            false => Ask::Spare {
+                digest,
+                at_ms,
+                is_gone,
+            },
+        };
+        cx.ask(host, self.round.0, ask);
+    }
+
+    /// Takes the followed host's answer to an offer.
+    pub(super) fn take_verdict(&mut self, reply: Reply, cx: &mut Context<'_>) {
+        (self.is_checked, self.is_offered) = (false, false);
+        match reply {
+            // The records of a host that leaves stay on its disk. It may come back.
+            Reply::Release if cx.host.is_leaving => {
+                (self.is_owing, self.is_needed) = (false, false)
+            }
+            Reply::Release if cx.standing().is_member() => {}
+            Reply::Release => {
+                self.lapse();
+                cx.log(|standing| {
+                    standing.mark.take_if(|_| planted::is(Bug::MarkDropped));
+                    standing.is_void = standing.mark.is_some();
+                });
+                self.drop_records(cx);
+            }
+            Reply::Keep {
+                is_serving,
+                has_all,
+                are_level,
+            } => {
+                self.is_owing &= !has_all;
+                self.is_needed &= !are_level;
+                if !is_serving {
+                    self.unfollow();
+                } else if self.is_needed {
+                    self.offer_at = None;
+                } else if has_all {
+                    self.offers = 0;
+                } else {
+                    self.offer_again(cx.now.mono);
+                }
+            }
+            Reply::Elsewhere { host } => {
+                self.unfollow();
+                (self.nearest, self.offer_at) = (Some(host), Some(cx.now.mono));
+            }
+            _ => self.offer_again(cx.now.mono),
+        }
+    }
+
+    fn drop_records(&mut self, cx: &mut Context<'_>) {
+        (self.is_dropping, self.offer_at) = (true, Some(cx.now.mono));
+        // A large slot loses records without an entry in the log, so its mark has to be void before.
+        if cx.is_logged(cx.host.ticket) || cx.copies.bound(cx.slot, None, 1).is_none() {
+            cx.host
+                .outputs
+                .push_back(ReplicaOutput::Drop { slot: cx.slot });
+        }
+    }
+
+    pub(super) fn note_nearest(&mut self, host: NodeName) {
+        self.nearest = Some(host);
+    }
+
+    /// The host that the ring names for the slot, as far as this one can tell.
+    pub(super) fn nearest(&mut self, cx: &Context<'_>) -> Option<NodeName> {
+        // Another host's word counts only once: it may be out of date.
+        let told = self.nearest.take().filter(|host| host != cx.host.name());
+        let may_ask = |peer: &Peer| !cx.host.is_leaving || !cx.host.reach.is_away(peer.name());
+        told.or_else(|| Some(cx.host.placement.other(cx.slot, may_ask)?.name().clone()))
+    }
+}
+
+/// The pause before the next offer of a copy doubles up to this many times.
+const OFFER_DOUBLINGS: u32 = 7;
+/// The rounds of offers stay below those with a special meaning.
+const ROUNDS: u32 = 1 << 31;

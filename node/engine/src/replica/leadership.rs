@@ -1,0 +1,513 @@
+//! Leadership: whether this host claims or serves a slot, in which term, and whether the slot is
+//! known.
+//!
+//! ```text
+//! Holder -> CatchingUp -> Claiming -> Known | InDoubt | Unmarked -> Holder
+//! ```
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proto::mark::Term;
+use proto::message::group::{Holding, Mandate};
+use proto::peer::NodeName;
+use proto::planted::{self, Bug};
+
+use super::catch_up::CatchUp;
+use super::context::{Context, Host};
+use super::evidence::{Evidence, Patience, Verdict};
+use super::group::Group;
+use super::reach::{HAND_OVER_PAUSE, LOOK_PAUSE, RETRY};
+use super::records::take_head_start;
+use super::repair::Repair;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Leadership {
+    role: Role,
+    /// Whether the ring names this host for the slot.
+    is_named: bool,
+    /// The term of this host's last claim.
+    term: Term,
+    /// The highest counter of a term that another host has named.
+    seen: u64,
+    /// The greatest version stamp of the hosts that have answered the claim.
+    floor: u64,
+    /// Whether the next claim begins without catching up.
+    is_caught_up: bool,
+    /// Claims that were refused in a row.
+    refused: u32,
+    /// When a holder may claim, and when a serving host reminds the one that the ring names.
+    due: Option<Duration>,
+    /// It outlasts the claims that do not end it.
+    doubt: Option<Box<Doubt>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+enum Role {
+    #[default]
+    Holder,
+    CatchingUp(Box<CatchUp>),
+    Claiming(Box<Evidence>),
+    /// Serves in a ring that keeps no marks.
+    Unmarked,
+    Known(Box<Group>),
+    InDoubt(Box<Evidence>),
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct Doubt {
+    since: Duration,
+    /// When the last claim was judged.
+    judged_at: Duration,
+    /// Whether clients hear of it. At first they wait, because most doubts end at once.
+    is_declared: bool,
+    accepts_loss: bool,
+    /// The hosts of the group that the last claim has missed.
+    awaited: Vec<NodeName>,
+    /// Further hosts to ask, because they have shown a copy.
+    witnesses: BTreeSet<NodeName>,
+}
+
+impl Leadership {
+    pub(super) const fn is_named(&self) -> bool {
+        self.is_named
+    }
+
+    pub(super) const fn is_holder(&self) -> bool {
+        matches!(self.role, Role::Holder | Role::CatchingUp(_))
+    }
+
+    pub(super) const fn is_claiming(&self) -> bool {
+        matches!(self.role, Role::Claiming(_))
+    }
+
+    /// Whether the claim has ended. Clients may still have to wait.
+    pub(super) const fn is_leading(&self) -> bool {
+        !self.is_holder() && !self.is_claiming()
+    }
+
+    /// Whether this host leads, and its copy may be sent to others as complete.
+    pub(super) const fn is_complete(&self) -> bool {
+        matches!(self.role, Role::Known(_) | Role::Unmarked)
+    }
+
+    /// Whether this host answers all requests.
+    pub(super) fn is_known(&self) -> bool {
+        self.is_complete() && self.group().is_none_or(Group::is_open)
+    }
+
+    /// Whether this host answers only the requests that need no complete copy.
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.doubtful().is_some() && self.awaited().is_some()
+    }
+
+    /// The hosts that a slot in doubt waits for, also while it is claimed again.
+    pub(super) fn awaited(&self) -> Option<&[NodeName]> {
+        self.doubt
+            .as_ref()
+            .filter(|it| it.is_declared)
+            .map(|it| &it.awaited[..])
+    }
+
+    pub(super) const fn term(&self) -> Term {
+        self.term
+    }
+
+    pub(super) const fn floor(&self) -> u64 {
+        self.floor
+    }
+
+    pub(super) fn group(&self) -> Option<&Group> {
+        match &self.role {
+            Role::Known(group) => Some(group),
+            _ => None,
+        }
+    }
+
+    pub(super) fn group_mut(&mut self) -> Option<&mut Group> {
+        match &mut self.role {
+            Role::Known(group) => Some(group),
+            _ => None,
+        }
+    }
+
+    pub(super) fn catch_up(&self) -> Option<&CatchUp> {
+        match &self.role {
+            Role::CatchingUp(catch_up) => Some(catch_up),
+            _ => None,
+        }
+    }
+
+    /// The answers to the claim in progress.
+    pub(super) fn evidence(&self) -> Option<&Evidence> {
+        match &self.role {
+            Role::Claiming(evidence) => Some(evidence),
+            _ => None,
+        }
+    }
+
+    /// The answers that have left the slot in doubt.
+    pub(super) fn doubtful(&self) -> Option<&Evidence> {
+        match &self.role {
+            Role::InDoubt(evidence) => Some(evidence),
+            _ => None,
+        }
+    }
+
+    pub(super) fn mandate(&self, clock: u64, host: &Host) -> Option<Mandate> {
+        let origin = self.group().map(|group| group.mark().origin);
+        host.keeps_marks().then_some(Mandate {
+            term: self.term,
+            clock,
+            origin,
+        })
+    }
+
+    pub(super) fn next_due(&self, host: &Host) -> Option<Duration> {
+        let role = match &self.role {
+            Role::CatchingUp(catch_up) => Some(catch_up.next_due()),
+            Role::Known(group) => group
+                .awaited()
+                .map(|(_, since)| since + host.patience())
+                .min(),
+            Role::InDoubt(_) => self
+                .doubt
+                .iter()
+                .flat_map(|it| [it.declared_at(host), it.ends_at(host)])
+                .flatten()
+                .min(),
+            _ => None,
+        };
+        role.into_iter().chain(self.due).min()
+    }
+
+    pub(super) fn set_named(&mut self, is_named: bool, now: Duration) {
+        if self.is_leading() && self.is_named && !is_named {
+            // Usually the other host claims the slot by itself.
+            self.due = Some(now + HAND_OVER_PAUSE);
+        }
+        self.is_named = is_named;
+    }
+
+    pub(super) fn note_term(&mut self, term: Term) {
+        self.seen = self.seen.max(term.counter);
+    }
+
+    /// Becomes a holder, which claims again if it is still meant to serve.
+    pub(super) fn stop(&mut self) {
+        (self.role, self.due) = (Role::Holder, None);
+    }
+
+    /// Another host is to serve the slot.
+    pub(super) fn resign(&mut self) {
+        self.stop();
+        (self.is_caught_up, self.doubt) = (false, None);
+    }
+
+    /// Claims again after a pause. `at_once` spares the first claims in a row the pause.
+    pub(super) fn postpone(&mut self, at_once: bool, now: Duration) {
+        let pause = CLAIM_PAUSE_MIN * (1 << self.refused);
+        self.due = (!at_once || self.refused > 1).then_some(now + pause);
+        self.refused = CLAIM_PAUSE_DOUBLINGS.min(self.refused + 1);
+    }
+
+    pub(super) const fn set_due(&mut self, due: Option<Duration>) {
+        self.due = due;
+    }
+
+    pub(super) const fn is_pausing(&self) -> bool {
+        self.due.is_some()
+    }
+
+    /// Handles the timers. Returns whether to remind the host that the ring names.
+    pub(super) fn handle_timeout(&mut self, cx: &mut Context<'_>) -> bool {
+        if let Role::CatchingUp(catch_up) = &mut self.role {
+            catch_up.advance(cx);
+        }
+        if let Some(doubt) = &mut self.doubt {
+            doubt.is_declared |= cx.is_due(doubt.declared_at(cx.host));
+        }
+        self.due.take_if(|at| *at <= cx.now.mono).is_some() && self.is_leading() && !self.is_named
+    }
+
+    pub(super) fn plan_reminder(&mut self, now: Duration) {
+        if !self.is_named {
+            self.due.get_or_insert(now + RETRY);
+        }
+    }
+
+    /// Whether another claim may end the doubt: a time is over, or the ring has a new host.
+    pub(super) fn has_hope(&self, cx: &Context<'_>) -> bool {
+        self.doubtful()
+            .zip(self.doubt.as_ref())
+            .is_some_and(|(evidence, doubt)| {
+                let mut hosts = cx.host.placement.hosts_after(cx.slot);
+                doubt.accepts_loss
+                    || cx.is_due(doubt.ends_at(cx.host))
+                    || hosts.any(|it| !evidence.was_asked(it))
+            })
+    }
+
+    pub(super) fn add_witness(&mut self, host: &NodeName) {
+        if let Some(doubt) = &mut self.doubt {
+            doubt.witnesses.insert(host.clone());
+        }
+    }
+
+    /// Lets the next verdict go by the hosts in reach.
+    pub(super) fn accept_loss(&mut self) {
+        if let Some(doubt) = &mut self.doubt {
+            doubt.accepts_loss = true;
+        }
+    }
+
+    /// Begins to catch up, unless that is done. Returns whether the claim has to wait for it.
+    pub(super) fn must_catch_up(&mut self, hint: Option<&NodeName>, cx: &mut Context<'_>) -> bool {
+        if !self.is_caught_up && self.catch_up().is_none() {
+            self.approach(hint, false, cx);
+        }
+        !self.is_caught_up
+    }
+
+    /// Asks a host to serve the slot until this one has the records.
+    pub(super) fn approach(
+        &mut self,
+        host: Option<&NodeName>,
+        is_full: bool,
+        cx: &mut Context<'_>,
+    ) {
+        assert!(self.is_holder(), "a host catches up before it claims");
+        let catch_up = CatchUp::begin(host, is_full, cx);
+        self.is_caught_up = catch_up.is_none();
+        self.role = catch_up
+            .map(Box::new)
+            .map_or(Role::Holder, Role::CatchingUp);
+    }
+
+    /// Lets `goes_on` handle news of the host from which this one catches up. The claim begins if
+    /// it returns false.
+    pub(super) fn hear_source(
+        &mut self,
+        from: &NodeName,
+        goes_on: impl FnOnce(&mut CatchUp) -> bool,
+    ) {
+        if let Role::CatchingUp(catch_up) = &mut self.role
+            && catch_up.source() == from
+            && !goes_on(catch_up)
+        {
+            (self.role, self.is_caught_up) = (Role::Holder, true);
+        }
+    }
+
+    /// Asks all hosts in reach for their copies, and to follow this one. A host that has just
+    /// joined the ring claims only some slots at the same time, because others still serve the
+    /// rest. Returns whether the claim has begun.
+    pub(super) fn claim(
+        &mut self,
+        own: Holding,
+        repair: &mut Repair,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        assert!(self.is_holder(), "one claim at a time");
+        if cx.host.is_new && !cx.host.claims.may_begin(cx.now.mono) {
+            self.due = Some(cx.now.mono + LOOK_PAUSE);
+            return false;
+        }
+        take_head_start(cx.copies, cx.now);
+        let host = &*cx.host;
+        let mut hosts: BTreeSet<_> = match planted::is(Bug::ClaimAsksFew) {
+            true => cx.holders().iter().cloned().collect(),
+            false => host.placement.hosts_after(cx.slot).cloned().collect(),
+        };
+        let left = host
+            .left
+            .iter()
+            .filter(|_| !planted::is(Bug::LeaverNotAsked));
+        let witnesses = self.doubt.iter().flat_map(|it| &it.witnesses);
+        hosts.extend(host.reminding.iter().chain(left).chain(witnesses).cloned());
+        let mut evidence = Box::<Evidence>::default();
+        if let Some(tie) = host.tie {
+            let counter = self
+                .seen
+                .max(self.term.counter)
+                .max(own.standing.term.counter);
+            self.term = Term {
+                counter: counter.saturating_add(1),
+                tie,
+            };
+            self.floor = if host.needs_majority() {
+                cx.copies.stamp()
+            } else {
+                0
+            };
+            evidence.note_asked(host.name());
+            evidence.add(host.name(), own);
+        }
+        (self.role, self.is_caught_up) = (Role::Claiming(evidence), true);
+        repair.reset(true);
+        hosts
+            .iter()
+            .for_each(|host| self.ask(host, false, repair, cx));
+        true
+    }
+
+    /// Adds a host to the claim.
+    pub(super) fn ask(
+        &mut self,
+        host: &NodeName,
+        is_repeated: bool,
+        repair: &mut Repair,
+        cx: &mut Context<'_>,
+    ) {
+        if let Role::Claiming(evidence) = &mut self.role
+            && host != cx.host.name()
+        {
+            evidence.note_asked(host);
+            repair.claim(host, is_repeated, self.mandate(0, cx.host), cx);
+        }
+    }
+
+    pub(super) fn handle_held(&mut self, from: &NodeName, holding: Holding, clock: u64) {
+        if let Role::Claiming(evidence) = &mut self.role {
+            evidence.add(from, holding);
+            self.floor = self.floor.max(clock);
+        }
+    }
+
+    /// A host is lost before the claim has taken its copy.
+    pub(super) fn discard_answer(&mut self, host: &NodeName) {
+        if let Role::Claiming(evidence) = &mut self.role {
+            evidence.remove(host);
+        }
+    }
+
+    /// Takes the next step of the claim. Returns false if it cannot go on.
+    #[must_use]
+    pub(super) fn advance_claim(&mut self, repair: &mut Repair, cx: &mut Context<'_>) -> bool {
+        if repair.is_between_sources() {
+            for host in self.evidence().map(Evidence::unasked).unwrap_or_default() {
+                self.ask(&host, false, repair, cx);
+            }
+        }
+        let patience = self.patience(cx);
+        let Role::Claiming(evidence) = &mut self.role else {
+            return true;
+        };
+        if repair.is_between_sources() {
+            if !skip_stale(evidence, patience, repair, cx) {
+                return false;
+            }
+            let may_push = !cx.host.needs_majority() && !cx.standing().is_stale;
+            repair.choose_source(
+                |it| may_push && evidence.is_keeper(it) && !cx.host.left.contains(it),
+                cx,
+            );
+        }
+        let is_taken = repair.sessions().is_empty() && repair.has_committed(cx.copies.committed());
+        if is_taken || planted::is(Bug::ServesAtOnce) {
+            let evidence = std::mem::take(evidence);
+            self.decide(evidence, patience, cx);
+        }
+        true
+    }
+
+    fn decide(&mut self, evidence: Box<Evidence>, patience: Patience, cx: &mut Context<'_>) {
+        take_head_start(cx.copies, cx.now);
+        self.refused = 0;
+        if !cx.host.keeps_marks() {
+            self.role = Role::Unmarked;
+            return;
+        }
+        let verdict = evidence.verdict(patience);
+        if verdict == Verdict::InDoubt {
+            cx.log_term(self.term);
+            let since = cx.now.mono;
+            let doubt = self.doubt.get_or_insert_with(|| {
+                Box::new(Doubt {
+                    since,
+                    ..Doubt::default()
+                })
+            });
+            doubt.judged_at = cx.now.mono;
+            doubt.awaited = evidence
+                .missing()
+                .filter(|it| evidence.is_in_group(it))
+                .cloned()
+                .collect();
+            self.role = Role::InDoubt(evidence);
+            return;
+        }
+        cx.host.presumed += u64::from(verdict == Verdict::Presumed);
+        cx.host.given_up += u64::from(verdict == Verdict::GivenUp);
+        let group = Group::succeed(self.term, &evidence, verdict == Verdict::GivenUp, cx);
+        (self.role, self.doubt) = (Role::Known(Box::new(group)), None);
+    }
+
+    /// Makes the first mark of a slot that had none. A serving host goes on without a claim.
+    pub(super) fn found(&mut self, origin: u64, cx: &mut Context<'_>) {
+        let standing = cx.standing();
+        let counter = standing.term.counter + u64::from(standing.term != Term::default());
+        self.term = Term {
+            counter,
+            tie: cx.host.tie.unwrap_or_default(),
+        };
+        let group = Group::found(self.term, origin, cx);
+        if self.role == Role::Unmarked {
+            self.role = Role::Known(Box::new(group));
+        }
+    }
+
+    fn patience(&self, cx: &Context<'_>) -> Patience {
+        let doubt = self.doubt.as_ref();
+        Patience {
+            rules: cx.host.rules,
+            waited: doubt.map_or(Duration::ZERO, |it| cx.now.mono.saturating_sub(it.since)),
+            accepts_loss: doubt.is_some_and(|it| it.accepts_loss),
+        }
+    }
+}
+
+impl Doubt {
+    fn declared_at(&self, host: &Host) -> Option<Duration> {
+        (!self.is_declared).then(|| self.since + host.config.reach_timeout * 2)
+    }
+
+    /// The next time at which fewer answers are enough.
+    fn ends_at(&self, host: &Host) -> Option<Duration> {
+        let times = [host.rules.doubt_wait, host.rules.give_up_after]
+            .into_iter()
+            .flatten();
+        times
+            .map(|time| self.since.saturating_add(time))
+            .filter(|at| *at > self.judged_at)
+            .min()
+    }
+}
+
+/// Leaves out the stale copies that the claim must not take. Returns false if this host cannot set
+/// its own one aside.
+fn skip_stale(
+    evidence: &mut Evidence,
+    patience: Patience,
+    repair: &mut Repair,
+    cx: &mut Context<'_>,
+) -> bool {
+    let is_in_doubt = || evidence.verdict(patience) == Verdict::InDoubt;
+    let unwanted = evidence.unwanted(patience);
+    if unwanted.contains(cx.host.name()) && !is_in_doubt() {
+        if !cx.set_aside() {
+            return false;
+        }
+        evidence.skip(cx.host.name());
+    }
+    for host in unwanted {
+        if repair.abort(&host).is_some() {
+            evidence.skip(&host);
+        }
+    }
+    true
+}
+
+/// The pause after a claim that was refused. It doubles with each refusal in a row.
+const CLAIM_PAUSE_MIN: Duration = Duration::from_millis(50);
+const CLAIM_PAUSE_DOUBLINGS: u32 = 4;

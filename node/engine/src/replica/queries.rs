@@ -1,0 +1,249 @@
+//! The questions that the owner and the operators ask about the copies. They change nothing.
+
+use proto::key::Key;
+use proto::peer::NodeName;
+use proto::slot::Slot;
+
+use super::{Copies, CopiesReport, DoubtReport, Placement, Replica, SlotState};
+use crate::mail::SharedView;
+use crate::store::prefetch_whole;
+use crate::wal::names::Lsn;
+
+impl Replica {
+    /// Whether this host answers all requests on a slot.
+    #[inline]
+    #[must_use]
+    pub fn is_serving(&self, slot: Slot) -> bool {
+        self.slots.known.contains(slot)
+    }
+
+    /// Whether this host answers for a slot, and cannot tell whether it has all records.
+    #[inline]
+    #[must_use]
+    pub fn is_in_doubt(&self, slot: impl FnOnce() -> Slot) -> bool {
+        !self.slots.in_doubt.is_empty() && self.slots.in_doubt.contains(slot())
+    }
+
+    /// The hosts that a slot in doubt waits for.
+    #[must_use]
+    pub fn awaited(&self, slot: Slot) -> &[NodeName] {
+        self.slots
+            .get(slot)
+            .and_then(|it| it.leadership.awaited())
+            .unwrap_or_default()
+    }
+
+    /// The ticket of the last standing that was set.
+    pub(crate) const fn ticket(&self) -> u64 {
+        self.host.ticket
+    }
+
+    /// Whether the ring keeps marks.
+    #[must_use]
+    pub const fn keeps_marks(&self) -> bool {
+        self.host.keeps_marks()
+    }
+
+    /// Whether a write needs a majority of its slot's group.
+    #[inline]
+    #[must_use]
+    pub const fn needs_majority(&self) -> bool {
+        self.host.needs_majority()
+    }
+
+    /// This host's part in a slot, unless the slot belongs to another core.
+    #[must_use]
+    pub fn share(&self, slot: Slot) -> Option<&SlotState> {
+        self.slots.get(slot)
+    }
+
+    /// Begins to load this host's part in a slot into the processor's cache.
+    pub fn prefetch(&self, slot: Slot) {
+        self.slots.get(slot).into_iter().for_each(prefetch_whole);
+    }
+
+    /// The place of this host in the ring.
+    #[must_use]
+    pub const fn places(&self) -> &Placement {
+        &self.host.placement
+    }
+
+    /// Whether this host serves slots and knows no other host for their copies.
+    #[must_use]
+    pub fn lacks_hosts(&self) -> bool {
+        let is_idle = self.slots.known.is_empty() && self.slots.doubtful.is_empty();
+        !is_idle && self.places().neighbours().next().is_none()
+    }
+
+    /// Whether this host answers for all slots that the ring names it for.
+    #[must_use]
+    pub const fn is_whole(&self) -> bool {
+        self.slots.unserved.is_empty()
+    }
+
+    /// Whether these slots are all known, and their writes go only to the holders.
+    #[must_use]
+    pub const fn is_plain(&self) -> bool {
+        self.is_whole()
+            && self.slots.doubtful.is_empty()
+            && self.slots.shared.is_empty()
+            && !self.needs_majority()
+    }
+
+    /// Whether other hosts may go on without this one. They need not be in its view of the ring.
+    #[must_use]
+    pub fn has_partners(&self) -> bool {
+        self.places().has_others()
+            || self.keeps_marks() && !(self.is_whole() && self.slots.shared.is_empty())
+    }
+
+    /// Whether a write of a slot concerns no other host now.
+    #[must_use]
+    pub fn is_single(&self, slot: Slot) -> bool {
+        let is_shared = self.slots.shared.contains(slot) || self.needs_majority();
+        !is_shared && (self.host.config.copies < 2 || self.places().holders(slot).is_empty())
+    }
+
+    /// Whether no write waits for other hosts.
+    #[must_use]
+    pub fn is_quiet(&self) -> bool {
+        self.slots.is_quiet()
+    }
+
+    /// The last write of a key, up to `upto`, that not enough hosts have confirmed.
+    #[must_use]
+    pub fn unconfirmed(&self, slot: Slot, key: &Key, upto: Lsn) -> Option<Lsn> {
+        self.slots.get(slot)?.stream.last_of(key, upto)
+    }
+
+    /// Whether enough hosts are in reach for a write.
+    #[must_use]
+    #[inline(always)]
+    pub fn may_write(&self, slot: impl FnOnce() -> Slot) -> bool {
+        self.host.config.write_quorum_min <= 1 && !self.needs_majority() || self.has_hosts(slot())
+    }
+
+    fn has_hosts(&self, slot: Slot) -> bool {
+        let is_there = |host: &NodeName| !self.host.reach.is_away(host);
+        let group = self.slots.get(slot).and_then(|it| it.leadership.group());
+        let has_majority = !self.needs_majority()
+            || group.is_some_and(|it| it.is_majority(self.host.name(), is_there));
+        let hosts = 1 + self
+            .places()
+            .holders(slot)
+            .iter()
+            .filter(|it| is_there(it))
+            .count();
+        has_majority && hosts >= self.host.config.write_quorum_min
+    }
+
+    /// Whether the next write of a slot has to wait until a majority has confirmed earlier ones.
+    #[must_use]
+    pub fn lacks_stamps(&self, slot: Slot) -> bool {
+        self.slots
+            .get(slot)
+            .is_some_and(|it| !it.stream.has_stamps() && !it.stream.is_empty())
+    }
+
+    /// Whether the next host on the ring may serve a slot of this core: this one has not begun to
+    /// claim it, and follows no other.
+    #[must_use]
+    pub fn may_serve(&self, slot: Slot, next: &NodeName) -> bool {
+        let state = self.slots.get(slot).filter(|it| it.leadership.is_holder());
+        state.is_some_and(|it| it.followed().is_none_or(|host| host == next))
+    }
+
+    /// The host that serves a slot until this one has its records.
+    #[must_use]
+    pub fn deputy(&self, slot: Slot) -> Option<&NodeName> {
+        Some(self.slots.get(slot)?.leadership.catch_up()?.source())
+    }
+
+    /// Whether all hosts after this one know that it leaves.
+    #[must_use]
+    pub fn has_told(&self) -> bool {
+        self.untold.is_empty()
+    }
+
+    /// Whether this host, which has left the ring, may end. If it has left for good, all hosts that
+    /// should have copies must have all of its records. Otherwise other hosts must serve what this
+    /// one served, or have left the ring as well.
+    #[must_use]
+    pub fn has_handed_over(&self) -> bool {
+        let mut followers = self.slots.iter().map(|(_, state)| &state.follower);
+        let is_out = |it: &NodeName| {
+            self.host.left.contains(it) || self.was_empty && self.host.reach.is_lost(it)
+        };
+        let is_last = self.places().neighbours().all(is_out);
+        match self.host.is_gone {
+            true => self.was_empty && is_last || followers.all(|it| !it.is_needed()),
+            false => is_last || followers.all(|it| !it.is_owing()),
+        }
+    }
+
+    /// The state of all copies.
+    #[must_use]
+    pub fn report(&self, copies: &impl Copies) -> CopiesReport {
+        let mut report = CopiesReport::default();
+        for (slot, state) in self.slots.iter() {
+            report.leaving += u64::from(state.follower.is_needed());
+            if self.is_serving(slot) || self.is_in_doubt(|| slot) {
+                report.served += 1;
+                report.lacking +=
+                    u64::from(!state.is_level(&self.places().holders(slot), copies.committed()));
+                report.misplaced += u64::from(!state.leadership.is_named());
+            } else if self.is_excused(state) {
+                report.lacking += 1;
+            } else {
+                report.unserved += u64::from(state.leadership.is_named());
+                let is_loose = state.follower.is_loose() && !self.host.is_leaving;
+                report.loose += u64::from(is_loose && copies.has_records(slot));
+            }
+        }
+        report
+    }
+
+    /// The number of slots that a view names this host for, and that it does not serve.
+    #[must_use]
+    pub fn count_unserved(&self, view: &SharedView) -> u64 {
+        let named = view.own_slots();
+        let unserved = self.slots.iter().filter(|(slot, state)| {
+            named.contains(*slot) && !self.is_serving(*slot) && !self.is_excused(state)
+        });
+        unserved.count() as u64
+    }
+
+    /// Whether this host does all that it can for a slot that it does not serve as known.
+    fn is_excused(&self, state: &SlotState) -> bool {
+        state.leadership.awaited().is_some() || self.lacks_room(state)
+    }
+
+    fn lacks_room(&self, state: &SlotState) -> bool {
+        state
+            .leadership
+            .catch_up()
+            .is_some_and(|it| it.lacks_room(&self.host))
+    }
+
+    /// The slots that need an operator's attention.
+    #[must_use]
+    pub fn doubt_report(&self) -> DoubtReport {
+        let mut report = DoubtReport {
+            presumed: self.host.presumed,
+            given_up: self.host.given_up,
+            ..DoubtReport::default()
+        };
+        if self.is_whole() && self.slots.doubtful.is_empty() {
+            return report;
+        }
+        for (_, state) in self.slots.iter() {
+            if self.lacks_room(state) {
+                report.without_room += 1;
+            } else if let Some(awaited) = state.leadership.awaited() {
+                report.in_doubt += 1;
+                report.awaited.extend(awaited.iter().cloned());
+            }
+        }
+        report
+    }
+}

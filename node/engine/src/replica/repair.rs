@@ -1,0 +1,369 @@
+//! Repair: the sessions of one slot, and the copies that they have found to be in sync. It runs on
+//! the host that claims or serves the slot.
+
+use std::time::Duration;
+
+use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::group::Mandate;
+use proto::peer::NodeName;
+use proto::planted::{self, Bug};
+
+use super::context::{Context, Host, Unhashed, in_term};
+use super::message::record_of;
+use super::session::{Sending, Stage, SyncSession};
+use crate::shard::WriteError;
+use crate::wal::names::Lsn;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Repair {
+    /// At most one for each host, in the order of the names.
+    sessions: Vec<SyncSession>,
+    begun: Unhashed<u32>,
+    /// Whether the sessions belong to a claim.
+    is_claim: bool,
+    /// Hosts whose copies are equal to this one, apart from the writes in progress, in order.
+    in_sync: Vec<NodeName>,
+    /// Copies whose records this host has as well or in a newer version, in the order of the names.
+    merged: Vec<Merged>,
+    /// Comparisons in a row that found a difference, and when another one may begin.
+    unlike: u32,
+    rest_until: Option<Duration>,
+    /// The last lsn of the records that this host has taken from others.
+    taken: Option<Lsn>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Merged {
+    host: NodeName,
+    digest: Option<u64>,
+    /// The time of the digest, while the copy is known not to have changed.
+    at_ms: Option<u64>,
+}
+
+impl Repair {
+    /// Forgets all other copies.
+    pub(super) fn reset(&mut self, is_claim: bool) {
+        *self = Self {
+            begun: self.begun,
+            taken: self.taken,
+            is_claim,
+            ..Self::default()
+        };
+    }
+
+    pub(super) fn sessions(&self) -> &[SyncSession] {
+        &self.sessions
+    }
+
+    pub(super) fn session(&self, host: &NodeName) -> Option<&SyncSession> {
+        self.sessions.iter().find(|it| it.host == *host)
+    }
+
+    pub(super) fn in_sync(&self) -> &[NodeName] {
+        &self.in_sync
+    }
+
+    pub(super) fn is_in_sync(&self, host: &NodeName) -> bool {
+        self.in_sync.contains(host)
+    }
+
+    /// Whether this host has taken all newer records of another one's copy: of that with this
+    /// digest, or without one of any copy since the claim.
+    pub(super) fn has_merged(&self, host: &NodeName, digest: Option<u64>) -> bool {
+        self.merged
+            .iter()
+            .any(|it| it.host == *host && (digest.is_none() || it.digest == digest))
+    }
+
+    /// Whether this host's disk has all records that came from other hosts.
+    pub(super) fn has_committed(&self, committed: Lsn) -> bool {
+        self.taken <= Some(committed)
+    }
+
+    /// Whether a session waits for this host's disk.
+    pub(super) fn is_waiting(&self, committed: Lsn) -> bool {
+        let is_waiting = |it: &SyncSession| it.stage == Stage::Syncing && it.covers > committed;
+        !self.has_committed(committed) || self.sessions.iter().any(is_waiting)
+    }
+
+    pub(super) fn next_due(&self, host: &Host, now: Duration) -> Option<Duration> {
+        let sessions = self.sessions.iter().filter_map(|it| match it.stage {
+            Stage::Resting => host.queue.rests_until(now).or(Some(now)),
+            _ => it.until(host),
+        });
+        sessions.chain(self.rest_until).min()
+    }
+
+    /// Asks a host for its copy, and to follow this one.
+    pub(super) fn claim(
+        &mut self,
+        host: &NodeName,
+        is_repeated: bool,
+        mandate: Option<Mandate>,
+        cx: &mut Context<'_>,
+    ) {
+        assert!(self.is_claim, "only a claimant asks for copies");
+        let (at, at_ms) = (cx.now.mono, cx.now.wall_ms);
+        let session = self.begin(host, Lsn(0), false);
+        session.stage = Stage::Claimed {
+            at,
+            is_patient: cx.host.is_new,
+        };
+        (session.at_ms, session.is_repeated) = (at_ms, is_repeated);
+        let ask = Ask::Claim {
+            member: cx.member(),
+            clock: cx.copies.stamp(),
+            at_ms,
+        };
+        cx.ask(host, session.round.0, in_term(mandate, ask));
+    }
+
+    /// Notes the digest of a host's copy, unless its session may have missed records of that copy.
+    pub(super) fn note_digest(&mut self, host: &NodeName, digest: u64) {
+        for session in self.sessions.iter_mut().filter(|it| it.host == *host) {
+            if matches!(session.stage, Stage::Claimed { .. }) {
+                session.stage = Stage::Syncing;
+            }
+            if matches!(session.stage, Stage::Syncing | Stage::Queued) {
+                session.held = Some(digest);
+            }
+        }
+    }
+
+    /// Whether all hosts have answered the claim, and no copy is being taken.
+    pub(super) fn is_between_sources(&self) -> bool {
+        self.sessions.iter().all(|it| it.stage == Stage::Syncing)
+    }
+
+    /// Chooses the next host from which a claimant takes records. It takes them from one host after
+    /// the other and leaves out those with an equal copy, because most hosts have the same records.
+    /// Until some keeper has all of the claimant's records, a keeper also gets those that it lacks.
+    pub(super) fn choose_source(
+        &mut self,
+        is_keeper: impl Fn(&NodeName) -> bool,
+        cx: &Context<'_>,
+    ) {
+        if !self.is_between_sources() || !self.has_committed(cx.copies.committed()) {
+            return;
+        }
+        for session in &mut self.sessions {
+            let is_empty = session.held == Some(0) && !is_keeper(&session.host);
+            if is_empty || session.held == Some(cx.digest(session.at_ms)) {
+                session.stage = Stage::Done;
+            }
+        }
+        while self.poll_done().is_some() {}
+        let is_shared = self.merged.iter().any(|it| is_keeper(&it.host));
+        if let Some(session) = self.sessions.first_mut() {
+            session.stage = Stage::Queued;
+            session.pushes = !is_shared && is_keeper(&session.host);
+        }
+    }
+
+    /// Ends the claim. Of the hosts for which `is_target` returns true, those that have answered
+    /// with an equal copy need no comparison.
+    pub(super) fn end_claim(&mut self, is_target: impl Fn(&NodeName) -> bool, cx: &Context<'_>) {
+        self.is_claim = false;
+        for merged in &mut self.merged {
+            let at_ms = merged.at_ms.take().filter(|_| is_target(&merged.host));
+            if at_ms.is_some_and(|at_ms| merged.digest == Some(cx.digest(at_ms))) {
+                self.in_sync.push(merged.host.clone());
+            }
+        }
+    }
+
+    /// Begins to compare copies with a host, unless a session is in progress.
+    pub(super) fn compare(&mut self, host: &NodeName, pushes: bool, cx: &Context<'_>) {
+        assert!(!self.is_claim, "a claimant compares no copies");
+        if self.session(host).is_none() {
+            self.begin(host, cx.copies.appended(), pushes);
+        }
+    }
+
+    /// Begins no comparison before this time.
+    pub(super) const fn rest(&mut self, until: Duration) {
+        self.rest_until = Some(until);
+    }
+
+    /// Compares copies with the `targets` that are in reach and may lack records, except those
+    /// that `may_wait`.
+    pub(super) fn advance(
+        &mut self,
+        targets: &[NodeName],
+        may_wait: impl Fn(&NodeName, &Host) -> bool,
+        sending: Sending,
+        cx: &mut Context<'_>,
+    ) {
+        self.in_sync.retain(|host| targets.contains(host));
+        self.rest_until.take_if(|at| *at <= cx.now.mono);
+        for host in targets {
+            let is_needed = !self.is_in_sync(host)
+                && self.session(host).is_none()
+                && !cx.host.reach.is_away(host);
+            if is_needed && self.rest_until.is_none() && !may_wait(host, cx.host) {
+                self.compare(host, true, cx);
+            }
+        }
+        for session in &mut self.sessions {
+            // A host that should have no copy any more may still have newer records.
+            session.pushes &= targets.contains(&session.host);
+            match session.stage {
+                // This host's disk must have all records that the digest covers.
+                Stage::Syncing if session.covers <= cx.copies.committed() => {
+                    session.stage = Stage::Queued
+                }
+                Stage::Resting => session.transfer(sending, cx),
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) fn start_queued(&mut self, mandate: Option<Mandate>, cx: &mut Context<'_>) {
+        for session in self
+            .sessions
+            .iter_mut()
+            .filter(|it| it.stage == Stage::Queued)
+        {
+            session.start(self.is_claim, mandate, cx);
+        }
+    }
+
+    /// Continues the session with a host after its answer. The error says why this host cannot
+    /// take the records in it. `is_bound` says that it takes them even above its memory cap.
+    pub(super) fn handle_reply(
+        &mut self,
+        from: &NodeName,
+        reply: &Reply,
+        sending: Sending,
+        is_bound: bool,
+        cx: &mut Context<'_>,
+    ) -> Result<(), WriteError> {
+        let Some(place) = self.sessions.iter().position(|it| it.host == *from) else {
+            return Ok(());
+        };
+        match (self.sessions[place].stage, reply) {
+            (Stage::Comparing, Reply::Compared { is_same: true }) => self.unlike = 0,
+            (Stage::Comparing, Reply::Compared { is_same: false }) => {
+                self.in_sync.retain(|host| host != from);
+                // Copies that never become equal, for example in a full memory, must not be
+                // compared all the time.
+                self.rest(cx.now.mono + UNLIKE_PAUSE * ((1 << self.unlike) - 1));
+                self.unlike = UNLIKE_MAX.min(self.unlike + 1);
+            }
+            (Stage::Fetching, Reply::Fetched { records }) if !records.is_empty() => {
+                self.take(from, records, is_bound, cx)?
+            }
+            _ => {}
+        }
+        self.sessions[place].handle_reply(reply, sending, cx);
+        Ok(())
+    }
+
+    fn take(
+        &mut self,
+        from: &NodeName,
+        records: &[Copied],
+        is_bound: bool,
+        cx: &mut Context<'_>,
+    ) -> Result<(), WriteError> {
+        for copied in records {
+            cx.copies.observe(copied.entry.version.stamp);
+            match is_bound {
+                true => cx
+                    .copies
+                    .apply_beyond_cap(&record_of(copied), cx.slot, cx.now)?,
+                false => cx.copies.apply(&record_of(copied), cx.slot, cx.now)?,
+            }
+            self.taken = Some(cx.copies.appended());
+        }
+        if !self.is_claim {
+            // The other holders may lack these records.
+            self.in_sync.clear();
+            let others = self.sessions.iter_mut().filter(|it| it.host != *from);
+            others.for_each(|it| it.is_outdated = true);
+            cx.host
+                .queue
+                .pace(records, cx.host.config.repair_rate, cx.now.mono);
+        }
+        Ok(())
+    }
+
+    /// Records that this host has appended for another one count like those of its claim.
+    pub(super) fn await_disk(&mut self, cx: &Context<'_>) {
+        self.taken = Some(cx.copies.appended());
+    }
+
+    /// Removes the next session that has ended.
+    pub(super) fn poll_done(&mut self) -> Option<SyncSession> {
+        let place = self
+            .sessions
+            .iter()
+            .position(|it| it.stage == Stage::Done)?;
+        let session = self.sessions.remove(place);
+        if self.sessions.is_empty() {
+            self.sessions = Vec::new();
+        }
+        let host = &session.host;
+        let at_ms = (self.is_claim && !session.pushes).then_some(session.at_ms);
+        self.merged.retain(|it| it.host != *host);
+        let place = self.merged.partition_point(|it| it.host < *host);
+        self.merged.insert(
+            place,
+            Merged {
+                host: host.clone(),
+                digest: session.held,
+                at_ms,
+            },
+        );
+        if let Err(place) = self.in_sync.binary_search(host)
+            && !self.is_claim
+            && session.pushes
+            && !session.is_outdated
+        {
+            self.in_sync.insert(place, host.clone());
+        }
+        Some(session)
+    }
+
+    /// The copy of a host may differ from this one.
+    pub(super) fn distrust(&mut self, host: &NodeName) {
+        self.in_sync
+            .retain(|it| it != host || planted::is(Bug::LevelForEver));
+        let merged = self.merged.iter_mut().filter(|it| it.host == *host);
+        merged.for_each(|it| it.at_ms = None);
+    }
+
+    pub(super) fn abort(&mut self, host: &NodeName) -> Option<SyncSession> {
+        self.sessions.extract_if(.., |it| it.host == *host).next()
+    }
+
+    /// The log has dropped the records after `kept`, and with them writes if `has_lost_writes`.
+    /// Returns whether records of other hosts were among them.
+    pub(super) fn handle_dropped(&mut self, kept: Lsn, has_lost_writes: bool) -> bool {
+        if has_lost_writes {
+            // The holders may have these writes, and the tombstones among them end some day.
+            self.in_sync.clear();
+            self.merged.clear();
+        }
+        for session in &mut self.sessions {
+            session.covers = session.covers.min(kept);
+        }
+        self.taken.take_if(|taken| *taken > kept).is_some()
+    }
+
+    fn begin(&mut self, host: &NodeName, covers: Lsn, pushes: bool) -> &mut SyncSession {
+        self.abort(host);
+        self.begun.0 = self.begun.0.wrapping_add(2);
+        let place = self.sessions.partition_point(|it| it.host < *host);
+        self.sessions.insert(
+            place,
+            SyncSession::new(host, self.begun.0 | 1, covers, pushes),
+        );
+        &mut self.sessions[place]
+    }
+}
+
+/// The pause after two comparisons in a row that found a difference. It doubles with each further
+/// one.
+const UNLIKE_PAUSE: Duration = Duration::from_millis(5);
+const UNLIKE_MAX: u32 = 8;

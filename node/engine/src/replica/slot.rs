@@ -1,0 +1,555 @@
+//! The machines of one slot, and the order in which they take their steps. Each machine owns its
+//! state. `asks` and `replies` pass the messages of other hosts to them.
+
+mod asks;
+mod replies;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::mark::Mark;
+use proto::message::ReplyTo;
+use proto::message::copies::Ask;
+use proto::peer::NodeName;
+use proto::planted::{self, Bug};
+use proto::slot::Slot;
+use proto::time::Now;
+
+use super::Copies;
+use super::catch_up::Learners;
+use super::context::{Context, Host, NO_ROUND};
+use super::follower::Follower;
+use super::group::Group;
+use super::leadership::Leadership;
+use super::reach::RETRY;
+use super::repair::Repair;
+use super::session::Sending;
+use super::slots::next_comparison;
+use super::stream::Stream;
+use crate::store::record::Record;
+use crate::wal::names::Lsn;
+
+/// This host's part in one slot.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct SlotState {
+    pub(super) leadership: Leadership,
+    pub(super) repair: Repair,
+    pub(super) stream: Stream,
+    pub(super) follower: Follower,
+    learners: Learners,
+    /// When a serving host compares the copies again.
+    pub(super) compare_at: Option<Duration>,
+}
+
+/// The way in which another host fails.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Loss {
+    /// The link to it has ended. The host may still be there.
+    Link,
+    Silence,
+    /// It answers, and stores no records.
+    Refusal,
+}
+
+impl SlotState {
+    /// The host that this one follows.
+    #[must_use]
+    pub fn followed(&self) -> Option<&NodeName> {
+        self.follower.followed()
+    }
+
+    /// The requests whose answers wait for this host's disk.
+    pub fn owed(&self) -> impl Iterator<Item = ReplyTo> {
+        self.follower.deferred().map(|(_, to)| to)
+    }
+
+    /// Whether this host waits for an answer with this number.
+    #[must_use]
+    pub fn is_awaited(&self, from: &NodeName, round: u32) -> bool {
+        let session = self.repair.session(from);
+        self.follower.is_awaited(from, round) || session.is_some_and(|it| it.round.0 == round)
+    }
+
+    /// Whether this host has had all records, and has been sent every write since.
+    #[must_use]
+    pub const fn is_live(&self) -> bool {
+        self.follower.is_live()
+    }
+
+    /// The other hosts that get the writes: the holders, the rest of the group, and the learners.
+    pub(super) fn targets(&self, slot: Slot, host: &Host) -> Arc<[NodeName]> {
+        let mut targets = host.placement.holders(slot);
+        let keepers = self.leadership.group().into_iter().flat_map(Group::keepers);
+        for other in keepers.chain(self.learners.hosts()) {
+            if other != host.name() && !targets.contains(other) {
+                targets = targets.iter().chain([other]).cloned().collect();
+            }
+        }
+        targets
+    }
+
+    /// Whether no other host has a part in the slot, apart from the holders.
+    pub(super) fn is_private(&self) -> bool {
+        self.learners.is_empty()
+            && self
+                .leadership
+                .group()
+                .is_none_or(|it| it.mark().group.len() == 1)
+    }
+
+    /// Whether all holders are in sync and in the group, and no other host may have newer records.
+    pub(super) fn is_level(&self, holders: &[NodeName], committed: Lsn) -> bool {
+        let is_asking = self.repair.sessions().iter().any(|it| !it.pushes)
+            || !self.repair.has_committed(committed);
+        let is_marked = self
+            .leadership
+            .group()
+            .is_none_or(|it| it.is_settled(holders));
+        self.leadership.is_known()
+            && !is_asking
+            && is_marked
+            && holders.iter().all(|it| self.repair.is_in_sync(it))
+    }
+
+    /// Whether a step waits for this host's disk.
+    pub(super) fn is_waiting(&self, committed: Lsn) -> bool {
+        self.stream.last_lsn() > Some(committed)
+            || self.owed().next().is_some()
+            || self.repair.is_waiting(committed)
+            || self.leadership.group().is_some_and(Group::is_logging)
+    }
+
+    /// Whether clients may wait for the sessions.
+    pub(super) fn is_urgent(&self) -> bool {
+        !self.leadership.is_known() || !self.stream.is_empty() || !self.learners.is_empty()
+    }
+
+    /// Whether there may be something to do after a change of the ring.
+    pub(super) fn is_of_interest(&self) -> bool {
+        let leadership = &self.leadership;
+        let was_named = leadership.catch_up().is_some() || leadership.awaited().is_some();
+        leadership.is_named()
+            || was_named
+            || !leadership.is_holder()
+            || self.follower.next_due().is_none()
+    }
+
+    /// Whether the loss of a host may change anything.
+    pub(super) fn depends_on(&self, host: &NodeName) -> bool {
+        self.followed() == Some(host)
+            || self.repair.session(host).is_some()
+            || self.repair.is_in_sync(host)
+            || self.leadership.is_claiming()
+            || !self.stream.is_empty()
+            || self.learners.contains(host)
+            || self.leadership.group().is_some_and(|it| it.involves(host))
+            || self
+                .leadership
+                .catch_up()
+                .is_some_and(|it| it.source() == host)
+            || self.follower.deferred().any(|(it, _)| it == host)
+    }
+
+    /// When there is something to do next, apart from the timeouts of writes.
+    pub(super) fn next_due(&self, host: &Host, now: Duration) -> Option<Duration> {
+        let times = [
+            self.leadership.next_due(host),
+            self.repair.next_due(host, now),
+            self.follower.next_due(),
+            self.learners.next_due(),
+            self.compare_at,
+        ];
+        times.into_iter().flatten().min()
+    }
+
+    /// Lets each machine take its next step.
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+        self.follower.flush(cx);
+        if self.leadership.has_hope(cx) || self.lacks_majority(cx.host) {
+            self.reclaim(cx);
+        }
+        if self.leadership.is_holder() {
+            self.aspire(cx);
+        }
+        if self.leadership.is_claiming() {
+            self.advance_claim(cx);
+        }
+        if self.leadership.is_leading() {
+            self.lead(cx);
+        } else if self.leadership.is_holder() {
+            self.follower.plan(cx);
+        }
+        let (is_complete, repair) = (self.leadership.is_complete(), &self.repair);
+        let is_ready = |host: &NodeName, is_full: bool| {
+            if is_complete {
+                repair.is_in_sync(host)
+            } else {
+                !is_full
+            }
+        };
+        self.learners
+            .release(is_ready, self.leadership.term(), cx.host, cx.now.mono);
+
+        let is_holder = self.leadership.is_holder();
+        assert!(
+            is_holder || self.followed().is_none(),
+            "only a holder follows"
+        );
+        assert!(
+            !is_holder || self.repair.sessions().is_empty(),
+            "a holder has no sessions"
+        );
+        assert!(
+            self.leadership.is_leading() || self.stream.is_empty(),
+            "only a leader has writes"
+        );
+    }
+
+    /// Whether the ring names this host, or a host without room has asked it to serve.
+    fn is_meant(&self) -> bool {
+        self.leadership.is_named() || self.learners.has_full()
+    }
+
+    fn lacks_majority(&self, host: &Host) -> bool {
+        let group = self.leadership.group().filter(|_| host.needs_majority());
+        group.is_some_and(|it| !it.is_majority(host.name(), |it| !host.reach.is_lost(it)))
+    }
+
+    /// Takes a holder's next step towards serving, if it is meant to serve.
+    fn aspire(&mut self, cx: &mut Context<'_>) {
+        if !self.is_meant() {
+            return self.leadership.resign();
+        }
+        if self.leadership.is_pausing() || self.follower.is_checking() {
+            return;
+        }
+        if self.followed().is_some()
+            && self
+                .follower
+                .nearer_than(cx.host.placement.own_distance(cx.slot))
+                .is_some()
+        {
+            // The ring does not tell of that host yet, or not any more.
+            return self.follower.check(cx);
+        }
+        let may_lag = cx.host.keeps_marks() && !self.is_live() && !self.learners.has_full();
+        let is_behind = may_lag || self.leadership.catch_up().is_some();
+        if !is_behind || !self.leadership.must_catch_up(self.follower.followed(), cx) {
+            self.claim(cx);
+        }
+    }
+
+    fn claim(&mut self, cx: &mut Context<'_>) {
+        if self
+            .leadership
+            .claim(self.follower.holding(0, cx), &mut self.repair, cx)
+        {
+            self.follower.unfollow();
+            if cx.host.keeps_marks() && cx.copies.is_storing(cx.slot) {
+                self.repair.await_disk(cx);
+            }
+        }
+    }
+
+    /// Claims the slot anew. A host that the ring does not name does so too, unless it is new:
+    /// no other host may know where the records are.
+    pub(super) fn reclaim(&mut self, cx: &mut Context<'_>) {
+        self.stop(cx.host);
+        self.claim(cx);
+    }
+
+    fn advance_claim(&mut self, cx: &mut Context<'_>) {
+        if !self.leadership.advance_claim(&mut self.repair, cx) {
+            return self.retreat(cx);
+        }
+        if self.leadership.is_claiming() {
+            return;
+        }
+        let (targets, group) = (self.targets(cx.slot, cx.host), self.leadership.group());
+        self.repair
+            .end_claim(|it| group.is_some() && targets.contains(it), cx);
+        self.open_stream(self.leadership.floor(), cx);
+    }
+
+    fn open_stream(&mut self, floor: u64, cx: &mut Context<'_>) {
+        if cx.host.needs_majority() {
+            self.stream.open(floor);
+            cx.copies.observe(self.stream.bound());
+        }
+    }
+
+    fn lead(&mut self, cx: &mut Context<'_>) {
+        self.leadership.plan_reminder(cx.now.mono);
+        if self.compare_at.is_none() && cx.host.placement.has_others() {
+            self.compare_at = Some(next_comparison(1, cx));
+        }
+        if self.leadership.is_complete() {
+            self.end_sessions();
+            let (learners, bound) = (&self.learners, self.stream.bound());
+            if let Some(group) = self.leadership.group_mut() {
+                group.advance(&self.repair, bound, |it| learners.contains(it), cx);
+                if group.is_open() {
+                    self.follower.enliven();
+                }
+            }
+            let (slot, sending) = (cx.slot, self.sending(cx.host));
+            let (targets, group) = (self.targets(slot, cx.host), self.leadership.group());
+            let may_wait = |other: &NodeName, host: &Host| {
+                // A write that began before the host was a holder waits for it.
+                let is_needed = self.stream.has_missed(other)
+                    || learners.contains(other)
+                    || group.is_some_and(|it| it.involves(other));
+                group.is_some_and(|it| it.is_dismissing(other))
+                    || !is_needed && host.placement.is_substitute(slot, other)
+            };
+            self.repair.advance(&targets, may_wait, sending, cx);
+            if self.end_sessions() {
+                return self.lead(cx);
+            }
+        }
+        self.answer_writes(cx.slot, cx.copies.committed(), cx.host);
+    }
+
+    /// Returns whether any session has ended.
+    fn end_sessions(&mut self) -> bool {
+        let mut has_ended = false;
+        while let Some(session) = self.repair.poll_done() {
+            has_ended = true;
+            if session.pushes {
+                self.stream.confirm_all(&session.host, session.covers);
+            }
+        }
+        has_ended
+    }
+
+    pub(super) fn sending(&self, host: &Host) -> Sending {
+        Sending {
+            mandate: self.leadership.mandate(self.stream.bound(), host),
+            is_urgent: self.is_urgent(),
+        }
+    }
+
+    pub(super) fn write(&mut self, write: (Slot, &Record<'_>, Lsn), host: &mut Host, now: Now) {
+        // A host that is away gets the write if it is being compared, or may believe to be live.
+        let group = self.leadership.group().filter(|_| !host.needs_majority());
+        let may_be_live =
+            |other: &NodeName| group.is_some_and(|it| it.keepers().any(|it| it == other));
+        let mut hosts = self.targets(write.0, host).to_vec();
+        hosts.retain(|it| {
+            !host.reach.is_away(it) || self.repair.session(it).is_some() || may_be_live(it)
+        });
+        let mandate = self.leadership.mandate(self.stream.bound(), host);
+        self.stream.send(write, hosts, mandate, host, now);
+    }
+
+    pub(super) fn answer_writes(&mut self, slot: Slot, committed: Lsn, host: &mut Host) {
+        let group = self.leadership.group().filter(|_| host.needs_majority());
+        self.stream.answer(slot, committed, group, host);
+    }
+
+    /// Becomes a holder. The outcomes of the writes in progress are unknown.
+    pub(super) fn stop(&mut self, host: &mut Host) {
+        self.leadership.stop();
+        self.repair.reset(false);
+        self.stream.close(host);
+        self.compare_at = None;
+    }
+
+    /// Stops, and claims again after a pause.
+    fn retreat(&mut self, cx: &mut Context<'_>) {
+        self.stop(cx.host);
+        self.leadership.postpone(false, cx.now.mono);
+    }
+
+    /// Leaves the slot to another host.
+    fn resign(&mut self, host: &mut Host, now: Duration) {
+        self.stop(host);
+        self.leadership.resign();
+        std::mem::take(&mut self.learners).release(|_, _| true, self.leadership.term(), host, now);
+    }
+
+    /// This host leaves the ring.
+    pub(super) fn leave(
+        &mut self,
+        slot: Slot,
+        host: &mut Host,
+        copies: &dyn Copies,
+        now: Duration,
+    ) {
+        let was_leading = self.leadership.is_leading();
+        self.resign(host, now);
+        self.leadership.set_named(false, now);
+        self.follower.unfollow();
+        let is_member = host.keeps_marks() && copies.standing(slot).is_member();
+        let is_needed =
+            copies.committed() < copies.appended() || copies.has_records(slot) || is_member;
+        self.follower.owe(was_leading && is_needed, is_needed, now);
+    }
+
+    /// Another host leaves the ring. It serves nothing any more, but still hands over records.
+    pub(super) fn handle_leaving(&mut self, host: &NodeName, cx: &mut Context<'_>) {
+        if self.followed() == Some(host) {
+            self.follower.unfollow();
+        }
+        self.learners.remove(host);
+        self.leadership.hear_source(host, |_| false);
+        if self.leadership.is_claiming() && self.repair.session(host).is_none() {
+            self.leadership.ask(host, false, &mut self.repair, cx);
+        } else if self.leadership.is_complete() && !cx.host.keeps_marks() {
+            self.repair.distrust(host);
+            self.repair.abort(host);
+            self.repair.compare(host, false, cx);
+        }
+    }
+
+    /// Goes on without a host.
+    pub(super) fn lose(&mut self, host: &NodeName, loss: Loss, cx: &mut Context<'_>) {
+        self.repair.distrust(host);
+        self.stream.give_up(host, cx.now.mono);
+        if loss == Loss::Refusal {
+            // The host still hands over its records.
+            if self.leadership.is_leading() && self.repair.session(host).is_some_and(|it| it.pushes)
+            {
+                self.repair.abort(host);
+            }
+            return self
+                .leadership
+                .group_mut()
+                .into_iter()
+                .for_each(|it| it.distrust(host));
+        }
+        if self.followed() == Some(host) {
+            self.follower.unfollow();
+        }
+        if loss == Loss::Link {
+            self.follower.refuse_claims(host, cx.host);
+        }
+        self.learners.remove(host);
+        self.leadership.hear_source(host, |it| it.move_on(None, cx));
+        self.abort_session(host, loss == Loss::Link, cx);
+        if self.leadership.group_mut().is_some_and(|it| !it.lose(host)) {
+            self.reclaim(cx);
+        }
+    }
+
+    fn abort_session(&mut self, host: &NodeName, may_repeat: bool, cx: &mut Context<'_>) {
+        if let Some(session) = self.repair.abort(host) {
+            self.leadership.discard_answer(host);
+            if may_repeat && !session.is_repeated {
+                self.leadership.ask(host, true, &mut self.repair, cx);
+            }
+        }
+    }
+
+    /// The log has dropped the records after `kept`.
+    pub(super) fn handle_dropped(&mut self, kept: Lsn, cx: &mut Context<'_>) {
+        self.follower.handle_dropped(kept, cx.host);
+        let has_lost_writes = self.stream.handle_dropped(kept);
+        if self.repair.handle_dropped(kept, has_lost_writes) {
+            // This host lacks the records of others again, so it has to ask for them again.
+            self.retreat(cx);
+        }
+    }
+
+    /// This core has not run for so long that the others may have gone on without it.
+    pub(super) fn handle_pause(&mut self, cx: &mut Context<'_>) {
+        if !self.leadership.is_holder() {
+            self.stop(cx.host);
+        } else if self.is_live() {
+            self.follower.offer_by(cx.now.mono + RETRY);
+        }
+        self.follower.lapse();
+    }
+
+    /// The ring begins to keep marks. The serving host vouches for its copy, and a founder for
+    /// all. A holder notes the host that it follows, in case that one dies before it logs its mark.
+    pub(super) fn begin_marks(&mut self, founding: Option<u64>, floor: u64, cx: &mut Context<'_>) {
+        if self.leadership.is_leading() || founding.is_some() {
+            self.leadership.found(founding.unwrap_or_default(), cx);
+            self.repair.reset(false);
+            self.open_stream(floor, cx);
+        } else if let Some(followed) = self.followed().filter(|_| cx.standing().mark.is_none()) {
+            let group = [followed.clone()].into();
+            cx.log_mark(
+                &mut Mark {
+                    term: cx.standing().term,
+                    step: 0,
+                    origin: 0,
+                    group,
+                },
+                false,
+            );
+        }
+        if self.leadership.is_claiming() {
+            self.stop(cx.host);
+        }
+    }
+
+    /// The ring has given way to one without marks.
+    pub(super) fn end_marks(&mut self, cx: &mut Context<'_>) {
+        self.learners = Learners::default();
+        self.resign(cx.host, cx.now.mono);
+        self.follower.lapse();
+    }
+
+    /// The hosts that have not answered for too long.
+    pub(super) fn silent(&mut self, cx: &Context<'_>) -> Vec<NodeName> {
+        let (host, now) = (&*cx.host, cx.now.mono);
+        let mut silent = Vec::new();
+        if !self.stream.is_empty() {
+            let mut needed = if host.needs_majority() {
+                self.targets(cx.slot, host)
+            } else {
+                cx.holders()
+            }
+            .to_vec();
+            needed.retain(|it| !host.reach.is_away(it));
+            silent = self.stream.silent(&needed, host.config.reach_timeout, now);
+        }
+        let sessions = self
+            .repair
+            .sessions()
+            .iter()
+            .filter(|it| cx.is_due(it.until(host)));
+        let members = self.leadership.group().into_iter().flat_map(Group::awaited);
+        let members = members.filter(|(_, since)| *since + host.patience() <= now);
+        let source = self.leadership.catch_up().and_then(|it| it.silent(now));
+        let others = sessions.map(|it| &it.host).chain(members.map(|(it, _)| it));
+        silent.extend(
+            others
+                .chain(source)
+                .chain(self.follower.silent(cx))
+                .cloned(),
+        );
+        silent
+    }
+
+    pub(super) fn handle_timeout(&mut self, cx: &mut Context<'_>) {
+        // If the named host has begun with other slots, a reminder might cross its claim: it would
+        // start over.
+        let may_remind = self.learners.is_empty()
+            && !cx.host.reach.is_being_claimed(cx.now.mono)
+            && !planted::is(Bug::NoReminder);
+        if self.leadership.handle_timeout(cx)
+            && may_remind
+            && let Some(host) = self.follower.nearest(cx)
+        {
+            cx.ask(&host, NO_ROUND, Ask::Remind);
+        }
+        self.follower
+            .handle_timeout(self.is_meant() || !self.leadership.is_holder(), cx);
+        if self.compare_at.take_if(|at| *at <= cx.now.mono).is_none() {
+            return;
+        }
+        if !self.leadership.is_complete() {
+            return self.reclaim(cx);
+        }
+        for host in self.targets(cx.slot, cx.host).iter() {
+            let may_wait =
+                !self.repair.is_in_sync(host) && cx.host.placement.is_substitute(cx.slot, host);
+            if !cx.host.reach.is_away(host) && !may_wait {
+                self.repair.compare(host, true, cx);
+            }
+        }
+    }
+}

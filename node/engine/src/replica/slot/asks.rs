@@ -1,0 +1,460 @@
+//! Checks the right of another host to make a request about a slot, and passes the request to the
+//! machine that it concerns.
+
+use proto::id::Id;
+use proto::mark::Term;
+use proto::message::ReplyTo;
+use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::group::{GroupAsk, GroupReply, Holding, Mandate, Progress};
+use proto::peer::NodeName;
+use proto::planted::{self, Bug};
+
+use super::SlotState;
+use crate::replica::context::Context;
+use crate::replica::follower::{Answer, Asker};
+use crate::replica::reach::RETRY;
+use crate::replica::{PUSHED, records};
+
+impl SlotState {
+    pub(in crate::replica) fn handle_ask(
+        &mut self,
+        asker: Asker<'_>,
+        ask: Ask,
+        cx: &mut Context<'_>,
+    ) {
+        let (mandate, ask) = match ask {
+            Ask::InTerm(mandate, ask) => (cx.host.keeps_marks().then_some(mandate), *ask),
+            ask => (None, ask),
+        };
+        let (from, to) = asker;
+        match ask {
+            Ask::Claim {
+                member,
+                clock,
+                at_ms,
+            } => {
+                if let Some(distance) = cx.host.placement.distance(cx.slot, from, member) {
+                    cx.copies.observe(clock);
+                    self.take_claim(asker, distance, mandate, at_ms, cx);
+                }
+            }
+            Ask::Store {
+                member,
+                number,
+                records,
+            } => {
+                if self.admit(asker, member, mandate, cx) {
+                    self.store(asker, mandate, number, &records, cx);
+                }
+            }
+            Ask::Compare {
+                member,
+                digest,
+                at_ms,
+            } => {
+                if !self.admit(asker, member, mandate, cx) {
+                    return;
+                }
+                if cx.standing().is_stale && digest == cx.digest(at_ms) {
+                    cx.log(|standing| standing.is_stale = false);
+                }
+                match freshen(mandate, cx) {
+                    true => self
+                        .follower
+                        .defer(asker, Answer::Compared { digest, at_ms }, cx),
+                    false => cx.host.reply(to, Reply::Failed),
+                }
+            }
+            Ask::List { after, at_ms } => {
+                let (entries, last) = records::page(cx.slot, (after, None), at_ms, cx.copies);
+                cx.host.reply(
+                    to,
+                    Reply::Listed {
+                        entries,
+                        is_last: last.is_none(),
+                    },
+                );
+            }
+            Ask::Fetch { keys } => {
+                let (records, _) = records::fetch(cx.slot, &keys, cx.copies);
+                cx.host.reply(to, Reply::Fetched { records });
+            }
+            Ask::Remind => self.take_reminder(asker, cx),
+            Ask::Spare {
+                digest,
+                at_ms,
+                is_gone,
+            } => {
+                let reply = self.take_offer(
+                    from,
+                    &Holding {
+                        digest,
+                        ..Holding::default()
+                    },
+                    at_ms,
+                    is_gone,
+                    cx,
+                );
+                cx.host.reply(to, reply);
+            }
+            Ask::Group(ask) if cx.host.keeps_marks() => self.take_group_ask(asker, ask, cx),
+            Ask::Group(_) | Ask::InTerm(..) => cx.host.reply(to, Reply::Failed),
+        }
+    }
+
+    fn take_group_ask(&mut self, asker: Asker<'_>, ask: GroupAsk, cx: &mut Context<'_>) {
+        let (from, to) = asker;
+        match ask {
+            GroupAsk::Mark { .. } | GroupAsk::Dismiss(_) if !self.leadership.is_holder() => {
+                refuse(to, cx)
+            }
+            GroupAsk::Mark { mark, clock, copy } => {
+                cx.copies.observe(clock);
+                if accept_term(mark.term, to, cx) {
+                    self.follower.take_mark(asker, mark, copy, cx);
+                }
+            }
+            GroupAsk::Dismiss(term) => {
+                if accept_term(term, to, cx) {
+                    self.follower.lapse();
+                    cx.reply_group(to, GroupReply::Dismissed(term));
+                }
+            }
+            GroupAsk::CatchUp {
+                member,
+                digest,
+                at_ms,
+                is_full,
+            } => {
+                let reply = self.take_learner(asker, member, (digest, at_ms), is_full, cx);
+                cx.host.reply(to, reply);
+            }
+            GroupAsk::Offer {
+                holding,
+                at_ms,
+                is_gone,
+            } => {
+                let reply = self.take_offer(from, &holding, at_ms, is_gone, cx);
+                cx.host.reply(to, reply);
+            }
+            GroupAsk::CompareRange {
+                range,
+                digest,
+                at_ms,
+            } => {
+                let is_same = digest == cx.copies.digest(cx.slot, range, at_ms);
+                cx.host.reply(to, Reply::Compared { is_same });
+            }
+        }
+    }
+
+    /// Follows a host that wants to serve the slot, unless this one knows a nearer host.
+    fn take_claim(
+        &mut self,
+        (from, to): Asker<'_>,
+        distance: Id,
+        mandate: Option<Mandate>,
+        at_ms: u64,
+        cx: &mut Context<'_>,
+    ) {
+        if let Some(host) = self.nearer(from, distance, cx) {
+            self.follower.check(cx);
+            return cx.host.reply(to, Reply::Follows { host });
+        }
+        match mandate {
+            Some(it) if planted::is(Bug::TermNotLogged) && it.term >= cx.standing().term => {}
+            Some(it) if !accept_term(it.term, to, cx) => return,
+            // The claimant hears of the upgrade soon.
+            None if cx.host.keeps_marks() => return refuse(to, cx),
+            _ => {}
+        }
+        cx.host.left.remove(from);
+        // The claimant needs the records that this host is still taking from others, and those of
+        // hosts that have left the ring and are still up. Two hosts that leave do not name each
+        // other: a claimant would never come to an end.
+        let left = cx.host.left.iter().filter(|_| !cx.host.is_leaving);
+        let sources = self.repair.sessions().iter().map(|it| &it.host).chain(left);
+        for host in sources
+            .filter(|host| *host != from)
+            .cloned()
+            .collect::<Vec<_>>()
+        {
+            cx.host.reply(to, Reply::Elsewhere { host });
+        }
+        if self.leadership.is_leading() {
+            // If the claimant does not serve in the end, another host needs the records.
+            cx.host.reach.note_claim(cx.now.mono);
+            self.follower.offer_by(cx.now.mono + RETRY);
+        }
+        if self
+            .leadership
+            .catch_up()
+            .is_none_or(|it| it.source() != from)
+        {
+            self.resign(cx.host, cx.now.mono);
+        }
+        self.follower.follow_claim(from, distance, cx.now.mono);
+        self.follower.defer((from, to), Answer::Held { at_ms }, cx);
+    }
+
+    /// This host or the one that it follows, if that is nearer to the slot than the claimant.
+    fn nearer(&self, from: &NodeName, distance: Id, cx: &Context<'_>) -> Option<NodeName> {
+        if cx.host.is_leaving {
+            return None;
+        }
+        if !self.leadership.is_holder() {
+            return (cx.host.placement.own_distance(cx.slot)? < distance)
+                .then(|| cx.host.name().clone());
+        }
+        self.follower
+            .nearer_than(Some(distance))
+            .filter(|host| *host != from)
+            .cloned()
+    }
+
+    /// The host that `from` should ask in place of this one, which does not serve the slot.
+    fn redirect(&self, from: &NodeName, cx: &Context<'_>) -> Option<NodeName> {
+        if let Some(catch_up) = self.leadership.catch_up() {
+            return (catch_up.is_served() && catch_up.source() != from)
+                .then(|| catch_up.source().clone());
+        }
+        if !self.leadership.is_holder() || self.is_meant() {
+            return None;
+        }
+        let placement = &cx.host.placement;
+        let known = || {
+            let other = placement.other(cx.slot, |_| true)?;
+            let distance = cx.slot.position().distance_to(&other.id());
+            (Some(distance) < placement.own_distance(cx.slot)).then(|| other.name())
+        };
+        let host = self.followed().filter(|host| *host != from).or_else(known);
+        host.filter(|host| *host != from).cloned()
+    }
+
+    /// Whether the sender may store and compare records here. If not, it is told why.
+    fn admit(
+        &mut self,
+        (from, to): Asker<'_>,
+        member: u16,
+        mandate: Option<Mandate>,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let other = match self.leadership.is_holder() {
+            true => self
+                .followed()
+                .filter(|host| *host != from && !cx.host.is_leaving),
+            false => Some(cx.host.name()),
+        };
+        if let Some(host) = other.cloned() {
+            if !planted::is(Bug::StoresForAll) {
+                cx.host.reply(to, Reply::Follows { host });
+            }
+            return planted::is(Bug::StoresForAll);
+        }
+        if let Some(mandate) = mandate {
+            cx.copies.observe(mandate.clock);
+        }
+        mandate.is_none_or(|it| accept_term(it.term, to, cx))
+            && (cx.host.is_leaving || self.follower.follow(from, member, cx))
+    }
+
+    fn store(
+        &mut self,
+        asker: Asker<'_>,
+        mandate: Option<Mandate>,
+        number: u64,
+        records: &[Copied],
+        cx: &mut Context<'_>,
+    ) {
+        // A majority may need a host that leaves, until the group has changed.
+        let is_willing = !cx.host.is_leaving || cx.host.needs_majority();
+        let is_stored = is_willing && freshen(mandate, cx) && self.follower.store(records, cx);
+        if number == PUSHED {
+            cx.host.is_full = is_willing && !is_stored;
+        }
+        // A claim shares its records if it can, and must not fail because of that.
+        let is_claim = number == PUSHED && mandate.is_some_and(|it| it.origin.is_none());
+        if is_stored || is_claim {
+            return self.follower.defer(asker, Answer::Stored { number }, cx);
+        }
+        self.follower.lapse();
+        cx.host.reply(asker.1, Reply::Failed);
+    }
+
+    /// Handles the reminder of a host that serves a slot of this one.
+    fn take_reminder(&mut self, (from, to): Asker<'_>, cx: &mut Context<'_>) {
+        cx.host.reminding.insert(from.clone());
+        self.follower.end_check();
+        self.leadership.set_due(None);
+        if self.leadership.is_leading() && self.is_meant() {
+            self.stop(cx.host);
+        } else if let Some(host) = self.redirect(from, cx) {
+            cx.host.reply(to, Reply::Elsewhere { host });
+        }
+    }
+
+    /// Answers a host that wants the records before it claims.
+    fn take_learner(
+        &mut self,
+        (from, to): Asker<'_>,
+        member: u16,
+        (digest, at_ms): (u64, u64),
+        is_full: bool,
+        cx: &mut Context<'_>,
+    ) -> Reply {
+        cx.host.left.remove(from);
+        if self.followed() == Some(from) {
+            self.follower.unfollow();
+        }
+        if let Some(host) = self.followed().filter(|_| !cx.host.is_leaving).cloned() {
+            return Reply::Elsewhere { host };
+        }
+        let is_behind = match self.leadership.is_complete() {
+            true => digest != cx.digest(at_ms),
+            false => is_full && !cx.host.is_leaving,
+        };
+        let placement = &cx.host.placement;
+        let is_nearer =
+            || placement.distance(cx.slot, from, member) < placement.own_distance(cx.slot);
+        let progress = if is_behind && is_nearer() {
+            self.learners.add(from, to, is_full, cx.now.mono);
+            Progress::Wait
+        } else if self.leadership.is_holder() && !cx.standing().is_member() {
+            Progress::Stranger
+        } else {
+            Progress::Ready
+        };
+        Reply::Group(GroupReply::Progress(cx.standing().term, progress))
+    }
+
+    /// Tells whether another host may drop its copy, and takes what is newer there.
+    fn take_offer(
+        &mut self,
+        from: &NodeName,
+        holding: &Holding,
+        at_ms: u64,
+        is_gone: bool,
+        cx: &mut Context<'_>,
+    ) -> Reply {
+        if let Some(host) = self.redirect(from, cx) {
+            return Reply::Elsewhere { host };
+        }
+        let (term, own) = (holding.standing.term, self.leadership.term());
+        self.leadership.note_term(term);
+        self.leadership.add_witness(from);
+        let is_unheard = self
+            .leadership
+            .doubtful()
+            .is_some_and(|it| !it.answers().contains_key(from));
+        if is_unheard || self.leadership.is_leading() && term > own {
+            self.reclaim(cx);
+        }
+        // Within one term a copy gets records only from this host.
+        let digest = (!cx.host.keeps_marks() || term != own).then_some(holding.digest);
+        let is_merged = self.repair.has_merged(from, digest) || holding.digest == cx.digest(at_ms);
+        if let Some(evidence) = self.leadership.evidence() {
+            let is_news = holding.standing.mark.is_some() && !evidence.answers().contains_key(from);
+            if (is_news || !is_merged) && self.repair.session(from).is_none() {
+                // The other host was out of reach when this one asked for its copy.
+                self.leadership.ask(from, true, &mut self.repair, cx);
+            }
+        }
+        if self.leadership.is_complete() {
+            return self.judge_offer(from, holding, is_merged, is_gone, cx);
+        }
+        let has_all = self.leadership.is_leading() && is_merged;
+        Reply::Keep {
+            is_serving: !self.leadership.is_holder(),
+            has_all,
+            are_level: false,
+        }
+    }
+
+    fn judge_offer(
+        &mut self,
+        from: &NodeName,
+        holding: &Holding,
+        is_merged: bool,
+        is_gone: bool,
+        cx: &Context<'_>,
+    ) -> Reply {
+        let (holders, host) = (cx.holders(), &*cx.host);
+        let has_all = is_merged
+            && self.leadership.is_known()
+            && self.repair.has_committed(cx.copies.committed());
+        if !is_merged {
+            // The copy may be newer: another host may have served the slot meanwhile.
+            self.repair.distrust(from);
+            // A substitute gets no old records yet, but may have newer ones.
+            if !holders.contains(from)
+                || host.placement.is_substitute(cx.slot, from)
+                || host.reach.is_away(from)
+            {
+                self.repair.compare(from, false, cx);
+                self.repair.note_digest(from, holding.digest);
+            }
+        }
+        let mut is_surplus = !holders.contains(from) && !self.learners.contains(from);
+        if let Some(group) = self.leadership.group_mut() {
+            let is_member = group.mark().names(from);
+            if is_member
+                && !holding.is_live
+                && holding.standing.mark.as_ref() == Some(group.mark())
+                && group.counts(from)
+            {
+                group.distrust(from);
+                self.repair.distrust(from);
+            }
+            if has_all && (is_member || holding.standing.is_member()) {
+                group.inform(from, is_gone);
+            }
+            is_surplus &= !is_member && !holding.standing.is_member() && group.is_settled(&holders);
+        }
+        let is_level = |it: &NodeName| {
+            self.repair.is_in_sync(it) && !self.stream.is_lagging(it, host.number_at_change)
+        };
+        let are_level =
+            is_surplus && has_all && self.stream.is_empty() && holders.iter().all(is_level);
+        let is_early = planted::is(Bug::ReleaseTooEarly) && is_surplus && has_all;
+        if (are_level || is_early) && holders.len() + 1 == host.config.copies {
+            return Reply::Release;
+        }
+        Reply::Keep {
+            is_serving: true,
+            has_all,
+            are_level,
+        }
+    }
+}
+
+/// Logs a term, or tells the sender the higher one that this host has.
+fn accept_term(term: Term, to: ReplyTo, cx: &mut Context<'_>) -> bool {
+    let own = cx.standing().term;
+    if term < own {
+        cx.reply_group(to, GroupReply::Outdated(own));
+    }
+    cx.log_term(term);
+    term >= own
+}
+
+fn refuse(to: ReplyTo, cx: &mut Context<'_>) {
+    let host = cx.host.name().clone();
+    cx.host.reply(to, Reply::Follows { host });
+}
+
+/// Sets a stale copy aside if the sender's slot is known without it. Returns whether the copy may
+/// be merged now.
+fn freshen(mandate: Option<Mandate>, cx: &mut Context<'_>) -> bool {
+    if !cx.standing().is_stale {
+        return true;
+    }
+    let Some(origin) = mandate.and_then(|it| it.origin) else {
+        return false;
+    };
+    if cx.standing().mark.iter().all(|mark| mark.origin == origin) {
+        return cx.set_aside();
+    }
+    // The sender's copy does not stem from this one, which may be the only one of its values.
+    cx.log(|standing| standing.is_stale = false);
+    true
+}

@@ -1,0 +1,222 @@
+//! The table of a core's slots, and the indexes by which the replica finds those that have
+//! something to do.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proto::slot::{SLOTS, Slot, SlotSet};
+
+use super::SlotState;
+use super::context::{Context, Host};
+use crate::wal::names::Lsn;
+
+/// The slots of a core, in ascending order, with this host's part in each.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Slots {
+    slots: Vec<Slot>,
+    states: Vec<SlotState>,
+    /// The time of each slot in `plans`.
+    planned: Vec<Option<Duration>>,
+    /// The slots that may have something to do later, each with a time that is not too late.
+    plans: BTreeSet<(Duration, Slot)>,
+    /// The slots with unanswered writes. Their timeouts are not in `plans`, because it is slow to
+    /// change such a large set for each write.
+    writing: BTreeSet<Slot>,
+    /// The slots in which a step waits for this host's disk.
+    waiting: BTreeSet<Slot>,
+    /// Every request asks for these, and the states do not fit into the processor's cache.
+    pub(super) known: Tally,
+    pub(super) in_doubt: Tally,
+    /// The slots in doubt, also those whose requests still wait.
+    pub(super) doubtful: Tally,
+    /// The slots that the ring names this host for, and that it does not serve.
+    pub(super) unserved: Tally,
+    /// The slots whose writes go to other hosts even if there are no holders.
+    pub(super) shared: Tally,
+    claiming: Tally,
+}
+
+/// A set of slots that knows its size.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(super) struct Tally {
+    slots: SlotSet,
+    len: usize,
+}
+
+impl Slots {
+    /// These slots, for which this host does nothing yet.
+    pub(super) fn new(slots: Vec<Slot>) -> Self {
+        let none = || Tally {
+            slots: slots
+                .last()
+                .copied()
+                .map(SlotSet::up_to)
+                .unwrap_or_default(),
+            len: 0,
+        };
+        Self {
+            known: none(),
+            in_doubt: none(),
+            doubtful: none(),
+            unserved: none(),
+            shared: none(),
+            claiming: none(),
+            states: vec![SlotState::default(); slots.len()],
+            planned: vec![None; slots.len()],
+            slots,
+            ..Self::default()
+        }
+    }
+
+    /// Brings the indexes up to date after a step of a slot. Returns when its next step is due.
+    pub(super) fn refile(
+        &mut self,
+        slot: Slot,
+        host: &mut Host,
+        committed: Lsn,
+        now: Duration,
+    ) -> Option<Duration> {
+        let state = &self.states[self.place(slot)?];
+        let leadership = &state.leadership;
+        let (is_known, is_in_doubt) = (leadership.is_known(), leadership.is_in_doubt());
+        self.known.set(slot, is_known);
+        self.in_doubt.set(slot, is_in_doubt);
+        self.doubtful.set(slot, leadership.doubtful().is_some());
+        self.unserved
+            .set(slot, leadership.is_named() && !is_known && !is_in_doubt);
+        self.shared.set(slot, !state.is_private());
+        self.claiming.set(slot, leadership.is_claiming());
+        host.claims.count = self.claiming.len;
+        host.queue
+            .set(slot, state.repair.sessions(), state.is_urgent());
+        let due = state.next_due(host, now);
+        self.refile_writes(slot, committed);
+        due.inspect(|at| self.plan(slot, *at))
+    }
+
+    /// The same after a step that concerns only the stream of writes.
+    pub(super) fn refile_writes(&mut self, slot: Slot, committed: Lsn) {
+        let Some(state) = self.place(slot).map(|place| &self.states[place]) else {
+            return;
+        };
+        if state.is_waiting(committed) {
+            self.waiting.insert(slot);
+        }
+        match state.stream.is_empty() {
+            true => self.writing.remove(&slot),
+            false => self.writing.insert(slot),
+        };
+    }
+
+    /// Notes that a slot has something to do at this time.
+    pub(super) fn plan(&mut self, slot: Slot, at: Duration) {
+        let place = self.place(slot).expect("the core has the slot");
+        if self.planned[place].is_none_or(|before| at < before) {
+            if let Some(before) = self.planned[place].replace(at) {
+                self.plans.remove(&(before, slot));
+            }
+            self.plans.insert((at, slot));
+        }
+    }
+
+    /// Whether all writes are answered.
+    pub(super) fn is_quiet(&self) -> bool {
+        self.writing.is_empty()
+    }
+
+    pub(super) fn take_waiting(&mut self) -> BTreeSet<Slot> {
+        std::mem::take(&mut self.waiting)
+    }
+
+    /// The slots that may have something to do by now. They have to be planned again.
+    pub(super) fn take_due(&mut self, reach_timeout: Duration, now: Duration) -> Vec<Slot> {
+        let timeouts = self.write_timeouts(reach_timeout);
+        let late: Vec<_> = timeouts.filter(|(at, _)| *at <= now).collect();
+        // By way of the plans, each slot is taken only once.
+        late.into_iter().for_each(|(at, slot)| self.plan(slot, at));
+        let mut due = Vec::new();
+        while let Some((_, slot)) = self.plans.first().copied().filter(|(at, _)| *at <= now) {
+            self.plans.pop_first();
+            let place = self.place(slot).expect("the core has the slot");
+            self.planned[place] = None;
+            due.push(slot);
+        }
+        due
+    }
+
+    /// When a slot may have something to do next.
+    pub(super) fn next_due(&self, reach_timeout: Duration) -> Option<Duration> {
+        let next = self
+            .write_timeouts(reach_timeout)
+            .chain(self.plans.first().copied());
+        next.map(|(at, _)| at).min()
+    }
+
+    /// For each slot with unanswered writes, when the oldest of them has waited too long.
+    fn write_timeouts(&self, reach_timeout: Duration) -> impl Iterator<Item = (Duration, Slot)> {
+        let since = |slot: &Slot| Some((self.get(*slot)?.stream.waiting_since()?, *slot));
+        self.writing
+            .iter()
+            .filter_map(since)
+            .map(move |(since, slot)| (since + reach_timeout, slot))
+    }
+
+    /// The place of a slot in the table. If the slots are evenly spread, as those of a core are,
+    /// the first guess is right.
+    fn place(&self, slot: Slot) -> Option<usize> {
+        let guess = usize::from(slot.number()) * self.slots.len() / usize::from(SLOTS);
+        if self.slots.get(guess) == Some(&slot) {
+            return Some(guess);
+        }
+        self.slots.binary_search(&slot).ok()
+    }
+
+    /// This host's part in a slot, unless the slot belongs to another core.
+    pub(super) fn get(&self, slot: Slot) -> Option<&SlotState> {
+        self.place(slot).map(|place| &self.states[place])
+    }
+
+    /// The same, to change it. The core must have the slot.
+    pub(super) fn get_mut(&mut self, slot: Slot) -> &mut SlotState {
+        let place = self.place(slot).expect("the core has the slot");
+        &mut self.states[place]
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Slot, &SlotState)> {
+        self.slots.iter().copied().zip(&self.states)
+    }
+
+    pub(super) fn select(&self, is_meant: impl Fn(&SlotState) -> bool) -> Vec<Slot> {
+        let meant = self.iter().filter(|(_, state)| is_meant(state));
+        meant.map(|(slot, _)| slot).collect()
+    }
+}
+
+impl Tally {
+    #[inline]
+    pub(super) fn contains(&self, slot: Slot) -> bool {
+        self.slots.contains(slot)
+    }
+
+    #[inline]
+    pub(super) const fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub(super) fn set(&mut self, slot: Slot, is_in: bool) {
+        self.len = self.len + usize::from(is_in) - usize::from(self.contains(slot));
+        self.slots.set(slot, is_in);
+    }
+}
+
+/// The time of a slot's comparison, so many intervals from now. Each slot has its own time within
+/// the interval, and only a few times differ, so that the work comes in small portions.
+pub(super) fn next_comparison(cycles: u32, cx: &Context<'_>) -> Duration {
+    let interval = cx.host.config.compare_interval;
+    let cycle = cx.now.mono.as_nanos() / interval.as_nanos().max(1);
+    let cycle = u32::try_from(cycle).unwrap_or(u32::MAX - cycles);
+    interval * (cycle + cycles) + interval / PORTIONS * (u32::from(cx.slot.number()) % PORTIONS)
+}
+
+/// The number of times within an interval at which slots are compared.
+const PORTIONS: u32 = 12;
