@@ -4,7 +4,8 @@
 //!
 //! `plan` has the events, `world` the hosts, and `cast` what an event does. `log` replaces a shard.
 //! `judge` checks a state, and `rules` single actions. `search` takes random walks, and `explore`
-//! visits all states.
+//! visits all states. `steps` lists the possible events. In a plan with marks, `promises` checks
+//! those of known slots, and `cases` has a story for each of their rules.
 //!
 //! # Checks
 //!
@@ -39,6 +40,7 @@
 //! - If hosts join, the slot has two copies instead of three, so that one host takes the place of
 //!   another. There are three hosts, or four if three join. For the rest: the random walks have
 //!   three copies on four hosts.
+//! - The ring keeps no marks. For the rest: `--marks`, and the random walks.
 //! - Hosts number their requests, and states that differ only in these numbers count as one.
 //!
 //! With `--states 8000000`, 52 of the 56 triples are complete, and no state breaks a promise. All
@@ -52,14 +54,17 @@
 //! If a member holds such a record, the check does not demand that the copies become equal and that
 //! the hosts come to rest.
 
+pub mod cases;
 pub mod cast;
 pub mod explore;
 pub mod judge;
 pub mod log;
 pub mod plan;
+mod promises;
 mod rules;
 pub mod search;
 mod shared;
+mod steps;
 #[cfg(test)]
 mod tests;
 pub mod triples;

@@ -10,6 +10,7 @@ use std::thread;
 
 use proto::planted::{self, Bug};
 
+use crate::copies::cases::CASES;
 use crate::copies::search::trial;
 use crate::nodes::campaign::run_caught;
 use crate::nodes::swarm::{Profile, Swarm};
@@ -94,6 +95,12 @@ impl Hunts {
     /// The first seed that fails with the bug and not without it: its place among the seeds that
     /// were tried, the seed itself, and its error.
     fn hunt(&self, bug: Bug, from: u64) -> Option<(u64, u64, String)> {
+        if let Some((_, case)) = CASES.iter().find(|(it, _)| *it == bug) {
+            planted::plant(Some(bug));
+            let why = case().err();
+            planted::plant(None);
+            return Some((1, 0, why.filter(|_| case().is_ok())?));
+        }
         let failure = if Bug::OF_COPIES.contains(&bug) {
             failure_of_copies
         } else {

@@ -7,13 +7,14 @@ use anyhow::{bail, ensure};
 use clap::Args;
 
 use crate::copies::explore::{Explored, Scope};
-use crate::copies::search::{Found, trial};
-use crate::copies::triples::{Triple, explore};
+use crate::copies::plan::{Plan, REFUSE, SERVE};
+use crate::copies::search::{Found, trial, trial_with_marks};
+use crate::copies::triples::{Triple, explore_plans};
 
 /// Explore how hosts keep the copies of one slot.
 #[derive(Debug, Args)]
 pub(super) struct Copies {
-    /// Number of random walks with all kinds of faults.
+    /// Number of random walks with all kinds of faults, each without marks and with them.
     #[arg(long, default_value_t = 100_000)]
     walks: u64,
     /// The first random walk.
@@ -33,6 +34,9 @@ pub(super) struct Copies {
     /// Let news of broken links and of hosts in the ring come late.
     #[arg(long)]
     late_news: bool,
+    /// Explore the triples in a ring with marks, and with this value of `minority`.
+    #[arg(long, value_parser = ["serve", "refuse"])]
+    marks: Option<String>,
     /// Number of triples that are explored at the same time.
     #[arg(long, default_value_t = 2)]
     threads: usize,
@@ -41,7 +45,7 @@ pub(super) struct Copies {
 impl Copies {
     pub(super) fn run(self) -> anyhow::Result<()> {
         for seed in self.from..self.from + self.walks {
-            if let Err(found) = trial(seed) {
+            if let Err(found) = trial(seed).and_then(|()| trial_with_marks(seed)) {
                 bail!("random walk {seed}: {}", show(&found));
             }
         }
@@ -70,9 +74,16 @@ impl Copies {
             states_max: self.states as usize,
             has_late_news: self.late_news,
         };
-        explore(
+        let marks = self
+            .marks
+            .as_ref()
+            .map(|it| if it == "serve" { SERVE } else { REFUSE });
+        explore_plans(
             triples,
-            self.ticks,
+            |triple| Plan {
+                marks,
+                ..triple.plan(self.ticks)
+            },
             scope,
             self.threads,
             |triple, explored| match explored {

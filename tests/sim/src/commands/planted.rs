@@ -10,6 +10,7 @@ use clap::Args;
 use proto::planted::Bug;
 use serde_json::json;
 
+use crate::copies::cases::CASES;
 use crate::planted::{Hunted, Hunts};
 
 /// Count the seeds until each planted bug is found.
@@ -42,7 +43,7 @@ impl Planted {
             threads.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));
         let meant = |bug: &Bug| format!("{bug:?}").contains(&self.filter);
         let all = Bug::OF_LOG.into_iter().chain(Bug::OF_NODES);
-        let all = all.chain(Bug::OF_COPIES);
+        let all = all.chain(Bug::OF_COPIES).chain(CASES.map(|(bug, _)| bug));
         let hunts = Hunts {
             bugs: all.filter(meant).collect(),
             from: self.from,

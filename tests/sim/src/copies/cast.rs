@@ -1,4 +1,4 @@
-//! Everything that can happen to the hosts, and what follows from it.
+//! Carries out an event, and the outputs of the machines that follow from it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,9 +20,9 @@ use proto::version::{VersionClock, WriteId};
 
 use super::log::Log;
 use super::plan::{Plan, Start, Step};
-use super::rules;
 use super::shared::{Shared, hash_of};
-use super::world::{Content, Host, Number, Packet, World, Written};
+use super::world::{Content, Host, Number, World, Written};
+use super::{promises, rules};
 
 /// The names of the hosts, and the slot. They never change.
 #[derive(Clone, Debug)]
@@ -95,10 +95,23 @@ impl Cast {
             (host.is_up, host.is_member) = (true, true);
             members.iter().for_each(|other| host.view[*other] = true);
         }
+        for &number in &members {
+            self.begin_marks(&mut world, number, members.last() == Some(&number));
+        }
         for number in members {
             self.show_view(&mut world, number);
         }
         world
+    }
+
+    fn begin_marks(&self, world: &mut World, number: Number, founds: bool) {
+        let Some(rules) = self.plan.marks else { return };
+        let tie = (self.plan.hosts - number) as u64 * 256 + u64::from(world.crashes[number]);
+        self.on(world, number, |machine, log, now| {
+            machine.set_doubt_rules(rules);
+            machine.begin_marks(tie, founds, log, now);
+            log.sync();
+        });
     }
 
     /// The hosts that are in the ring at the start.
@@ -153,45 +166,6 @@ impl Cast {
         hash_of(&(awaited, hosts, links, cuts, writes, left, offence))
     }
 
-    /// The possible events that are neither faults, nor done by clients, nor timers that run out.
-    #[must_use]
-    pub fn healing(&self, world: &World) -> Vec<Step> {
-        let mut steps = self.steps(world);
-        steps.retain(|step| match step {
-            Step::Deliver(..)
-            | Step::Sync(_)
-            | Step::Notice(..)
-            | Step::Learn(..)
-            | Step::Forget(..)
-            | Step::Wake(_)
-            | Step::Heal(..) => true,
-            Step::Start(number) => world.hosts[*number].is_member,
-            _ => false,
-        });
-        steps
-    }
-
-    /// Whether at most as many hosts can be away at a time as the promise allows.
-    #[must_use]
-    pub fn is_calm(&self) -> bool {
-        let left = self.plan.left;
-        let away = usize::from(left.crashes + left.sleeps);
-        // A new host cannot ask for the records if all others have left or are down.
-        let members = self.plan.hosts - self.plan.joiners.len();
-        let is_deserted = left.joins > 0
-            && away > 0
-            && away + usize::from(left.leaves) >= members
-            && left.leaves > 0;
-        !is_deserted && away < self.plan.write_quorum && left.wipes == 0 && left.cuts == 0
-    }
-
-    /// Whether one link may break, and no host can be away.
-    #[must_use]
-    pub fn has_one_cut(&self) -> bool {
-        let left = self.plan.left;
-        left.cuts == 1 && left.crashes + left.sleeps + left.leaves == 0
-    }
-
     fn host(&self, number: Number) -> Host {
         let config = ReplicaConfig {
             copies: self.plan.copies,
@@ -224,79 +198,6 @@ impl Cast {
     pub(super) fn number(&self, name: &NodeName) -> Number {
         let found = self.peers.iter().position(|peer| peer.name() == name);
         found.expect("machines name only hosts of this ring")
-    }
-
-    /// Everything that can happen next.
-    #[must_use]
-    pub fn steps(&self, world: &World) -> Vec<Step> {
-        let mut steps = Vec::new();
-        for (&(from, to), packets) in world.links.iter() {
-            let first = packets.front();
-            let may_come = |it: &Packet| it.is_late || !world.hosts[to].broken[from];
-            if !world.hosts[to].is_asleep && first.is_some_and(may_come) {
-                steps.push(Step::Deliver(from, to));
-            }
-        }
-        let left = &world.left;
-        for (number, host) in world.hosts.iter().enumerate() {
-            if !host.is_up {
-                if host.is_member || left.joins > 0 && world.may_join(number) {
-                    steps.push(Step::Start(number));
-                }
-                continue;
-            }
-            if host.is_asleep {
-                steps.push(Step::Wake(number));
-                continue;
-            }
-            if host.is_new {
-                steps.push(Step::Learn(number, number));
-            }
-            if host.log.is_busy() {
-                steps.push(Step::Sync(number));
-            }
-            let is_strict = self.is_calm() || self.has_one_cut();
-            let may_tick = !is_strict || world.is_at_rest(number);
-            if left.ticks > 0 && may_tick && host.machine.poll_timeout().is_some() {
-                steps.push(Step::Tick(number));
-            }
-            if host.machine.is_serving(self.slot) {
-                if left.writes > 0 {
-                    steps.push(Step::Write(number));
-                }
-                if left.retries > 0 {
-                    let unanswered = world.unanswered().into_iter();
-                    steps.extend(unanswered.map(|write| Step::Retry(number, write)));
-                }
-            }
-            if left.crashes > 0 {
-                steps.push(Step::Crash(number));
-            }
-            if left.crashes > 0 && left.wipes > 0 {
-                steps.push(Step::Wipe(number));
-            }
-            if left.sleeps > 0 {
-                steps.push(Step::Sleep(number));
-            }
-            if left.leaves > 0 && !host.is_leaving {
-                steps.push(Step::Leave(number));
-            }
-            for other in 0..world.hosts.len() {
-                if host.broken[other] {
-                    steps.push(Step::Notice(number, other));
-                } else if world.may_learn(number, other) {
-                    steps.push(Step::Learn(number, other));
-                } else if host.view[other] && other != number && world.has_left(other, number) {
-                    steps.push(Step::Forget(number, other));
-                }
-                if other > number && world.cuts.contains(&(number, other)) {
-                    steps.push(Step::Heal(number, other));
-                } else if other > number && left.cuts > 0 && world.reaches(number, other) {
-                    steps.push(Step::Cut(number, other));
-                }
-            }
-        }
-        steps
     }
 
     /// Lets an event happen.
@@ -338,6 +239,11 @@ impl Cast {
                 world.left.crashes -= 1;
                 self.crash(world, number);
             }
+            Step::Fill(number) => {
+                world.left.fills -= 1;
+                world.hosts[number].log.is_full = true;
+            }
+            Step::Free(number) => world.hosts[number].log.is_full = false,
             Step::Wipe(number) => self.wipe(world, number),
             Step::Start(number) => {
                 if !world.hosts[number].is_member {
@@ -354,6 +260,7 @@ impl Cast {
             }
             Step::Sleep(number) => {
                 world.left.sleeps -= 1;
+                promises::note_outage(self, world, number);
                 for other in (0..world.hosts.len()).filter(|other| *other != number) {
                     world.break_link(number, other);
                 }
@@ -424,10 +331,12 @@ impl Cast {
         };
         world.hosts[number].view = (0..world.hosts.len()).map(is_known).collect();
         world.hosts[number].is_new = true;
+        self.begin_marks(world, number, false);
     }
 
     /// Ends the process of a host.
     pub fn crash(&self, world: &mut World, number: Number) {
+        promises::note_outage(self, world, number);
         for other in (0..world.hosts.len()).filter(|other| *other != number) {
             world.break_link(number, other);
         }
@@ -472,7 +381,10 @@ impl Cast {
         let now = Now { mono, wall_ms };
         let mut clock = VersionClock::new(self.peers[number].id().high());
         clock.observe(log.stamp());
-        let version = clock.next(wall_ms, write);
+        let mut version = clock.next(wall_ms, write);
+        let bounded = host.machine.next_stamp(self.slot, log, now);
+        version.stamp = bounded.unwrap_or(version.stamp);
+        let base = log.newest(&self.key).map(|copied| copied.entry.version);
         log.observe(version.stamp);
         let value = [u8::try_from(count).unwrap_or(u8::MAX)];
         let life_ms = self.plan.lives_ms[count % self.plan.lives_ms.len()];
@@ -491,6 +403,9 @@ impl Cast {
             hosts: None,
             needed: 0,
             lost: 0,
+            base,
+            sent: Vec::new(),
+            is_stranded: false,
         });
         self.on(world, number, |machine, log, now| {
             machine.write(self.slot, &record_of(&copied), lsn, log, now);
@@ -504,10 +419,14 @@ impl Cast {
         };
         let (slot, name) = (self.slot, self.peers[from].name());
         let is_leaving = packet.content == Content::Leaving;
-        if let Content::Reply(Reply::Held { .. }) = packet.content {
+        if matches!(&packet.content, Content::Reply(reply) if rules::is_held(reply)) {
             world.hosts[to].partners[from] = !packet.is_late;
         }
-        let is_store = matches!(packet.content, Content::Ask(Ask::Store { .. }));
+        if packet.content == Content::Reply(Reply::Failed) {
+            world.hosts[to].partners[from] = false;
+        }
+        let is_store =
+            matches!(&packet.content, Content::Ask(ask) if matches!(ask.bare(), Ask::Store { .. }));
         let is_fenced = is_store && !rules::may_store(self, world, to, from);
         let appended = world.hosts[to].log.appended();
         self.on(world, to, |machine, log, now| match packet.content {
@@ -584,7 +503,7 @@ impl Cast {
     }
 
     /// Calls the machine of a host, and carries out its outputs.
-    fn on(
+    pub(super) fn on(
         &self,
         world: &mut World,
         number: Number,
@@ -604,11 +523,12 @@ impl Cast {
         while let Some(output) = world.hosts[number].machine.poll_output() {
             match output {
                 ReplicaOutput::Ask { to, round, ask, .. } => {
+                    promises::note_sent(world, self.number(&to), &ask);
                     let request = RequestId::of(world.crashes[number], 0, 0, round);
                     world.send(number, self.number(&to), request, Content::Ask(ask));
                 }
                 ReplicaOutput::Reply { to, reply } => {
-                    let may_reply = rules::may_reply(world, number, &reply);
+                    let may_reply = rules::may_reply(self, world, number, &reply);
                     world.check(may_reply, "a host has answered a claim before its disk");
                     let (asker, request) = (host_of(to), to.request);
                     if request.core() == world.crashes[asker] {
@@ -627,8 +547,10 @@ impl Cast {
                         "a host has dropped a copy that too few others have",
                     );
                     world.hosts[number].log.drop_all();
+                    let host = &mut *world.hosts[number];
+                    host.machine.handle_committed(&mut host.log, now);
                 }
-                ReplicaOutput::Unknown { .. } => {}
+                ReplicaOutput::Unknown { .. } | ReplicaOutput::SetAside { .. } => {}
             }
         }
     }

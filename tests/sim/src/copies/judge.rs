@@ -6,14 +6,19 @@ use engine::store::record::is_expired;
 use proto::message::copies::Entry;
 
 use super::cast::Cast;
+use super::promises;
 use super::world::{Host, Number, World, Written};
 
 /// Checks what must hold in every state.
 pub fn holds(cast: &Cast, world: &World) -> Result<(), String> {
     keeps_rules(world)?;
     is_durable(cast, world)?;
-    names_enough(world)?;
+    // A host that has refused a record counts as away for a while, although it answers.
+    if cast.plan.left.fills == 0 {
+        names_enough(world)?;
+    }
     are_in_order(cast, world)?;
+    promises::hold(cast, world)?;
     shows_newest(cast, world)
 }
 
@@ -128,6 +133,9 @@ pub fn heals(cast: &Cast, world: &World) -> Result<(), String> {
     for _ in 0..ROUNDS_MAX {
         let steps = cast.healing(&world);
         if steps.is_empty() {
+            if is_soon && accept_loss(cast, &mut world) {
+                continue;
+            }
             let has_short = world.hosts.iter().any(|host| is_due_soon(host));
             if is_soon && !has_short {
                 check_copies(cast, &world)?;
@@ -160,6 +168,22 @@ pub fn heals(cast: &Cast, world: &World) -> Result<(), String> {
         return Ok(());
     }
     Err("the hosts do not come to rest".to_owned())
+}
+
+/// Ends a doubt that has lasted, if the promises allow it to. Returns whether there was one.
+fn accept_loss(cast: &Cast, world: &mut World) -> bool {
+    let is_stuck = |number: &Number| {
+        world.hosts[*number].machine.is_in_doubt(|| cast.slot)
+            && promises::may_stay_in_doubt(&cast.plan)
+    };
+    let stuck = members(world).first().copied().filter(is_stuck);
+    stuck
+        .inspect(|number| {
+            cast.on(world, *number, |machine, log, now| {
+                machine.accept_loss(log, now)
+            })
+        })
+        .is_some()
 }
 
 /// Whether a timer of a host runs out soon. The comparisons of copies come later.
@@ -241,6 +265,18 @@ fn check_rest(cast: &Cast, world: &World) -> Result<(), String> {
     };
     let kept = lasting(cast, world, first);
     let (holders, others) = members.split_at(members.len().min(cast.plan.copies));
+    for number in members.iter().filter(|_| cast.plan.marks.is_some()) {
+        let is_live = world.hosts[*number]
+            .machine
+            .share(cast.slot)
+            .is_some_and(engine::replica::SlotState::is_live);
+        let is_member = world.hosts[*number].log.durable_standing().is_member();
+        if [is_live, is_member] != [holders.contains(number); 2] {
+            return Err(format!(
+                "the holders are {holders:?}; {number} is live: {is_live}, in its group: {is_member}"
+            ));
+        }
+    }
     if let Some(holder) = holders.iter().find(|it| lasting(cast, world, **it) != kept) {
         return Err(format!(
             "the copies of {first} and {holder} end at different times"

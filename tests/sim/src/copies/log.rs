@@ -5,10 +5,11 @@ use std::collections::{BTreeMap, VecDeque};
 use engine::replica::Copies;
 use engine::replica::message::{copy_of, record_of};
 use engine::shard::WriteError;
-use engine::store::Newest;
 use engine::store::record::{Record, is_forgotten};
+use engine::store::{Newest, PutError};
 use engine::wal::names::Lsn;
 use proto::key::Key;
+use proto::mark::Standing;
 use proto::message::copies::Copied;
 use proto::slot::Slot;
 use proto::time::Now;
@@ -23,11 +24,21 @@ pub struct Log {
     stamp: u64,
     /// The greatest stamp on the disk, also of records that are gone.
     stamp_on_disk: u64,
+    /// The last standing that was set, and that on the disk.
+    standings: [Standing; 2],
+    /// The number of disk writes that had a standing.
+    standings_synced: u64,
+    pub is_full: bool,
 }
 
 impl Log {
     /// Ends all disk writes in progress.
     pub fn sync(&mut self) {
+        if self.is_busy() && self.standings[0] != Standing::BLANK {
+            self.stamp_on_disk = self.stamp;
+        }
+        self.standings_synced += u64::from(self.standings[0] != self.standings[1]);
+        self.standings[1] = self.standings[0].clone();
         self.committed = self.appended();
         for copied in self.in_flight.drain(..) {
             self.stamp_on_disk = self.stamp_on_disk.max(copied.entry.version.stamp);
@@ -47,7 +58,12 @@ impl Log {
     /// Whether disk writes are in progress.
     #[must_use]
     pub fn is_busy(&self) -> bool {
-        !self.in_flight.is_empty()
+        !self.in_flight.is_empty() || self.standings[0] != self.standings[1]
+    }
+
+    #[must_use]
+    pub const fn durable_standing(&self) -> &Standing {
+        &self.standings[1]
     }
 
     /// The lsn of the newest record of a key, if it is on its way to the disk.
@@ -66,6 +82,7 @@ impl Log {
     /// The process ends: only what is on the disk is left.
     pub fn crash(&mut self) {
         self.in_flight.clear();
+        self.standings[0] = self.standings[1].clone();
         self.stamp = self.stamp_on_disk;
     }
 
@@ -94,7 +111,24 @@ impl Log {
 const TOMBSTONE_AGE_MS: u64 = 86_400_000;
 
 impl Copies for Log {
-    fn apply(&mut self, record: &Record<'_>, _slot: Slot, now: Now) -> Result<(), WriteError> {
+    fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError> {
+        if self.is_full {
+            return Err(PutError::Full {
+                bytes_used: 0,
+                needed: 1,
+                memory_max: 0,
+            }
+            .into());
+        }
+        self.apply_beyond_cap(record, slot, now)
+    }
+
+    fn apply_beyond_cap(
+        &mut self,
+        record: &Record<'_>,
+        _slot: Slot,
+        now: Now,
+    ) -> Result<(), WriteError> {
         let mut record = *record;
         let newest = self.newest(&record.key).map(|copied| copied.entry);
         if let Some(newest) = newest.filter(|newest| !is_forgotten(newest.end_ms, now.wall_ms)) {
@@ -113,7 +147,24 @@ impl Copies for Log {
     }
 
     fn is_storing(&self, _slot: Slot) -> bool {
-        self.is_busy()
+        !self.in_flight.is_empty()
+    }
+
+    fn clear(&mut self, _slot: Slot) {
+        self.drop_all();
+    }
+
+    fn standing(&self, _slot: Slot) -> &Standing {
+        &self.standings[0]
+    }
+
+    fn set_standing(&mut self, _slot: Slot, standing: Standing) -> u64 {
+        self.standings[0] = standing;
+        self.standings_synced + 1
+    }
+
+    fn standings_synced(&self) -> u64 {
+        self.standings_synced
     }
 
     fn appended(&self) -> Lsn {

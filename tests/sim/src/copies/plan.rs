@@ -1,5 +1,6 @@
 //! The plan of an exploration: the hosts, the events, and how often each event may happen.
 
+use engine::replica::DoubtRules;
 use proto::version::WriteId;
 
 use super::world::Number;
@@ -17,6 +18,8 @@ pub struct Plan {
     pub lives_ms: [u64; 3],
     pub start: Start,
     pub left: Budget,
+    /// The rules for known slots, if the ring keeps marks.
+    pub marks: Option<DoubtRules>,
 }
 
 /// The state in which an exploration begins.
@@ -44,6 +47,8 @@ pub struct Budget {
     /// Hosts that stop to run for some time.
     pub sleeps: u8,
     pub cuts: u8,
+    /// Hosts whose memory runs full.
+    pub fills: u8,
     /// Timers that run out.
     pub ticks: u8,
 }
@@ -76,4 +81,18 @@ pub enum Step {
     Wake(Number),
     Cut(Number, Number),
     Heal(Number, Number),
+    /// A host refuses records from now on.
+    Fill(Number),
+    Free(Number),
 }
+
+/// Rules under which time alone ends no doubt.
+pub const SERVE: DoubtRules = DoubtRules {
+    doubt_wait: None,
+    give_up_after: None,
+    needs_majority: false,
+};
+pub const REFUSE: DoubtRules = DoubtRules {
+    needs_majority: true,
+    ..SERVE
+};

@@ -1,9 +1,10 @@
 //! The rules for single actions of a host. A host that breaks one of them loses a value only if
 //! further faults follow, and it takes far more events to find that loss.
 
-use engine::replica::Share;
+use engine::replica::{Copies as _, Share};
 use engine::store::record::is_expired;
 use proto::message::copies::Reply;
+use proto::message::group::GroupReply;
 use proto::version::Version;
 
 use super::cast::Cast;
@@ -14,6 +15,8 @@ use super::world::{Number, World, Written};
 pub(super) fn may_store(cast: &Cast, world: &World, number: Number, from: Number) -> bool {
     let machine = &world.hosts[number].machine;
     let followed = machine.share(cast.slot).and_then(Share::followed);
+    // A host that leaves goes by the term alone.
+    let followed = followed.filter(|_| !world.hosts[number].is_leaving);
     !machine.is_serving(cast.slot) && followed.is_none_or(|name| cast.number(name) == from)
 }
 
@@ -26,8 +29,15 @@ pub(super) fn may_count(cast: &Cast, world: &World, write: &Written, hosts: usiz
 }
 
 /// Whether a host may send this answer. It answers a claim only when its disk has all records.
-pub(super) fn may_reply(world: &World, number: Number, reply: &Reply) -> bool {
-    !matches!(reply, Reply::Held { .. }) || !world.hosts[number].log.is_busy()
+pub(super) fn may_reply(cast: &Cast, world: &World, number: Number, reply: &Reply) -> bool {
+    !is_held(reply) || !world.hosts[number].log.is_storing(cast.slot)
+}
+
+pub(super) const fn is_held(reply: &Reply) -> bool {
+    matches!(
+        reply,
+        Reply::Held { .. } | Reply::Group(GroupReply::Held { .. })
+    )
 }
 
 /// Whether a host may drop its copy: as many others have it as there should be copies, or a newer

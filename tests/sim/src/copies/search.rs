@@ -6,7 +6,7 @@ use harness::random::Dice;
 
 use super::cast::Cast;
 use super::judge::{heals, holds};
-use super::plan::{Budget, Plan, Start, Step};
+use super::plan::{Budget, Plan, REFUSE, SERVE, Start, Step};
 use super::world::{Number, World};
 
 /// A state that breaks a property, and the way there.
@@ -40,7 +40,22 @@ impl Found {
 /// Takes the random walk of a seed, and heals the last state.
 pub fn trial(seed: u64) -> Result<(), Found> {
     let plans = PLANS.len() as u64;
-    let plan = PLANS[usize::try_from(seed % plans).unwrap_or(0)];
+    walk(PLANS[usize::try_from(seed % plans).unwrap_or(0)], seed)
+}
+
+/// The same in a ring that keeps marks. One walk in three has `minority = refuse`.
+pub fn trial_with_marks(seed: u64) -> Result<(), Found> {
+    let plans = [&PLANS[..], &OUTAGES].concat();
+    let plan = plans[(seed / 3 % plans.len() as u64) as usize];
+    let marks = Some(if seed.is_multiple_of(3) {
+        REFUSE
+    } else {
+        SERVE
+    });
+    walk(Plan { marks, ..plan }, seed)
+}
+
+fn walk(plan: Plan, seed: u64) -> Result<(), Found> {
     let cast = Cast::new(plan);
     let mut walk = Walk {
         world: cast.start(),
@@ -68,7 +83,8 @@ struct Walk {
 impl Walk {
     fn run(&mut self) -> Result<(), String> {
         let slow_one_in = 2 + self.dice.below(5);
-        for _ in 0..STRIKES {
+        // Each host that has crashed needs another strike to start.
+        for _ in 0..STRIKES + 3 * usize::from(self.cast.plan.left.crashes.saturating_sub(2)) {
             if let Some(strike) = self.choose_strike() {
                 self.take(strike)?;
             }
@@ -170,6 +186,27 @@ const PLANS: [Plan; 20] = [
     short_lived([1_500, 100, 0], plan(4, 3, &[3], [2, 0, 0, 0, 1])),
 ];
 
+/// Plans in which all copies may be away, or hosts have no room.
+const OUTAGES: [Plan; 12] = [
+    plan(3, 3, &[], [6, 0, 0, 0, 0]),
+    plan(3, 2, &[0], [6, 0, 0, 1, 0]),
+    plan(3, 1, &[0, 1], [5, 0, 0, 0, 0]),
+    plan(4, 2, &[0, 1], [6, 0, 0, 0, 0]),
+    plan(4, 3, &[0], [6, 0, 1, 1, 0]),
+    plan(4, 1, &[0, 2], [4, 0, 2, 0, 0]),
+    plan(4, 2, &[1], [5, 2, 0, 0, 1]),
+    plan(4, 3, &[0], [3, 0, 0, 0, 5]),
+    plan(3, 3, &[], [3, 0, 0, 0, 4]),
+    full(plan(3, 3, &[], [3, 0, 0, 0, 0])),
+    full(plan(4, 2, &[0, 1], [3, 0, 0, 0, 0])),
+    full(plan(4, 3, &[0], [3, 0, 1, 0, 2])),
+];
+
+const fn full(mut plan: Plan) -> Plan {
+    plan.left.fills = 3;
+    plan
+}
+
 /// A walk that begins with a ring at rest, in which all `joiners` may join.
 const fn plan(
     hosts: Number,
@@ -183,6 +220,7 @@ const fn plan(
         copies,
         write_quorum: if copies > 1 { 2 } else { 1 },
         lives_ms: [0; 3],
+        marks: None,
         start: Start::Quiet,
         left: Budget {
             writes: 3,
@@ -193,6 +231,7 @@ const fn plan(
             leaves,
             sleeps,
             cuts,
+            fills: 0,
             ticks: 6,
         },
     }

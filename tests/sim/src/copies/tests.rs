@@ -5,7 +5,7 @@ use super::explore::{Explored, Scope, all};
 use super::judge::holds;
 use super::plan::Step::{Crash, Deliver, Learn, Notice, Start, Sync, Tick};
 use super::plan::{self, Budget, Plan, Step};
-use super::search::trial;
+use super::search::{trial, trial_with_marks};
 use super::triples::{Event, Triple};
 use super::world::{Number, World};
 
@@ -17,6 +17,7 @@ fn a_write_reaches_all_copies_in_every_order_of_messages() {
         copies: 3,
         write_quorum: 2,
         lives_ms: [0; 3],
+        marks: None,
         start: plan::Start::Fresh,
         left: Budget {
             writes: 1,
@@ -53,6 +54,22 @@ fn random_walks_with_all_kinds_of_faults_lose_nothing() {
         if let Err(found) = trial(seed) {
             panic!("seed {seed}: {found:?}");
         }
+    }
+}
+
+#[test]
+fn random_walks_keep_the_promises_of_known_slots() {
+    for seed in 0..5_000 {
+        if let Err(found) = trial_with_marks(seed) {
+            panic!("seed {seed}: {found:?}");
+        }
+    }
+}
+
+#[test]
+fn each_rule_of_known_slots_prevents_its_counter_example() {
+    for (bug, case) in super::cases::CASES {
+        assert_eq!(case(), Ok(()), "{bug:?}");
     }
 }
 

@@ -67,6 +67,7 @@ impl Triple {
             copies: if left.joins > 0 { 2 } else { 3 },
             write_quorum: 2,
             lives_ms: [0; 3],
+            marks: None,
             start: if left.retries > 0 && left.writes == 0 {
                 Start::Writing
             } else {
@@ -93,13 +94,24 @@ pub fn explore(
     threads: usize,
     report: impl Fn(Triple, Result<Explored, Found>) + Sync,
 ) {
+    explore_plans(triples, |triple| triple.plan(ticks), scope, threads, report);
+}
+
+/// The same with any plan for each triple.
+pub fn explore_plans(
+    triples: Vec<Triple>,
+    plan: impl Fn(Triple) -> Plan + Sync,
+    scope: Scope,
+    threads: usize,
+    report: impl Fn(Triple, Result<Explored, Found>) + Sync,
+) {
     let waiting = Mutex::new(triples.into_iter());
     let next = || waiting.lock().expect("no explorer panics").next();
     thread::scope(|explorers| {
         for _ in 0..threads.max(1) {
             explorers.spawn(|| {
                 while let Some(triple) = next() {
-                    report(triple, all(triple.plan(ticks), scope));
+                    report(triple, all(plan(triple), scope));
                 }
             });
         }

@@ -73,6 +73,12 @@ pub struct Written {
     pub needed: usize,
     /// Disks that had the write and were lost.
     pub lost: usize,
+    /// The version that it has replaced.
+    pub(super) base: Option<Version>,
+    /// The hosts that it was sent to, in a ring with marks.
+    pub(super) sent: Vec<Number>,
+    /// Whether it was on its way to a live host when a host that had it went down.
+    pub(super) is_stranded: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
