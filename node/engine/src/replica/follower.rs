@@ -219,19 +219,15 @@ impl Follower {
         &mut self,
         asker: Asker<'_>,
         mut mark: Mark,
-        copy: CopyState,
+        mut copy: CopyState,
         cx: &mut Context<'_>,
     ) {
-        let is_in_sync = copy == CopyState::InSync;
-        if is_in_sync && self.shown_in != Some(mark.term) {
+        let has_shown = self.shown_in == Some(mark.term);
+        if copy == CopyState::InSync && !has_shown {
             // The serving host means the copy before a restart, a pause or a refusal.
             cx.host.reply(asker.1, Reply::Failed);
+            copy = CopyState::Merged;
         }
-        let copy = if self.shown_in == Some(mark.term) {
-            copy
-        } else {
-            CopyState::Unseen
-        };
         let is_in_sync = copy == CopyState::InSync;
         if cx
             .standing()
@@ -240,7 +236,7 @@ impl Follower {
             .map_or(is_in_sync, |own| *own <= mark)
         {
             cx.log_mark(&mut mark, is_in_sync);
-            if copy == CopyState::Merged && cx.standing().is_stale {
+            if copy == CopyState::Merged && has_shown && cx.standing().is_stale {
                 cx.log(|standing| standing.is_stale = false);
             }
             let is_member = mark.names(cx.host.name());

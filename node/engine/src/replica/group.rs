@@ -233,8 +233,16 @@ impl Group {
         cx: &mut Context<'_>,
     ) {
         let holders = cx.holders();
-        while self.ticket.is_none_or(|ticket| cx.is_logged(ticket)) {
-            self.ticket = None;
+        loop {
+            self.ticket
+                .take_if(|ticket| *ticket <= cx.copies.standings_synced());
+            // A host whose log is stuck may serve, but no group may come to depend on it.
+            if self
+                .ticket
+                .is_some_and(|ticket| self.mark.step > 0 || !cx.is_logged(ticket))
+            {
+                return;
+            }
             let needs_majority = cx.host.needs_majority();
             for host in repair.in_sync() {
                 let is_candidate = needs_majority && holders.contains(host);
@@ -251,6 +259,9 @@ impl Group {
                 return;
             }
             (self.is_open, self.former) = (true, None);
+            if self.ticket.is_some() {
+                return;
+            }
             let mark = &self.mark;
             self.members
                 .retain(|it| mark.names(&it.host) || needs_majority && holders.contains(&it.host));

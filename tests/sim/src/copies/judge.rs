@@ -265,6 +265,10 @@ fn check_rest(cast: &Cast, world: &World) -> Result<(), String> {
     };
     let kept = lasting(cast, world, first);
     let (holders, others) = members.split_at(members.len().min(cast.plan.copies));
+    let host = &world.hosts[first];
+    if cast.plan.marks.is_some() && host.machine.report(&host.log).lacking > 0 {
+        return Err(format!("{first} does not report the slot as level"));
+    }
     for number in members.iter().filter(|_| cast.plan.marks.is_some()) {
         let is_live = world.hosts[*number]
             .machine
