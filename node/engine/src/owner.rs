@@ -243,7 +243,7 @@ impl Owner {
     /// Whether this core answers for the keys of a slot now.
     pub(super) fn answers_for(&self, slot: Slot) -> bool {
         slot.core(self.config.cores) == self.config.core
-            && self.is_named(slot)
+            && (self.is_named(slot) || self.replica.is_deputy(slot))
             && self.serves(|| slot)
     }
 

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use proto::chord::LookupResult;
+use proto::id::Id;
 use proto::message::scan::{Page, Rank, Scan};
 use proto::message::{LookupMode, RequestId, RequestIds};
 use proto::peer::NodeName;
@@ -75,8 +76,8 @@ pub(crate) struct Scans {
 
 #[derive(Debug)]
 pub(crate) enum ScanOutput {
-    /// Look up the owner of a slot until the deadline, for [`Scans::handle_found`].
-    Lookup(RequestId, Slot, LookupMode, Duration),
+    /// Look up the owner of a position until the deadline, for [`Scans::handle_found`].
+    Lookup(RequestId, Id, LookupMode, Duration),
     /// Ask a node, which may be this one, for [`Scans::handle_page`].
     Ask(RequestId, NodeName, Scan),
     Done(Ticket, Result<Listing, ScanError>),
@@ -93,6 +94,8 @@ struct Step {
     keys: u64,
     /// The node whose page is awaited.
     asked: Option<NodeName>,
+    /// The members that were asked about the first slot, in the order of the ring.
+    tried: Vec<Id>,
     retry_at: Duration,
     /// The step fails if it gets no page for so long after `progress_at`.
     patience: Duration,
@@ -136,6 +139,7 @@ impl Scans {
             names: Vec::new(),
             keys: 0,
             asked: None,
+            tried: Vec::new(),
             retry_at: now.mono,
             patience,
             progress_at: now.mono,
@@ -152,6 +156,7 @@ impl Scans {
         };
         let owner = found.owner.name();
         step.asked = Some(owner.clone());
+        step.tried.push(found.owner.id());
         self.outputs
             .push_back(ScanOutput::Ask(id, owner.clone(), step.scan.clone()));
     }
@@ -163,7 +168,18 @@ impl Scans {
         };
         let first = page.slots.first().map(|(slot, _)| *slot);
         if first != Some(step.scan.from.slot()) || page.until <= step.scan.from {
-            return step.pause(now);
+            // While the owner catches up or has no room, one of the next members serves.
+            let Some(last) = step.tried.last().filter(|_| step.tried.len() < MEMBERS_MAX) else {
+                return step.pause(now);
+            };
+            let next = Id::from_high(last.high().wrapping_add(1));
+            step.asked = None;
+            return self.outputs.push_back(ScanOutput::Lookup(
+                id,
+                next,
+                LookupMode::Cached,
+                step.retry_at,
+            ));
         }
         step.add(page, now);
         if let Some(step) = self.steps.remove(&id) {
@@ -216,12 +232,13 @@ impl Scans {
                 .push_back(ScanOutput::Done(step.ticket, Ok(step.into_listing())));
         };
         step.scan.from = step.scan.from.max(Rank::first(slot));
+        step.tried.clear();
         step.asked = None;
         step.retry_at = (now.mono + step.patience / 2).min(step.progress_at + step.patience);
         let id = self.ids.issue();
         let id = RequestId::of(id.core(), id.tag(), slot.number(), id.sequence());
         self.outputs
-            .push_back(ScanOutput::Lookup(id, slot, mode, step.retry_at));
+            .push_back(ScanOutput::Lookup(id, slot.position(), mode, step.retry_at));
         self.steps.insert(id, step);
     }
 }
@@ -265,3 +282,5 @@ impl Step {
 }
 
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
+/// The most members that one attempt asks about a slot.
+const MEMBERS_MAX: usize = 16;

@@ -487,10 +487,10 @@ impl Core {
             return false;
         };
         match output {
-            ScanOutput::Lookup(id, slot, mode, deadline) => {
+            ScanOutput::Lookup(id, target, mode, deadline) => {
                 self.router.lookup(
                     id.0 | OPERATION_TICKET,
-                    slot.position(),
+                    target,
                     mode,
                     None,
                     deadline,

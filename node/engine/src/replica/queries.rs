@@ -159,6 +159,16 @@ impl Replica {
         Some(self.slots.get(slot)?.leadership.catch_up()?.source())
     }
 
+    /// Whether a host that the ring names has asked this one to serve a slot.
+    #[must_use]
+    pub fn is_deputy(&self, slot: Slot) -> bool {
+        self.slots.shared.contains(slot)
+            && self
+                .slots
+                .get(slot)
+                .is_some_and(|it| !it.learners.is_empty())
+    }
+
     /// Whether all hosts after this one know that it leaves.
     #[must_use]
     pub fn has_told(&self) -> bool {

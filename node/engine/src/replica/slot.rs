@@ -36,7 +36,7 @@ pub struct SlotState {
     pub(super) repair: Repair,
     pub(super) stream: Stream,
     pub(super) follower: Follower,
-    learners: Learners,
+    pub(super) learners: Learners,
     /// When a serving host compares the copies again.
     pub(super) compare_at: Option<Duration>,
 }
