@@ -10,3 +10,4 @@ mod full_disk;
 mod kill_rounds;
 mod old_folders;
 mod power_cut;
+mod standings;

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use proto::key::Key;
+use proto::mark::Standing;
+use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::Version;
 use tempfile::TempDir;
@@ -23,6 +25,7 @@ use crate::data::manifest::{Manifest, generation_path};
 use crate::engine::store::record::Record;
 use crate::engine::wal::entry::Entry;
 use crate::engine::wal::recovery::{RecoveryConfig, RecoveryError};
+use crate::engine::wal::standing::EncodedStanding;
 use crate::exit::Exit;
 
 const NOW_MS: u64 = 1_000_000_000;
@@ -163,12 +166,11 @@ fn read_all(dir: &Path) -> Result<(Seen, Buried), RecoveryError> {
                         buried.insert(record.key, (record.version, record.end_ms));
                     }
                 }
-                Entry::Standing(_) => {}
                 Entry::DroppedSlot(slot) => {
                     seen.retain(|key, _| key.slot() != *slot);
                     buried.retain(|key, _| key.slot() != *slot);
                 }
-                Entry::Commit(_) => {}
+                Entry::Commit(_) | Entry::Standing(_) => {}
             }
             Ok(())
         });
@@ -453,4 +455,45 @@ fn a_salvage_cut_short_at_any_operation_loses_nothing_more() {
         assert_eq!(fs::read(kept).unwrap(), damaged, "operation {limit}");
     }
     assert!(limit > 30, "{limit} operations");
+}
+
+#[test]
+fn the_last_standings_survive_other_shards_and_a_bad_byte() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(DataFolder::open(dir.path(), &owner(1)).unwrap());
+    let mut tell = |_: &Progress| Ok(());
+    let mut watch = Watch::new(&mut tell);
+    let path = generation_path(dir.path(), 0).join("shard-000");
+    let mut writer = Writer::new(&path, layout(1).log(0), 0, &mut watch);
+    let mut wanted = BTreeMap::new();
+    for step in [1, 50] {
+        let mut standing = Standing::default();
+        standing.term.counter = step as u64;
+        let slots: Vec<_> = Slot::all().step_by(step).collect();
+        let encoded = EncodedStanding::new(&standing, &slots);
+        writer.append(&Entry::Standing(encoded.entry())).unwrap();
+        wanted.extend(slots.into_iter().map(|slot| (slot, standing.clone())));
+    }
+    writer.finish().unwrap();
+    resharded(dir.path(), 3, &mut watch).unwrap();
+    let file = generation_path(dir.path(), 1).join("shard-000/0000000000000001.wal");
+    let file = fs::OpenOptions::new().write(true).open(file).unwrap();
+    file.write_all_at(&[0xee], 4_096 + 100).unwrap();
+    assert!(salvaged(dir.path(), &mut watch).unwrap().is_some());
+    let mut found = BTreeMap::new();
+    for (shard, path) in Generation::new(dir.path(), 2, 3).shards() {
+        let config = layout(3).recovery(shard, false);
+        let read = reading::read_shard(&path, config, &mut watch, |entry| {
+            let Entry::Standing(entry) = entry else {
+                panic!("{entry:?}")
+            };
+            for slot in entry.slots() {
+                assert_eq!(u16::from(slot.core(3)), shard);
+                found.insert(slot, entry.standing());
+            }
+            Ok(())
+        });
+        read.unwrap().outcome.unwrap();
+    }
+    assert!(found == wanted);
 }

@@ -122,7 +122,7 @@ impl<'a, 'b> Writer<'a, 'b> {
         }
     }
 
-    /// Makes all records durable and returns their number.
+    /// Makes all entries durable and returns their number.
     pub(super) fn finish(mut self) -> Result<u64, RewriteError> {
         self.log.close();
         self.turn()?;

@@ -59,3 +59,38 @@ impl StandingReport {
 fn show(term: Term) -> String {
     format!("{}.{:016x}", term.counter, term.tie)
 }
+
+#[cfg(test)]
+mod tests {
+    use node::engine::wal::standing::EncodedStanding;
+    use proto::mark::{Mark, Standing};
+    use proto::peer::NodeName;
+    use proto::slot::Slot;
+
+    use super::*;
+
+    #[test]
+    fn a_standing_shows_its_slots_and_its_group() {
+        let term = Term { counter: 2, tie: 3 };
+        let group = ["a:1", "b:2"].map(|it| NodeName::parse(it).unwrap()).into();
+        let mark = Some(Mark {
+            term,
+            step: 4,
+            origin: 5,
+            group,
+        });
+        let standing = Standing {
+            term,
+            mark,
+            is_void: true,
+            ..Standing::default()
+        };
+        let encoded = EncodedStanding::new(&standing, &[7, 9].map(Slot::new));
+        let report = StandingReport::of(encoded.entry());
+        assert_eq!(report.slots, [7, 9]);
+        assert_eq!(
+            report.line(),
+            "2 slots, term 2.0000000000000003, mark 2.0000000000000003 step 4 for a:1 b:2, dropped"
+        );
+    }
+}
