@@ -10,6 +10,7 @@ mod change;
 pub mod copies;
 mod data;
 pub mod group;
+pub mod health;
 pub mod level;
 pub mod scan;
 mod summary;
@@ -193,6 +194,17 @@ pub enum Message<'a> {
     Scan(scan::Scan),
     /// Answer to `Scan`.
     Page(scan::Page),
+    /// Node to node: the receiver's time. Answered by `Clock`.
+    GetClock,
+    /// Answer to `GetClock`.
+    Clock(health::ClockReading),
+    /// Node to node: the slots in doubt of the core that is the instance in the request id.
+    /// Answered by `Doubt`.
+    GetDoubt,
+    /// Like `GetDoubt`, but the core also stops waiting for the missing hosts.
+    AcceptLoss,
+    /// Answer to `GetDoubt` and `AcceptLoss`.
+    Doubt(health::Doubt),
 }
 
 impl Message<'_> {

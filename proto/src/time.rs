@@ -13,6 +13,16 @@ pub struct Now {
 }
 
 impl Now {
+    /// The same moment on a wall clock that is ahead by so many milliseconds.
+    #[inline]
+    #[must_use]
+    pub const fn shifted(self, ms: i64) -> Self {
+        Self {
+            mono: self.mono,
+            wall_ms: self.wall_ms.saturating_add_signed(ms),
+        }
+    }
+
     /// A moment with the same value on both clocks, for tests and simulations.
     #[must_use]
     pub fn at_ms(ms: u64) -> Self {

@@ -251,6 +251,24 @@ pub(crate) struct Failed<'a> {
 }
 
 #[derive(Archive, Serialize)]
+pub(crate) struct Clock {
+    pub(crate) host_ms: u64,
+    pub(crate) ring_ms: u64,
+    pub(crate) state: u8,
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Doubt<'a> {
+    pub(crate) cores: u8,
+    pub(crate) clock: u8,
+    pub(crate) slots: u64,
+    pub(crate) without_room: u64,
+    /// Names of nodes, separated by spaces.
+    #[rkyv(with = InlineAsBox)]
+    pub(crate) awaited: &'a str,
+}
+
+#[derive(Archive, Serialize)]
 pub(crate) struct Late {
     pub(crate) at_ms: u64,
 }

@@ -4,6 +4,7 @@
 //! version of the protocol gets no new codes.
 
 use crate::message::group::{CopyState, Progress};
+use crate::message::health::ClockState;
 use crate::message::level::Level;
 use crate::message::{Condition, Edit, FailureCode, LookupFailure, LookupMode, Returned, Role};
 
@@ -82,6 +83,7 @@ codes!(Edit, "edit", {
 codes!(CopyState, "state of a copy", { Unseen = 0, Merged = 1, InSync = 2 });
 
 codes!(Progress, "progress", { Ready = 0, Wait = 1, Stranger = 2 });
+codes!(ClockState, "state of a clock", { Comparing = 1, Unconfirmed = 2, Right = 3, Wrong = 4 });
 
 codes!(Returned, "returned value", { Nothing = 0, Old = 1, New = 2 });
 

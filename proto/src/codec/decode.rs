@@ -21,6 +21,7 @@ use crate::key::Key;
 use crate::limits::{
     PATTERN_BYTES_MAX, PEERS_IN_MESSAGE_MAX, REASON_BYTES_MAX, RING_NAME_BYTES_MAX, VALUE_BYTES_MAX,
 };
+use crate::message::health::{ClockReading, Doubt};
 use crate::message::level::LevelReport;
 use crate::message::scan::{Rank, Scan};
 use crate::message::{
@@ -82,6 +83,11 @@ pub fn decode<'a>(
         kind::GET_SUMMARY => body.empty(Message::GetSummary),
         kind::SUMMARY => body.summary(),
         kind::LEVEL => body.level(),
+        kind::GET_CLOCK => body.empty(Message::GetClock),
+        kind::CLOCK => body.clock(),
+        kind::GET_DOUBT => body.empty(Message::GetDoubt),
+        kind::ACCEPT_LOSS => body.empty(Message::AcceptLoss),
+        kind::DOUBT => body.doubt(),
         kind::SCAN => body.scan(),
         kind::PAGE => scan::read_page(body.root()?)
             .map(Message::Page)
@@ -290,6 +296,30 @@ impl<'a> Body<'_, 'a> {
         Ok(Message::Level(LevelReport {
             level: code(report.level)?,
             lost: lost.map(NodeName::parse).collect::<Result<_, _>>()?,
+        }))
+    }
+
+    fn clock(&self) -> Decoded<'a> {
+        let clock = self.fixed::<wire::ArchivedClock>()?;
+        Ok(Message::Clock(ClockReading {
+            host_ms: clock.host_ms.to_native(),
+            ring_ms: clock.ring_ms.to_native(),
+            state: code(clock.state)?,
+        }))
+    }
+
+    fn doubt(&self) -> Decoded<'a> {
+        let doubt = self.root::<wire::ArchivedDoubt<'_>>()?;
+        let awaited = doubt
+            .awaited
+            .split_terminator(' ')
+            .take(PEERS_IN_MESSAGE_MAX);
+        Ok(Message::Doubt(Doubt {
+            cores: doubt.cores,
+            clock: code(doubt.clock)?,
+            slots: doubt.slots.to_native(),
+            without_room: doubt.without_room.to_native(),
+            awaited: awaited.map(NodeName::parse).collect::<Result<_, _>>()?,
         }))
     }
 

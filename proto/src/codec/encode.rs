@@ -16,6 +16,7 @@ use crate::frame::{HEADER_BYTES, Header};
 use crate::limits::{
     FRAME_BODY_BYTES_MAX, PEERS_IN_MESSAGE_MAX, REASON_BYTES_MAX, SUCCESSORS_MAX, VALUE_BYTES_MAX,
 };
+use crate::message::health::Doubt;
 use crate::message::{
     Action, Answer, Change, Changed, Expiry, FindSuccessor, Found, Hello, JoinAnswer, LookupAnswer,
     Message, Neighbours, NextHopAnswer, Request, RequestId, Route, Summary, Value,
@@ -61,7 +62,19 @@ fn append_body(out: &mut Vec<u8>, message: &Message<'_>) {
         | Message::Done
         | Message::NotOwner
         | Message::Leaving
+        | Message::GetClock
+        | Message::GetDoubt
+        | Message::AcceptLoss
         | Message::GetSummary => {}
+        Message::Clock(reading) => {
+            let clock = wire::Clock {
+                host_ms: reading.host_ms,
+                ring_ms: reading.ring_ms,
+                state: reading.state.to_byte(),
+            };
+            append(out, &clock);
+        }
+        Message::Doubt(doubt) => append_doubt(out, doubt),
         Message::Level(report) => {
             let lost: Vec<_> = report.lost.iter().map(NodeName::as_str).collect();
             let (level, lost) = (report.level.to_byte(), &lost.join(" "));
@@ -276,6 +289,19 @@ fn append_summary(out: &mut Vec<u8>, summary: &Summary) {
         zone: summary.zone.as_str(),
     };
     append(out, &summary);
+}
+
+fn append_doubt(out: &mut Vec<u8>, doubt: &Doubt) {
+    let awaited = doubt.awaited.iter().take(PEERS_IN_MESSAGE_MAX);
+    let awaited: Vec<_> = awaited.map(NodeName::as_str).collect();
+    let doubt = wire::Doubt {
+        cores: doubt.cores,
+        clock: doubt.clock.to_byte(),
+        slots: doubt.slots,
+        without_room: doubt.without_room,
+        awaited: &awaited.join(" "),
+    };
+    append(out, &doubt);
 }
 
 fn append_find(out: &mut Vec<u8>, find: &FindSuccessor) {

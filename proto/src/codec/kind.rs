@@ -18,6 +18,7 @@
 //!  80  Level           81  Scan              82  Page
 //!  83  LabelledRequest 84  LabelledAsk       85  LabelledReply
 //!  86  AskInTerm       87  GroupAsk          88  GroupReply
+//!  90  GetClock        91  Clock             92  GetDoubt          93  AcceptLoss   94  Doubt
 //! ```
 //!
 //! Within one version of the protocol a number never gets another layout: a changed message gets a
@@ -114,6 +115,16 @@ pub const ASK_IN_TERM: u8 = 86;
 pub const GROUP_ASK: u8 = 87;
 /// `CopiesReply` about a group.
 pub const GROUP_REPLY: u8 = 88;
+/// `GetClock`.
+pub const GET_CLOCK: u8 = 90;
+/// `Clock`.
+pub const CLOCK: u8 = 91;
+/// `GetDoubt`.
+pub const GET_DOUBT: u8 = 92;
+/// `AcceptLoss`.
+pub const ACCEPT_LOSS: u8 = 93;
+/// `Doubt`.
+pub const DOUBT: u8 = 94;
 
 /// The kind of a message.
 #[inline]
@@ -183,6 +194,11 @@ pub(super) const fn unlabelled(message: &Message<'_>) -> u8 {
         Message::Level(_) => LEVEL,
         Message::Scan(_) => SCAN,
         Message::Page(_) => PAGE,
+        Message::GetClock => GET_CLOCK,
+        Message::Clock(_) => CLOCK,
+        Message::GetDoubt => GET_DOUBT,
+        Message::AcceptLoss => ACCEPT_LOSS,
+        Message::Doubt(_) => DOUBT,
     }
 }
 
@@ -231,6 +247,11 @@ pub const fn name(kind: u8) -> &'static str {
         LEVEL => "Level",
         SCAN => "Scan",
         PAGE => "Page",
+        GET_CLOCK => "GetClock",
+        CLOCK => "Clock",
+        GET_DOUBT => "GetDoubt",
+        ACCEPT_LOSS => "AcceptLoss",
+        DOUBT => "Doubt",
         LABELLED_REQUEST => "LabelledRequest",
         LABELLED_ASK => "LabelledAsk",
         LABELLED_REPLY => "LabelledReply",

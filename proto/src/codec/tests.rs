@@ -487,7 +487,7 @@ fn kinds_are_distinct() {
     let count = kinds.len();
     kinds.sort_unstable();
     kinds.dedup();
-    assert_eq!((count, kinds.len()), (44, 44));
+    assert_eq!((count, kinds.len()), (49, 49));
     for kind in 0..=255 {
         let known = kind::name(kind) != kind::name(0);
         assert_eq!(known, kinds.contains(&kind), "kind {kind}");

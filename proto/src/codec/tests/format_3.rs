@@ -1,6 +1,7 @@
 //! The messages for peers that know format 3.
 
 use super::*;
+use crate::message::health::{ClockReading, ClockState, Doubt};
 use crate::message::level::{Level, LevelReport};
 use crate::message::scan::{Page, Rank, Scan, Tally};
 use crate::slot::Slot;
@@ -22,6 +23,21 @@ pub(super) fn samples() -> Vec<Message<'static>> {
     };
     let records = vec![copied(None), copied(Some(NAME))];
     vec![
+        Message::GetClock,
+        Message::Clock(ClockReading {
+            host_ms: 1,
+            ring_ms: 2,
+            state: ClockState::Wrong,
+        }),
+        Message::GetDoubt,
+        Message::AcceptLoss,
+        Message::Doubt(Doubt {
+            cores: 2,
+            clock: ClockState::Right,
+            slots: 5,
+            without_room: 6,
+            awaited: [peer(7501, 0).name().clone()].into(),
+        }),
         Message::Level(LevelReport {
             level: Level::Compatible,
             lost: vec![peer(7501, 0).name().clone(); 2],
@@ -65,7 +81,7 @@ fn the_name_of_another_key_is_refused() {
 
 #[test]
 fn without_their_names_messages_have_the_kinds_that_old_nodes_know() {
-    for mut message in samples().split_off(3) {
+    for mut message in samples().split_off(8) {
         assert!(kind::needs_format_3(kind::of(&message)));
         message.remove_names();
         assert!(!kind::needs_format_3(kind::of(&message)));
