@@ -26,6 +26,29 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} does not serve all of its keys: see /readyz?verbose"
+      - alert: ChorditeSlotsInDoubt
+        expr: chordite_slots_in_doubt > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} waits for the hosts that /readyz?level names: start them, or run chordite accept-loss"
+      - alert: ChorditeValuesMayBeLost
+        expr: increase(chordite_slots_presumed_total[15m]) + increase(chordite_slots_given_up_total[15m]) > 0
+        labels: {severity: warn}
+        annotations:
+          summary: "{{ $labels.instance }} has stopped waiting for hosts: values may be old or missing"
+      - alert: ChorditeSlotsWithoutRoom
+        expr: chordite_slots_without_room > 0
+        for: 5m
+        labels: {severity: warn}
+        annotations:
+          summary: "{{ $labels.instance }} has no room for some of its slots: raise memory_max, or free disk space"
+      - alert: ChorditeClockWrong
+        expr: chordite_clock_wrong > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} has a wrong clock and is not ready: check its time service"
       - alert: ChorditeCopiesMissing
         expr: chordite_slots_lacking_copies > 0
         for: 15m

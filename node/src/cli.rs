@@ -2,6 +2,7 @@
 //! Code below this file never ends the process; only clap does, with 2, when the arguments are
 //! wrong.
 
+mod accept_loss;
 mod access;
 mod address;
 mod admin;
@@ -17,6 +18,7 @@ mod key;
 mod keys;
 mod leave;
 mod listener;
+mod load;
 mod lookup;
 mod pages;
 mod preset;
@@ -72,6 +74,8 @@ enum Command {
     Leave(leave::Leave),
     Repair(leave::Repair),
     Upgrade(upgrade::Upgrade),
+    AcceptLoss(accept_loss::AcceptLoss),
+    Load(load::Load),
     Ring(ring::Ring),
     Top(top::Top),
     Lookup(lookup::Lookup),
@@ -99,6 +103,8 @@ impl Command {
             Self::Leave(leave) => leave.run(),
             Self::Repair(repair) => repair.run(),
             Self::Upgrade(upgrade) => upgrade.run(),
+            Self::AcceptLoss(accept) => accept.run(),
+            Self::Load(load) => load.run(),
             Self::Ring(ring) => ring.run(),
             Self::Top(top) => top.run(),
             Self::Lookup(lookup) => lookup.run(),

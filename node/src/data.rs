@@ -5,4 +5,5 @@ pub mod folder;
 pub mod manifest;
 pub mod rewrite;
 pub mod segments;
+pub mod set_aside;
 pub(crate) mod watch;

@@ -6,92 +6,49 @@
 //! `None`, then [`Core::poll_timeout`], and call [`Core::handle_timeout`] when that moment comes.
 //! Calls may be batched: draining once after several keeps frames for one peer together.
 
-mod copies;
+mod config;
 mod exchange;
 mod frames;
 mod lazy;
 
 use std::time::Duration;
 
-use proto::chord::{ChordConfig, Ring, Router, RouterConfig};
+use proto::chord::{Ring, Router};
 use proto::copy_rules::Zone;
 use proto::id::Id;
 use proto::key::Key;
+use proto::message::copies::Copied;
+use proto::message::health::ClockState;
 use proto::message::level::Level;
 use proto::message::scan::Tally;
 use proto::message::{Answer, LookupMode, Request, RequestIds};
-use proto::peer::{NodeName, Peer, RingParams};
+use proto::peer::{NodeName, Peer};
 use proto::slot::Slot;
 use proto::time::Now;
 
+pub use self::config::{CoreConfig, CoreRenewal};
 pub use self::frames::BrokenRule;
 use self::lazy::Lazy;
+use super::clock::RingClock;
+use super::clock::hold::Hold;
 use super::counters::Counters;
 pub use super::gateway::OPERATIONS_MAX;
 use super::gateway::{Gateway, GatewayConfig};
-use super::levels::{Levels, TooOld};
+use super::levels::Levels;
 use super::mail::SharedView;
+use super::operators::inquiries::Inquiries;
 use super::operators::{AdminAnswer, AdminRequest, Operators};
 use super::outbox::Outbox;
 use super::output::Output;
 use super::owner::{LocalRead, Owner, OwnerConfig, Prepared};
-use super::replica::{CopiesReport, Replica, ReplicaConfig};
+use super::replica::{CopiesReport, DoubtReport, DoubtRules, Replica, ReplicaConfig};
 use super::request::{Asker, AtOnce, Taker, Terms, Ticket};
 use super::scan::pager::Pager;
 use super::scan::{ScanError, ScanRequest, Scans};
-use super::shard::{Shard, ShardConfig};
+use super::shard::Shard;
 use super::wal::disk::DiskDone;
 use super::wal::recovery::FoundFile;
-use super::wal::settings::LogConfig;
 use super::way;
-
-/// The settings of a core.
-#[derive(Clone, Debug)]
-pub struct CoreConfig {
-    /// This core's number, from 0.
-    pub core: u8,
-    /// The number of cores of the node. Each core has one shard.
-    pub cores: u8,
-    /// The parameters that all members of the ring share.
-    pub params: RingParams,
-    /// The name this node advertises.
-    pub name: NodeName,
-    /// The number of virtual nodes of this node.
-    pub virtual_nodes: u16,
-    /// The timing of the ring and the nodes to join through. Only core 0 uses them.
-    pub chord: ChordConfig,
-    /// The settings of lookups.
-    pub router: RouterConfig,
-    /// The settings of this core's shard.
-    pub shard: ShardConfig,
-    /// The settings of the copies on other hosts.
-    pub copies: ReplicaConfig,
-    /// The slots that have keys, in ascending order: all of them in a node. A simulation leaves out
-    /// those that none of its keys has.
-    pub slots: Vec<Slot>,
-    /// The settings of the shard's log. Without a log, records last as long as the process.
-    pub log: Option<LogConfig>,
-    /// The longest time to wait for an answer, and for this core's disk.
-    pub request_deadline: Duration,
-    /// The most requests that may wait for other nodes, and the most that may wait for the disk.
-    /// More are refused as overloaded.
-    pub operations_max: usize,
-    /// The most bytes of values in each of these two groups; more are refused as overloaded.
-    pub operations_bytes_max: usize,
-    /// The seed of all random choices.
-    pub seed: u64,
-}
-
-/// The settings that may change while a core runs.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct CoreRenewal {
-    /// The most bytes of memory that the shard's records may take.
-    pub memory_max: u64,
-    /// See [`CoreConfig::request_deadline`].
-    pub request_deadline: Duration,
-    /// The nodes to join through.
-    pub bootstrappers: Vec<NodeName>,
-}
 
 /// One core of a node. The module's documentation has the drain rule.
 pub struct Core {
@@ -101,6 +58,9 @@ pub struct Core {
     gateway: Gateway,
     owner: Lazy<Owner>,
     operators: Operators,
+    inquiries: Inquiries,
+    clock: RingClock,
+    hold: Hold,
     levels: Levels,
     scans: Scans,
     pager: Pager,
@@ -166,6 +126,9 @@ impl Core {
             gateway: Gateway::new(gateway, core, TAG_OPERATION),
             owner: Lazy::new(Owner::new(owner, replica)),
             operators: Operators::new(RequestIds::new(core, TAG_CRAWL, 0)),
+            inquiries: Inquiries::new(RequestIds::new(core, TAG_HEALTH, 0)),
+            clock: RingClock::new(core == 0),
+            hold: Hold::default(),
             levels: Levels::default(),
             scans: Scans::new(RequestIds::new(core, TAG_SCAN, 0)),
             pager: Pager::default(),
@@ -190,6 +153,8 @@ impl Core {
     pub fn recover(&mut self, files: &[FoundFile], now: Now) {
         self.now = now;
         self.owner.recover(files);
+        self.owner
+            .keep_expired(self.clock.state() == ClockState::Comparing);
     }
 
     /// Whether the log is open, or the configuration asks for none.
@@ -299,18 +264,6 @@ impl Core {
             .handle_request(ticket, request, slots, self.config.request_deadline, now);
     }
 
-    /// A link to a node with these features is up. After an error, the shell refuses the link.
-    pub fn handle_hello(
-        &mut self,
-        name: &NodeName,
-        features: u64,
-        is_dialled: bool,
-    ) -> Result<(), TooOld> {
-        self.levels.handle_hello(name, features, is_dialled)?;
-        self.drain_levels();
-        Ok(())
-    }
-
     /// Asks all peers for their levels, which then appear in [`Core::levels`].
     pub fn ask_levels(&mut self) {
         self.levels.ask_all();
@@ -369,6 +322,13 @@ impl Core {
     /// Call this at the time given by [`Core::poll_timeout`].
     pub fn handle_timeout(&mut self, now: Now) {
         self.now = now;
+        self.steer_clock(RingClock::handle_timeout);
+        self.allow_expiry();
+        let now = self.now;
+        while let Some(ticket) = self.inquiries.poll_overdue(now.mono) {
+            let answer = AdminAnswer::Doubt(None);
+            self.outbox.push(Output::Admin { ticket, answer });
+        }
         if let Some(ring) = &mut self.ring {
             ring.handle_timeout(now);
         }
@@ -387,6 +347,9 @@ impl Core {
         let parts = [
             ring.and_then(|ring| ring.timeout(Ring::poll_timeout)),
             self.operators.poll_timeout(),
+            self.inquiries.poll_timeout(),
+            self.clock.poll_timeout(),
+            self.hold.poll_timeout(),
             self.scans.poll_timeout(),
             self.pager.poll_timeout(),
             self.router.poll_timeout(),
@@ -448,6 +411,44 @@ impl Core {
         self.owner.retire(is_for_good, now);
     }
 
+    /// Replaces [`DoubtRules::standard`]. Call this before any input.
+    pub fn set_doubt_rules(&mut self, rules: DoubtRules) {
+        self.owner.set_doubt_rules(rules);
+    }
+
+    /// Makes the slots that are in doubt now known, with the records of the hosts in reach. Returns
+    /// their number.
+    pub fn accept_loss(&mut self, now: Now) -> u64 {
+        self.now = now;
+        let slots = self.doubt_report().in_doubt;
+        self.owner.accept_loss(now);
+        slots
+    }
+
+    /// The slots in doubt.
+    #[must_use]
+    pub fn doubt_report(&self) -> DoubtReport {
+        self.replica().doubt_report()
+    }
+
+    /// Whether this core answers for a slot, and cannot tell whether it has all records.
+    #[must_use]
+    pub fn is_in_doubt(&self, slot: Slot) -> bool {
+        self.replica().is_in_doubt(|| slot)
+    }
+
+    /// An earlier process has stored `Level::Founding`, whichever level came later. Call this
+    /// before any input.
+    pub fn restore_founder(&mut self) {
+        self.owner.handle_level(Level::Founding, self.now);
+    }
+
+    /// The next records that this core drops because the host was off for longer than
+    /// `tombstone_age`. The shell saves them before it carries out the next `Output::Disk`.
+    pub fn poll_set_aside(&mut self) -> Option<Vec<Copied>> {
+        self.owner.without_effects().poll_set_aside()
+    }
+
     /// Compares the copies of all records now.
     pub fn compare_copies(&mut self, now: Now) {
         self.now = now;
@@ -469,7 +470,8 @@ impl Core {
     /// The greatest difference between the clocks of this host and another one, in milliseconds.
     #[must_use]
     pub fn clock_skew_ms(&self) -> u64 {
-        self.owner.clock_skew_ms(self.now)
+        let own_ms = self.clock.correction_ms().unsigned_abs();
+        self.owner.clock_skew_ms(self.now).max(own_ms)
     }
 
     /// The levels of this node and its peers.
@@ -678,3 +680,5 @@ const TAG_COPIES: u8 = 5;
 const TAG_LEVEL: u8 = 6;
 /// Request ids of scans: the instance is the slot.
 const TAG_SCAN: u8 = 7;
+/// Request ids of questions about clocks and about slots in doubt.
+const TAG_HEALTH: u8 = 8;

@@ -3,6 +3,7 @@
 
 #![warn(missing_docs)]
 
+pub mod clock;
 pub mod core;
 #[cfg(test)]
 mod core_tests;

@@ -12,6 +12,7 @@ use proto::message::{Answer, ReplyTo, Request, RequestId, Role};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
+use super::clock::Verdict;
 use super::request::{Asker, Terms, Ticket};
 use super::store::prefetch_start;
 use super::values::{Answers, Span, Values};
@@ -97,6 +98,8 @@ pub enum Mail {
     Leaving(NodeName),
     /// The level of the ring has risen.
     Level(Level),
+    /// The time of the node, as core 0 has decided it.
+    Clock(Verdict),
     /// The core in the id wants a page of the receiving core's keys.
     Scan(RequestId, Scan),
     /// The answer to `Scan`.

@@ -2,12 +2,14 @@
 //! them, because it holds the ring.
 
 mod crawl;
+pub mod inquiries;
 pub mod member;
 mod summaries;
 
 use std::time::Duration;
 
 use proto::chord::{MemberSnapshot, Ring, Router};
+use proto::message::health::Doubt;
 use proto::message::{Message, Neighbours, RequestId, RequestIds};
 use proto::peer::NodeName;
 use proto::time::Now;
@@ -41,6 +43,8 @@ pub enum AdminAnswer {
     Left,
     /// To `Core::handle_scan`.
     Keys(Result<Listing, ScanError>),
+    /// To `Core::handle_inquiry`; `None` if the core did not answer.
+    Doubt(Option<Doubt>),
 }
 
 /// Operators' requests under way.

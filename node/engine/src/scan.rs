@@ -57,7 +57,7 @@ pub enum ScanError {
     #[error("invalid cursor: no scan of these slots has returned it; start again at 0")]
     Cursor,
     /// The same step may succeed later.
-    #[error("no host serves slot {} now, so its keys are not known", .0.number())]
+    #[error("no host serves slot {} now, so its keys are not known; it may be in doubt", .0.number())]
     Unserved(Slot),
     /// The same step may succeed later.
     #[error("this node is not a member of the ring now")]

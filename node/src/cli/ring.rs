@@ -6,11 +6,14 @@ mod hosts;
 mod share;
 mod svg;
 
+use std::collections::BTreeSet;
+
 use clap::Args;
-use node::engine::operators::member::{MemberName, RingMember};
+use node::engine::operators::member::{MemberName, RingMember, explain_doubt};
 use node::exit::Exit;
 
 pub(crate) use check::{check, is_inside};
+pub(crate) use hosts::doubt;
 pub(crate) use share::shares;
 
 #[cfg(test)]
@@ -20,7 +23,7 @@ use super::admin::{self, AdminArgs};
 use super::failure::Failure;
 use super::{print, table};
 
-/// Show every host and every member of the ring
+/// Show the hosts of the ring and their members
 #[derive(Args, Debug)]
 pub(crate) struct Ring {
     #[command(flatten)]
@@ -37,6 +40,9 @@ pub(crate) struct Ring {
     /// Check the ring's invariant: exit 0 when it holds, 1 otherwise
     #[arg(long, group = "form")]
     check: bool,
+    /// Show each member in the table or the graph, also if the hosts have many
+    #[arg(long, conflicts_with_all = ["json", "svg", "check"])]
+    members: bool,
 }
 
 impl Ring {
@@ -56,10 +62,14 @@ impl Ring {
                 Exit::Absent
             });
         }
-        print::text(&if self.dot {
+        print::text(&if self.dot && !self.members && is_crowded(&members) {
+            dot::render_hosts(&members)
+        } else if self.dot {
             dot::render(&members)
         } else if self.svg {
             svg::render(&members)
+        } else if self.members {
+            render_members(&members)
         } else {
             render(&members)
         })?;
@@ -69,11 +79,43 @@ impl Ring {
 
 /// The hosts of the ring, and its members.
 pub(crate) fn render(members: &[RingMember]) -> String {
-    format!("{}\n{}", hosts::render(members), render_members(members))
+    let places = if is_crowded(members) {
+        hosts::render_shares(members)
+    } else {
+        render_members(members)
+    };
+    let mut text = format!("{}\n{places}", hosts::render(members));
+    let (slots, awaited) = doubt(members);
+    if slots > 0 {
+        text += &format!("\n{}\n", explain_doubt(slots, awaited));
+    }
+    for RingMember { node, host, .. } in members {
+        if let Some(slots @ 1..) = host.as_ref().map(|it| it.slots_without_room) {
+            text += &format!("\n{node} has no room for {slots} of its slots\n");
+        }
+    }
+    text
+}
+
+/// The members of one node: as a table, or as a line if there are many.
+pub(crate) fn render_places(members: &[RingMember]) -> String {
+    if !is_crowded(members) {
+        return render_members(members);
+    }
+    format!(
+        "phases of its members: {}; `chordite ring --members` lists them\n",
+        hosts::phases(members)
+    )
+}
+
+/// Whether the hosts have too many members to show each.
+fn is_crowded(members: &[RingMember]) -> bool {
+    let hosts: BTreeSet<_> = members.iter().map(|member| &member.node).collect();
+    members.len() > 4 * hosts.len()
 }
 
 /// A table with one row for each member, in the order of the circle.
-pub(crate) fn render_members(members: &[RingMember]) -> String {
+fn render_members(members: &[RingMember]) -> String {
     let rows: Vec<_> = members
         .iter()
         .map(|member| {

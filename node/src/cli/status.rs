@@ -39,7 +39,7 @@ pub(crate) fn render(answer: &str) -> Result<String, Failure> {
     let all: Map<String, Value> = admin::parse(answer)?;
     let mut text = facts(&all);
     text.push('\n');
-    text.push_str(&ring::render_members(&status.members));
+    text.push_str(&ring::render_places(&status.members));
     if !status.peers.is_empty() {
         let rows = status.peers.iter().map(|peer| {
             [

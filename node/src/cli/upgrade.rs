@@ -1,5 +1,7 @@
 //! `chordite upgrade`. From other hosts, a node accepts it only with the password of an admin.
 
+use std::time::{Duration, Instant};
+
 use clap::Args;
 use node::exit::Exit;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -12,7 +14,8 @@ use super::{address, print};
 /// Switch the whole ring to the formats of this version; there is no way back
 ///
 /// Install this version on every host first. The command changes nothing while a host is older or
-/// away. New rings start upgraded.
+/// away, or copies are missing. It ends when all copies are marked as complete. New rings start
+/// upgraded.
 #[derive(Args, Debug)]
 pub(crate) struct Upgrade {
     #[command(flatten)]
@@ -37,7 +40,14 @@ impl Upgrade {
             "/upgrade?without={}",
             utf8_percent_encode(&without, NON_ALPHANUMERIC)
         );
-        let (node, answer) = self.admin.ask("POST", &path, &[])?;
+        let deadline = Instant::now() + LEVEL_PATIENCE;
+        let (node, answer) = loop {
+            // The node waits for a moment before it says that slots are not level again yet.
+            let (node, answer) = self.admin.ask("POST", &path, &[])?;
+            if answer.status != 202 || Instant::now() >= deadline {
+                break (node, answer);
+            }
+        };
         let said = answer.text().trim_end().to_owned();
         match answer.status {
             200 => print::done(&said, self.json, serde_json::json!({})),
@@ -45,7 +55,7 @@ impl Upgrade {
                 Exit::Absent,
                 format!("the node at {node} runs an older version: install the new one there"),
             )),
-            409 => Err(Failure::new(Exit::Absent, said)),
+            202 | 409 => Err(Failure::new(Exit::Absent, said)),
             status => Err(Failure::new(
                 Exit::Network,
                 format!("{node} answers {status}: {said}"),
@@ -53,3 +63,5 @@ impl Upgrade {
         }
     }
 }
+
+const LEVEL_PATIENCE: Duration = Duration::from_secs(120);

@@ -26,6 +26,7 @@ use crate::runtime::node::control::Call;
 mod access;
 mod cluster;
 mod conditions;
+mod doubt;
 mod flush;
 mod keys;
 pub(crate) mod kv;
@@ -52,6 +53,7 @@ pub(super) fn router(node: Arc<Node>) -> Router {
         .route("/repair", post(repair))
         .route("/leave", post(leave))
         .route("/upgrade", post(upgrade::post))
+        .route("/accept-loss", post(doubt::accept_loss))
         .route("/log-level/{level}", post(log_level))
         .route("/keys", get(keys::get))
         .route("/openapi.json", get(openapi))
@@ -151,7 +153,7 @@ async fn readyz(
     let reports = node.reports().await;
     let mut checks = readiness::checks(&node, reports.as_deref());
     if is_on(query.level.as_deref()) {
-        checks.push(readiness::copies(reports.as_deref().unwrap_or_default()));
+        checks.extend(readiness::level(reports.as_deref().unwrap_or_default()));
     }
     let is_ready = readiness::is_ready(&checks);
     let status = if is_ready {
@@ -181,7 +183,9 @@ async fn status(State(node): State<Arc<Node>>) -> Result<Response, Refusal> {
 }
 
 async fn ring(State(node): State<Arc<Node>>) -> Result<Response, Refusal> {
-    Ok(json(&hosts(&node).await?))
+    let mut members = hosts(&node).await?;
+    doubt::add_to(&node, &mut members).await;
+    Ok(json(&members))
 }
 
 /// All members of the ring, with the state of their hosts.
@@ -203,7 +207,10 @@ async fn members(node: &Node, request: AdminRequest) -> Result<Vec<RingMember>, 
     let answer = node.ask(0, |reply| Call::Admin(request, reply)).await?;
     match answer {
         AdminAnswer::Ring(members) => Ok(members),
-        AdminAnswer::Status(_) | AdminAnswer::Left | AdminAnswer::Keys(_) => Err(NoAnswer::Late),
+        AdminAnswer::Status(_)
+        | AdminAnswer::Left
+        | AdminAnswer::Keys(_)
+        | AdminAnswer::Doubt(_) => Err(NoAnswer::Late),
     }
 }
 
@@ -374,7 +381,7 @@ fn json<T: Serialize>(body: &T) -> Response {
 async fn not_found() -> Refusal {
     no_page(
         "/livez /readyz /status /ring /lookup/{key} /kv/{key} /keys /metrics /openapi.json, and \
-         for POST /reload /repair /leave /upgrade /log-level/{level}",
+         for POST /reload /repair /leave /upgrade /accept-loss /log-level/{level}",
     )
 }
 
@@ -387,7 +394,7 @@ async fn wrong_method() -> Refusal {
     Refusal(
         StatusCode::METHOD_NOT_ALLOWED,
         "wrong method: pages take GET, /kv/{key} takes PUT, POST and DELETE as well, and /reload, \
-         /repair, /leave, /upgrade and /log-level/{level} take only POST"
+         /repair, /leave, /upgrade, /accept-loss and /log-level/{level} take only POST"
             .into(),
     )
 }

@@ -27,7 +27,7 @@ impl Clock {
             booted: Cell::new(since_boot()),
             wall_read: Cell::default(),
         };
-        clock.read_wall(start.elapsed());
+        clock.read_wall();
         clock
     }
 
@@ -62,9 +62,6 @@ impl Clock {
         let mono = self.start.elapsed();
         let last = self.wall_read.get();
         let since = mono.saturating_sub(last.mono);
-        if since > WALL_CLOCK_PERIOD {
-            return self.read_wall(mono);
-        }
         let since_ms = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
         Now {
             mono,
@@ -87,15 +84,51 @@ impl Clock {
         self.start + mono
     }
 
-    fn read_wall(&self, mono: Duration) -> Now {
-        let wall = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default();
-        let wall_ms = u64::try_from(wall.as_millis()).unwrap_or(u64::MAX);
-        let now = Now { mono, wall_ms };
-        self.wall_read.set(now);
-        now
+    /// Whether the wall clock should be read again in this turn.
+    pub(crate) fn is_wall_old(&self) -> bool {
+        self.now().mono.saturating_sub(self.wall_read.get().mono) > WALL_CLOCK_PERIOD
     }
+
+    /// Reads the wall clock and the uptime. Later times are computed from this reading.
+    pub(crate) fn read_wall(&self) -> (Now, Duration) {
+        loop {
+            let uptime = since_boot();
+            let mono = self.start.elapsed();
+            let wall = SystemTime::now()
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default();
+            // A pause between the readings would look like a jump.
+            if since_boot().saturating_sub(uptime) < WALL_CLOCK_PERIOD {
+                let wall_ms = u64::try_from(wall.as_millis()).unwrap_or(u64::MAX);
+                let now = Now { mono, wall_ms };
+                self.wall_read.set(now);
+                self.turn.set(self.turn.get().map(|_| now));
+                return (now, uptime);
+            }
+        }
+    }
+}
+
+/// Logs that the host's clock has become wrong, or right again with a correction of 0.
+#[cold]
+pub(crate) fn tell_correction(correction_ms: i64) {
+    match correction_ms {
+        0 => tracing::warn!("the node goes by the clock of this host again"),
+        _ => tracing::error!("{}", explain_correction(correction_ms)),
+    }
+}
+
+pub(crate) fn explain_correction(correction_ms: i64) -> String {
+    let side = if correction_ms < 0 {
+        "ahead of"
+    } else {
+        "behind"
+    };
+    let seconds = (correction_ms.unsigned_abs() + 500) / 1_000;
+    format!(
+        "the clock of this host is {seconds} s {side} the ring's time, by which the node goes on: \
+         check the time service"
+    )
 }
 
 fn since_boot() -> Duration {

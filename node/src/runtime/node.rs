@@ -39,6 +39,7 @@ use crate::trust::Identity;
 mod certificate_watch;
 mod connections;
 pub(crate) mod control;
+mod doubt_log;
 mod pending;
 mod prepare;
 pub(crate) mod reload;

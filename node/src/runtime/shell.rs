@@ -6,11 +6,11 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::future::Future;
-use std::mem;
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{iter, mem};
 
 use proto::key::Key;
 use proto::message::level::Level;
@@ -18,7 +18,7 @@ use proto::peer::NodeName;
 use proto::time::Now;
 
 use super::buffer_pool::{BufferPool, Claims};
-use super::clock::Clock;
+use super::clock::{self, Clock};
 use super::deadlines::Deadlines;
 use super::descriptors::ConnectionsMax;
 use super::disk::{Disk, DiskNews, Submitted};
@@ -34,7 +34,7 @@ use super::socket::FirstSends;
 use super::tasks::Tasks;
 use super::timer::Timer;
 use crate::config::Config;
-use crate::data::manifest;
+use crate::data::{manifest, set_aside};
 use crate::engine::core::Core;
 use crate::engine::mail::Parcel;
 use crate::engine::output::Output;
@@ -48,6 +48,8 @@ pub(crate) struct Shell {
     pub(crate) number: u8,
     pub(crate) driver: Driver,
     clock: Clock,
+    /// A copy of the core's correction of the wall clock, for callers that have borrowed the core.
+    correction_ms: Cell<i64>,
     mail: MailPort,
     /// Notified to end the turn.
     pub(crate) turn: Notify,
@@ -131,7 +133,7 @@ struct Alarm {
 }
 
 impl Shell {
-    pub(crate) fn new(core: Core, clock: Clock, ports: Ports, config: &Config) -> Rc<Self> {
+    pub(crate) fn new(mut core: Core, clock: Clock, ports: Ports, config: &Config) -> Rc<Self> {
         let Ports {
             number,
             driver,
@@ -141,6 +143,8 @@ impl Shell {
             disk,
             connections_max,
         } = ports;
+        let (host, uptime) = clock.read_wall();
+        core.handle_clock(host, uptime);
         let buffers = BufferPool::new(claims, config.shards, config.buffers_max);
         Rc::new(Self {
             pause_max: core.copies_config().pause_max(),
@@ -152,6 +156,7 @@ impl Shell {
             disk_moved: Notify::default(),
             refusal: RefCell::default(),
             clock,
+            correction_ms: Cell::default(),
             mail,
             turn: Notify::default(),
             alarm: Alarm::default(),
@@ -199,9 +204,29 @@ impl Shell {
             self.mail.stay_awake();
             self.turn.notify();
             self.first_sends.allow();
+            self.check_wall();
             self.notice_pause();
         }
-        self.clock.now()
+        self.clock.now().shifted(self.correction_ms.get())
+    }
+
+    /// Reads the wall clock if that is due. The core sees each reading before any input uses it.
+    fn check_wall(&self) {
+        if self.clock.is_wall_old()
+            && let Ok(mut core) = self.core.try_borrow_mut()
+        {
+            let (host, uptime) = self.clock.read_wall();
+            core.handle_clock(host, uptime);
+            self.take_correction(&core);
+        }
+    }
+
+    #[inline]
+    fn take_correction(&self, core: &Core) {
+        let new_ms = core.clock().correction_ms();
+        if (self.correction_ms.replace(new_ms) == 0) != (new_ms == 0) && self.number == 0 {
+            clock::tell_correction(new_ms);
+        }
     }
 
     /// Whether a turn has begun and not ended.
@@ -226,7 +251,7 @@ impl Shell {
         }
         let pause = self.clock.pause();
         if pause > self.pause_max {
-            let now = self.clock.now();
+            let now = self.now();
             self.core.borrow_mut().handle_pause(now);
             self.warn("pause", |_| {
                 let shard = self.number;
@@ -242,7 +267,10 @@ impl Shell {
     /// Passes an input to the core. The core's outputs are carried out at the end of the turn.
     pub(crate) fn input<T>(&self, hand: impl FnOnce(&mut Core, Now) -> T) -> T {
         let now = self.now();
-        hand(&mut self.core.borrow_mut(), now)
+        let mut core = self.core.borrow_mut();
+        let result = hand(&mut core, now);
+        self.take_correction(&core);
+        result
     }
 
     /// Carries out the core's outputs at once, without waiting for the end of the turn.
@@ -473,6 +501,7 @@ impl Shell {
                 None => break,
             }
         }
+        self.take_correction(&self.core.borrow());
     }
 
     fn carry_out(self: &Rc<Self>, output: Output) {
@@ -513,7 +542,36 @@ impl Shell {
         }
     }
 
+    /// Saves the records that the core drops after a long absence; this blocks the core for a sync.
+    /// After a failure the log is not written any more, so that it keeps them.
+    fn save_set_aside(&self) -> bool {
+        let mut batches = iter::from_fn(|| self.core.borrow_mut().poll_set_aside()).peekable();
+        let (Some(_), Some(dir)) = (batches.peek(), &self.data_dir) else {
+            return true;
+        };
+        let path = set_aside::path(dir, self.number);
+        let (saved, path) = (set_aside::append(&path, batches.flatten()), path.display());
+        match &saved {
+            Ok(0) => {}
+            Ok(_) => self.warn("set aside", |_| {
+                tracing::warn!(
+                    "this host was off for longer than tombstone_age: its old values are set aside \
+                     in {path}, and `chordite load` can bring them back"
+                );
+            }),
+            Err(error) => {
+                let reason = format!("cannot set old values aside in {path}: {error}");
+                self.input(|core, now| core.handle_lost_log(&reason, now));
+                self.tell_refusal();
+            }
+        }
+        saved.is_ok()
+    }
+
     fn begin_job(self: &Rc<Self>, job: DiskJob) {
+        if !self.save_set_aside() {
+            return;
+        }
         let disk = self.disk.as_ref().expect("a core with a log has a disk");
         let job = match disk.submit(job) {
             Submitted::Done(done) => return self.take_done(done),

@@ -2,22 +2,26 @@
 //! and to the outbox.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::chord::{ChordOutput, Ring, RouterOutput};
 use proto::codec::{self, kind};
 use proto::frame::Frame;
 use proto::key::Key;
 use proto::message::copies::Reply;
+use proto::message::health::ClockState;
 use proto::message::level::{Level, LevelReport};
 use proto::message::scan::{Page, Scan};
 use proto::message::{
     Action, Answer, FailureCode, LookupMode, Message, ReplyTo, Request, RequestId, Role,
 };
+use proto::peer::Peer;
 use proto::slot::Slot;
 use proto::time::Now;
 
 use super::frames::Sender;
-use super::{Core, TAG_COPIES, TAG_LEVEL, TAG_SCAN};
+use super::{Core, TAG_COPIES, TAG_HEALTH, TAG_LEVEL, TAG_SCAN};
+use crate::clock::RingClock;
 use crate::gateway::{GatewayOutput, Wanted};
 use crate::levels::{LevelOutput, Levels};
 use crate::mail::{Mail, Parcel, SharedView};
@@ -140,6 +144,9 @@ impl Core {
                 self.levels.raise(level);
                 self.drain_levels();
             }
+            Mail::Clock(verdict) => {
+                self.steer_clock(|clock, now| clock.handle_verdict(verdict, now));
+            }
             Mail::Scan(id, scan) => self.take_own_scan(id, scan),
             Mail::Page(id, page) => self
                 .scans
@@ -175,6 +182,7 @@ impl Core {
             | Mail::Later(_)
             | Mail::Leaving(_)
             | Mail::Level(_)
+            | Mail::Clock(_)
             | Mail::View(_)
             | Mail::Close { .. } => true,
         });
@@ -336,6 +344,15 @@ impl Core {
                 self.levels.raise(Level::Founding);
                 self.drain_levels();
             }
+            if view.is_serving() && view.own != self.view.own {
+                let own = self.config.name.clone();
+                let near = view
+                    .own
+                    .iter()
+                    .flat_map(|it| it.successors.iter().chain(&it.predecessor));
+                let hosts = near.map(Peer::name).filter(|host| **host != own);
+                self.steer_clock(|clock, now| clock.handle_hosts(hosts, now));
+            }
             for core in 1..self.config.cores {
                 self.outbox.mail(core, Mail::View(Arc::clone(&view)));
             }
@@ -354,7 +371,9 @@ impl Core {
                 self.pager.forget();
                 self.ring_changed_at = self.now.mono;
             }
-            self.owner.handle_view(view, self.now);
+            if self.clock.state() != ClockState::Comparing {
+                self.owner.handle_view(view, self.now);
+            }
             self.view = Arc::clone(view);
         }
     }
@@ -449,6 +468,73 @@ impl Core {
             }
         }
         has_moved
+    }
+
+    /// Takes a reading of the host's clocks. `uptime` is monotonic, the same for all cores, and
+    /// counts while the host is suspended. Call this before any other input, and whenever the wall
+    /// clock is read; give all other inputs the time of [`RingClock::corrected`]. A core that never
+    /// gets a reading trusts the time of its inputs.
+    pub fn handle_clock(&mut self, host: Now, uptime: Duration) {
+        self.now = self.clock.corrected(host);
+        self.steer_clock(|clock, _| clock.handle_reading(host, uptime));
+    }
+
+    /// The clock. Any input or output may change its correction.
+    #[inline]
+    #[must_use]
+    pub const fn clock(&self) -> &RingClock {
+        &self.clock
+    }
+
+    /// Passes an input to the clock, and passes on its outputs.
+    pub(super) fn steer_clock(&mut self, input: impl FnOnce(&mut RingClock, Duration)) {
+        let (state, correction_ms, mono) = (
+            self.clock.state(),
+            self.clock.correction_ms(),
+            self.now.mono,
+        );
+        input(&mut self.clock, mono);
+        while let Some((peer, number)) = self.clock.poll_ask(mono) {
+            if self.levels.is_old(&peer) {
+                self.clock.handle_old(&peer, mono);
+            } else {
+                let id = RequestId::of(self.config.core, TAG_HEALTH, 0, number);
+                self.outbox.send(&peer, id, &Message::GetClock);
+            }
+        }
+        if let Some(verdict) = self.clock.poll_verdict() {
+            for core in 1..self.config.cores {
+                self.outbox.mail(core, Mail::Clock(verdict));
+            }
+        }
+        self.now = self.now.shifted(self.clock.correction_ms() - correction_ms);
+        if state == ClockState::Comparing && self.clock.state() != state {
+            self.begin_with_time();
+        }
+    }
+
+    /// The time is known: the owner may claim slots, and answer other hosts.
+    #[cold]
+    fn begin_with_time(&mut self) {
+        if !self.view.own.is_empty() {
+            self.owner.handle_view(&self.view, self.now);
+            self.gateway.handle_view(self.now);
+        }
+        for (from, reply, ask) in self.hold.release(self.now.mono) {
+            self.owner.handle_ask(&from, reply, ask, self.now);
+        }
+    }
+
+    /// Lets the shard remove expired records as soon as the time can be trusted.
+    pub(super) fn allow_expiry(&mut self) {
+        let mut hold = std::mem::take(&mut self.hold);
+        let awaits_hosts = || {
+            !self.is_member() || self.copies_report().unserved + self.doubt_report().in_doubt > 0
+        };
+        if hold.poll_expiry(self.clock.state(), awaits_hosts, self.now.mono) {
+            self.owner.keep_expired(false);
+        }
+        self.hold = hold;
     }
 
     /// Call this right after an input to the levels: all later outputs may depend on these.

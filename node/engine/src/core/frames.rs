@@ -7,8 +7,9 @@
 use proto::chord::Misbehaviour;
 use proto::codec::{self, kind};
 use proto::frame::{Frame, Header, RELAYED};
-use proto::message::copies::Reply;
-use proto::message::group::GroupReply;
+use proto::message::copies::{Ask, Reply};
+use proto::message::group::{GroupAsk, GroupReply};
+use proto::message::health::{ClockState, Doubt};
 use proto::message::{
     Answer, Failed, FailureCode, Message, ReplyTo, Request, RequestId, Role, Summary,
 };
@@ -20,10 +21,15 @@ use thiserror::Error;
 
 use super::exchange::for_ring;
 use super::{
-    Core, TAG_COPIES, TAG_CRAWL, TAG_LEVEL, TAG_OPERATION, TAG_RING, TAG_ROUTER, TAG_SCAN,
+    Core, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_OPERATION, TAG_RING, TAG_ROUTER,
+    TAG_SCAN,
 };
+use crate::levels::TooOld;
 use crate::mail::Mail;
-use crate::request::{AHEAD_MAX, Asker};
+use crate::operators::AdminAnswer;
+use crate::operators::inquiries::Inquiry;
+use crate::output::Output;
+use crate::request::{AHEAD_MAX, Asker, Ticket};
 use crate::shard::Phase;
 use crate::store::{Probe, to_warm};
 use crate::way;
@@ -64,6 +70,21 @@ impl Sender<'_> {
 }
 
 impl Core {
+    /// A link to a node with these features is up. After an error, the shell refuses the link.
+    pub fn handle_hello(
+        &mut self,
+        name: &NodeName,
+        features: u64,
+        is_dialled: bool,
+    ) -> Result<(), TooOld> {
+        self.levels.handle_hello(name, features, is_dialled)?;
+        self.drain_levels();
+        if *name != self.config.name {
+            self.steer_clock(|clock, _| clock.handle_link(name));
+        }
+        Ok(())
+    }
+
     /// Removes the requests that this core has given up from frames that have waited until the link
     /// to a peer was up. Another attempt may have succeeded, and the late write would replace the
     /// writes after it. Also removes the messages that the peer is too old for.
@@ -226,6 +247,18 @@ impl Core {
                 Message::Page(page) => self.scans.handle_page(request, from, page, now),
                 _ => self.counters.stray_answers += 1,
             },
+            TAG_HEALTH => match message {
+                Message::Clock(reading) => self.steer_clock(|clock, now| {
+                    clock.handle_answer(from, request.sequence(), reading, now);
+                }),
+                Message::Doubt(doubt) => {
+                    if let Some(ticket) = self.inquiries.end(request, from.clone()) {
+                        let answer = AdminAnswer::Doubt(Some(doubt));
+                        self.outbox.push(Output::Admin { ticket, answer });
+                    }
+                }
+                _ => self.counters.stray_answers += 1,
+            },
             TAG_COPIES => match message {
                 Message::CopiesReply(reply) => {
                     if matches!(
@@ -251,7 +284,10 @@ impl Core {
         let home = match header.kind {
             kind::GET_NEIGHBOURS | kind::NOTIFY | kind::JOIN | kind::LEAVE | kind::LEVEL => 0,
             kind::FOUND | kind::LOOKUP_FAILED => header.request.core(),
-            kind::GET_SUMMARY => u8::try_from(header.request.instance()).unwrap_or(0),
+
+            kind::GET_DOUBT | kind::ACCEPT_LOSS | kind::GET_SUMMARY => {
+                u8::try_from(header.request.instance()).unwrap_or(0)
+            }
             kind if kind::is_on_copies(kind) || kind == kind::SCAN => {
                 Slot::new(header.request.instance()).core(self.config.cores)
             }
@@ -307,6 +343,20 @@ impl Core {
                 let summary = Box::new(self.summary());
                 self.outbox.reply(reply, &Message::Summary(summary));
             }
+
+            Message::GetClock => self
+                .outbox
+                .reply(reply, &Message::Clock(self.clock.reading(now))),
+            Message::GetDoubt | Message::AcceptLoss => {
+                let doubt = self.doubt(header.kind == kind::ACCEPT_LOSS);
+                self.outbox.reply(reply, &Message::Doubt(doubt));
+            }
+            Message::CopiesAsk(ask) if self.clock.state() == ClockState::Comparing => {
+                if !self.hold.push(from, reply, ask, header.body_len as usize) {
+                    self.outbox
+                        .reply(reply, &Message::CopiesReply(Reply::Failed));
+                }
+            }
             Message::CopiesAsk(ask) => self.take_ask(from, reply, ask),
             Message::Level(_) => {
                 self.outbox
@@ -334,6 +384,8 @@ impl Core {
             | Message::CopiesReply(_)
             | Message::Summary(_)
             | Message::Page(_)
+            | Message::Clock(_)
+            | Message::Doubt(_)
             | Message::Late { .. }
             | Message::NotOwner => {
                 if let Some(ring) = &mut self.ring {
@@ -368,6 +420,60 @@ impl Core {
             clock_skew_ms: self.clock_skew_ms(),
             requests: counters.latencies.requests().counts(),
         }
+    }
+
+    /// Asks a core for its slots in doubt, and answers in `Output::Admin`. A question about this
+    /// node has to come to the core that it names.
+    pub fn handle_inquiry(&mut self, ticket: Ticket, inquiry: &Inquiry, now: Now) {
+        self.now = now;
+        let doubt = if inquiry.host == self.config.name {
+            self.doubt(inquiry.accepts_loss)
+        } else if self.levels.is_old(&inquiry.host) {
+            Doubt::default()
+        } else {
+            let id = self.inquiries.begin(ticket, inquiry, now.mono);
+            let message = if inquiry.accepts_loss {
+                Message::AcceptLoss
+            } else {
+                Message::GetDoubt
+            };
+            return self.outbox.send(&inquiry.host, id, &message);
+        };
+        let answer = AdminAnswer::Doubt(Some(doubt));
+        self.outbox.push(Output::Admin { ticket, answer });
+    }
+
+    fn doubt(&mut self, accepts_loss: bool) -> Doubt {
+        let report = self.doubt_report();
+        let slots = if accepts_loss {
+            self.accept_loss(self.now)
+        } else {
+            report.in_doubt
+        };
+        Doubt {
+            cores: self.config.cores,
+            clock: self.clock.state(),
+            slots,
+            without_room: report.without_room,
+            awaited: report.awaited,
+        }
+    }
+
+    /// Handles a request of another host. One without room passes its clients' requests on for long,
+    /// and these may arrive on any core.
+    fn take_ask(&mut self, from: &NodeName, reply: ReplyTo, ask: Ask) {
+        let is_full = matches!(ask, Ask::Group(GroupAsk::CatchUp { is_full: true, .. }));
+        if is_full
+            && !self
+                .owner
+                .is_heir(from, Slot::new(reply.request.instance()))
+        {
+            self.owner.add_ward(from.clone());
+            for core in (0..self.config.cores).filter(|core| *core != self.config.core) {
+                self.outbox.mail(core, Mail::Ward(from.clone()));
+            }
+        }
+        self.owner.handle_ask(from, reply, ask, self.now);
     }
 
     /// Tells all cores that a host is about to leave the ring.

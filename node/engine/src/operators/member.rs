@@ -1,6 +1,7 @@
 //! Members of the ring as operators see them: in `/status`, `/ring` and the commands that show
 //! these.
 
+use proto::message::health::{ClockState, Doubt};
 use proto::message::{LATENCY_BOUNDS_US, Summary};
 use proto::peer::Peer;
 use serde::{Deserialize, Serialize};
@@ -58,8 +59,8 @@ impl RingMember {
 /// The state and the load of a node. Its counts begin with its start.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct HostStatus {
-    /// `ready`, `claiming` if it does not serve all its slots yet, or `read-only` if its log
-    /// refuses writes.
+    /// `ready`, `claiming` if it does not serve all its slots yet, `in-doubt`, `wrong-clock`, or
+    /// `read-only` if its log refuses writes.
     pub state: String,
     /// Its zone, if it has one.
     pub zone: Option<String>,
@@ -81,6 +82,47 @@ pub struct HostStatus {
     pub clock_skew_ms: u64,
     /// Clients' reads and writes by latency. Latencies that none of them had are left out.
     pub requests: Vec<RequestCount>,
+    /// Slots of which it cannot tell whether it has all records.
+    #[serde(default)]
+    pub slots_in_doubt: u64,
+    /// The hosts that these slots wait for.
+    #[serde(default)]
+    pub awaited: Vec<String>,
+    /// Slots that another host serves, because this one has no room for them.
+    #[serde(default)]
+    pub slots_without_room: u64,
+}
+
+impl HostStatus {
+    /// Adds the facts that a summary lacks.
+    pub fn add_doubt(&mut self, doubt: &Doubt) {
+        self.slots_in_doubt = doubt.slots;
+        self.awaited = doubt.awaited.iter().map(ToString::to_string).collect();
+        self.slots_without_room = doubt.without_room;
+        if self.state == "read-only" {
+            return;
+        }
+        if doubt.slots > 0 {
+            self.state = "in-doubt".into();
+        } else if doubt.clock == ClockState::Wrong {
+            self.state = "wrong-clock".into();
+        }
+    }
+}
+
+/// Tells an operator about slots in doubt: the hosts that they wait for, and the way out.
+#[must_use]
+pub fn explain_doubt(slots: u64, awaited: impl IntoIterator<Item = impl ToString>) -> String {
+    let mut hosts: Vec<_> = awaited.into_iter().map(|it| it.to_string()).collect();
+    if hosts.is_empty() {
+        hosts.push("the hosts that have the records".into());
+    }
+    let subject = if slots == 1 { "slot is" } else { "slots are" };
+    format!(
+        "{slots} {subject} in doubt: start or reconnect {}; if their data is gone for good, run \
+         `chordite accept-loss`",
+        hosts.join(", ")
+    )
 }
 
 /// The number of requests up to a latency and above the next lower one.
@@ -116,6 +158,7 @@ impl From<&Summary> for HostStatus {
             bytes_sent: summary.bytes_sent,
             clock_skew_ms: summary.clock_skew_ms,
             requests: counts.filter(|it| it.count > 0).collect(),
+            ..Self::default()
         }
     }
 }

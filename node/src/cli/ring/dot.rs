@@ -1,11 +1,12 @@
 //! The ring as a Graphviz graph. Solid arrows lead to first successors. A dotted arrow leads to a
 //! predecessor whose first successor is another member; an ideal ring has none.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use node::engine::operators::member::RingMember;
 
-use super::{short, shown};
+use super::{share, short, shown};
 
 /// The graph of `members`, which are in the order of the circle.
 pub(super) fn render(members: &[RingMember]) -> String {
@@ -42,6 +43,32 @@ pub(super) fn render(members: &[RingMember]) -> String {
     }
     graph.push_str("}\n");
     graph
+}
+
+/// The graph of the hosts. A line joins two hosts with neighbouring members, and grows with their
+/// number.
+pub(super) fn render_hosts(members: &[RingMember]) -> String {
+    let mut graph = String::from("digraph ring {\n  layout=circo;\n  node [shape=box];\n");
+    for (host, share) in share::of_hosts(members) {
+        let label = format!("{host}\\n{:.1} % of the keys", share * 100.0);
+        let _ = writeln!(graph, "  \"{host}\" [label=\"{label}\"];");
+    }
+    let mut pairs = BTreeMap::<_, f64>::new();
+    for RingMember {
+        node, successors, ..
+    } in members
+    {
+        if let Some(next) = successors.first().filter(|it| it.node != *node) {
+            *pairs
+                .entry((node.min(&next.node), node.max(&next.node)))
+                .or_default() += 1.0;
+        }
+    }
+    for ((one, other), count) in pairs {
+        let style = format!("dir=none, color=gray, penwidth={:.1}", count.sqrt() / 2.0);
+        let _ = writeln!(graph, "  \"{one}\" -> \"{other}\" [{style}];");
+    }
+    graph + "}\n"
 }
 
 /// Whether the first successor of `from` is `to`.

@@ -1,9 +1,10 @@
 //! The hosts of the ring with their slots and records, one row for each.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use node::engine::operators::member::{HostStatus, RingMember};
 
+use super::share;
 use crate::cli::table;
 
 /// A table of the hosts in the order of their first members. `-` is a figure that is not known.
@@ -22,11 +23,51 @@ pub(super) fn render(members: &[RingMember]) -> String {
         "SENT",
         "BYTES_SENT",
         "SKEW_MS",
+        "IN_DOUBT",
     ];
     table::render(head, &rows)
 }
 
-fn row(member: &RingMember) -> [String; 10] {
+/// A table of the hosts with their parts of the circle.
+pub(super) fn render_shares(members: &[RingMember]) -> String {
+    let row = |(host, share): (&str, f64)| {
+        let own = members.iter().filter(|member| member.node == host);
+        [
+            host.to_owned(),
+            format!("{:.1} %", share * 100.0),
+            phases(own),
+        ]
+    };
+    let rows: Vec<_> = share::of_hosts(members).into_iter().map(row).collect();
+    table::render(["HOST", "SHARE", "PHASES"], &rows)
+}
+
+/// The number of members in each phase: `joining 2, member 30`.
+pub(super) fn phases<'a>(members: impl IntoIterator<Item = &'a RingMember>) -> String {
+    let mut counts = BTreeMap::<_, usize>::new();
+    for member in members {
+        *counts.entry(&member.phase).or_default() += 1;
+    }
+    let parts = counts
+        .iter()
+        .map(|(phase, count)| format!("{phase} {count}"));
+    parts.collect::<Vec<_>>().join(", ")
+}
+
+/// The number of slots in doubt, and the hosts that they wait for.
+pub(crate) fn doubt(members: &[RingMember]) -> (u64, Vec<&str>) {
+    let hosts = || members.iter().filter_map(|member| member.host.as_ref());
+    let awaited: BTreeSet<_> = hosts()
+        .flat_map(|it| &it.awaited)
+        .map(String::as_str)
+        .collect();
+    let slots = hosts()
+        .map(|it| it.slots_in_doubt)
+        .fold(0, u64::saturating_add);
+    (slots, Vec::from_iter(awaited))
+}
+
+fn row(member: &RingMember) -> [String; 11] {
     let figure = |field: fn(&HostStatus) -> u64| {
         let host = member.host.as_ref();
         host.map_or_else(|| "-".to_owned(), |host| field(host).to_string())
@@ -43,6 +84,7 @@ fn row(member: &RingMember) -> [String; 10] {
         figure(|host| host.records_sent),
         figure(|host| host.bytes_sent),
         figure(|host| host.clock_skew_ms),
+        figure(|host| host.slots_in_doubt),
     ]
 }
 
@@ -64,6 +106,7 @@ mod tests {
             records_sent: 6,
             bytes_sent: 70,
             clock_skew_ms: 8,
+            slots_in_doubt: 1,
             ..HostStatus::default()
         });
         let name = ring[0].node.clone();
@@ -78,8 +121,8 @@ mod tests {
         assert_eq!(
             rows,
             [
-                "n1:1 claiming east 5 2 3 40 6 70 8",
-                "n3:1 unreachable - - - - - - - -"
+                "n1:1 claiming east 5 2 3 40 6 70 8 1",
+                "n3:1 unreachable - - - - - - - - -"
             ]
         );
     }

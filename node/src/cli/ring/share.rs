@@ -1,5 +1,7 @@
 //! The places of members on the circle, and the part of it that each of them owns.
 
+use std::collections::BTreeMap;
+
 use node::engine::operators::member::RingMember;
 
 /// The part of the circle that each member owns, from 0 to 1. The members are in the order of the
@@ -14,6 +16,16 @@ pub(crate) fn shares<'a>(members: impl IntoIterator<Item = &'a RingMember>) -> V
     parts
         .map(|part| if part > 0.0 { part } else { part + 1.0 })
         .collect()
+}
+
+/// The part of the circle that each host owns.
+pub(super) fn of_hosts(members: &[RingMember]) -> BTreeMap<&str, f64> {
+    let mut hosts: BTreeMap<_, _> = members.iter().map(|it| (it.node.as_str(), 0.0)).collect();
+    let owners = || members.iter().filter(|member| super::is_inside(member));
+    for (member, share) in owners().zip(shares(owners())) {
+        *hosts.entry(&member.node).or_default() += share;
+    }
+    hosts
 }
 
 /// The place of an id as a fraction of the circle. Its first eight digits are precise enough for

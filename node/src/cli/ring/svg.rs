@@ -1,20 +1,20 @@
 //! The ring as an SVG picture: every member at its place on the circle, with its share of the keys.
+//! If the hosts have many members, each host has a colour and a line below the circle instead.
 
 use std::f64::consts::TAU;
 use std::fmt::Write as _;
 
 use node::engine::operators::member::RingMember;
 
-use super::share::{place, shares};
-use super::shown_name;
+use super::share::{of_hosts, place, shares};
+use super::{is_crowded, is_inside, shown_name};
 
 /// The picture of `members`, which are in the order of the circle.
 pub(super) fn render(members: &[RingMember]) -> String {
-    let mut svg = format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" \
-         font-family=\"sans-serif\" font-size=\"15\">\n\
-         <rect width=\"{WIDTH}\" height=\"{HEIGHT}\" fill=\"#fff\"/>\n"
-    );
+    if is_crowded(members) {
+        return render_hosts(members);
+    }
+    let mut svg = head(HEIGHT);
     for (index, (member, share)) in members.iter().zip(shares(members)).enumerate() {
         let end = place(&member.id);
         let colour = COLOURS[index % COLOURS.len()];
@@ -35,13 +35,52 @@ pub(super) fn render(members: &[RingMember]) -> String {
     svg + "</svg>\n"
 }
 
+fn render_hosts(members: &[RingMember]) -> String {
+    let hosts = of_hosts(members);
+    let owners: Vec<_> = members.iter().filter(|member| is_inside(member)).collect();
+    let arcs: Vec<_> = owners.iter().zip(shares(owners.iter().copied())).collect();
+    let mut svg = head(HEIGHT + LINE_HEIGHT * hosts.len() as f64);
+    for (index, (host, share)) in hosts.into_iter().enumerate() {
+        // The golden angle keeps each hue far from the last ones.
+        let colour = format!(
+            "hsl({},60%,{}%)",
+            (210 + index * 137) % 360,
+            [45, 62, 34][index % 3]
+        );
+        for (member, part) in arcs.iter().filter(|(member, _)| member.node == host) {
+            let _ = writeln!(svg, "{}", arc(place(&member.id) - part, *part, &colour));
+        }
+        let (x, y) = (
+            WIDTH / 2.0 - RADIUS,
+            HEIGHT + LINE_HEIGHT * (index as f64 - 0.5),
+        );
+        let _ = writeln!(
+            svg,
+            "<circle cx=\"{x}\" cy=\"{y}\" r=\"8\" fill=\"{colour}\"/>\n\
+             <text x=\"{x}\" y=\"{y}\" dx=\"16\" dy=\"5\">{host} \
+             <tspan fill=\"#666\">{:.1} % of the keys</tspan></text>",
+            share * 100.0
+        );
+    }
+    svg + "</svg>\n"
+}
+
+fn head(height: f64) -> String {
+    format!(
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" \
+         font-family=\"sans-serif\" font-size=\"15\">\n\
+         <rect width=\"{WIDTH}\" height=\"{height}\" fill=\"#fff\"/>\n"
+    )
+}
+
 /// An arc of the circle. It is drawn in small steps, so that it can also be the whole circle.
 fn arc(start: f64, share: f64, colour: &str) -> String {
+    let steps = 1 + (share * f64::from(STEPS)) as u32;
     let point = |step: u32| {
-        let (x, y) = at(start + share * f64::from(step) / f64::from(STEPS), RADIUS);
+        let (x, y) = at(start + share * f64::from(step) / f64::from(steps), RADIUS);
         format!("{x:.1},{y:.1}")
     };
-    let points: Vec<String> = (0..=STEPS).map(point).collect();
+    let points: Vec<String> = (0..=steps).map(point).collect();
     let points = points.join(" ");
     format!("<polyline points=\"{points}\" fill=\"none\" stroke=\"{colour}\" stroke-width=\"10\"/>")
 }
@@ -54,8 +93,9 @@ fn at(turn: f64, radius: f64) -> (f64, f64) {
 
 const WIDTH: f64 = 760.0;
 const HEIGHT: f64 = 480.0;
+const LINE_HEIGHT: f64 = 24.0;
 const RADIUS: f64 = 180.0;
-const STEPS: u32 = 90;
+const STEPS: u32 = 180;
 const COLOURS: [&str; 6] = [
     "#1f77b4", "#e07b39", "#2e9e6b", "#c0392b", "#7d5ba6", "#8c6d46",
 ];
@@ -64,6 +104,21 @@ const COLOURS: [&str; 6] = [
 mod tests {
     use super::super::check::tests::member;
     use super::*;
+
+    #[test]
+    fn a_host_with_many_members_is_named_once() {
+        let of_two = |at: u8| RingMember {
+            node: format!("host:{}", at % 2),
+            ..member(at * 4, 0, &[])
+        };
+        let ring: Vec<_> = (0..64).map(of_two).collect();
+        let svg = render(&ring);
+        assert_eq!(
+            ["host:0", "host:1", "<polyline"].map(|it| svg.matches(it).count()),
+            [1, 1, 64]
+        );
+        assert_eq!(super::super::render(&ring).lines().count(), 7);
+    }
 
     #[test]
     fn parts_of_all_members_make_the_whole_circle() {

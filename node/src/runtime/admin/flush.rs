@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use axum::http::StatusCode;
 use futures_util::future::try_join_all;
 use proto::key::Key;
 use proto::message::Request;
@@ -13,7 +14,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::{Refusal, cluster, kv};
+use super::{Refusal, cluster, doubt, kv};
+use crate::engine::operators::member::explain_doubt;
 use crate::engine::store::ScanCursor;
 use crate::runtime::cluster::Host;
 use crate::runtime::limits::ADMIN_DEADLINE;
@@ -29,6 +31,15 @@ pub(super) async fn run(node: &Arc<Node>, is_cluster: bool) -> Result<(), String
     }
     if !is_cluster {
         let late = |error: NoAnswer| format!("TRYAGAIN {error}");
+        let mut hosts = super::hosts(node).await.map_err(late)?;
+        doubt::add_to(node, &mut hosts).await;
+        let mut states = hosts.iter().filter_map(|member| member.host.as_ref());
+        if let Some(host) = states.find(|host| host.slots_in_doubt > 0) {
+            return Err(format!(
+                "NOREPLICAS {}",
+                explain_doubt(host.slots_in_doubt, &host.awaited)
+            ));
+        }
         let map = cluster::current(node).await.map_err(late)?;
         // The first host is this one.
         try_join_all(map.hosts.iter().skip(1).map(ask)).await?;
@@ -66,6 +77,11 @@ async fn remove_own(node: &Node) -> Result<(), Refusal> {
             let delete = |key: Key| kv::ask(node, Request::delete(key));
             try_join_all(page.keys.into_iter().map(delete)).await?;
             next = page.next;
+        }
+        let report = node.ask(core, Call::Report).await?;
+        if report.doubt.in_doubt + report.copies.unserved > 0 {
+            let why = "some slots are in doubt or not served yet";
+            return Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, why.into()));
         }
     }
     Ok(())

@@ -16,7 +16,7 @@ use rustix::time::ClockId;
 
 use crate::engine::latency::{Histogram, Latencies};
 use crate::engine::wal::log::{AppendError, LogReport};
-use crate::runtime::node::control::CoreReport;
+use crate::runtime::node::control::{CoreReport, total_doubt};
 use crate::runtime::node::{Node, resident_bytes};
 
 /// The text formats of the metrics page.
@@ -282,6 +282,10 @@ fn of_node(node: &Node, reports: &[CoreReport]) -> Vec<Figure<f64>> {
     let resident = u32::try_from(resident_bytes() / 1024).unwrap_or(u32::MAX);
     let cores = u32::try_from(reports.len()).unwrap_or(u32::MAX);
     let (open, open_limit) = open_files();
+    let doubt = total_doubt(reports.iter().map(|core| &core.doubt));
+    let is_clock_wrong = reports
+        .first()
+        .is_some_and(|core| core.clock_correction_ms != 0);
     vec![
         figure(
             "member",
@@ -302,6 +306,18 @@ fn of_node(node: &Node, reports: &[CoreReport]) -> Vec<Figure<f64>> {
             "Greatest difference between this clock and that of another node",
             seconds(),
             clock_skew_ms(reports) as f64 / 1000.0,
+        ),
+        figure(
+            "clock_wrong",
+            "1 while the node goes by the ring's time instead of this clock",
+            None,
+            f64::from(u8::from(is_clock_wrong)),
+        ),
+        figure(
+            "hosts_awaited",
+            "Hosts that slots in doubt wait for",
+            None,
+            doubt.awaited.len() as f64,
         ),
         figure("cores", "Worker threads", None, f64::from(cores)),
         figure("open_files", "Files and sockets open", None, open as f64),
@@ -362,8 +378,10 @@ const fn bytes() -> Option<Unit> {
 }
 
 #[rustfmt::skip]
-fn counters_of_copies() -> [Row; 4] {
+fn counters_of_copies() -> [Row; 6] {
     [
+        ("slots_presumed", "Slots taken as known after doubt_wait", None, |c| c.doubt.presumed),
+        ("slots_given_up", "Slots whose loss was accepted", None, |c| c.doubt.given_up),
         ("copied_records", "Records sent to complete copies", None, |c| c.counters.copied_records),
         ("copied", "Values sent to complete copies", bytes(), |c| c.counters.copied_bytes),
         ("claimed_records", "Records taken over with slots", None, |c| c.counters.claimed_records),
@@ -442,7 +460,7 @@ fn counters() -> [Row; 52] {
 }
 
 #[rustfmt::skip]
-fn gauges() -> [Row; 25] {
+fn gauges() -> [Row; 27] {
     [
         ("store_records", "Records held", None, |c| c.memory.records),
         ("store_tombstones", "Tombstones held", None, |c| c.memory.tombstones),
@@ -451,6 +469,8 @@ fn gauges() -> [Row; 25] {
         ("slots_lacking_copies", "Slots whose copies may lack values", None, |c| {
             c.copies.incomplete()
         }),
+        ("slots_in_doubt", "Slots that wait for hosts with their data", None, |c| c.doubt.in_doubt),
+        ("slots_without_room", "Slots that do not fit here", None, |c| c.doubt.without_room),
         ("store_used", "Memory of the store", bytes(), |c| c.memory.bytes_used),
         ("store_payload", "Keys and values held", bytes(), |c| c.memory.payload_bytes),
         ("store_limit", "Memory cap of the store", bytes(), |c| c.memory.memory_max),

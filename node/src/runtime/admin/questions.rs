@@ -80,7 +80,13 @@ async fn write_answer(
             let tally = node
                 .ask(core, |reply| Call::Tally(Some(*slot), reply))
                 .await?;
-            reply::integer(out, tally.values.into());
+            match tally {
+                Some(tally) => reply::integer(out, tally.values.into()),
+                None => reply::error(
+                    out,
+                    "NOREPLICAS the slot is in doubt, so its keys are not known",
+                ),
+            }
         }
         About::Flush => match flush::run(node, question.is_cluster).await {
             Ok(()) => reply::ok(out),
@@ -183,7 +189,16 @@ fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Sectio
                 ("expired_keys", sum(|core| core.shard.expired).to_string()),
             ],
         ),
-        ("Replication", vec![("role", "master".into())]),
+        (
+            "Replication",
+            vec![
+                ("role", "master".into()),
+                (
+                    "slots_in_doubt",
+                    sum(|core| core.doubt.in_doubt).to_string(),
+                ),
+            ],
+        ),
         (
             "Cluster",
             vec![("cluster_enabled", u8::from(is_cluster).to_string())],
@@ -196,6 +211,7 @@ async fn keyspace(node: &Node) -> Result<Lines, NoAnswer> {
     let (mut keys, mut expires) = (0, 0);
     for core in 0..node.cores.len() {
         let tally = node.ask(core, |reply| Call::Tally(None, reply)).await?;
+        let tally = tally.unwrap_or_default();
         keys += u64::from(tally.values);
         expires += u64::from(tally.expiring);
     }

@@ -1,8 +1,12 @@
 //! The checks of `/readyz`: whether the node can take requests, and what it lacks. The cores are
 //! asked each time.
 
+use proto::message::health::ClockState;
+
+use crate::engine::operators::member::explain_doubt;
 use crate::engine::wal::log::AppendError;
-use crate::runtime::node::control::CoreReport;
+use crate::runtime::clock::explain_correction;
+use crate::runtime::node::control::{CoreReport, total_doubt};
 use crate::runtime::node::start::Progress;
 use crate::runtime::node::{NoAnswer, Node, Phase, wall_clock};
 
@@ -42,6 +46,7 @@ fn of_serving(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Che
         (!node.is_stopping(), "not stopping".into()),
         (!current.identity.expiry.has_passed(now), certificate),
     ];
+    checks.push(clock(cores));
     let unserved: u64 = cores.iter().map(|core| core.copies.unserved).sum();
     checks.push(match unserved {
         0 => (true, "serves its slots".into()),
@@ -56,8 +61,40 @@ fn of_serving(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Che
     checks
 }
 
+/// Whether the node goes by the clock of its host.
+fn clock(cores: &[CoreReport]) -> Check {
+    match cores.first().map_or(0, |core| core.clock_correction_ms) {
+        0 if cores.iter().any(|core| core.clock == ClockState::Comparing) => {
+            (false, "clock: not yet compared with other hosts".into())
+        }
+        0 => (true, "clock".into()),
+        ms => (false, format!("clock: {}", explain_correction(ms))),
+    }
+}
+
+/// The further conditions of `/readyz?level`. Doubt is not among the plain ones, or hosts that are
+/// started in turn would wait for each other.
+pub(super) fn level(cores: &[CoreReport]) -> [Check; 3] {
+    let doubt = total_doubt(cores.iter().map(|core| &core.doubt));
+    let known = match doubt.in_doubt {
+        0 => (true, "knows its slots".into()),
+        slots => (
+            false,
+            format!("knows its slots: {}", explain_doubt(slots, &doubt.awaited)),
+        ),
+    };
+    let room = match doubt.without_room {
+        0 => (true, "room".into()),
+        slots => (
+            false,
+            format!("room: other hosts serve {slots} slots that do not fit here"),
+        ),
+    };
+    [known, room, copies(cores)]
+}
+
 /// Whether all copies are there: those of this node, and those of its values on other nodes.
-pub(super) fn copies(cores: &[CoreReport]) -> Check {
+fn copies(cores: &[CoreReport]) -> Check {
     let missing = cores.iter().map(|core| core.copies.incomplete());
     match missing.sum::<u64>() {
         0 => (!cores.is_empty(), "copies".into()),

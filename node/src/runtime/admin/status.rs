@@ -4,9 +4,9 @@ use serde::Serialize;
 
 use super::{metrics, readiness};
 use crate::config;
-use crate::engine::operators::member::RingStatus;
+use crate::engine::operators::member::{RingStatus, explain_doubt};
 use crate::engine::wal::log::LogReport;
-use crate::runtime::node::control::CoreReport;
+use crate::runtime::node::control::{CoreReport, total_doubt};
 use crate::runtime::node::{Node, resident_bytes};
 
 #[derive(Serialize)]
@@ -36,6 +36,9 @@ pub(super) struct NodeStatus {
     memory: MemoryStatus,
     records: u64,
     copies: CopiesStatus,
+    doubt: DoubtStatus,
+    /// The ring's time minus that of the host, while the host's clock is wrong; otherwise 0.
+    clock_correction_ms: i64,
     /// `None` without a data folder.
     wal: Option<LogStatus>,
     recovery: RecoveryStatus,
@@ -71,6 +74,18 @@ struct CopiesStatus {
     bytes_sent: u64,
     /// The greatest difference between the clocks of this node and another one.
     clock_skew_ms: u64,
+}
+
+/// The fields of the engine's `DoubtReport`.
+#[derive(Serialize)]
+struct DoubtStatus {
+    slots: u64,
+    awaited: Vec<String>,
+    /// The way out, while slots are in doubt.
+    advice: Option<String>,
+    without_room: u64,
+    presumed: u64,
+    given_up: u64,
 }
 
 /// The logs of all shards together.
@@ -149,6 +164,8 @@ impl NodeStatus {
                 bytes_sent: sum(|core| core.counters.copied_bytes),
                 clock_skew_ms: metrics::clock_skew_ms(reports),
             },
+            doubt: DoubtStatus::of(reports),
+            clock_correction_ms: reports.first().map_or(0, |core| core.clock_correction_ms),
             wal: config
                 .data_dir
                 .as_ref()
@@ -163,6 +180,20 @@ impl NodeStatus {
             links_accepted: reports.iter().map(|core| core.links_open.0).sum(),
             links_dialled: reports.iter().map(|core| core.links_open.1).sum(),
             status,
+        }
+    }
+}
+
+impl DoubtStatus {
+    fn of(reports: &[CoreReport]) -> Self {
+        let doubt = total_doubt(reports.iter().map(|core| &core.doubt));
+        Self {
+            slots: doubt.in_doubt,
+            awaited: doubt.awaited.iter().map(ToString::to_string).collect(),
+            advice: (doubt.in_doubt > 0).then(|| explain_doubt(doubt.in_doubt, &doubt.awaited)),
+            without_room: doubt.without_room,
+            presumed: doubt.presumed,
+            given_up: doubt.given_up,
         }
     }
 }

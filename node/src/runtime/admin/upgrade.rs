@@ -1,4 +1,5 @@
-//! `POST /upgrade`: switches the whole ring to format 3, if every host is there and knows it.
+//! `POST /upgrade`: switches the whole ring to format 3, if every host is there and knows it, and
+//! all copies are complete. The upgrade marks these copies as the known ones.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,6 +15,7 @@ use serde::Deserialize;
 use super::{Refusal, bad, bad_query, hosts};
 use crate::engine::core::Core;
 use crate::engine::levels::Levels;
+use crate::engine::operators::member::RingMember;
 use crate::runtime::node::control::Call;
 use crate::runtime::node::{NoAnswer, Node};
 
@@ -27,7 +29,7 @@ pub(super) struct UpgradeQuery {
 pub(super) async fn post(
     State(node): State<Arc<Node>>,
     query: Result<Query<UpgradeQuery>, QueryRejection>,
-) -> Result<&'static str, Refusal> {
+) -> Result<(StatusCode, String), Refusal> {
     let Query(query) = query.map_err(bad_query)?;
     let excused: Result<Vec<_>, _> = query
         .without
@@ -36,7 +38,7 @@ pub(super) async fn post(
         .collect();
     let mut excused = excused.map_err(|error| bad(&format!("without: {error}")))?;
     let own = node.current().config.advertise.clone();
-    let members = hosts(&node).await?;
+    let members = level_hosts(&node).await?;
     let names = members
         .iter()
         .filter_map(|it| NodeName::parse(&it.node).ok());
@@ -51,6 +53,7 @@ pub(super) async fn post(
         .iter()
         .filter(|it| it.phase != "member" || it.host_state() == "read-only");
     reasons.extend(unfit.map(|it| format!("{} is {}", it.node, it.host_state())));
+    reasons.extend(not_level(&members));
     if levels.own() < Level::Upgraded && !reasons.is_empty() {
         let why = format!(
             "the ring is not upgraded: {}",
@@ -69,7 +72,45 @@ pub(super) async fn post(
         );
         return Err(Refusal(StatusCode::GATEWAY_TIMEOUT, why));
     }
-    Ok("the ring is upgraded: it writes format 3, and refuses older nodes\n")
+    // Only one core of each host has confirmed. The others get the level by mail.
+    tokio::time::sleep(LEVEL_PAUSE).await;
+    let lacking = not_level(&level_hosts(&node).await?);
+    Ok(if lacking.is_empty() {
+        let said = "the ring is upgraded: it writes format 3, and refuses older nodes\n";
+        (StatusCode::OK, said.into())
+    } else {
+        (
+            StatusCode::ACCEPTED,
+            format!("the ring is upgraded, but {}\n", lacking.join("; ")),
+        )
+    })
+}
+
+/// The members of the ring, as soon as all slots are level, or after a while.
+async fn level_hosts(node: &Node) -> Result<Vec<RingMember>, NoAnswer> {
+    let deadline = Instant::now() + PATIENCE / 2;
+    loop {
+        let members = hosts(node).await?;
+        if not_level(&members).is_empty() || Instant::now() >= deadline {
+            return Ok(members);
+        }
+        tokio::time::sleep(LEVEL_PAUSE).await;
+    }
+}
+
+/// A sentence for each host whose slots may lack copies.
+fn not_level(members: &[RingMember]) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let first = members.iter().filter(|member| seen.insert(&member.node));
+    let reason = |RingMember { node, host, .. }: &RingMember| match host
+        .as_ref()
+        .map(|it| it.slots_lacking.saturating_add(it.slots_unserved))
+    {
+        None => Some(format!("{node} does not answer")),
+        Some(0) => None,
+        Some(slots) => Some(format!("{slots} slots of {node} are not level yet")),
+    };
+    first.filter_map(reason).collect()
 }
 
 /// Lets core 0 tell its level, and waits a while for answers of at least `level`.
@@ -94,4 +135,5 @@ async fn answers(
 }
 
 const PATIENCE: Duration = Duration::from_secs(3);
+const LEVEL_PAUSE: Duration = Duration::from_millis(100);
 const PAUSE: Duration = Duration::from_millis(10);

@@ -10,6 +10,7 @@ use monoio::time;
 use proto::chord::Ring;
 use proto::id::Id;
 use proto::key::Key;
+use proto::message::health::ClockState;
 use proto::message::level::Level;
 use proto::message::scan::Tally;
 use proto::message::{Answer, LookupMode, Request, Summary};
@@ -24,8 +25,9 @@ use super::worker::Listeners;
 use crate::engine::core::Core;
 use crate::engine::counters::Counters;
 use crate::engine::levels::Levels;
+use crate::engine::operators::inquiries::Inquiry;
 use crate::engine::operators::{AdminAnswer, AdminRequest};
-use crate::engine::replica::CopiesReport;
+use crate::engine::replica::{CopiesReport, DoubtReport};
 use crate::engine::scan::ScanRequest;
 use crate::engine::shard::{Phase, ShardCounters, ShardMemory};
 use crate::engine::store::ScanCursor;
@@ -49,8 +51,11 @@ pub(crate) enum Call {
     Keys(ScanCursor, oneshot::Sender<KeyPage>),
     /// Take a step of a scan.
     Scan(ScanRequest, oneshot::Sender<AdminAnswer>),
-    /// Count the values that the core serves: in one slot, or in all.
-    Tally(Option<Slot>, oneshot::Sender<Tally>),
+    /// Count the values that the core serves: in one slot, or in all known ones. The answer for one
+    /// slot is `None` if it is in doubt.
+    Tally(Option<Slot>, oneshot::Sender<Option<Tally>>),
+    /// Ask a core of any host for its slots in doubt.
+    Inquire(Inquiry, oneshot::Sender<AdminAnswer>),
     /// Report the levels of the node and its peers, perhaps after a command about them.
     Levels(Option<fn(&mut Core)>, oneshot::Sender<Levels>),
     /// Report the core's counts and figures.
@@ -92,6 +97,7 @@ pub(crate) struct Health {
     /// Whether the ring keeps copies and has other hosts.
     pub(crate) is_replicated: bool,
     pub(crate) dropped_tombstones: u64,
+    pub(crate) doubt: DoubtReport,
 }
 
 impl Health {
@@ -107,6 +113,7 @@ impl Health {
             log_failure,
             is_replicated: core.copies_config().copies > 1 && core.replica().places().has_others(),
             dropped_tombstones: core.shard().memory().dropped_tombstones,
+            doubt: core.doubt_report(),
         }
     }
 }
@@ -128,6 +135,9 @@ pub(crate) struct CoreReport {
     pub(crate) level: Level,
     pub(crate) counters: Counters,
     pub(crate) copies: CopiesReport,
+    pub(crate) doubt: DoubtReport,
+    pub(crate) clock: ClockState,
+    pub(crate) clock_correction_ms: i64,
     pub(crate) clock_skew_ms: u64,
     pub(crate) shard: ShardCounters,
     pub(crate) memory: ShardMemory,
@@ -194,6 +204,9 @@ impl CoreReport {
                 level: core.levels().own(),
                 counters: core.counters(),
                 copies: core.copies_report(),
+                doubt: core.doubt_report(),
+                clock: core.clock().state(),
+                clock_correction_ms: core.clock().correction_ms(),
                 clock_skew_ms: core.clock_skew_ms(),
                 shard: *core.shard().counters(),
                 memory: core.shard().memory(),
@@ -211,6 +224,19 @@ impl CoreReport {
             }
         })
     }
+}
+
+/// The slots in doubt of all cores together.
+pub(crate) fn total_doubt<'a>(cores: impl IntoIterator<Item = &'a DoubtReport>) -> DoubtReport {
+    let mut total = DoubtReport::default();
+    for core in cores {
+        total.in_doubt += core.in_doubt;
+        total.awaited.extend(core.awaited.iter().cloned());
+        total.without_room += core.without_room;
+        total.presumed += core.presumed;
+        total.given_up += core.given_up;
+    }
+    total
 }
 
 impl ApiReport {
@@ -270,6 +296,10 @@ pub(crate) async fn serve(
             Call::Scan(request, reply) => {
                 let ticket = pending.start(Waiting::Admin(reply));
                 shell.input(|core, now| core.handle_scan(ticket, request, now));
+            }
+            Call::Inquire(inquiry, reply) => {
+                let ticket = pending.start(Waiting::Admin(reply));
+                shell.input(|core, now| core.handle_inquiry(ticket, &inquiry, now));
             }
             Call::Tally(slot, reply) => drop(reply.send(shell.look(|core| tally(core, slot)))),
             Call::Levels(command, reply) => {
@@ -336,15 +366,15 @@ fn keys(core: &Core, from: ScanCursor, now: Now) -> KeyPage {
     KeyPage { keys, next }
 }
 
-fn tally(core: &Core, slot: Option<Slot>) -> Tally {
+fn tally(core: &Core, slot: Option<Slot>) -> Option<Tally> {
     if let Some(slot) = slot {
-        return core.tally(slot).unwrap_or_default();
+        return (!core.is_in_doubt(slot)).then(|| core.tally(slot).unwrap_or_default());
     }
     let served = Slot::all().filter_map(|slot| core.tally(slot));
-    served.fold(Tally::default(), |sum, it| Tally {
+    Some(served.fold(Tally::default(), |sum, it| Tally {
         values: sum.values + it.values,
         expiring: sum.expiring + it.expiring,
-    })
+    }))
 }
 
 /// Waits until all requests are answered and the links have sent the answers. It checks that at

@@ -1,11 +1,12 @@
-//! Watches the shards of a running node for failed logs and for tombstones that had no room.
+//! Watches the shards of a running node for failed logs, dropped tombstones and slots in doubt.
 
 use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
 use super::Node;
-use super::control::Call;
+use super::control::{Call, total_doubt};
+use super::doubt_log::DoubtLog;
 use crate::runtime::error::ServeError;
 
 /// Returns when a log has failed in a ring that keeps copies. The node has to leave the ring then:
@@ -13,9 +14,10 @@ use crate::runtime::error::ServeError;
 /// keeps no copies, stays and answers reads.
 pub(super) async fn run(node: &Node) -> ServeError {
     let (mut told, mut tell_at) = (0, Instant::now());
+    let mut doubt_log = DoubtLog::default();
     loop {
         sleep(LOOK_PAUSE).await;
-        let mut dropped = 0;
+        let (mut dropped, mut doubts) = (0, Vec::new());
         for shard in 0..node.cores.len() {
             let Ok(health) = node.ask(shard, Call::Health).await else {
                 continue;
@@ -25,6 +27,10 @@ pub(super) async fn run(node: &Node) -> ServeError {
                 return ServeError::LogFailed { shard, reason };
             }
             dropped += health.dropped_tombstones;
+            doubts.push(health.doubt);
+        }
+        if doubts.len() == node.cores.len() {
+            doubt_log.look(total_doubt(&doubts));
         }
         if dropped > told && Instant::now() >= tell_at {
             tracing::warn!(

@@ -1,0 +1,59 @@
+//! The settings of a core.
+
+use std::time::Duration;
+
+use proto::chord::{ChordConfig, RouterConfig};
+use proto::peer::{NodeName, RingParams};
+use proto::slot::Slot;
+
+use crate::replica::ReplicaConfig;
+use crate::shard::ShardConfig;
+use crate::wal::settings::LogConfig;
+
+/// The settings of a core.
+#[derive(Clone, Debug)]
+pub struct CoreConfig {
+    /// This core's number, from 0.
+    pub core: u8,
+    /// The number of cores of the node. Each core has one shard.
+    pub cores: u8,
+    /// The parameters that all members of the ring share.
+    pub params: RingParams,
+    /// The name this node advertises.
+    pub name: NodeName,
+    /// The number of virtual nodes of this node.
+    pub virtual_nodes: u16,
+    /// The timing of the ring and the nodes to join through. Only core 0 uses them.
+    pub chord: ChordConfig,
+    /// The settings of lookups.
+    pub router: RouterConfig,
+    /// The settings of this core's shard.
+    pub shard: ShardConfig,
+    /// The settings of the copies on other hosts.
+    pub copies: ReplicaConfig,
+    /// The slots that have keys, in ascending order: all of them in a node. A simulation leaves out
+    /// those that none of its keys has.
+    pub slots: Vec<Slot>,
+    /// The settings of the shard's log. Without a log, records last as long as the process.
+    pub log: Option<LogConfig>,
+    /// The longest time to wait for an answer, and for this core's disk.
+    pub request_deadline: Duration,
+    /// The most requests that may wait for other nodes, and the most that may wait for the disk.
+    /// More are refused as overloaded.
+    pub operations_max: usize,
+    /// The most bytes of values in each of these two groups; more are refused as overloaded.
+    pub operations_bytes_max: usize,
+    /// The seed of all random choices.
+    pub seed: u64,
+}
+
+/// The settings that may change while a core runs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CoreRenewal {
+    /// The most bytes of memory that the shard's records may take.
+    pub memory_max: u64,
+    /// See [`CoreConfig::request_deadline`].
+    pub request_deadline: Duration,
+    /// The nodes to join through.
+    pub bootstrappers: Vec<NodeName>,
+}

@@ -1,0 +1,61 @@
+//! Questions to single cores of other hosts about their slots in doubt.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use proto::message::{RequestId, RequestIds};
+use proto::peer::NodeName;
+
+use crate::request::Ticket;
+
+/// An operator's question to one core of a host.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Inquiry {
+    /// The host.
+    pub host: NodeName,
+    /// Its core.
+    pub core: u8,
+    /// Whether the core also gives up the hosts that its slots wait for.
+    pub accepts_loss: bool,
+}
+
+/// The questions without an answer, each with its deadline.
+pub(crate) struct Inquiries {
+    ids: RequestIds,
+    open: BTreeMap<(RequestId, NodeName), (Ticket, Duration)>,
+}
+
+impl Inquiries {
+    pub(crate) const fn new(ids: RequestIds) -> Self {
+        Self {
+            ids,
+            open: BTreeMap::new(),
+        }
+    }
+
+    /// Notes a question, and returns the id for its message.
+    pub(crate) fn begin(&mut self, ticket: Ticket, inquiry: &Inquiry, now: Duration) -> RequestId {
+        let id = self.ids.issue();
+        let id = RequestId::of(id.core(), id.tag(), inquiry.core.into(), id.sequence());
+        self.open
+            .insert((id, inquiry.host.clone()), (ticket, now + PATIENCE));
+        id
+    }
+
+    /// Ends a question that has got its answer.
+    pub(crate) fn end(&mut self, id: RequestId, host: NodeName) -> Option<Ticket> {
+        self.open.remove(&(id, host)).map(|(ticket, _)| ticket)
+    }
+
+    /// Ends the next question whose deadline has passed.
+    pub(crate) fn poll_overdue(&mut self, now: Duration) -> Option<Ticket> {
+        let ((id, host), _) = self.open.iter().find(|(_, (_, until))| *until <= now)?;
+        self.end(*id, host.clone())
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Duration> {
+        self.open.values().map(|(_, until)| *until).min()
+    }
+}
+
+const PATIENCE: Duration = Duration::from_secs(3);

@@ -1,0 +1,101 @@
+//! `chordite load`: writes values that a node has set aside back into the ring.
+
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::path::PathBuf;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use clap::Args;
+use node::data::set_aside::{Bytes, Line};
+use node::exit::Exit;
+use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
+use proto::limits::VALUE_BYTES_MAX;
+use serde_json::json;
+
+use super::admin::AdminArgs;
+use super::failure::Failure;
+use super::print;
+
+/// Store the values that a node has set aside after a long absence, where their keys have none
+///
+/// This also brings back values that were deleted meanwhile, so remove their lines first. The
+/// command may be repeated after an error.
+#[derive(Args, Debug)]
+pub(crate) struct Load {
+    /// A file set-aside-NNN.jsonl of a data folder, or some of its lines
+    file: PathBuf,
+    #[command(flatten)]
+    admin: AdminArgs,
+    /// Print a JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+impl Load {
+    pub(crate) fn run(&self) -> Result<Exit, Failure> {
+        let name = self.file.display();
+        let unreadable = |error| Failure::usage(format!("cannot read {name}: {error}"));
+        let mut file = BufReader::new(File::open(&self.file).map_err(unreadable)?);
+        let (mut stored, mut present, mut expired) = (0_u64, 0_u64, 0_u64);
+        for number in 1_u64.. {
+            let mut line = Vec::new();
+            let read = (&mut file)
+                .take(LINE_BYTES_MAX)
+                .read_until(b'\n', &mut line);
+            if read.map_err(unreadable)? == 0 {
+                break;
+            }
+            let failed = |exit, why| {
+                Failure::new(
+                    exit,
+                    format!("{name}, line {number}: {why}; {stored} stored so far"),
+                )
+            };
+            let Some((path, value)) = request(&line).map_err(|why| failed(Exit::Usage, why))?
+            else {
+                expired += 1;
+                continue;
+            };
+            let (_, answer) = self.admin.ask("POST", &path, &value)?;
+            match answer.status {
+                200 => stored += 1,
+                412 => present += 1,
+                _ => return Err(failed(Exit::Network, answer.text().trim().into())),
+            }
+        }
+        let said = format!("{stored} stored, {present} had a value already, {expired} expired");
+        print::done(
+            &said,
+            self.json,
+            json!({ "stored": stored, "present": present, "expired": expired }),
+        )
+    }
+}
+
+/// The path and the body that store the value of a line; `None` if it has expired.
+fn request(line: &[u8]) -> Result<Option<(String, Vec<u8>)>, String> {
+    let line: Line = serde_json::from_slice(line)
+        .map_err(|error| format!("not a value that was set aside ({error})"))?;
+    let decode = |bytes: Bytes| bytes.decode().map_err(|error| format!("hex: {error}"));
+    let (name, is_hex) = match line.name.map(decode).transpose()? {
+        Some(name) if !name.is_empty() => (name, false),
+        _ => (line.key.into_bytes(), true),
+    };
+    let mut path = format!(
+        "/kv/{}?hex={is_hex}",
+        percent_encode(&name, NON_ALPHANUMERIC)
+    );
+    if line.expiry_ms != 0 {
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        match (line.expiry_ms / 1_000).saturating_sub(now.as_secs()) {
+            0 => return Ok(None),
+            left_s => path += &format!("&ttl={}s", left_s.min(u32::MAX.into())),
+        }
+    }
+    Ok(Some((path, decode(line.value)?)))
+}
+
+/// JSON takes up to six bytes for one.
+const LINE_BYTES_MAX: u64 = 8 * VALUE_BYTES_MAX as u64;

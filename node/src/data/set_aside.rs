@@ -1,0 +1,143 @@
+//! The files with the values that a host has dropped after a long absence. Each line is a JSON
+//! object, so that an operator can choose among them before `chordite load`.
+
+use std::io::{self, BufWriter, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use proto::message::copies::Copied;
+use serde::{Deserialize, Serialize};
+
+use super::files::{patient, private_file, sync_folder};
+
+#[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Line {
+    /// `None` if only a hash of the name is known.
+    pub name: Option<Bytes>,
+    /// 64 hexadecimal digits.
+    pub key: String,
+    pub written_ms: u64,
+    /// 0 if the value does not expire.
+    pub expiry_ms: u64,
+    pub value: Bytes,
+}
+
+/// A string, or an object with the digits of bytes that are not UTF-8.
+#[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Bytes {
+    Text(String),
+    Other { hex: String },
+}
+
+impl Bytes {
+    fn of(bytes: Vec<u8>) -> Self {
+        match String::from_utf8(bytes) {
+            Ok(text) => Self::Text(text),
+            Err(error) => Self::Other {
+                hex: hex::encode(error.as_bytes()),
+            },
+        }
+    }
+
+    pub fn decode(self) -> Result<Vec<u8>, hex::FromHexError> {
+        match self {
+            Self::Text(text) => Ok(text.into_bytes()),
+            Self::Other { hex } => hex::decode(hex),
+        }
+    }
+}
+
+impl Line {
+    /// `None` for a tombstone.
+    fn of(record: Copied) -> Option<Self> {
+        let key = record.entry.key;
+        Some(Self {
+            name: record
+                .name
+                .or_else(|| key.name().map(<[u8]>::to_vec))
+                .map(Bytes::of),
+            key: hex::encode(key.as_bytes()),
+            written_ms: record.entry.version.wall_ms(),
+            expiry_ms: record.expiry_ms,
+            value: Bytes::of(record.value?),
+        })
+    }
+}
+
+pub(crate) fn path(dir: &Path, shard: u8) -> PathBuf {
+    dir.join(format!("set-aside-{shard:03}.jsonl"))
+}
+
+/// Appends the values among the records durably, and returns their number.
+pub(crate) fn append(path: &Path, records: impl Iterator<Item = Copied>) -> io::Result<u64> {
+    let mut lines = records.filter_map(Line::of).peekable();
+    if lines.peek().is_none() {
+        return Ok(0);
+    }
+    let mut file = patient(|| private_file(path, false))?;
+    // A crash may have left a part of a line. The log still has that value.
+    let (mut end, mut last) = (file.metadata()?.len(), [0]);
+    while end > 0 && file.read_at(&mut last, end - 1)? == 1 && last != *b"\n" {
+        end -= 1;
+    }
+    file.set_len(end)?;
+    file.seek(SeekFrom::Start(end))?;
+    let (mut out, mut count) = (BufWriter::new(&file), 0);
+    for line in lines {
+        serde_json::to_writer(&mut out, &line)?;
+        out.write_all(b"\n")?;
+        count += 1;
+    }
+    out.flush()?;
+    file.sync_all()?;
+    path.parent().map_or(Ok(()), sync_folder)?;
+    Ok(count)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use proto::key::Key;
+    use proto::message::copies::Entry;
+    use proto::version::Version;
+
+    use super::*;
+
+    #[test]
+    fn values_follow_the_last_whole_line() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = path(dir.path(), 0);
+        let record = |value: Option<&[u8]>| Copied {
+            entry: Entry {
+                key: Key::from_name("fruit"),
+                version: Version::default(),
+                end_ms: 0,
+            },
+            expiry_ms: 0,
+            value: value.map(<[u8]>::to_vec),
+            name: None,
+        };
+        for value in [b"a\nb", b"\xff\0b"] {
+            let before = fs::read_to_string(&path).unwrap_or_default();
+            fs::write(&path, before + "{\"torn").unwrap();
+            assert_eq!(
+                append(&path, [record(None), record(Some(value))].into_iter()).unwrap(),
+                1
+            );
+        }
+        let value = |line: &str| {
+            serde_json::from_str::<Line>(line)
+                .unwrap()
+                .value
+                .decode()
+                .unwrap()
+        };
+        let text = fs::read_to_string(&path).unwrap();
+        assert_eq!(
+            text.lines().map(value).collect::<Vec<_>>(),
+            [b"a\nb", b"\xff\0b"]
+        );
+    }
+}
