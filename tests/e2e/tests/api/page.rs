@@ -12,6 +12,7 @@ use harness::test_slots::Permit;
 use proto::id::Id;
 
 use crate::redis::{connect, run};
+use crate::ring::known::hosts::Hosts;
 
 fn wait_for(browser: &Browser, what: &str, script: &str) {
     deadline::until(what, secs(20), || {
@@ -38,7 +39,8 @@ fn the_page_shows_the_ring_and_changes_values() {
     let has_nodes = |count: usize| {
         let rows = "[...document.querySelectorAll('#nodes tr')]";
         let owners = format!("{rows}.filter(it => it.textContent.includes('ready'))");
-        let arcs = "document.querySelectorAll('#ring .arc')";
+        // The keyboard reaches one arc of each node.
+        let arcs = "document.querySelectorAll('#ring .arc[tabindex=\"0\"]')";
         format!("return {owners}.length === {count} && {arcs}.length === {count}")
     };
     browser.open(&format!("http://{}/", ring.nodes[0].admin));
@@ -112,8 +114,13 @@ fn the_page_shows_the_figures_of_every_node() {
     deadline::until("the page shows the zones", secs(30), || {
         let mut zones = cells("zone");
         zones.sort_unstable();
-        let lines = browser.run("return document.querySelectorAll('#ring .zone').length");
-        (zones == ["east", "east", "west"] && lines == 3).then_some(())
+        let count = |class| {
+            browser.run(&format!(
+                "return document.querySelectorAll('{class}').length"
+            ))
+        };
+        (zones == ["east", "east", "west"] && count("#ring .zone") == count("#ring .arc"))
+            .then_some(())
     });
 
     // A client of another node than the one that serves the page.
@@ -167,4 +174,30 @@ fn the_page_asks_for_a_password_and_keeps_it() {
     assert_eq!(value(ring.nodes[0].admin), (200, "apple".into()));
     browser.click("#read");
     wait_for(&browser, "the value is read", &said("read 5 bytes"));
+}
+
+#[test]
+#[ignore = "long: a browser"]
+fn the_page_shows_slots_in_doubt_until_their_hosts_are_back() {
+    let Some(browser) = Browser::start() else {
+        return;
+    };
+    let mut hosts = Hosts::ring(3, &[]);
+    browser.open(&format!("http://{}/", hosts.plans[0].admin()));
+    hosts.kill(0..3);
+    hosts.start(0..2);
+    let banner = "document.getElementById('doubt')";
+    for text in ["16,384", &hosts.plans[2].at(1), "accept-loss"] {
+        wait_for(
+            &browser,
+            text,
+            &format!("return !{banner}.hidden && {banner}.textContent.includes('{text}')"),
+        );
+    }
+    hosts.start([2]);
+    wait_for(
+        &browser,
+        "the doubt ends",
+        &format!("return {banner}.hidden"),
+    );
 }

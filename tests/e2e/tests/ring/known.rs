@@ -1,0 +1,10 @@
+//! A ring never answers for data that it does not hold. The rings of these tests have 300 counters
+//! at 1000 and 300 held locks.
+
+mod clocks;
+mod cuts;
+pub(crate) mod hosts;
+mod losses;
+mod moves;
+mod restarts;
+mod stock;

@@ -1,0 +1,81 @@
+//! The network between five hosts is cut, and mended.
+
+use harness::namespace::{self, Switch};
+
+use super::hosts::Hosts;
+use super::losses::wait_copies;
+use super::stock::{KEYS, Stock, expect, pipe};
+
+fn ring(settings: &[&str]) -> (Hosts, Stock) {
+    let mut hosts = Hosts::plan(5, settings, Some(Switch::create(5)));
+    hosts.start(0..5);
+    hosts.wait_level();
+    let stock = hosts.at(0, || Stock::fill(hosts.resp(0)));
+    wait_copies(&hosts);
+    (hosts, stock)
+}
+
+/// Cuts or mends all ways between the hosts before `border` and the others.
+fn across(hosts: &Hosts, border: usize, change: fn(&Switch, usize, usize)) {
+    let switch = hosts.switch.as_ref().expect("the hosts have namespaces");
+    for (one, other) in (0..border).flat_map(|one| (border..5).map(move |other| (one, other))) {
+        change(switch, one, other);
+        change(switch, other, one);
+    }
+}
+
+#[test]
+#[ignore = "long: silent hosts"]
+fn a_host_that_is_cut_off_starts_no_counter_and_grants_no_held_lock() {
+    if !namespace::are_available() {
+        return;
+    }
+    let (hosts, mut stock) = ring(&[]);
+    stock.may_fork = true;
+    across(&hosts, 4, Switch::mute);
+    hosts.at(4, || stock.wait_doubt(hosts.resp(4)));
+    hosts.wait_page(4, "/readyz?level", 503, "in doubt");
+    hosts.at(0, || stock.wait_whole(hosts.resp(0)));
+    across(&hosts, 4, Switch::unmute);
+    hosts.wait_level();
+    hosts.at(4, || stock.wait_whole(hosts.resp(4)));
+}
+
+#[test]
+#[ignore = "long: silent hosts"]
+fn with_minority_refuse_no_lock_is_granted_on_both_sides() {
+    if !namespace::are_available() {
+        return;
+    }
+    let (hosts, mut stock) = ring(&["minority = refuse", "bootstrap_expect = 2"]);
+    across(&hosts, 3, Switch::mute);
+    let mut granted = Vec::new();
+    // Once while the hosts notice the cut, and once afterwards.
+    for host in [0, 4, 0, 4] {
+        let lock = |key| format!("SET new{key} {host} NX");
+        let answers = hosts.at(host, || pipe(hosts.resp(host), KEYS, lock));
+        for key in (0..KEYS).filter(|key| answers[*key] == "OK") {
+            assert!(
+                granted.iter().all(|(other, _)| *other != key),
+                "lock {key} was granted twice"
+            );
+            granted.push((key, host));
+        }
+        hosts.at(host, || stock.wait_doubt(hosts.resp(host)));
+    }
+    // One of the sides has two hosts of each group.
+    assert!(granted.len() > KEYS / 2, "{granted:?}");
+    across(&hosts, 3, Switch::unmute);
+    hosts.wait_level();
+    hosts.at(1, || {
+        stock.wait_whole(hosts.resp(1));
+        for (key, host) in granted {
+            expect(
+                hosts.resp(1),
+                1,
+                |_| format!("GET new{key}"),
+                &host.to_string(),
+            );
+        }
+    });
+}

@@ -1,0 +1,154 @@
+//! The counters and locks of a ring, and the judge of all answers about them.
+
+use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::ops::RangeInclusive;
+use std::sync::mpsc::{self, TryRecvError};
+use std::{panic, thread};
+
+use harness::deadline::{self, secs};
+
+pub(super) struct Stock {
+    /// For each counter: from its last answer to the count with all increments that may be applied.
+    counters: Vec<RangeInclusive<u64>>,
+    /// Whether answered increments may be lost, as on the two sides of a cut.
+    pub(super) may_fork: bool,
+}
+
+impl Stock {
+    pub(super) fn fill(address: SocketAddr) -> Self {
+        write(address, KEYS, |key| format!("SET counter{key} {START}"));
+        // Half of the locks replace a longer-lived value, and leave a tombstone when they expire.
+        write(address, KEYS / 2, |key| format!("SET lock{key} free"));
+        write(address, KEYS, |key| format!("SET lock{key} held EX 3600"));
+        Self {
+            counters: vec![START..=START; KEYS],
+            may_fork: false,
+        }
+    }
+
+    /// Reads and increments each counter, and asks for each lock. Returns the errors, and panics at
+    /// a wrong answer.
+    pub(super) fn round(&mut self, address: SocketAddr) -> Vec<String> {
+        let command = |at: usize| match (at / KEYS, at % KEYS) {
+            (0, key) => format!("GET counter{key}"),
+            (1, key) => format!("INCR counter{key}"),
+            (_, key) => format!("SET lock{key} stolen NX EX 3600"),
+        };
+        let mut errors = Vec::new();
+        for (at, answer) in pipe(address, 3 * KEYS, command).into_iter().enumerate() {
+            let counter = &mut self.counters[at % KEYS];
+            let (least, most) = counter.clone().into_inner();
+            let count = answer.parse().unwrap_or(0);
+            let is_right = match at / KEYS {
+                kind if answer.starts_with('-') => {
+                    let may_count = kind == 1 && answer.starts_with("-TIMEOUT");
+                    *counter = least..=most + u64::from(may_count);
+                    errors.push(answer);
+                    continue;
+                }
+                // A slot in doubt may show an old value.
+                0 => (START..=most).contains(&count),
+                1 => {
+                    *counter = if self.may_fork { least } else { count }..=most + 1;
+                    (least + 1..=most + 1).contains(&count)
+                }
+                _ => answer == "nil",
+            };
+            assert!(
+                is_right,
+                "{} at {address}: {answer}; the counter was {least} to {most}",
+                command(at)
+            );
+        }
+        errors
+    }
+
+    /// Goes on until a round has no error.
+    pub(super) fn wait_whole(&mut self, address: SocketAddr) {
+        let whole = deadline::within(secs(40), || self.round(address).is_empty().then_some(()));
+        assert!(whole.is_some(), "{:?}", self.round(address).first());
+    }
+
+    /// Goes on until a round has errors, and all of them are about doubt.
+    pub(super) fn wait_doubt(&mut self, address: SocketAddr) {
+        let is_doubt = |it: &String| it.starts_with("-NOREPLICAS") && it.contains("in doubt");
+        deadline::until("requests fail only for doubt", secs(60), || {
+            let errors = self.round(address);
+            (!errors.is_empty() && errors.iter().all(is_doubt)).then_some(())
+        });
+    }
+}
+
+/// Repeats `client` on another thread for as long as `event` takes, and once more.
+pub(super) fn during(mut client: impl FnMut() + Send, event: impl FnOnce()) {
+    thread::scope(|scope| {
+        let (running, ended) = mpsc::channel::<()>();
+        let client = scope.spawn(move || {
+            deadline::until("the end of the event", secs(300), || {
+                let is_last = ended.try_recv() != Err(TryRecvError::Empty);
+                client();
+                is_last.then_some(())
+            });
+        });
+        event();
+        drop(running);
+        client
+            .join()
+            .unwrap_or_else(|error| panic::resume_unwind(error));
+    });
+}
+
+/// Sends writes that all have to succeed.
+#[track_caller]
+pub(super) fn write(address: SocketAddr, count: usize, command: impl Fn(usize) -> String) {
+    expect(address, count, command, "OK");
+}
+
+#[track_caller]
+pub(super) fn expect(
+    address: SocketAddr,
+    count: usize,
+    command: impl Fn(usize) -> String,
+    wanted: &str,
+) {
+    for (at, answer) in pipe(address, count, &command).iter().enumerate() {
+        assert_eq!(answer, wanted, "{:.40}", command(at));
+    }
+}
+
+/// Sends commands in one pipeline. An answer is a value, `nil`, or an error with its `-`.
+pub(super) fn pipe(
+    address: SocketAddr,
+    count: usize,
+    command: impl Fn(usize) -> String,
+) -> Vec<String> {
+    let Ok(mut stream) = TcpStream::connect(address) else {
+        return vec!["-no connection".into(); count];
+    };
+    let mut answers = Vec::new();
+    let mut exchange = || -> io::Result<()> {
+        stream.set_read_timeout(Some(secs(30)))?;
+        let commands: String = (0..count).map(|at| command(at) + "\r\n").collect();
+        stream.write_all(commands.as_bytes())?;
+        let mut lines = BufReader::new(&stream).lines();
+        let mut next = || lines.next().ok_or(io::ErrorKind::UnexpectedEof)?;
+        for _ in 0..count {
+            let line = next()?;
+            answers.push(match line.split_at(1) {
+                ("$", "-1") => "nil".into(),
+                ("$", _) => next()?,
+                ("-", _) => line,
+                (_, value) => value.into(),
+            });
+        }
+        Ok(())
+    };
+    if let Err(error) = exchange() {
+        answers.resize(count, format!("-TIMEOUT {error}"));
+    }
+    answers
+}
+
+pub(super) const KEYS: usize = 300;
+const START: u64 = 1_000;
