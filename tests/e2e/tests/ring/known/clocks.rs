@@ -28,6 +28,10 @@ fn assert_contained(hosts: &Hosts, stock: &mut Stock) {
         hosts.wait_page(0, "/readyz?verbose", 503, check);
     }
     hosts.wait_page(1, "/ring", 200, "wrong-clock");
+    for host in 1..3 {
+        hosts.wait_page(0, "/ring", 200, &hosts.plans[host].at(1));
+        hosts.wait_page(host, "/readyz?level", 200, "");
+    }
     stock.wait_whole(hosts.resp(0));
     write(hosts.resp(0), KEYS, |key| {
         format!("SET short{key} held EX 100")

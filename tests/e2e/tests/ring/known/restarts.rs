@@ -90,7 +90,7 @@ fn a_folder_is_refused_under_a_new_name_and_completes_its_ring_under_the_old_one
 #[test]
 #[ignore = "long: waits for tombstone_age"]
 fn a_host_that_is_back_after_tombstone_age_sets_deleted_values_aside() {
-    let mut hosts = Hosts::ring(3, &["tombstone_age = 3s"]);
+    let mut hosts = Hosts::ring(3, &["tombstone_age = 3s", "ttl_default = 3s"]);
     let mut stock = Stock::fill(hosts.resp(0));
     // Half of the names are long.
     let name = |key: usize| format!("{key:x<0$}", key % 64);
