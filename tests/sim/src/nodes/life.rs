@@ -75,6 +75,9 @@ impl World {
             let host = &mut self.hosts[node];
             let files = host.drives[usize::from(core)].files();
             if let Some(seat) = host.seat(place) {
+                if self.setup.compares_clocks {
+                    seat.core.handle_clock(now, now.mono);
+                }
                 seat.core.recover(&files, now);
             }
             self.wake(place);

@@ -39,6 +39,9 @@ pub struct Setup {
     pub doubt: DoubtRules,
     /// The number of zones; 0 if the nodes have none.
     pub zones: usize,
+    /// Whether the nodes compare their clocks. The judge knows only the hosts' own clocks, so this
+    /// is for runs in which these stay right.
+    pub compares_clocks: bool,
     /// The longest time for which a tombstone is kept, in milliseconds.
     pub tombstone_age_ms: u64,
     /// Virtual nodes per node.
@@ -101,6 +104,7 @@ impl Setup {
             repair_delay: Duration::ZERO,
             doubt: DoubtRules::standard(true),
             zones: 0,
+            compares_clocks: false,
             tombstone_age_ms: 86_400_000,
             virtual_nodes: 1,
             stabilize_interval: Duration::from_secs(1),

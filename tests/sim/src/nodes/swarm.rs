@@ -139,6 +139,7 @@ impl Swarm {
         let safety = Duration::from_millis(12_000 + dice.below(16_000));
         let load = load(profile, &mut dice);
         setup.slots = slots(load.keys + LEDGER_KEYS);
+        setup.compares_clocks = faults.iter().all(|(act, _)| *act != Act::SetClock);
         let serves = !setup.doubt.needs_majority;
         Self {
             is_compatible: serves && dice.one_in(4),

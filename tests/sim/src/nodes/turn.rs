@@ -114,6 +114,14 @@ impl World {
         };
         let mut inbox = mem::take(&mut seat.inbox);
         let epoch = epoch_of(&seat.core);
+        if self.setup.compares_clocks {
+            seat.core.handle_clock(now, now.mono);
+            assert_eq!(
+                seat.core.clock().correction_ms(),
+                0,
+                "a right clock is taken for wrong"
+            );
+        }
         if mem::take(&mut seat.slept) > nanos(seat.core.copies_config().pause_max()) {
             seat.core.handle_pause(now);
         }
