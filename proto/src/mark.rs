@@ -41,7 +41,7 @@ pub struct Standing {
     pub term: Term,
     /// Its newest mark. It gets the first one when it has all records.
     pub mark: Option<Mark>,
-    /// Its own name when it got the mark. An operator may have changed the name since.
+    /// Its own name, if it has a mark.
     pub name: Option<NodeName>,
     /// Whether it has dropped the records. The mark then only points to other hosts.
     pub is_void: bool,

@@ -178,6 +178,11 @@ impl Owner {
         }
     }
 
+    /// See [`Shard::keep_expired`].
+    pub(crate) const fn keep_expired(&mut self, keeps: bool) {
+        self.shard.keep_expired(keeps);
+    }
+
     /// Whether the log is open, or the configuration asks for none.
     #[must_use]
     pub fn is_recovered(&self) -> bool {

@@ -58,6 +58,7 @@ pub struct Shard {
     counters: ShardCounters,
     /// Whether the log was compacted in this turn.
     has_compacted: bool,
+    keeps_expired: bool,
 }
 
 /// The log of a shard, and its state.
@@ -173,6 +174,7 @@ impl Shard {
             tombstone_age_ms: config.tombstone_age_ms,
             counters: ShardCounters::default(),
             has_compacted: false,
+            keeps_expired: false,
         }
     }
 
@@ -236,9 +238,12 @@ impl Shard {
             Backing::Open(log) => log.compacted(),
             Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => Segments::NONE,
         };
-        let swept = self
-            .store
-            .advance_except(now, SWEEP_RECORDS_MAX, sought, is_in_use);
+        let budget = if self.keeps_expired {
+            0
+        } else {
+            SWEEP_RECORDS_MAX
+        };
+        let swept = self.store.advance_except(now, budget, sought, is_in_use);
         self.counters.expired += swept.expired;
         if let Backing::Open(log) = &mut self.backing {
             log.handle_timeout(now);
@@ -252,6 +257,7 @@ impl Shard {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
         let sweep = self.store.next_sweep_s().map(Duration::from_secs);
+        let sweep = sweep.filter(|_| !self.keeps_expired);
         let log = match &self.backing {
             Backing::Open(_) if self.standings.are_due() => Some(Duration::ZERO),
             Backing::Open(log) => log.poll_timeout(),
@@ -337,6 +343,11 @@ impl Shard {
     /// Notes a version stamp that was given elsewhere.
     pub(super) fn observe(&mut self, stamp: u64) {
         self.stamp = self.stamp.max(stamp);
+    }
+
+    /// Keeps values that look expired, in memory and in the log, because the clock may be ahead.
+    pub(super) const fn keep_expired(&mut self, keeps: bool) {
+        self.keeps_expired = keeps;
     }
 
     /// Changes the memory cap. It removes no records.

@@ -521,7 +521,7 @@ impl Core {
             self.gateway.handle_view(self.now);
         }
         for (from, reply, ask) in self.hold.release(self.now.mono) {
-            self.owner.handle_ask(&from, reply, ask, self.now);
+            self.take_ask(&from, reply, ask);
         }
     }
 

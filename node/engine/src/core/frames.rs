@@ -461,7 +461,7 @@ impl Core {
 
     /// Handles a request of another host. One without room passes its clients' requests on for long,
     /// and these may arrive on any core.
-    fn take_ask(&mut self, from: &NodeName, reply: ReplyTo, ask: Ask) {
+    pub(super) fn take_ask(&mut self, from: &NodeName, reply: ReplyTo, ask: Ask) {
         let is_full = matches!(ask, Ask::Group(GroupAsk::CatchUp { is_full: true, .. }));
         if is_full
             && !self

@@ -101,17 +101,9 @@ impl Evidence {
         self.newest.as_ref().map(|mark| mark.origin)
     }
 
-    /// The group of the newest mark, with the names that its hosts have now.
+    /// The group of the newest mark.
     pub(super) fn group(&self) -> impl Iterator<Item = &NodeName> {
-        let names = self.newest.iter().flat_map(|mark| mark.group.iter());
-        names.map(|name| {
-            let had_name = |it: &Holding| it.standing.name.as_ref() == Some(name);
-            if self.answers.get(name).is_some_and(had_name) {
-                return name;
-            }
-            let renamed = self.answers.iter().find(|(_, it)| had_name(it));
-            renamed.map_or(name, |(host, _)| host)
-        })
+        self.newest.iter().flat_map(|mark| mark.group.iter())
     }
 
     pub(super) fn is_in_group(&self, host: &NodeName) -> bool {

@@ -313,7 +313,10 @@ impl Leadership {
             self.due = Some(cx.now.mono + LOOK_PAUSE);
             return false;
         }
-        take_head_start(cx.copies, cx.now);
+        // With marks the head start waits until the slot is known: a host that starts alone may have a wrong clock.
+        if !cx.host.keeps_marks() {
+            take_head_start(cx.copies, cx.now);
+        }
         let host = &*cx.host;
         let mut hosts: BTreeSet<_> = match planted::is(Bug::ClaimAsksFew) {
             true => cx.holders().iter().cloned().collect(),
@@ -412,9 +415,9 @@ impl Leadership {
     }
 
     fn decide(&mut self, evidence: Box<Evidence>, patience: Patience, cx: &mut Context<'_>) {
-        take_head_start(cx.copies, cx.now);
         self.refused = 0;
         if !cx.host.keeps_marks() {
+            take_head_start(cx.copies, cx.now);
             self.role = Role::Unmarked;
             return;
         }
@@ -437,6 +440,7 @@ impl Leadership {
             self.role = Role::InDoubt(evidence);
             return;
         }
+        take_head_start(cx.copies, cx.now);
         cx.host.presumed += u64::from(verdict == Verdict::Presumed);
         cx.host.given_up += u64::from(verdict == Verdict::GivenUp);
         let group = Group::succeed(self.term, &evidence, verdict == Verdict::GivenUp, cx);

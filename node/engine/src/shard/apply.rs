@@ -277,6 +277,8 @@ impl Shard {
         let Backing::Open(log) = &mut self.backing else {
             return;
         };
+        let wall_ms = if self.keeps_expired { 0 } else { now.wall_ms };
+        let now = Now { wall_ms, ..now };
         log.compact(&mut self.store, now, |store, key| {
             let is_overtaken = || self.in_flight.contains(store.probe(key).hash(), key);
             self.in_flight.len() > 0 && is_overtaken() && !planted::is(Bug::TombstoneOvertaken)
@@ -300,7 +302,15 @@ impl Shard {
                         self.standings.restore(*entry, segment);
                     }
                 }
-                let mut put = restore(store, stamp, segment, entries, now);
+                let mut put =
+                    restore_keeping(store, stamp, segment, entries, self.keeps_expired, now);
+                if put.is_err() && std::mem::take(&mut self.keeps_expired) {
+                    // The expired values make room. They are due within the next second.
+                    let mono = now.mono + std::time::Duration::from_secs(1);
+                    store.advance(Now { mono, ..now }, usize::MAX);
+                    store.shrink_to_fit();
+                    put = restore(store, stamp, segment, entries, now);
+                }
                 if let (Err(error), None) = (&put, &reading.excess) {
                     // A claim may have taken records beyond the cap, and its marks may still follow.
                     reading.excess = Some(show_full(error, memory_max));
@@ -359,6 +369,17 @@ pub fn restore(
     entries: &[Entry<'_>],
     now: Now,
 ) -> Result<(), PutError> {
+    restore_keeping(store, stamp, segment, entries, false, now)
+}
+
+fn restore_keeping(
+    store: &mut Store,
+    stamp: &mut u64,
+    segment: SegmentNumber,
+    entries: &[Entry<'_>],
+    keeps_expired: bool,
+    now: Now,
+) -> Result<(), PutError> {
     let prepare = |entry: &Entry<'_>| {
         let Entry::Record(record) = entry else {
             return None;
@@ -374,7 +395,7 @@ pub fn restore(
     for (entry, place) in entries.iter().zip(places) {
         if let (Entry::Record(record), Some((probe, slot))) = (entry, place) {
             let origin = Origin::new(Some(slot), segment.0);
-            restore_record(store, stamp, *record, (probe, origin), now)?;
+            restore_record(store, stamp, *record, (probe, origin), keeps_expired, now)?;
         } else if let Entry::DroppedSlot(slot) = entry {
             store.drop_slot(*slot);
         }
@@ -389,6 +410,7 @@ fn restore_record(
     stamp: &mut u64,
     mut record: Record<'_>,
     (probe, origin): (Probe, Origin),
+    keeps_expired: bool,
     now: Now,
 ) -> Result<(), PutError> {
     *stamp = record.version.stamp.max(*stamp);
@@ -397,11 +419,12 @@ fn restore_record(
         record.expiry_ms += age_ms;
         record.end_ms += age_ms;
     }
-    if is_forgotten(record.end_ms, now.wall_ms) {
+    let is_kept = keeps_expired && record.value.is_some() && record.version.stamp != 0;
+    if !is_kept && is_forgotten(record.end_ms, now.wall_ms) {
         store.remove_older(&record.key, record.version);
         return Ok(());
     }
-    if is_expired(record.expiry_ms, now.wall_ms) {
+    if !is_kept && is_expired(record.expiry_ms, now.wall_ms) {
         record = Record::tombstone(record.key, record.version, record.end_ms);
     }
     if store.put_prepared(probe, &record, origin, now)? == PutOutcome::Stale {

@@ -350,7 +350,11 @@ fn impure(source: &Source) -> Vec<String> {
     if !source.is_pure() {
         return Vec::new();
     }
-    source.numbered_production(|code| IMPURE.iter().any(|word| code.contains(word)))
+    source.numbered_production(|code| {
+        // A field of this name is no `.await`.
+        let code = code.replace(".awaited", "");
+        IMPURE.iter().any(|word| code.contains(word))
+    })
 }
 
 fn shared_state(source: &Source) -> Vec<String> {
