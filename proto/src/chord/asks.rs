@@ -156,6 +156,20 @@ impl Asks {
         dead.into_iter().filter_map(take).collect()
     }
 
+    /// Removes the requests to a dead node, and returns them.
+    pub(super) fn give_up(&mut self, node: &NodeName) -> Vec<Ask> {
+        let (dead, open): (BTreeMap<_, _>, _) = std::mem::take(&mut self.open)
+            .into_iter()
+            .partition(|(_, ask)| ask.to.name() == node);
+        self.open = open;
+        dead.into_values().collect()
+    }
+
+    /// The id that the next request gets.
+    pub(super) fn next_id(&self) -> RequestId {
+        self.ids.clone().issue()
+    }
+
     /// When `expire` is due.
     pub(super) fn due(&self) -> Option<Duration> {
         self.open.values().map(|ask| ask.due).min()

@@ -57,6 +57,8 @@ impl Chord {
             return;
         }
         let leaver = &leave.leaver;
+        // A host leaves with all of its members.
+        self.news.gone = Some(leaver.name().clone());
         // The new successor may still name the leaver as its predecessor. Asking the leaver would
         // cost time, in which the successor does not know that it owns the leaver's arc.
         self.mark_dead(leaver, now);
@@ -69,7 +71,8 @@ impl Chord {
         {
             self.successors.adopt(None, &leave.successors);
         }
-        let was_listed = self.successors.remove(&leaver.id());
+        let was_listed = self.successors.remove_node(leaver.name());
+        self.successors.refill(self.sibling.as_ref());
         if self.predecessor.as_ref() == Some(leaver) {
             self.check.gone = Some(leaver.id());
             if self.successors.head().is_none() {
@@ -86,11 +89,16 @@ impl Chord {
     }
 
     fn tell_leave(&mut self, to: Peer, now: Duration) {
+        let staying = self
+            .successors
+            .peers()
+            .iter()
+            .filter(|it| it.name() != self.me.name());
         let leave = Leave {
             vnode: to.vnode(),
             leaver: self.me.clone(),
             predecessor: self.predecessor.clone(),
-            successors: self.successors.peers().to_vec(),
+            successors: staying.cloned().collect(),
         };
         self.ask(to, Purpose::Leave, Message::Leave(leave), now);
     }

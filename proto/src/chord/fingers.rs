@@ -2,7 +2,8 @@
 //! digit is base 2, four bits are base 16. Fingers are only hints for lookups.
 //!
 //! One lookup refreshes all fingers with the same owner. Fingers within the successor list are not
-//! kept. While the table does not change, it is refreshed less and less often, down to a bound.
+//! kept, nor those beyond the next member of the same host, whose own pointers lead further. While
+//! the table does not change, it is refreshed less and less often, down to a bound.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -80,6 +81,14 @@ impl FingerTable {
         table
     }
 
+    /// This table of `me` without the fingers that are left to `sibling`, the next member of its host.
+    #[must_use]
+    pub fn up_to(mut self, me: &Peer, sibling: Option<&Peer>) -> Self {
+        let end = self.end(me, sibling);
+        self.retain(|index, _| index < end);
+        self
+    }
+
     /// The distinct owners, nearest first.
     pub fn distinct(&self) -> impl Iterator<Item = &Peer> {
         let mut last = None;
@@ -92,6 +101,13 @@ impl FingerTable {
     const fn len(&self) -> u16 {
         let digits = (1u16 << self.bits) - 1;
         (ID_BITS as u16 / self.bits as u16) * digits
+    }
+
+    /// The first finger of `me` that is left to `sibling`.
+    fn end(&self, me: &Peer, sibling: Option<&Peer>) -> u16 {
+        sibling.map_or(self.len(), |it| {
+            self.first_beyond(&me.id().distance_to(&it.id()))
+        })
     }
 
     /// Distance of the start of finger `index` from the member.
@@ -175,7 +191,7 @@ impl Chord {
             Pace::Papers if !self.fingers.refresh.is_first => self.papers_index(),
             _ => self.fingers.refresh.cursor.max(first),
         };
-        if index < first || index >= self.fingers.len() {
+        if index < first || index >= self.fingers.end(&self.me, self.sibling.as_ref()) {
             return self.end_cycle(first, now);
         }
         self.fingers.refresh.cursor = index;
@@ -241,7 +257,11 @@ impl Chord {
     }
 
     fn end_cycle(&mut self, first: u16, now: Duration) {
-        if self.fingers.retain(|index, _| index >= first) {
+        let end = self.fingers.end(&self.me, self.sibling.as_ref());
+        if self
+            .fingers
+            .retain(|index, _| (first..end).contains(&index))
+        {
             self.changed();
         }
         let interval = self.config.stabilize_interval;

@@ -24,7 +24,13 @@ impl Chord {
         match message {
             Message::GetNeighbours(_) => {
                 self.hear(from, now.mono);
-                self.answer_neighbours(reply);
+                // Crawls have another tag in their request ids, and get the plain list.
+                let successors = if reply.request.tag() == self.asks.next_id().tag() {
+                    self.successors.for_neighbour()
+                } else {
+                    self.successors.peers().to_vec()
+                };
+                self.answer_neighbours(reply, successors);
             }
             Message::Notify(notify) => {
                 speaks_for(from, "Notify", &notify.candidate)?;
@@ -149,12 +155,13 @@ impl Chord {
                 self.changed();
             }
             self.drop_fingers(ask.to.name(), now);
+            self.news.gone = Some(ask.to.name().clone());
         }
         self.member_dead(ask, now);
     }
 
     /// The member `ask.to` is dead, or its host says that it is not in the ring.
-    fn member_dead(&mut self, ask: &Ask, now: Duration) {
+    pub(super) fn member_dead(&mut self, ask: &Ask, now: Duration) {
         match ask.purpose {
             Purpose::Head => self.head_dead(&ask.to, now),
             Purpose::Candidate => self.candidate_dead(&ask.to, now),
@@ -164,12 +171,12 @@ impl Chord {
         }
     }
 
-    fn answer_neighbours(&mut self, reply: ReplyTo) {
+    pub(super) fn answer_neighbours(&mut self, reply: ReplyTo, successors: Vec<Peer>) {
         let message = match self.phase {
             Phase::Member => Message::Neighbours(Neighbours {
                 member: self.me.clone(),
                 predecessor: self.predecessor.clone(),
-                successors: self.successors.peers().to_vec(),
+                successors,
                 cluster_port: self.config.cluster_port,
             }),
             _ => not_member(&self.me),

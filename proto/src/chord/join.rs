@@ -5,13 +5,14 @@
 use std::time::Duration;
 
 use crate::message::{Join, JoinAnswer, Message, ReplyTo};
-use crate::peer::Peer;
+use crate::peer::{NodeName, Peer};
 
 use super::asks::{Ask, Purpose};
 use super::bounds::{JOIN_PAUSE_MAX, JOIN_PAUSE_MIN};
 use super::inbox::not_member;
 use super::member::{Chord, Reason};
 use super::misbehaviour::Misbehaviour;
+use super::siblings::SOON;
 use super::{LookupResult, Phase};
 
 /// The state of the attempts to join.
@@ -19,6 +20,10 @@ use super::{LookupResult, Phase};
 pub(super) struct Joining {
     /// Join through this host, because another of its virtual nodes is in the ring.
     pub(super) beside: bool,
+    /// The host decides whether to start a ring, see `founding`.
+    pub(super) is_led: bool,
+    /// A host that is known to be a member, for the next attempt.
+    entrance: Option<NodeName>,
     next: Option<Duration>,
     failures: u32,
     /// When a bootstrapper starts a ring, unless it finds one before. `None` for other nodes.
@@ -33,8 +38,34 @@ impl Chord {
         self.join_timeout(now);
     }
 
+    /// Joins through this host, as soon as its router knows that a sibling is in the ring.
+    pub(super) fn follow_sibling(&mut self, now: Duration) {
+        self.phase = Phase::Joining;
+        self.joining.beside = true;
+        self.joining.next = Some(now + SOON);
+    }
+
+    /// Makes the next attempt through `host`, which is a member, and without a pause.
+    pub(super) fn join_through(&mut self, host: &NodeName, now: Duration) {
+        self.joining.entrance = Some(host.clone());
+        if !self.is_looking(Reason::Join, now) && !self.asks.has(Purpose::Join) {
+            self.joining.next = Some(now);
+            self.join_timeout(now);
+        }
+    }
+
+    /// Becomes a member of a new ring.
+    pub(super) fn found(&mut self, now: Duration) {
+        self.joining = Joining::default();
+        self.become_member(now);
+        // Another bootstrapper may have started a ring too. Look for it soon, so that the two merge.
+        self.hasten_self_lookup(now);
+    }
+
     fn put_off_founding(&mut self, now: Duration) {
-        let pause = self.founding_pause().filter(|_| !self.joining.beside);
+        let pause = self
+            .founding_pause()
+            .filter(|_| !self.joining.beside && !self.joining.is_led);
         self.joining.found_at = pause.map(|pause| now + pause);
     }
 
@@ -45,7 +76,7 @@ impl Chord {
 
     /// How long a bootstrapper looks for a ring before it starts one. The first name in the list
     /// waits the shortest time, so that the others find its ring and start none.
-    fn founding_pause(&self) -> Option<Duration> {
+    pub(super) fn founding_pause(&self) -> Option<Duration> {
         let names = &mut self.config.bootstrap.iter();
         let place = names.position(|name| name == self.me.name())?;
         Some(FOUNDING_PAUSE * u32::try_from(place).ok()?.saturating_add(1))
@@ -53,11 +84,7 @@ impl Chord {
 
     pub(super) fn join_timeout(&mut self, now: Duration) {
         if self.joining.found_at.is_some_and(|at| at <= now) {
-            self.joining = Joining::default();
-            self.become_member(now);
-            // Another bootstrapper may have started a ring too. Look for it soon, so that the two
-            // merge.
-            self.hasten_self_lookup(now);
+            self.found(now);
             return self.round_timeout(now);
         }
         if self.joining.next.is_none_or(|next| next > now) {
@@ -66,7 +93,10 @@ impl Chord {
         let via = if self.joining.beside {
             None
         } else {
-            self.cache.entrance(&mut self.dice)
+            self.joining
+                .entrance
+                .take()
+                .or_else(|| self.cache.entrance(&mut self.dice))
         };
         // If the lookup never ends, this starts the next attempt.
         self.joining.next = Some(now + ATTEMPT_PATIENCE);
@@ -213,7 +243,7 @@ const ATTEMPT_PATIENCE: Duration = Duration::from_secs(20);
 
 /// Pause of the first bootstrapper before it starts a ring: long enough to join an existing one.
 /// The second waits twice as long, and so on.
-const FOUNDING_PAUSE: Duration = Duration::from_secs(2);
+pub(super) const FOUNDING_PAUSE: Duration = Duration::from_secs(2);
 
 /// Rough time from an accepted Join until the joiner has notified its successor.
 const JOIN_SETTLES: Duration = Duration::from_millis(20);

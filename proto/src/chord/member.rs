@@ -18,6 +18,7 @@ use super::fingers::FingerTable;
 use super::join::Joining;
 use super::merge::Merging;
 use super::rectify::Check;
+use super::siblings::News;
 use super::stabilise::Stabilising;
 use super::successors::SuccessorList;
 use super::{ChordConfig, ChordOutput, LookupResult, OwnMember, Phase, RttTable};
@@ -43,6 +44,9 @@ pub struct Chord {
     pub(super) merging: Merging,
     pub(super) leave_by: Duration,
     pub(super) lookups: [Option<Errand>; 3],
+    /// The next member of this host on the circle.
+    pub(super) sibling: Option<Peer>,
+    pub(super) news: News,
     ticket: u64,
     changes: u64,
     outputs: VecDeque<ChordOutput>,
@@ -98,7 +102,7 @@ impl Chord {
     pub fn new(config: ChordConfig, ids: RequestIds, me: Peer, seed: u64) -> Self {
         let len_max = usize::from(config.params.successors);
         Self {
-            successors: SuccessorList::new(me.id(), len_max),
+            successors: SuccessorList::new(me.clone(), len_max),
             fingers: FingerTable::new(config.finger_bits),
             cache: MemberCache::new(me.name().clone(), &config.bootstrap),
             config,
@@ -113,6 +117,8 @@ impl Chord {
             merging: Merging::default(),
             leave_by: Duration::ZERO,
             lookups: [const { None }; 3],
+            sibling: None,
+            news: News::default(),
             ticket: 0,
             changes: 0,
             outputs: VecDeque::new(),
@@ -261,7 +267,7 @@ impl Chord {
         OwnMember {
             me: self.me.clone(),
             predecessor: self.predecessor.clone(),
-            successors: self.successors.peers().to_vec(),
+            successors: self.successors.with_further().cloned().collect(),
             serving: self.phase == Phase::Member,
         }
     }

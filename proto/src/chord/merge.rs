@@ -9,12 +9,11 @@
 
 use std::time::Duration;
 
-use crate::peer::{NodeName, Peer};
+use crate::peer::NodeName;
 
-use super::asks::Purpose;
-use super::bounds::{EAGERNESS, SELF_LOOKUP_INTERVALS};
+use super::LookupResult;
+use super::bounds::SELF_LOOKUP_INTERVALS;
 use super::member::{Chord, Reason};
-use super::{LookupResult, Phase};
 
 /// The timers of self-lookups.
 #[derive(Clone, Debug)]
@@ -22,8 +21,6 @@ pub(super) struct Merging {
     next: Duration,
     /// The next pause of a member without neighbours, in stabilise intervals.
     lonely: u32,
-    /// When the next repair with the help of this host's other virtual nodes may start.
-    reunion: Duration,
 }
 
 impl Default for Merging {
@@ -31,7 +28,6 @@ impl Default for Merging {
         Self {
             next: Duration::MAX,
             lonely: 1,
-            reunion: Duration::ZERO,
         }
     }
 }
@@ -63,14 +59,18 @@ impl Chord {
         if self.merge_due().is_none_or(|due| due > now) {
             return;
         }
-        let pause = if self.is_alone() {
+        let pause = if self.neighbours().all(|peer| peer.name() == self.me.name()) {
             self.merging.lonely = (self.merging.lonely * 2).min(SELF_LOOKUP_INTERVALS);
             self.merging.lonely / 2
         } else {
             SELF_LOOKUP_INTERVALS
         };
         let pause = self.config.stabilize_interval * pause.max(1);
-        self.merging.next = now + self.dice.around(pause);
+        // In a quiet ring, virtual node 0 looks on behalf of its siblings.
+        self.merging.next = match self.sibling {
+            Some(_) if self.me.vnode() != 0 => Duration::MAX,
+            _ => now + self.dice.around(pause),
+        };
         if self.is_looking(Reason::Merge, now) {
             return;
         }
@@ -90,6 +90,9 @@ impl Chord {
         if found.owner.id() == self.me.id() {
             return;
         }
+        if self.me.vnode() == 0 {
+            self.news.stranger = Some(found.owner.name().clone());
+        }
         if self.is_alone() {
             let before = found.predecessor.unwrap_or(found.owner);
             if before.id() != self.me.id() {
@@ -106,29 +109,6 @@ impl Chord {
         // More members of the other ring may be close by, so look again soon.
         let pause = self.dice.around(2 * self.config.stabilize_interval);
         self.merging.next = self.merging.next.min(now + pause);
-    }
-
-    /// Whether the member `other` lies between this member and its first successor.
-    pub(super) fn skips(&self, other: &Peer) -> bool {
-        let head = self.successors.head();
-        let in_ring = self.phase == Phase::Member;
-        in_ring && head.is_some_and(|head| other.id().is_between(&self.me.id(), &head.id()))
-    }
-
-    /// Whether a repair with the help of this host's other virtual nodes may start now.
-    pub(super) fn may_reunite(&mut self, now: Duration) -> bool {
-        let is_busy = self.is_looking(Reason::Merge, now) || self.asks.has(Purpose::Join);
-        let may = self.merging.reunion <= now && !is_busy;
-        if may {
-            let pause = self.config.stabilize_interval / EAGERNESS;
-            self.merging.reunion = now + self.dice.around(pause);
-        }
-        may
-    }
-
-    /// Looks itself up through a node that another virtual node of this host knows.
-    pub(super) fn look_home(&mut self, via: NodeName, now: Duration) {
-        self.look_up(Reason::Merge, self.me.id(), Some(via), now);
     }
 
     /// Whether this member has neither successor nor predecessor.

@@ -1,17 +1,22 @@
 //! All virtual nodes of one host as one state machine. It passes each message to the right virtual
 //! node, delivers messages between them directly, and publishes one routing view for all.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::message::{Message, ReplyTo, RequestId, RequestIds};
+use crate::message::level::FEATURE_FORMAT_3;
+use crate::message::{Hello, Join, Message, Notify, ReplyTo, RequestId, RequestIds};
 use crate::peer::{NodeName, Peer};
 use crate::time::Now;
 
+use super::founding::{Founding, Waiting};
 use super::inbox::not_member;
+use super::siblings;
+use super::successors::first_of_hosts;
 use super::{
-    Chord, ChordConfig, ChordOutput, LookupResult, MemberSnapshot, Misbehaviour, Phase, RoutingView,
+    Chord, ChordConfig, ChordOutput, LookupResult, MemberSnapshot, Misbehaviour, OwnMember, Phase,
+    RoutingView,
 };
 
 /// All virtual nodes of a host. The caller drives it like a [`Chord`]; in addition, `poll_view()`
@@ -22,6 +27,13 @@ pub struct Ring {
     members: Vec<Chord>,
     view: Arc<RoutingView>,
     shown: u64,
+    /// Whether `view` lacks changes that move neither keys nor copies.
+    is_view_behind: bool,
+    /// The number of members that know their siblings.
+    introduced: usize,
+    founding: Founding,
+    /// The hosts that read only plain successor lists, each with its `replication`.
+    old_hosts: BTreeMap<NodeName, u8>,
     local: VecDeque<Local>,
     outputs: VecDeque<ChordOutput>,
 }
@@ -73,7 +85,11 @@ impl Ring {
         let first = members.first().expect("a host has at least one member");
         Self {
             name: first.me().name().clone(),
+            founding: Founding::new(first.me().name().clone(), first.asks.next_id()),
             members,
+            is_view_behind: false,
+            introduced: 0,
+            old_hosts: BTreeMap::new(),
             view: Arc::default(),
             shown: 0,
             local: VecDeque::new(),
@@ -81,12 +97,71 @@ impl Ring {
         }
     }
 
-    /// Starts or joins the ring with virtual node 0. The others then join through it.
+    /// Sets how many bootstrappers, this host included, must have met before it starts a ring; 1 by
+    /// default. `None` is for a host that has been in a ring, and needs no meeting.
+    pub const fn expect_bootstrappers(&mut self, count: Option<usize>) {
+        self.founding.expected = count;
+    }
+
+    /// Sets how many other hosts [`OwnMember::successors`] names if the ring has them. The default
+    /// and the maximum is the length of a successor list.
+    pub fn want_hosts(&mut self, count: usize) {
+        for member in &mut self.members {
+            member.successors.hosts_wanted = count.min(member.config.params.successors.into());
+        }
+    }
+
+    /// Notes the hosts of the ring that this one was in. It joins them if one is a member. Call this
+    /// before [`Ring::start`].
+    pub fn remember_hosts(&mut self, hosts: &[NodeName], now: Now) {
+        for host in hosts {
+            self.founding.remember(host);
+            self.members[0].cache.remember(host, now.mono);
+        }
+    }
+
+    /// Joins a ring with virtual node 0, and then with the others. A host that knows no other one
+    /// starts a ring at once. A bootstrapper, or a host without any, does if it finds none.
     pub fn start(&mut self, now: Now) {
-        if let Some(first) = self.members.first_mut() {
+        let first = &mut self.members[0];
+        assert!(first.phase() == Phase::Idle, "a host is started once");
+        if first.cache.is_empty() {
+            siblings::found(&mut self.members, now.mono);
+        } else {
+            let pause = match first.bootstrappers() {
+                [] => Some(Duration::ZERO),
+                _ => first.founding_pause(),
+            };
+            self.founding.start(pause, now.mono);
+            first.joining.is_led = true;
             first.start(now);
         }
         self.settle(now);
+    }
+
+    /// Why this host is in no ring, if more is known than that no member answers.
+    #[must_use]
+    pub fn waiting(&self) -> Option<&Waiting> {
+        self.founding.waiting().filter(|_| self.is_outside())
+    }
+
+    /// `node` runs, but its settings or certificates allow no link. Call this before
+    /// [`Ring::handle_unreachable`].
+    pub fn handle_refusal(&mut self, node: &NodeName, reason: String, now: Now) {
+        if self.is_outside() {
+            let why = Waiting::Refused(node.clone(), reason);
+            self.founding.note_obstacle(node, why, now.mono);
+        }
+    }
+
+    /// A link to a node is up, and this is the node's Hello.
+    pub fn handle_hello(&mut self, hello: &Hello) {
+        if hello.features & FEATURE_FORMAT_3 == 0 {
+            self.old_hosts
+                .insert(hello.name.clone(), hello.copies.replication);
+        } else {
+            self.old_hosts.remove(&hello.name);
+        }
     }
 
     /// Leaves the ring with all virtual nodes.
@@ -112,6 +187,23 @@ impl Ring {
                 what: "GetNeighbours, Notify, Join or Leave was expected",
             });
         };
+        if self.is_outside()
+            && !is_one_way(message)
+            && let Some(message) = self.founding.handle_request(reply.request, from, now.mono)
+        {
+            self.outputs
+                .push_back(ChordOutput::Answer { reply, message });
+            return Ok(());
+        }
+        if let Message::Join(Join { joiner: who, .. })
+        | Message::Notify(Notify { candidate: who, .. }) = message
+            && who.name() == from
+            && self.members.len() > 1
+        {
+            for member in &mut self.members {
+                member.unbury_with_host(who);
+            }
+        }
         let Some(member) = self.members.get_mut(usize::from(vnode)) else {
             if let (Some(first), false) = (self.members.first(), is_one_way(message)) {
                 let message = not_member(first.me());
@@ -120,7 +212,21 @@ impl Ring {
             }
             return Ok(());
         };
-        let verdict = member.handle_request(reply, from, message, now);
+        let is_of_ring = reply.request.tag() == member.asks.next_id().tag();
+        let verdict = match (message, self.old_hosts.get(from)) {
+            // The sender of a poll is no member, so this is no sign of life of a predecessor.
+            (Message::GetNeighbours(_), _) if Founding::is_poll(reply.request) => {
+                member.answer_neighbours(reply, Vec::new());
+                Ok(())
+            }
+            (Message::GetNeighbours(_), Some(&copies)) if is_of_ring => {
+                let successors = member.successors.for_old_neighbour(from, copies.into());
+                member.hear(from, now.mono);
+                member.answer_neighbours(reply, successors);
+                Ok(())
+            }
+            _ => member.handle_request(reply, from, message, now),
+        };
         self.settle(now);
         verdict
     }
@@ -133,6 +239,14 @@ impl Ring {
         message: &Message<'_>,
         now: Now,
     ) -> Result<(), Misbehaviour> {
+        if Founding::is_poll(request) && self.is_outside() {
+            self.founding
+                .handle_answer(request, from, message, now.mono);
+            if matches!(message, Message::Neighbours(_)) {
+                self.members[0].join_through(from, now.mono);
+            }
+            self.settle(now);
+        }
         let Some(member) = self.members.get_mut(usize::from(request.instance())) else {
             return Ok(());
         };
@@ -143,6 +257,7 @@ impl Ring {
 
     /// `node` could not be dialled, or the link to it broke.
     pub fn handle_unreachable(&mut self, node: &NodeName, now: Now) {
+        self.founding.handle_unreachable(node);
         for member in &mut self.members {
             member.handle_unreachable(node, now);
         }
@@ -151,6 +266,9 @@ impl Ring {
 
     /// Handles the result of a lookup.
     pub fn handle_lookup(&mut self, ticket: u64, result: LookupResult, now: Now) {
+        if self.is_outside() {
+            self.founding.handle_lookup(&result, now.mono);
+        }
         let vnode = usize::try_from(ticket >> TICKET_BITS).unwrap_or(usize::MAX);
         if let Some(member) = self.members.get_mut(vnode) {
             member.handle_lookup(ticket & TICKET_MASK, result, now);
@@ -163,9 +281,13 @@ impl Ring {
         if self.poll_timeout().is_none_or(|due| due > now.mono) {
             return;
         }
-        self.mind_siblings(now.mono);
         self.settle(now);
+        let mut rounds = self.members.iter().filter_map(Chord::round_due);
+        let is_round_due = rounds.any(|due| due <= now.mono);
         for member in &mut self.members {
+            if is_round_due {
+                member.advance_round(now.mono);
+            }
             if member.poll_timeout().is_some_and(|due| due <= now.mono) {
                 member.handle_timeout(now);
             }
@@ -176,7 +298,12 @@ impl Ring {
     /// The monotonic time at which `handle_timeout` is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
-        self.members.iter().filter_map(Chord::poll_timeout).min()
+        let poll = self.founding.due().filter(|_| self.is_outside());
+        self.members
+            .iter()
+            .filter_map(Chord::poll_timeout)
+            .chain(poll)
+            .min()
     }
 
     /// The next action for the caller; call it until it returns `None`.
@@ -184,14 +311,19 @@ impl Ring {
         self.outputs.pop_front()
     }
 
-    /// The routing view, when it has changed since the last call.
+    /// The routing view, when it has changed since the last call. With several virtual nodes, changes
+    /// that move neither keys nor copies wait until the lists are quiet.
     pub fn poll_view(&mut self) -> Option<Arc<RoutingView>> {
         let changes = 1 + self.members.iter().map(Chord::changes).sum::<u64>();
-        if changes == self.shown {
+        let may_wait = self.members.len() > 1 && !self.members.iter().any(Chord::is_quiet);
+        if changes == self.shown && (may_wait || !self.is_view_behind) {
             return None;
         }
         self.shown = changes;
-        let in_ring = |member: &&Chord| matches!(member.phase(), Phase::Member | Phase::Leaving);
+        // The members leave the view together, so that its last version names all neighbours.
+        let has_left = self.has_left();
+        let in_ring =
+            |it: &&Chord| !has_left && !matches!(it.phase(), Phase::Idle | Phase::Joining);
         let own = self.members.iter().filter(in_ring);
         let hops = own.clone().flat_map(Chord::hops);
         let hops = hops.filter(|hop| *hop.name() != self.name).cloned();
@@ -203,7 +335,12 @@ impl Ring {
             own.serving &= !(has_company && member.is_alone());
             own
         });
-        let own = own.collect();
+        let mut own: Vec<_> = own.collect();
+        own.sort_by_key(|member| member.me.id());
+        self.is_view_behind = may_wait && self.has_same_places(&own);
+        if self.is_view_behind {
+            return None;
+        }
         self.view = Arc::new(RoutingView::new(changes, own, hops.collect()));
         Some(Arc::clone(&self.view))
     }
@@ -257,89 +394,69 @@ impl Ring {
     /// Collects the outputs of all members, delivers messages between them, and starts the others
     /// once virtual node 0 is a member.
     fn settle(&mut self, now: Now) {
-        self.start_siblings(now);
+        if self.is_outside() {
+            self.seek_ring(now.mono);
+        }
         loop {
+            self.mind_siblings(now.mono);
             for vnode in 0..self.members.len() {
                 while let Some(output) = self.members[vnode].poll_output() {
                     self.sort_output(vnode, output);
                 }
             }
-            let Some(local) = self.local.pop_front() else {
+            if self.local.is_empty() {
                 return;
-            };
-            self.deliver(&local, now);
-        }
-    }
-
-    fn start_siblings(&mut self, now: Now) {
-        if self.members[0].phase() != Phase::Member {
-            return;
-        }
-        for member in &mut self.members[1..] {
-            if member.phase() == Phase::Idle {
-                member.start_beside(now);
+            }
+            while let Some(local) = self.local.pop_front() {
+                self.deliver(&local, now);
             }
         }
     }
 
-    /// Repairs two faults that this host can see without asking other nodes: its virtual nodes are
-    /// in two different rings, or one of them has lost all neighbours. Lookups do not find these
-    /// faults, because a host answers for all of its members.
+    /// Whether this host has started, and is in no ring yet.
+    fn is_outside(&self) -> bool {
+        self.members[0].phase() == Phase::Joining
+    }
+
+    fn seek_ring(&mut self, now: Duration) {
+        if self.founding.decide(now) {
+            return siblings::found(&mut self.members, now);
+        }
+        let asks = self.founding.ask(self.members[0].bootstrappers(), now);
+        self.outputs.extend(asks);
+    }
+
     fn mind_siblings(&mut self, now: Duration) {
-        if self.members.len() < 2 {
-            return;
-        }
-        let in_ring = |member: &Chord| member.phase() == Phase::Member;
-        let is_lonely = |member: &Chord| in_ring(member) && member.is_alone();
-        if let Some(lonely) = self.members.iter().rposition(is_lonely) {
-            return self.reunite(lonely, now);
-        }
-        for index in 0..self.members.len() {
-            let member = &self.members[index];
-            let siblings = self.members.iter().filter(|it| in_ring(it)).map(Chord::me);
-            let skipped = siblings.filter(|it| member.skips(it)).min_by_key(|it| {
-                let from = member.me().id();
-                from.distance_to(&it.id())
-            });
-            if let Some(skipped) = skipped.cloned()
-                && self.members[index].may_reunite(now)
+        let in_ring = self
+            .members
+            .iter()
+            .filter(|it| it.phase() == Phase::Member)
+            .count();
+        if std::mem::replace(&mut self.introduced, in_ring) != in_ring {
+            siblings::introduce(&mut self.members, now);
+            for member in self
+                .members
+                .iter_mut()
+                .filter(|it| it.phase() == Phase::Idle)
             {
-                self.members[index].ask_candidate(skipped, now);
+                member.follow_sibling(now);
             }
         }
+        while siblings::share(&mut self.members, now) {}
     }
 
-    /// Brings a virtual node without neighbours back into the ring. If another virtual node of this
-    /// host knows another host, the lonely one looks itself up through that host. Otherwise there
-    /// may be no other host left, so it joins behind the preceding virtual node of this host.
-    fn reunite(&mut self, lonely: usize, now: Duration) {
-        let via = self.members.iter().find_map(|member| {
-            let mut near = member.neighbours();
-            near.find(|peer| *peer.name() != self.name)
-        });
-        let via = via.map(|peer| peer.name().clone());
-        let before = self.sibling_before(lonely).cloned();
-        let lonely = &mut self.members[lonely];
-        if !lonely.may_reunite(now) {
-            return;
-        }
-        match (via, before) {
-            (Some(via), _) => lonely.look_home(via, now),
-            (None, Some(before)) => lonely.ask_for_place(before, now),
-            (None, None) => {}
-        }
-    }
-
-    /// The member of this host that precedes the member `index` on the circle.
-    fn sibling_before(&self, index: usize) -> Option<&Peer> {
-        let id = self.members[index].me().id();
-        let others = self.members.iter().filter(|member| {
-            let is_other = member.me().id() != id;
-            is_other && member.phase() == Phase::Member
-        });
-        others
-            .map(Chord::me)
-            .min_by_key(|me| me.id().distance_to(&id))
+    /// Whether `own` has the arcs of the published view, and the same hosts after each.
+    fn has_same_places(&self, own: &[OwnMember]) -> bool {
+        let wanted = self.members[0].successors.hosts_wanted;
+        let is_same = |(new, old): (&OwnMember, &OwnMember)| {
+            let [new_hosts, old_hosts] = [new, old].map(|it| {
+                first_of_hosts(it.successors.iter(), &self.name)
+                    .into_iter()
+                    .take(wanted)
+            });
+            new.serving == old.serving && new.arc() == old.arc() && new_hosts.eq(old_hosts)
+        };
+        own.len() == self.view.own.len() && own.iter().zip(&self.view.own).all(is_same)
     }
 
     fn sort_output(&mut self, vnode: usize, output: ChordOutput) {

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use crate::id::Id;
 use crate::message::{Message, Neighbours, Notify};
-use crate::peer::Peer;
+use crate::peer::{NodeName, Peer};
 
 use super::asks::Purpose;
 use super::bounds::{CHASES_MAX, EAGERNESS};
 use super::member::Chord;
+use super::siblings::SOON;
 use super::{Pace, Phase};
 
 /// The timers of stabilisation, and the round in progress.
@@ -25,6 +26,8 @@ pub(super) struct Stabilising {
     /// Members recently found dead, with the time until which they are not asked again. A head may
     /// name a dead predecessor until it finds out by itself.
     graves: Vec<(Id, Duration)>,
+    /// The same for hosts that this member or a sibling has found dead.
+    host_graves: Vec<(NodeName, Duration)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -42,6 +45,7 @@ impl Default for Stabilising {
             is_agreed: false,
             round: None,
             graves: Vec::new(),
+            host_graves: Vec::new(),
         }
     }
 }
@@ -57,6 +61,9 @@ impl Chord {
             self.stabilising.next = Duration::MAX;
             self.stabilising.round = Some(Round::default());
             self.stabilising.graves.retain(|(_, until)| *until > now);
+            self.stabilising
+                .host_graves
+                .retain(|(_, until)| *until > now);
             self.ask_head(now);
         }
     }
@@ -76,6 +83,20 @@ impl Chord {
         }
     }
 
+    /// Makes the next round due now if half of its pause is over. Siblings that stabilise together
+    /// share their packets and wake their hosts less often.
+    pub(super) fn advance_round(&mut self, now: Duration) {
+        let is_near = |due| due <= now + self.stabilising.pause / 2;
+        if self.config.pace == Pace::Adaptive && self.round_due().is_some_and(is_near) {
+            self.stabilising.next = now;
+        }
+    }
+
+    /// Whether a round has ended since the last change.
+    pub(super) fn is_quiet(&self) -> bool {
+        self.stabilising.quiet > 0 || self.config.pace == Pace::Papers
+    }
+
     /// Begins with the longest pause between rounds, as in a ring where nothing changes.
     pub(super) fn calm_down(&mut self, now: Duration) {
         let interval = self.config.stabilize_interval;
@@ -89,7 +110,7 @@ impl Chord {
             // The head left or was replaced while it answered.
             return self.ask_head(now);
         }
-        self.adopt(head, said, now);
+        self.adopt(head, &said.successors, now);
         self.consider(head, said.predecessor.as_ref(), now);
     }
 
@@ -105,7 +126,7 @@ impl Chord {
         if head.is_some_and(|head| !who.id().is_between(&self.me.id(), &head.id())) {
             return self.end_round(now);
         }
-        self.adopt(who, said, now);
+        self.adopt(who, &said.successors, now);
         self.consider(who, said.predecessor.as_ref(), now);
     }
 
@@ -150,6 +171,9 @@ impl Chord {
     }
 
     fn ask_head(&mut self, now: Duration) {
+        if self.successors.refill(self.sibling.as_ref()) {
+            self.note_change();
+        }
         if let Some(head) = self.successors.head().cloned() {
             return self.ask_neighbours(head, Purpose::Head, now);
         }
@@ -165,10 +189,10 @@ impl Chord {
     }
 
     /// Adopts the whole successor list of `head`, which has just answered.
-    fn adopt(&mut self, head: &Peer, said: &Neighbours, now: Duration) {
-        if self.successors.adopt(Some(head), &said.successors) {
+    pub(super) fn adopt(&mut self, head: &Peer, list: &[Peer], now: Duration) {
+        if self.successors.adopt(Some(head), list) {
             self.note_change();
-            for peer in self.successors.peers() {
+            for peer in self.successors.with_further() {
                 self.cache.remember(peer.name(), now);
             }
         }
@@ -179,10 +203,11 @@ impl Chord {
     /// member.
     fn consider(&mut self, head: &Peer, predecessor: Option<&Peer>, now: Duration) {
         let closer = predecessor.filter(|p| p.id().is_between(&self.me.id(), &head.id()));
-        if let Some(candidate) = closer
-            && self.may_chase(candidate)
+        // Lookups never show that siblings are in different rings: a host answers for all of them.
+        if let Some(candidate) = self.skipped_sibling().or(closer).cloned()
+            && self.may_chase(&candidate)
         {
-            return self.ask_neighbours(candidate.clone(), Purpose::Candidate, now);
+            return self.ask_neighbours(candidate, Purpose::Candidate, now);
         }
         self.stabilising.is_agreed = predecessor == Some(&self.me);
         if !self.stabilising.is_agreed {
@@ -206,6 +231,8 @@ impl Chord {
             .graves
             .iter()
             .any(|(id, _)| *id == candidate.id());
+        let mut hosts = self.stabilising.host_graves.iter();
+        let buried = buried || hosts.any(|(host, _)| host == candidate.name());
         let Some(round) = &mut self.stabilising.round else {
             return false;
         };
@@ -233,7 +260,24 @@ impl Chord {
         self.stabilising.graves.retain(|(id, _)| *id != who.id());
     }
 
+    pub(super) fn bury_host(&mut self, host: &NodeName, now: Duration) {
+        self.stabilising.host_graves.retain(|(it, _)| it != host);
+        if self.stabilising.host_graves.len() < GRAVES_MAX {
+            let until = now + 2 * self.config.stabilize_interval;
+            self.stabilising.host_graves.push((host.clone(), until));
+        }
+    }
+
+    /// Forgets that a member and its host were dead, because the member has spoken.
+    pub(super) fn unbury_with_host(&mut self, who: &Peer) {
+        self.unbury(who);
+        self.stabilising
+            .host_graves
+            .retain(|(host, _)| host != who.name());
+    }
+
     fn note_change(&mut self) {
+        self.news.has_changed = true;
         self.changed();
         if let Some(round) = &mut self.stabilising.round {
             round.changed = true;
@@ -264,9 +308,13 @@ impl Chord {
         }
         let pause = self.dice.around(self.stabilising.pause);
         self.stabilising.next = self.stabilising.next.min(now + pause);
+        if self.sibling.is_some() {
+            // A round among siblings ends at once, and the next one may be overdue by then.
+            self.stabilising.next = self.stabilising.next.max(now + SOON);
+        }
     }
 
-    fn eager_pause(&self) -> Duration {
+    pub(super) fn eager_pause(&self) -> Duration {
         self.config.stabilize_interval / EAGERNESS
     }
 }

@@ -27,7 +27,7 @@ pub struct OwnMember {
     pub me: Peer,
     /// Its predecessor.
     pub predecessor: Option<Peer>,
-    /// Its successor list.
+    /// Its successor list. If that names few hosts, the first members of further hosts follow.
     pub successors: Vec<Peer>,
     /// Whether it answers as owner: joined and not leaving.
     pub serving: bool,
@@ -46,17 +46,22 @@ impl OwnMember {
         }
     }
 
+    /// The successor list without the further hosts.
+    fn listed(&self, len_max: usize) -> &[Peer] {
+        self.successors.get(..len_max).unwrap_or(&self.successors)
+    }
+
     /// Distance to its last successor. Up to there it knows every member.
-    fn horizon(&self) -> Option<Id> {
-        let last = self.successors.last()?;
+    fn horizon(&self, len_max: usize) -> Option<Id> {
+        let last = self.listed(len_max).last()?;
         Some(self.me.id().distance_to(&last.id()))
     }
 
     /// Base-2 logarithm of the ring's size, estimated from the density of the neighbours.
-    fn log2_members(&self) -> u32 {
+    fn log2_members(&self, len_max: usize) -> u32 {
         let first = self.predecessor.as_ref().unwrap_or(&self.me);
-        let last = self.successors.last().unwrap_or(&self.me);
-        let gaps = self.successors.len() + usize::from(self.predecessor.is_some());
+        let last = self.listed(len_max).last().unwrap_or(&self.me);
+        let gaps = self.listed(len_max).len() + usize::from(self.predecessor.is_some());
         let span = first.id().distance_to(&last.id()).high();
         if gaps == 0 || span == 0 {
             return u32::from(gaps > 1);
@@ -72,8 +77,8 @@ impl OwnMember {
         }
         let behind = target.distance_to(&self.me.id()).high();
         let first = self.predecessor.as_ref().unwrap_or(&self.me);
-        let last = self.successors.last().unwrap_or(&self.me);
-        let gaps = self.successors.len() as u64 + 1;
+        let last = self.listed(len_max).last().unwrap_or(&self.me);
+        let gaps = self.listed(len_max).len() as u64 + 1;
         let gap = first.id().distance_to(&last.id()).high() / gaps;
         behind <= gap.saturating_mul(u64::from(NEAR_GAPS))
     }
@@ -207,7 +212,10 @@ impl RoutingView {
             && behind.is_some_and(|own| {
                 let reach = own.me.id().distance_to(&following.id());
                 let is_ahead = own.me.id().distance_to(target) <= reach;
-                is_ahead && own.horizon().is_some_and(|horizon| reach <= horizon)
+                is_ahead
+                    && own
+                        .horizon(rule.len_max)
+                        .is_some_and(|horizon| reach <= horizon)
             });
         if own_precedes || walks_back || is_listed {
             to_owner
@@ -233,7 +241,7 @@ impl RoutingView {
     /// Most hops a lookup may take: 2·log2 N + s, with N estimated from the neighbours.
     #[must_use]
     pub fn hop_limit(&self, len_max: usize) -> u16 {
-        let log2 = self.own.iter().map(OwnMember::log2_members).max();
+        let log2 = self.own.iter().map(|own| own.log2_members(len_max)).max();
         let limit = 2 * log2.unwrap_or(0) as usize + len_max;
         u16::try_from(limit).unwrap_or(u16::MAX).max(HOP_LIMIT_MIN)
     }

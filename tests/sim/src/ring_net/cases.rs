@@ -1,6 +1,8 @@
 //! Cases of whole rings, each with several seeds: they form, heal, merge and find owners. A seed
 //! that has failed once fails every time.
 
+mod founding;
+mod places;
 mod refusals;
 
 use std::collections::BTreeSet;

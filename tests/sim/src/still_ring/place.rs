@@ -77,10 +77,14 @@ impl StillRing {
         let after = (1..=listed).map(|step| members[(here + step) % count].clone());
         let mut before = (1..count).map(|step| &members[(here + count - step) % count]);
         let is_known = |peer: &&Peer| !self.is_noticed || !self.is_dead[self.number(peer.name())];
+        let vnodes = (0..self.setup.virtual_nodes).filter(|vnode| *vnode != me.vnode());
+        let siblings = vnodes.map(|vnode| derive(&self.params, me.name(), vnode));
+        let sibling = siblings.min_by_key(|it| me.id().distance_to(&it.id()));
         Pointers {
             predecessor: before.find(is_known).cloned(),
             successors: after.collect(),
-            fingers: FingerTable::ideal(self.setup.finger_bits, me, members, listed),
+            fingers: FingerTable::ideal(self.setup.finger_bits, me, members, listed)
+                .up_to(me, sibling.as_ref()),
         }
     }
 }

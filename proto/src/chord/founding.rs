@@ -1,0 +1,324 @@
+//! Decides whether a host that is in no ring may start one.
+//!
+//! In each *poll* the host sends `GetNeighbours` to the hosts that it knows. The answers come over
+//! its own links, so it finds a ring even if no member can dial it. It starts no ring while a member
+//! answers, or while a host refuses its links.
+//!
+//! A *blank* host has never been in a ring, and two of them must not both start one. So its polls
+//! also ask for votes. A host votes for one candidate at a time, and starts no ring meanwhile. Of
+//! two candidates, the one with the higher name gives way.
+//!
+//! | answer | meaning |
+//! |---|---|
+//! | `Neighbours` | the host is a member |
+//! | `Done` | a vote |
+//! | `Failed`, overloaded | the host is for another candidate |
+//! | any other `Failed` | the host is no member |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use crate::message::{
+    Answer, Failed, FailureCode, GetNeighbours, LookupFailure, Message, RequestId,
+};
+use crate::peer::NodeName;
+
+use super::bounds::CACHED_NODES_MAX;
+use super::join::FOUNDING_PAUSE;
+use super::{ChordOutput, LookupResult};
+
+/// Why a host is in no ring yet, and starts none.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Waiting {
+    /// This member answers, and the join is not complete.
+    Member(NodeName),
+    /// This member takes lookups, but no message of its ring has arrived.
+    Unreached(NodeName),
+    /// There is no link to this host, for this reason.
+    Refused(NodeName, String),
+    /// This host starts a ring, or votes for another one that does.
+    Rival(NodeName),
+    /// Too few bootstrappers have met.
+    TooFew {
+        /// Those that have met, this host included.
+        met: usize,
+        /// `bootstrap_expect`.
+        expected: usize,
+    },
+}
+
+impl fmt::Display for Waiting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Member(host) => write!(f, "{host} is in a ring, which this node tries to join"),
+            Self::Unreached(host) => write!(
+                f,
+                "{host} answers, but its ring does not reach this node: another node has this \
+                 name, or the name does not lead here"
+            ),
+            Self::Refused(host, why) => write!(f, "{host} may be in a ring, but {why}"),
+            Self::Rival(host) => write!(
+                f,
+                "{host} waits for bootstrappers to start the ring (bootstrap_expect)"
+            ),
+            Self::TooFew { met, expected } => write!(
+                f,
+                "{met} of {expected} bootstrappers have met (bootstrap_expect): start the others"
+            ),
+        }
+    }
+}
+
+/// The polls and the vote of one host.
+#[derive(Clone, Debug)]
+pub(super) struct Founding {
+    name: NodeName,
+    /// The bootstrappers that have to meet. `None` if this host is not blank.
+    pub(super) expected: Option<usize>,
+    remembered: BTreeSet<NodeName>,
+    /// From when this host may start a ring. `None` if it only joins.
+    stands_at: Option<Duration>,
+    /// When the open poll ends, or else the next one begins.
+    due: Option<Duration>,
+    /// The request id of the latest poll.
+    request: RequestId,
+    poll: Option<Poll>,
+    /// The hosts that have answered the poll before.
+    met: BTreeSet<NodeName>,
+    /// The hosts that prevent a start, each with the time at which that is forgotten.
+    obstacles: BTreeMap<NodeName, (Waiting, Duration)>,
+    /// The candidate that has this host's vote, and until when.
+    vote: Option<(NodeName, Duration)>,
+    /// Whether other hosts can dial this one, if that is known.
+    is_reached: Option<bool>,
+    waiting: Option<Waiting>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Poll {
+    is_standing: bool,
+    open: BTreeSet<NodeName>,
+    answered: BTreeSet<NodeName>,
+    votes: usize,
+    rival: Option<NodeName>,
+}
+
+impl Founding {
+    /// Polls get the core and the tag of `request`.
+    pub(super) fn new(name: NodeName, request: RequestId) -> Self {
+        Self {
+            name,
+            expected: Some(1),
+            remembered: BTreeSet::new(),
+            stands_at: None,
+            due: None,
+            request,
+            poll: None,
+            met: BTreeSet::new(),
+            obstacles: BTreeMap::new(),
+            vote: None,
+            is_reached: None,
+            waiting: None,
+        }
+    }
+
+    pub(super) fn remember(&mut self, host: &NodeName) {
+        if *host != self.name && self.remembered.len() < CACHED_NODES_MAX {
+            self.remembered.insert(host.clone());
+        }
+    }
+
+    /// Begins to poll. The host may start a ring after `pause`, or never.
+    pub(super) fn start(&mut self, pause: Option<Duration>, now: Duration) {
+        self.stands_at = pause.map(|pause| now + pause);
+        self.due = Some(now + pause.unwrap_or(FOUNDING_PAUSE).min(POLL_PAUSE));
+    }
+
+    pub(super) const fn due(&self) -> Option<Duration> {
+        self.due
+    }
+
+    pub(super) const fn waiting(&self) -> Option<&Waiting> {
+        self.waiting.as_ref()
+    }
+
+    pub(super) const fn is_poll(request: RequestId) -> bool {
+        matches!(request.instance(), QUESTION | BALLOT)
+    }
+
+    /// Notes a request of another host. Returns the answer if it asks for a vote.
+    pub(super) fn handle_request(
+        &mut self,
+        request: RequestId,
+        from: &NodeName,
+        now: Duration,
+    ) -> Option<Message<'static>> {
+        self.is_reached = Some(true);
+        if request.instance() != BALLOT {
+            return None;
+        }
+        let is_free = match self.candidate(now) {
+            Some(candidate) => candidate == from,
+            None => !self.is_standing(now) || *from < self.name,
+        };
+        if !is_free {
+            return Some(Message::Answer(Answer::Failed(Failed {
+                code: FailureCode::Overloaded,
+                reason: "another node starts the ring".into(),
+            })));
+        }
+        self.vote = Some((from.clone(), now + VOTE_AGE));
+        Some(Message::Done)
+    }
+
+    pub(super) fn handle_answer(
+        &mut self,
+        request: RequestId,
+        from: &NodeName,
+        message: &Message<'_>,
+        now: Duration,
+    ) {
+        self.obstacles.remove(from);
+        if matches!(message, Message::Neighbours(_)) {
+            self.note_obstacle(from, Waiting::Member(from.clone()), now);
+        }
+        let Some(poll) = self.poll.as_mut().filter(|_| request == self.request) else {
+            return;
+        };
+        if !poll.open.remove(from) {
+            return;
+        }
+        poll.answered.insert(from.clone());
+        match message {
+            Message::Done => poll.votes += 1,
+            Message::Answer(Answer::Failed(failed)) if failed.code == FailureCode::Overloaded => {
+                poll.rival = Some(from.clone());
+            }
+            _ => {}
+        }
+    }
+
+    /// Notes the result of a lookup for this host's place.
+    pub(super) fn handle_lookup(&mut self, result: &LookupResult, now: Duration) {
+        match result {
+            Ok(found) => {
+                let host = found.owner.name();
+                self.is_reached = Some(true);
+                self.note_obstacle(host, Waiting::Member(host.clone()), now);
+            }
+            // A member has taken the lookup. Even a failure would have been reported by now.
+            Err(LookupFailure::Deadline) => self.is_reached = self.is_reached.or(Some(false)),
+            Err(_) => {}
+        }
+    }
+
+    pub(super) fn handle_unreachable(&mut self, host: &NodeName) {
+        if let Some(poll) = &mut self.poll {
+            poll.open.remove(host);
+        }
+    }
+
+    pub(super) fn note_obstacle(&mut self, host: &NodeName, why: Waiting, now: Duration) {
+        self.obstacles
+            .insert(host.clone(), (why, now + OBSTACLE_AGE));
+    }
+
+    /// Ends the open poll if it is complete or overdue. Returns whether to start a ring now.
+    pub(super) fn decide(&mut self, now: Duration) -> bool {
+        let is_due = self.due.is_some_and(|due| due <= now);
+        let Some(poll) = self.poll.take_if(|poll| is_due || poll.open.is_empty()) else {
+            return false;
+        };
+        self.obstacles.retain(|_, (_, until)| *until > now);
+        self.waiting = self.obstacle().or_else(|| self.lack_of_votes(&poll, now));
+        let has_won = poll.is_standing && self.waiting.is_none();
+        // A host tells its level after its first answer. That may show that the ring is not new.
+        let knows_levels = self.expected.is_none() || poll.answered.is_subset(&self.met);
+        self.met = poll.answered;
+        self.due = Some(match self.stands_at {
+            _ if has_won => now,
+            Some(at) if at > now => at.min(now + POLL_PAUSE),
+            _ => now + POLL_PAUSE,
+        });
+        has_won && knows_levels
+    }
+
+    /// Begins a poll if one is due, and returns its requests.
+    pub(super) fn ask(&mut self, bootstrappers: &[NodeName], now: Duration) -> Vec<ChordOutput> {
+        if self.due.is_none_or(|due| due > now) {
+            return Vec::new();
+        }
+        let is_standing = self.is_standing(now);
+        let instance = if is_standing && self.expected.is_some() {
+            BALLOT
+        } else {
+            QUESTION
+        };
+        let last = self.request;
+        self.request = RequestId::of(
+            last.core(),
+            last.tag(),
+            instance,
+            last.sequence().wrapping_add(1),
+        );
+        self.due = Some(now + POLL_PATIENCE);
+        let poll = self.poll.insert(Poll {
+            is_standing,
+            open: bootstrappers
+                .iter()
+                .chain(&self.remembered)
+                .cloned()
+                .collect(),
+            ..Poll::default()
+        });
+        let ask = |host: &NodeName| ChordOutput::Ask {
+            to: host.clone(),
+            request: self.request,
+            message: Message::GetNeighbours(GetNeighbours { vnode: 0 }),
+        };
+        poll.open.iter().map(ask).collect()
+    }
+
+    fn is_standing(&self, now: Duration) -> bool {
+        let has_given_way = self.expected.is_some() && self.candidate(now).is_some();
+        self.stands_at.is_some_and(|at| at <= now) && !has_given_way
+    }
+
+    fn candidate(&self, now: Duration) -> Option<&NodeName> {
+        let (candidate, until) = self.vote.as_ref()?;
+        (*until > now).then_some(candidate)
+    }
+
+    fn obstacle(&self) -> Option<Waiting> {
+        Some(match &self.obstacles.values().next()?.0 {
+            Waiting::Member(host) if self.is_reached == Some(false) => {
+                Waiting::Unreached(host.clone())
+            }
+            why => why.clone(),
+        })
+    }
+
+    fn lack_of_votes(&self, poll: &Poll, now: Duration) -> Option<Waiting> {
+        let (met, expected) = (poll.votes + 1, self.expected?);
+        match self.candidate(now).or(poll.rival.as_ref()) {
+            Some(rival) => Some(Waiting::Rival(rival.clone())),
+            None => {
+                (poll.is_standing && met < expected).then_some(Waiting::TooFew { met, expected })
+            }
+        }
+    }
+}
+
+/// The instances in the request ids of polls without and with votes. No virtual node has them.
+const QUESTION: u16 = u16::MAX - 1;
+const BALLOT: u16 = u16::MAX;
+
+const POLL_PAUSE: Duration = Duration::from_millis(500);
+const POLL_PATIENCE: Duration = Duration::from_secs(1);
+
+/// A vote outlasts the poll in which it counts, and the voter's next poll, which finds the new ring.
+const VOTE_AGE: Duration = Duration::from_secs(3);
+
+/// Longer than the pause before a host that has refused a link is dialled again.
+const OBSTACLE_AGE: Duration = Duration::from_secs(5);

@@ -1,0 +1,72 @@
+//! Which hosts start a ring, and which wait.
+
+use proto::chord::Waiting;
+
+use super::*;
+
+impl RingNet {
+    fn start_blank(&mut self, host: u32, bootstrap: &[u32], expected: usize) {
+        self.start(host, bootstrap);
+        self.host(host).ring.expect_bootstrappers(Some(expected));
+    }
+}
+
+#[test]
+fn one_of_the_bootstrappers_that_meet_starts_the_ring() {
+    for seed in seeds(6) {
+        let mut net = RingNet::empty(plan(seed, 16));
+        // Each is the first in its own list, so all stand at the same moment.
+        for host in 0..3 {
+            net.start_blank(
+                host,
+                &[host, (host + 1) % 3, (host + 2) % 3],
+                1 + seed as usize % 3,
+            );
+        }
+        let mut founders = BTreeSet::new();
+        let end = net.now + seconds(10);
+        while let Some(due) = net.queue.due().filter(|due| *due < end) {
+            net.run_to(due);
+            let alone = net
+                .snapshots()
+                .filter(|it| it.phase == Phase::Member && it.predecessor.is_none());
+            founders.extend(alone.map(|it| it.me.id()));
+        }
+        assert_eq!((founders.len(), net.members()), (1, 3), "{}", net.dump());
+    }
+}
+
+#[test]
+fn too_few_bootstrappers_wait() {
+    let mut net = RingNet::empty(plan(0, 16));
+    (0..2).for_each(|host| net.start_blank(host, &[0, 1, 2], 3));
+    net.run(seconds(60));
+    assert_eq!(net.members(), 0);
+    assert_eq!(
+        net.host(0).ring.waiting(),
+        Some(&Waiting::TooFew {
+            met: 2,
+            expected: 3
+        })
+    );
+    net.start_blank(2, &[0, 1, 2], 3);
+    net.settle(seconds(5));
+}
+
+#[test]
+fn a_first_host_joins_the_hosts_that_it_remembers_or_starts_at_once() {
+    for killed in [2, 3] {
+        let mut net = RingNet::boot(plan(0, 16), 3);
+        net.settle(seconds(10));
+        (0..killed).for_each(|host| net.kill(host));
+        net.run(seconds(30));
+        let mut ring = Ring::new(&net.config(Vec::new()), &name(0), 1, 0, TAG_RING, 0);
+        ring.expect_bootstrappers(None);
+        ring.remember_hosts(&[0, 1, 2].map(name), net.time());
+        ring.start(net.time());
+        net.install(ring);
+        net.pump(0);
+        assert!(!net.host(0).ring.is_complete());
+        net.settle(Duration::from_millis(300));
+    }
+}
