@@ -25,15 +25,17 @@ use std::time::Duration;
 
 use proto::copy_rules::{CopyRules, Zone};
 use proto::lifetimes::Lifetimes;
+use proto::message::level::{FEATURE_FORMAT_3, FEATURE_MAJORITY};
 use proto::peer::{NodeName, RingParams};
 
+use crate::engine::replica::DoubtRules;
 use crate::engine::wal::settings::SyncPolicy;
 
 pub use error::ConfigError;
 pub use layers::{ENVIRONMENT_PREFIX, Flag, Setting, Settings};
 pub(crate) use renewal::Renewal;
 pub(crate) use value::show_sync;
-pub use value::{IoDriver, LogFormat, LogLevel, parse_duration, whole_seconds};
+pub use value::{IoDriver, LogFormat, LogLevel, Minority, parse_duration, whole_seconds};
 
 /// All settings of a node; [`keys::KEYS`] documents each with its unit, default and range.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,6 +56,7 @@ pub struct Config {
     pub admin_hosts: Vec<String>,
     pub advertise: NodeName,
     pub bootstrapper: Vec<NodeName>,
+    pub bootstrap_expect: usize,
     pub hostcert: PathBuf,
     pub ca_cert: Vec<PathBuf>,
     pub data_dir: Option<PathBuf>,
@@ -62,6 +65,11 @@ pub struct Config {
     pub replication: u8,
     pub write_quorum: u8,
     pub write_quorum_min: u8,
+    pub minority: Minority,
+    /// `None` means never.
+    pub doubt_wait: Option<Duration>,
+    /// `None` means never.
+    pub give_up_after: Option<Duration>,
     pub zone: Zone,
     pub successors: u8,
     pub virtual_nodes: u16,
@@ -185,6 +193,30 @@ impl Config {
         }
     }
 
+    /// The settings that decide when a slot is known.
+    #[must_use]
+    pub fn doubt_rules(&self) -> DoubtRules {
+        DoubtRules {
+            doubt_wait: self.doubt_wait,
+            give_up_after: self.give_up_after,
+            needs_majority: self.minority == Minority::Refuse,
+        }
+    }
+
+    /// The features in this node's Hello.
+    #[must_use]
+    pub const fn features(&self) -> u64 {
+        match self.minority {
+            Minority::Serve => FEATURE_FORMAT_3,
+            Minority::Refuse => FEATURE_FORMAT_3 | FEATURE_MAJORITY,
+        }
+    }
+
+    /// Whether the node chooses the value of `key`.
+    pub(crate) fn is_auto(&self, key: &str) -> bool {
+        self.settings.get(key).is_some_and(Setting::is_auto)
+    }
+
     /// All defaults, for tests and tools that start a node from code. The paths of key and
     /// certificates are empty.
     ///
@@ -229,6 +261,10 @@ impl Config {
             replication: 0,
             write_quorum: 0,
             write_quorum_min: 0,
+            bootstrap_expect: 0,
+            minority: Minority::Serve,
+            doubt_wait: None,
+            give_up_after: None,
             zone: Zone::default(),
             successors: 0,
             virtual_nodes: 0,
@@ -265,6 +301,9 @@ impl Config {
         }
     }
 }
+
+/// The value of a setting that the node chooses.
+const AUTO: &str = "auto";
 
 const DEFAULT_P2P_ADDRESS: &str = "127.0.0.1:7501";
 

@@ -5,7 +5,8 @@ use node::config::Flag;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum Preset {
-    /// The routing of the Chord papers: finger_bits=1, successors=2, lookup_shortcuts=off
+    /// The routing of the Chord papers: finger_bits=1, successors=2, lookup_shortcuts=off,
+    /// virtual_nodes=1
     Paper,
 }
 
@@ -14,7 +15,12 @@ impl Preset {
     pub(crate) fn complete(self, flags: &mut Vec<Flag>) {
         let settings = match self {
             // Two successors are the fewest that allow three copies.
-            Self::Paper => ["finger_bits=1", "successors=2", "lookup_shortcuts=off"],
+            Self::Paper => [
+                "finger_bits=1",
+                "successors=2",
+                "lookup_shortcuts=off",
+                "virtual_nodes=1",
+            ],
         };
         for setting in settings.into_iter().filter_map(Flag::set) {
             if flags.iter().all(|flag| flag.key() != setting.key()) {
@@ -38,7 +44,12 @@ mod tests {
             .collect();
         assert_eq!(
             set,
-            ["successors=20", "finger_bits=1", "lookup_shortcuts=off"]
+            [
+                "successors=20",
+                "finger_bits=1",
+                "lookup_shortcuts=off",
+                "virtual_nodes=1"
+            ]
         );
     }
 }

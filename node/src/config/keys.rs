@@ -12,12 +12,12 @@ use std::time::Duration;
 use proto::copy_rules::Zone;
 use proto::peer::{NodeName, RingParams};
 
-use super::Config;
 use super::error::ConfigError;
 use super::ini::items;
 use super::layers::{ENVIRONMENT_PREFIX, Setting};
 use super::users::User;
 use super::value;
+use super::{AUTO, Config};
 use crate::engine::wal::settings::SyncPolicy;
 
 pub use table::KEYS;
@@ -82,6 +82,12 @@ pub(super) enum Kind {
         min: Duration,
         max: Duration,
         set: fn(&mut Config, Duration),
+    },
+    /// A duration or `never`. With `auto`, the key may also be `auto`, and gets that function's value.
+    Wait {
+        max: Duration,
+        auto: Option<fn(&Config) -> Option<Duration>>,
+        set: fn(&mut Config, Option<Duration>),
     },
     /// A size that is a multiple of `step`.
     Size {
@@ -231,6 +237,11 @@ impl Key {
                      seconds)"
                 )
             }
+            Kind::Wait { max, auto, .. } => format!(
+                "{}`never` or a duration up to {} (units ms, s, m, h, d; plain numbers are seconds)",
+                auto.map_or("", |_| "`auto`, "),
+                value::show_duration(max)
+            ),
             Kind::Size { min, max, step, .. } => size_allowed(min, max, step),
             Kind::Sync { .. } => value::sync_allowed(),
             Kind::Word { words, .. } => words.join(" | "),
@@ -309,6 +320,19 @@ impl Key {
                     return Err("not a valid multiple".into());
                 }
                 set(config, bytes);
+            }
+            Kind::Wait {
+                auto: Some(auto),
+                set,
+                ..
+            } if text.eq_ignore_ascii_case(AUTO) => {
+                let wait = auto(config);
+                set(config, wait);
+            }
+            Kind::Wait { set, .. } if text.eq_ignore_ascii_case("never") => set(config, None),
+            Kind::Wait { max, set, .. } => {
+                let duration = value::parse_duration(text).ok_or("not a duration")?;
+                set(config, Some(within(duration, Duration::ZERO, max)?));
             }
             Kind::Sync { set } => set(config, value::parse_sync(text)?),
             Kind::Word { words, set } => {

@@ -83,6 +83,10 @@ impl Setting {
         Self::new(key.default.unwrap_or_default(), BY_DEFAULT.into())
     }
 
+    pub(super) fn is_auto(&self) -> bool {
+        self.text.eq_ignore_ascii_case(super::AUTO)
+    }
+
     pub(super) fn is_default(&self) -> bool {
         self.at == BY_DEFAULT
     }

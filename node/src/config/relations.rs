@@ -1,15 +1,16 @@
 //! Relations between settings: defaults that depend on another setting, and pairs that must fit
 //! together although each is in its own range.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use proto::dht_api;
 use proto::peer::NodeName;
 
-use super::Config;
 use super::error::ConfigError;
 use super::layers::{Setting, Settings};
 use super::value::{is_none, show_duration, show_size};
+use super::{Config, Minority};
 use crate::engine::store::SLOT_TABLE_BYTES;
 use crate::engine::wal::buffer::BLOCK_BYTES;
 use crate::engine::wal::settings::SEGMENT_BYTES_MORE;
@@ -28,6 +29,9 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
             "{}: segment_bytes is raised to {}, so that a segment has room for value_max",
             setting.at, setting.text
         ));
+    }
+    if settings["virtual_nodes"].is_auto() {
+        config.virtual_nodes = config.virtual_nodes.min(config.virtual_nodes_max);
     }
     if is_none(&settings["advertise"].text) {
         config.advertise = name_of_p2p(config, settings)?;
@@ -115,11 +119,52 @@ fn broken(c: &Config) -> impl Iterator<Item = Rule> {
             c.ttl_default <= c.tombstone_age,
         )
         .above(show_duration(c.tombstone_age)),
+        Rule {
+            why: "needs a data folder: set data_dir".into(),
+            ..Rule::new(
+                "minority",
+                "data_dir",
+                c.minority == Minority::Serve || c.data_dir.is_some(),
+            )
+        },
         memory_rule(c),
         segment_rule(c),
     ];
-    let rules = rules.into_iter().chain(address_rules(c));
+    let rules = rules
+        .into_iter()
+        .chain(founding_rules(c))
+        .chain(address_rules(c));
     rules.filter(|rule| !rule.holds)
+}
+
+/// The rules for `bootstrap_expect`. They do not apply to a node that only joins.
+fn founding_rules(c: &Config) -> [Rule; 2] {
+    let only_joins = !c.bootstrapper.is_empty() && !c.bootstrapper.contains(&c.advertise);
+    let count = BTreeSet::from_iter(&c.bootstrapper).len().max(1);
+    let least = match c.minority {
+        Minority::Serve => 1,
+        Minority::Refuse => count / 2 + 1,
+    };
+    [
+        Rule {
+            why: format!("must be at most {count}, the number of nodes in bootstrapper"),
+            ..Rule::new(
+                "bootstrap_expect",
+                "bootstrapper",
+                only_joins || c.bootstrap_expect <= count,
+            )
+        },
+        Rule {
+            why: format!(
+                "must be at least {least} with {count} bootstrappers and minority = refuse"
+            ),
+            ..Rule::new(
+                "bootstrap_expect",
+                "minority",
+                only_joins || c.bootstrap_expect >= least,
+            )
+        },
+    ]
 }
 
 /// No two servers of the node can have the same address.

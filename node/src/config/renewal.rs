@@ -32,6 +32,9 @@ impl Config {
             if self.may_move(key.name) && new.may_move(key.name) {
                 continue;
             }
+            if self.is_auto(key.name) && new.is_auto(key.name) {
+                continue;
+            }
             let mut config = renewal.config.clone();
             // Cannot fail: the same text was parsed for `new`.
             if key.apply(&mut config, setting).is_err() || config == renewal.config {

@@ -24,6 +24,49 @@ fn error(text: &str, environment: &[(&str, &str)], flags: &[Flag]) -> String {
 }
 
 #[test]
+fn the_rules_of_doubt_follow_the_settings_and_the_data_folder() {
+    let rules = |lines: &str| {
+        load(&format!("{MINIMAL}{lines}"), &[], &[])
+            .unwrap()
+            .doubt_rules()
+    };
+    assert_eq!(rules(""), DoubtRules::standard(false));
+    assert_eq!(rules("data_dir = d"), DoubtRules::standard(true));
+    assert_eq!(rules("give_up_after = never"), DoubtRules::standard(true));
+    let wanted = DoubtRules {
+        doubt_wait: None,
+        give_up_after: Some(Duration::from_secs(300)),
+        needs_majority: true,
+    };
+    assert_eq!(
+        rules("data_dir = d\ndoubt_wait = Never\ngive_up_after = 5m\nminority = refuse"),
+        wanted
+    );
+}
+
+#[test]
+fn settings_of_doubt_that_cannot_work_are_refused() {
+    let three = "bootstrapper = 127.0.0.1:7501, 127.0.0.1:1, 127.0.0.1:2";
+    for (lines, wanted) in [
+        ("minority = refuse", "needs a data folder"),
+        ("minority = refuse\ndata_dir = d", "must be at least 2"),
+        ("bootstrap_expect = 4", "must be at most 3"),
+    ] {
+        let error = error(&format!("{MINIMAL}{three}\n{lines}"), &[], &[]);
+        assert!(error.contains(wanted), "{error}");
+    }
+}
+
+#[test]
+fn a_new_node_takes_no_more_places_than_the_ring_allows() {
+    for (line, places) in [("", 32), ("virtual_nodes_max = 8", 8)] {
+        let config = load(&format!("{MINIMAL}{line}"), &[], &[]).unwrap();
+        assert_eq!(config.virtual_nodes, places);
+        assert!(config.renewed(&config).unwrap().waiting.is_empty());
+    }
+}
+
+#[test]
 fn defaults_are_those_of_the_table() {
     let config = Config::defaults();
     assert_eq!(config.api_address.to_string(), "127.0.0.1:7401");
@@ -244,8 +287,26 @@ const WRONG_LINES: &[(&str, &str)] = &[
         "successors = 65: too large; allowed: a whole number from 1 to 64",
     ),
     (
+        "minority = yes",
+        "minority = yes: not one of these; allowed: serve | refuse",
+    ),
+    (
+        "bootstrap_expect = 0",
+        "bootstrap_expect = 0: too small; allowed: a whole number from 1 to 255",
+    ),
+    (
+        "doubt_wait = off",
+        "doubt_wait = off: not a duration; allowed: `never` or a duration up to 365d (units ms, \
+         s, m, h, d; plain numbers are seconds)",
+    ),
+    (
+        "give_up_after = 366d",
+        "give_up_after = 366d: too large; allowed: `auto`, `never` or a duration up to 365d \
+         (units ms, s, m, h, d; plain numbers are seconds)",
+    ),
+    (
         "virtual_nodes = -1",
-        "virtual_nodes = -1: not a whole number; allowed: a whole number from 1 to 256",
+        "virtual_nodes = -1: not a whole number; allowed: `auto` or a whole number from 1 to 256",
     ),
     (
         "virtual_nodes_max = 257",

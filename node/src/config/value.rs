@@ -56,6 +56,14 @@ words! {
 }
 
 words! {
+    /// The behaviour of hosts that reach at most half of a slot's copies (`minority`).
+    Minority {
+        Serve = "serve",
+        Refuse = "refuse",
+    }
+}
+
+words! {
     LogFormat {
         Text = "text",
         Json = "json",

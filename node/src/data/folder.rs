@@ -4,8 +4,10 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Read as _, Write as _};
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 
+use proto::message::level::Level;
 use thiserror::Error;
 
 use super::files::{make_folder, private_file};
@@ -13,7 +15,7 @@ use super::manifest::{
     FILE, Manifest, ManifestError, generation_path, generations, put_away, shard_path,
 };
 use super::segments::Listing;
-use crate::config::Config;
+use crate::config::{Config, Minority};
 use crate::exit::Exit;
 
 /// A data folder in use.
@@ -97,6 +99,12 @@ pub enum DataFolderError {
         path.display()
     )]
     ShardMissing { path: PathBuf },
+    /// The settings need marks, which the ring of this folder does not keep yet.
+    #[error(
+        "minority = refuse needs an upgraded ring: start all nodes with minority = serve, and run \
+         `chordite upgrade` first"
+    )]
+    NotUpgraded,
 }
 
 impl DataFolderError {
@@ -110,13 +118,29 @@ impl DataFolderError {
 impl DataFolder {
     /// Locks the folder at `path` for `owner`, and creates it if it is missing.
     pub fn open(path: &Path, owner: &Owner) -> Result<Self, DataFolderError> {
+        Self::open_with(path, owner, None)
+    }
+
+    /// The same for a node with these settings. A new folder remembers the node's places.
+    pub fn open_for(path: &Path, config: &Config) -> Result<Self, DataFolderError> {
+        let places = NonZeroU16::new(config.virtual_nodes);
+        let folder = Self::open_with(path, &Owner::of(config), places)?;
+        check_level(&folder.manifest, config)?;
+        Ok(folder)
+    }
+
+    fn open_with(
+        path: &Path,
+        owner: &Owner,
+        places: Option<NonZeroU16>,
+    ) -> Result<Self, DataFolderError> {
         make_folder(path).map_err(failed("create it"))?;
         let lock = lock(path)?;
         let found = read_manifest(path, owner)?;
         let is_new = found.is_none();
         let manifest = match found {
             Some(manifest) => manifest,
-            None => first_manifest(path, owner)?,
+            None => first_manifest(path, owner, places)?,
         };
         for shard in 0..u16::from(manifest.shards) {
             let path = manifest.shard_path(path, shard);
@@ -209,6 +233,20 @@ pub fn examine(path: &Path, owner: &Owner) -> Result<Option<Manifest>, DataFolde
     read_manifest(path, owner)
 }
 
+/// The same for a node with these settings.
+pub fn examine_for(path: &Path, config: &Config) -> Result<Option<Manifest>, DataFolderError> {
+    let manifest = examine(path, &Owner::of(config))?;
+    manifest.iter().try_for_each(|it| check_level(it, config))?;
+    Ok(manifest)
+}
+
+fn check_level(manifest: &Manifest, config: &Config) -> Result<(), DataFolderError> {
+    if config.minority == Minority::Refuse && manifest.level == Level::Compatible {
+        return Err(DataFolderError::NotUpgraded);
+    }
+    Ok(())
+}
+
 /// Locks the folder, and writes this process's id into the lock file for the error message of
 /// others.
 fn lock(path: &Path) -> Result<File, DataFolderError> {
@@ -287,8 +325,15 @@ fn holds_segments(generation: &Path) -> io::Result<bool> {
 
 /// Creates the folders of an empty generation before the manifest. So if a shard's folder is
 /// missing later, its data was lost, and the cause is not an interrupted first start.
-fn first_manifest(path: &Path, owner: &Owner) -> Result<Manifest, DataFolderError> {
-    let manifest = Manifest::first(&owner.node, &owner.ring, owner.shards);
+fn first_manifest(
+    path: &Path,
+    owner: &Owner,
+    virtual_nodes: Option<NonZeroU16>,
+) -> Result<Manifest, DataFolderError> {
+    let manifest = Manifest {
+        virtual_nodes,
+        ..Manifest::first(&owner.node, &owner.ring, owner.shards)
+    };
     for shard in 0..u16::from(manifest.shards) {
         let path = shard_path(path, manifest.generation, shard);
         make_folder(&path).map_err(failed(format!("create {}", path.display())))?;

@@ -3,12 +3,13 @@
 //!
 //! ```text
 //! DIR/lock                                  held by the process that uses the folder
-//! DIR/manifest.json                         {format, node, ring, shards, generation, level}
+//! DIR/manifest.json                         {format, node, ring, shards, generation, level, …}
 //! DIR/wal-<generation>/shard-<NNN>/*.wal    the segments of a shard
 //! ```
 
 use std::fs;
 use std::io::{self, Write as _};
+use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use super::files::{private_file, sync_folder};
+use crate::config::Config;
 
 /// The contents of `manifest.json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -34,6 +36,12 @@ pub struct Manifest {
     /// The level of the ring. Versions without format 3 neither write nor read it.
     #[serde(with = "LevelName", default = "compatible")]
     pub level: Level,
+    /// Whether the node has stored [`Level::Founding`], whichever level it has now.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub founder: bool,
+    /// The places on the ring with which the folder was created. Without it, there is one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub virtual_nodes: Option<NonZeroU16>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -90,6 +98,8 @@ impl Manifest {
             shards,
             generation: 0,
             level: Level::Joining,
+            founder: false,
+            virtual_nodes: None,
         }
     }
 
@@ -125,6 +135,23 @@ impl Manifest {
         Ok(())
     }
 
+    /// Whether the node has founded its ring.
+    #[must_use]
+    pub fn is_founder(&self) -> bool {
+        self.founder || self.level == Level::Founding
+    }
+
+    /// The number of virtual nodes of a node with this folder.
+    #[must_use]
+    pub fn places(&self, config: &Config) -> u16 {
+        if !config.is_auto("virtual_nodes") {
+            return config.virtual_nodes;
+        }
+        self.virtual_nodes
+            .map_or(1, NonZeroU16::get)
+            .min(config.virtual_nodes_max)
+    }
+
     /// Whether the folder has format 1, whose records are not divided by slot. It has to be
     /// rewritten before a node can use it.
     #[must_use]
@@ -145,16 +172,19 @@ impl Manifest {
     }
 }
 
-/// Stores the level of the ring in the folder `dir`, unless it has a higher one.
+/// Stores the level of the ring in the folder `dir`, unless it has a higher one. A founding is noted
+/// even then, because another core may have stored the next level first.
 pub(crate) fn raise_level(dir: &Path, level: Level) -> Result<(), ManifestError> {
     // Every core calls this, and may go on only when the file is durable.
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock();
     let mut manifest = Manifest::read(dir)?.ok_or(io::Error::from(io::ErrorKind::NotFound))?;
-    if level <= manifest.level {
+    let founder = manifest.is_founder() || level == Level::Founding;
+    if level <= manifest.level && founder == manifest.is_founder() {
         return Ok(());
     }
-    manifest.level = level;
+    manifest.founder = founder;
+    manifest.level = manifest.level.max(level);
     if level.writes_format_3() {
         manifest.format = FORMAT_UPGRADED;
     }
@@ -273,6 +303,24 @@ mod tests {
         fs::create_dir(dir.path().join(FILE)).unwrap();
         let error = Manifest::read(dir.path()).unwrap_err();
         assert!(matches!(error, ManifestError::Io(_)), "{error}");
+    }
+
+    #[test]
+    fn a_founding_is_remembered_in_any_order() {
+        use Level::{Founding, Joining, New};
+        for (levels, is_founder) in [
+            ([Founding, New], true),
+            ([New, Founding], true),
+            ([Joining, New], false),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            Manifest::first("a:1", "dev", 2).write(dir.path()).unwrap();
+            for level in levels {
+                raise_level(dir.path(), level).unwrap();
+            }
+            let manifest = Manifest::read(dir.path()).unwrap().unwrap();
+            assert_eq!((manifest.level, manifest.is_founder()), (New, is_founder));
+        }
     }
 
     #[test]

@@ -70,6 +70,14 @@ pub enum LinkError {
         /// The peer's value.
         theirs: u32,
     },
+    /// The peer has another value of the setting `minority`.
+    #[error("the peer has minority = {theirs}, this node has {ours}: all nodes need the same")]
+    OtherMinority {
+        /// Our value.
+        ours: &'static str,
+        /// The peer's value.
+        theirs: &'static str,
+    },
     /// The Hello contradicts the certificate.
     #[error("the peer says it is {said}, but its certificate is for {certified}")]
     HelloMismatch {
@@ -153,6 +161,11 @@ impl LinkError {
             }
             Self::OtherParams { what, ours, theirs } => {
                 format!("your {what} is {theirs}, this ring has {ours}: all nodes need the same")
+            }
+            Self::OtherMinority { ours, theirs } => {
+                format!(
+                    "you have minority = {theirs}, this ring has {ours}: all nodes need the same"
+                )
             }
             Self::HelloMismatch { said, certified } => {
                 format!("you say you are {said}, but your certificate is for {certified}")

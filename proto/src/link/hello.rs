@@ -5,6 +5,7 @@ use rustls::Connection;
 use super::error::role_name;
 use super::{LinkError, Side, server_name};
 use crate::identity::{self, CertIdentity};
+use crate::message::level::FEATURE_MAJORITY;
 use crate::message::{Hello, Role};
 use crate::tls::{ALPN, is_for_host};
 
@@ -65,6 +66,13 @@ pub(super) fn check(ours: &Hello, theirs: &Hello, cert: &CertIdentity) -> Result
         if ours != theirs {
             return Err(LinkError::OtherParams { what, ours, theirs });
         }
+    }
+    let [ours, theirs] = [ours, theirs].map(|hello| match hello.features & FEATURE_MAJORITY {
+        0 => "serve",
+        _ => "refuse",
+    });
+    if ours != theirs {
+        return Err(LinkError::OtherMinority { ours, theirs });
     }
     Ok(())
 }

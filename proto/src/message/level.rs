@@ -8,6 +8,10 @@ use crate::peer::NodeName;
 /// The bit of `Hello::features` of a node that knows format 3 and its messages.
 pub const FEATURE_FORMAT_3: u64 = 1;
 
+/// The bit of `Hello::features` of a node with `minority = refuse`. Nodes that differ in it refuse
+/// each other.
+pub const FEATURE_MAJORITY: u64 = 2;
+
 /// The level of its ring, as a node knows it. It only ever rises.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Level {

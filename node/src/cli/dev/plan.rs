@@ -50,10 +50,16 @@ impl Plan {
         flags: &[Flag],
     ) -> Result<Self, Failure> {
         let (own, settings) = (settings(shards, &[]), settings(shards, flags));
-        let first = address(ports[0][1]);
+        let all: Vec<_> = ports.iter().map(|ports| address(ports[1])).collect();
+        let (first, all) = (&all[0], all.join(", "));
+        let must_meet = flags.iter().any(|flag| flag.key() == "bootstrap_expect");
         let mut nodes = Vec::new();
         for (index, ports) in ports.iter().enumerate() {
-            let bootstrapper = if index == 0 { "" } else { &first };
+            let bootstrapper = match index {
+                _ if must_meet => all.as_str(),
+                0 => "",
+                _ => first,
+            };
             let mut node = PlannedNode::new(dir, index, ports)?;
             // Check the flags as flags first, so that an error names the flag and not a line of a
             // file that the user did not write.
@@ -81,7 +87,7 @@ impl Plan {
     /// Writes the files of one more node.
     pub(super) fn add(&mut self, ports: &Ports) -> Result<&PlannedNode, Failure> {
         let mut node = PlannedNode::new(&self.dir, self.nodes.len(), ports)?;
-        node.write_ini("", &self.settings)?;
+        node.write_ini(&self.nodes[0].addresses[1], &self.settings)?;
         node.config = Config::load(Some(&node.ini), [], &[])?;
         self.write_identity(&node)?;
         self.nodes.push(node);

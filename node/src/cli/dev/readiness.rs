@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use node::config::Config;
+use node::data::manifest::Manifest;
 use node::engine::operators::member::RingMember;
 use node::exit::Exit;
 
@@ -69,7 +70,12 @@ impl<'a> Readiness<'a> {
         let body = answer(config, "/ring")?;
         let mut members: Vec<RingMember> = admin::parse(&body).map_err(|error| error.message)?;
         members.sort_by(|a, b| a.id.cmp(&b.id));
-        let wanted = self.plan.nodes.len() * usize::from(config.virtual_nodes);
+        let wanted: usize = self
+            .plan
+            .nodes
+            .iter()
+            .map(|node| places(&node.config))
+            .sum();
         if members.len() != wanted {
             return Err(format!("sees {} of {wanted} members", members.len()));
         }
@@ -80,6 +86,17 @@ impl<'a> Readiness<'a> {
             None => Ok(()),
         }
     }
+}
+
+/// The number of members of a node that runs.
+fn places(config: &Config) -> usize {
+    let manifest = config
+        .data_dir
+        .as_deref()
+        .and_then(|dir| Manifest::read(dir).ok()?);
+    manifest
+        .map_or(config.virtual_nodes, |it| it.places(config))
+        .into()
 }
 
 fn answer(config: &Config, path: &str) -> Result<String, String> {

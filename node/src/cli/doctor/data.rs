@@ -5,7 +5,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use node::config::Config;
-use node::data::folder::{self, DataFolderError, Owner};
+use node::data::folder::{self, DataFolderError};
 use node::exit::Exit;
 
 use super::Finding;
@@ -32,7 +32,7 @@ fn folder(config: &Config, dir: &Path, nearest: &Path) -> Finding {
     if is_missing(dir) {
         return Finding::fine(SUBJECT, format!("{shown} will be created"));
     }
-    match folder::examine(dir, &Owner::of(config)) {
+    match folder::examine_for(dir, config) {
         Ok(Some(manifest)) if manifest.needs_migration() => Finding::warn(
             SUBJECT,
             format!("{shown} has format 1"),
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn a_folder_is_judged_by_its_owner_its_shards_and_its_lock() {
         let dir = tempfile::tempdir().unwrap();
-        let taken = DataFolder::open(dir.path(), &Owner::of(&config(1))).unwrap();
+        let taken = DataFolder::open_for(dir.path(), &config(1)).unwrap();
         let in_use = &examine(&config(1), dir.path())[0];
         assert_eq!(in_use.verdict, Verdict::Fail(Exit::Data));
         assert!(

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use proto::limits;
 
-use super::super::value::{IoDriver, LogFormat, LogLevel};
-use super::super::{Config, DEFAULT_P2P_ADDRESS};
+use super::super::value::{IoDriver, LogFormat, LogLevel, Minority};
+use super::super::{AUTO, Config, DEFAULT_P2P_ADDRESS};
 use super::{Key, Kind, Section};
+use crate::engine::replica::DoubtRules;
 use crate::engine::wal::buffer::BLOCK_BYTES;
 use crate::engine::wal::settings::{SEGMENT_BYTES_LEAST, SEGMENT_BYTES_MOST};
 
@@ -200,6 +201,45 @@ pub const KEYS: &[Key] = &[
         "Hosts that must be in reach for a write; with fewer it is refused. At most write_quorum",
     ),
     dht(
+        "minority",
+        Some("serve"),
+        Kind::Word {
+            words: Minority::WORDS,
+            set: |c, i| c.minority = Minority::ALL[i],
+        },
+        "Whether hosts that reach at most half of a slot's copies serve it, the same for all \
+         members; `refuse` needs data_dir, and a bootstrap_expect above half of the bootstrappers",
+    ),
+    dht(
+        "bootstrap_expect",
+        Some("1"),
+        count(1, 255, |c, v| c.bootstrap_expect = narrow(v)),
+        "Bootstrappers, this node included, that must have met before one of them founds a new ring",
+    ),
+    dht(
+        "doubt_wait",
+        Some("60s"),
+        Kind::Wait {
+            max: seconds(365 * DAY),
+            auto: None,
+            set: |c, v| c.doubt_wait = v,
+        },
+        "Time after which a slot in doubt is served if half of its hosts are back, although the \
+         others may have newer values",
+    ),
+    dht(
+        "give_up_after",
+        Some(AUTO),
+        Kind::Wait {
+            max: seconds(365 * DAY),
+            // `data_dir` is earlier in the table, so it is set by now.
+            auto: Some(|c| DoubtRules::standard(c.data_dir.is_some()).give_up_after),
+            set: |c, v| c.give_up_after = v,
+        },
+        "Time after which a slot in doubt is served with the values in reach, as after `chordite \
+         accept-loss`; `auto` is never with data_dir, and 0 without",
+    ),
+    dht(
         "zone",
         Some(""),
         Kind::Zone {
@@ -218,11 +258,15 @@ pub const KEYS: &[Key] = &[
     ),
     dht(
         "virtual_nodes",
-        Some("1"),
-        count(1, limits::VIRTUAL_NODES_MAX as u64, |c, v| {
-            c.virtual_nodes = narrow(v);
-        }),
-        "Places of this node on the ring; at most virtual_nodes_max",
+        Some(AUTO),
+        Kind::Count {
+            min: 1,
+            max: limits::VIRTUAL_NODES_MAX as u64,
+            word: Some((AUTO, || 32)),
+            set: |c, v| c.virtual_nodes = narrow(v),
+        },
+        "Places of this node on the ring; at most virtual_nodes_max. With `auto` a new node takes \
+         32, and a data folder keeps its places",
     ),
     dht(
         "virtual_nodes_max",

@@ -30,7 +30,14 @@ pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>, p
     let was_up = link.is_up();
     links.down(&name, was_up, pause, shell.now().mono);
     report(&links, &link, &end);
-    shell.input(|core, now| core.handle_unreachable(&name, was_up, now));
+    shell.input(|core, now| {
+        if end.is_refusal()
+            && let Some(ring) = core.ring_mut()
+        {
+            ring.handle_refusal(&name, end.to_string(), now);
+        }
+        core.handle_unreachable(&name, was_up, now);
+    });
 }
 
 async fn session(links: &Rc<Links>, link: &Rc<PeerLink>, stream: TcpStream) -> LinkEnd {

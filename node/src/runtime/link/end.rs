@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use proto::frame::FrameError;
 use proto::link::LinkError;
 
 use super::Links;
@@ -31,6 +32,23 @@ pub(crate) enum LinkEnd {
     Unreachable(String),
     /// This node stops.
     Stopped,
+}
+
+impl LinkEnd {
+    /// Whether the peer runs and may be a member of this node's ring, but their settings, versions
+    /// or certificates do not fit together.
+    pub(super) const fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            Self::Failed(
+                LinkError::Refused { .. }
+                    | LinkError::Certificate { .. }
+                    | LinkError::OtherParams { .. }
+                    | LinkError::OtherMinority { .. }
+                    | LinkError::Frame(FrameError::Version { .. })
+            )
+        )
+    }
 }
 
 /// Counts a link that ended by an error, and logs one line about it.

@@ -271,6 +271,9 @@ impl PeerLink {
         }
         shell.input(|core, now| {
             core.handle_zone(&hello.name, zone, now);
+            if let Some(ring) = core.ring_mut().filter(|_| is_dialled) {
+                ring.handle_hello(hello);
+            }
             let mut queue = self.queue.borrow_mut();
             queue.edit(|frames| core.remove_given_up(&hello.name, frames));
         });

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::Current;
 use super::worker::Listeners;
 use crate::config::Config;
-use crate::data::folder::{DataFolder, Owner};
+use crate::data::folder::DataFolder;
 use crate::runtime::descriptors::ConnectionsMax;
 use crate::runtime::driver::{self, DriverChoice};
 use crate::runtime::error::ServeError;
@@ -83,6 +83,9 @@ pub(crate) fn prepare(config: &Config) -> Result<Prepared, ServeError> {
             config: Config {
                 resp_address,
                 cluster_address,
+                virtual_nodes: data
+                    .as_ref()
+                    .map_or(config.virtual_nodes, |it| it.manifest().places(config)),
                 ..config.clone()
             },
             identity,
@@ -96,7 +99,7 @@ pub(crate) fn prepare(config: &Config) -> Result<Prepared, ServeError> {
 }
 
 fn data(config: &Config, path: &Path) -> Result<DataFolder, ServeError> {
-    DataFolder::open(path, &Owner::of(config)).map_err(|error| ServeError::data(config, error))
+    DataFolder::open_for(path, config).map_err(|error| ServeError::data(config, error))
 }
 
 /// Opens the address of an HTTP server.

@@ -1,12 +1,12 @@
 //! Logs the node's place in the ring: that it has joined, which neighbours it gains and loses, and
-//! which nodes it asks as long as it has not joined.
+//! why it waits as long as it has not joined.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::chord::{Ring, RoutingView};
+use proto::chord::{Ring, RoutingView, Waiting};
 use proto::peer::NodeName;
 
 use crate::runtime::link::Links;
@@ -19,6 +19,7 @@ pub(crate) struct RingLog {
     neighbours: RefCell<BTreeSet<NodeName>>,
     /// When the next line about waiting is due, in monotonic time.
     wait_told_at: Cell<Option<Duration>>,
+    reason: RefCell<Option<Waiting>>,
 }
 
 impl RingLog {
@@ -31,7 +32,8 @@ impl RingLog {
             self.tell_changes(view);
         }
         if !self.is_member.get() {
-            self.tell_waiting(ring, links, now);
+            self.tell_waiting(ring, now);
+            self.tell_reason(ring, links);
         }
     }
 
@@ -57,7 +59,7 @@ impl RingLog {
         }
     }
 
-    fn tell_waiting(&self, ring: &Ring, links: &Links, now: Duration) {
+    fn tell_waiting(&self, ring: &Ring, now: Duration) {
         let due = self.wait_told_at.get().unwrap_or(now + FIRST_PAUSE);
         self.wait_told_at.set(Some(due));
         let Some(first) = ring.members().first().filter(|_| due <= now) else {
@@ -65,15 +67,32 @@ impl RingLog {
         };
         self.wait_told_at.set(Some(now + PAUSE));
         let asked: Vec<&str> = first.bootstrappers().iter().map(NodeName::as_str).collect();
-        let asked = asked.join(", ");
+        let asked = if asked.is_empty() {
+            "the hosts of its last ring".into()
+        } else {
+            asked.join(", ")
+        };
         tracing::info!("waiting for a ring to join; asking {asked}");
-        let (_, dialled) = links.open();
-        if dialled > 0 && links.counts.accepted.get() == 0 {
-            let name = first.me().name();
-            tracing::warn!(
-                "other nodes answer, but none has reached this node at {name}: another node has \
-                 this name, or the name does not lead here"
-            );
+        self.reason.take();
+    }
+
+    /// Logs a new reason to wait.
+    fn tell_reason(&self, ring: &Ring, links: &Links) {
+        let is_new = |reason: &&Waiting| self.reason.borrow().as_ref() != Some(reason);
+        let (Some(reason), Some(first)) = (ring.waiting().filter(is_new), ring.members().first())
+        else {
+            return;
+        };
+        self.reason.replace(Some(reason.clone()));
+        let name = first.me().name();
+        match reason {
+            Waiting::Unreached(_) | Waiting::Refused(..) => {
+                let links_accepted = links.counts.accepted.get();
+                tracing::warn!(%name, links_accepted, "this node starts no ring: {reason}");
+            }
+            Waiting::Member(_) | Waiting::Rival(_) | Waiting::TooFew { .. } => {
+                tracing::info!("this node starts no ring: {reason}");
+            }
         }
     }
 }

@@ -38,9 +38,13 @@ impl Startup {
         }
         let since = Instant::now();
         node.set_phase(Phase::Recovering(since));
+        let is_founder = self
+            .data
+            .as_ref()
+            .is_some_and(|it| it.manifest().is_founder());
         for (shard, worker) in (0..).zip(self.go.drain(..)) {
             let folder = self.data.as_ref().map(|data| data.shard_path(shard));
-            let _ = worker.send(folder);
+            let _ = worker.send(Go { folder, is_founder });
         }
         let reports = self.recover(node, since).await?;
         let recovery = since.elapsed();

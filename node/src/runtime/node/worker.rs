@@ -16,6 +16,7 @@ use proto::message::level::Level;
 use super::Current;
 use super::connections::Connections;
 use super::control::{self, Call};
+use crate::config::Config;
 use crate::data::segments::{Access, Listing, is_in_user_space};
 use crate::engine::core::{Core, CoreConfig};
 use crate::engine::shard::Phase;
@@ -78,8 +79,13 @@ pub(crate) struct Listeners {
     pub(crate) p2p: TcpListener,
 }
 
-/// The message that starts a worker: the folder of its log, if the node has a data folder.
-pub(crate) type Go = Option<PathBuf>;
+/// The message that starts a worker.
+pub(crate) struct Go {
+    /// The folder of its log, if the node has a data folder.
+    pub(crate) folder: Option<PathBuf>,
+    /// Whether an earlier process has founded the ring.
+    pub(crate) is_founder: bool,
+}
 
 /// The result of reading a shard's log.
 #[derive(Debug)]
@@ -109,8 +115,8 @@ impl Worker {
         };
         let driver = choice.driver;
         let _ = started.send(Ok(choice));
-        let Ok(folder) = go.recv() else { return };
-        let has_ended = runtime.block_on(self.live(folder, driver));
+        let Ok(go) = go.recv() else { return };
+        let has_ended = runtime.block_on(self.live(go, driver));
         if !has_ended {
             // The kernel may still write into the buffers of operations in flight: leak the event
             // loop and its buffers. The process ends now in any case.
@@ -120,7 +126,7 @@ impl Worker {
 
     /// Reads the log, then serves until told to finish. Returns whether every task has ended by
     /// then.
-    async fn live(self, folder: Go, driver: Driver) -> bool {
+    async fn live(self, Go { folder, is_founder }: Go, driver: Driver) -> bool {
         let (number, is_uring) = (self.core.core, driver.is_uring());
         let access = access(self.current.config.fsync);
         let (disk, files) = match folder.map(|path| open_disk(path, access, number, is_uring)) {
@@ -137,6 +143,10 @@ impl Worker {
         };
         let mut core = Core::new(self.core);
         core.restore_level(self.level);
+        if is_founder {
+            core.restore_founder();
+        }
+        configure(&mut core, &self.current.config);
         let ports = Ports {
             number,
             driver,
@@ -180,6 +190,19 @@ impl Listeners {
         shell.spawn(accept(door(Clients::RedisCluster), self.cluster, redis));
         shell.spawn(accept(Rc::clone(links), self.p2p, "links"));
         Ok(())
+    }
+}
+
+/// Gives a core the settings that are no part of its `CoreConfig`.
+fn configure(core: &mut Core, config: &Config) {
+    core.set_doubt_rules(config.doubt_rules());
+    let is_blank = core.levels().own() == Level::Joining;
+    if let Some(ring) = core.ring_mut() {
+        ring.expect_bootstrappers(is_blank.then_some(config.bootstrap_expect));
+        // The other holders, and two hosts to replace them. The next zone may be further away.
+        if config.zone.is_blank() {
+            ring.want_hosts(usize::from(config.replication) + 1);
+        }
     }
 }
 
