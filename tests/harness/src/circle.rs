@@ -1,7 +1,7 @@
 //! The correct pointers of a ring, computed from the names of its nodes alone, and the comparison
 //! with the pointers that the nodes report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -33,12 +33,14 @@ pub struct Node {
     pub dir: PathBuf,
 }
 
-/// All nodes of a ring, dead ones included. Each has one position on the circle.
+/// All nodes of a ring, dead ones included.
 #[derive(Clone, Default, Debug)]
 pub struct Circle {
     /// Name of the ring.
     pub ring: String,
     pub nodes: Vec<Node>,
+    /// The virtual nodes of each node.
+    pub places: u16,
 }
 
 impl Circle {
@@ -80,55 +82,48 @@ impl Circle {
     /// The first difference between the nodes `live` and one ideal ring.
     #[must_use]
     pub fn flaw(&self, live: &[usize]) -> Option<String> {
-        let order = self.order(live);
-        order.iter().enumerate().find_map(|(rank, index)| {
-            let flaw = self.member_flaw(&order, rank);
+        let members = self.members(live);
+        live.iter().find_map(|index| {
+            let flaw = self.node_flaw(&members, *index);
             flaw.map(|flaw| format!("node {index}: {flaw}"))
         })
     }
 
-    fn member_flaw(&self, order: &[usize], rank: usize) -> Option<String> {
-        let reply = match http::get(self.nodes[order[rank]].admin, "/status", secs(5)) {
+    fn node_flaw(&self, members: &[(Peer, usize)], index: usize) -> Option<String> {
+        let reply = match http::get(self.nodes[index].admin, "/status", secs(5)) {
             Ok(reply) => reply,
             Err(error) => return Some(format!("/status: {error}")),
         };
         let status = reply.json();
-        let Some(member) = find_members(&status).and_then(|members| members.first()) else {
-            return Some(format!("no members in {}", reply.body));
+        let Some(own) = find_members(&status).filter(|it| it.len() == usize::from(self.places))
+        else {
+            return Some(format!("not {} members in {}", self.places, reply.body));
         };
-        let name = |at: usize| self.nodes[order[at % order.len()]].p2p.as_str();
-        let others = order.len() - 1;
-        let want: Vec<&str> = (1..=others.min(SUCCESSORS))
-            .map(|step| name(rank + step))
-            .collect();
-        let got: Vec<&str> = member["successors"]
-            .as_array()
-            .map(|list| {
-                list.iter()
-                    .filter_map(|peer| peer["node"].as_str())
-                    .collect()
-            })
-            .unwrap_or_default();
-        if got != want {
-            return Some(format!("successors {got:?} instead of {want:?}"));
-        }
-        let predecessor = member["predecessor"]["node"].as_str();
-        let want = (others > 0).then(|| name(rank + others));
-        // A single node may report itself as its predecessor, or none.
-        if others > 0 && predecessor != want {
-            return Some(format!("predecessor {predecessor:?} instead of {want:?}"));
-        }
-        None
+        let mut ranks = (0..members.len()).filter(|rank| members[*rank].1 == index);
+        ranks
+            .find_map(|rank| member_flaw(members, rank, &own[usize::from(members[rank].0.vnode())]))
     }
 
-    /// The nodes `live` in the order of their ids.
+    /// The members of the nodes `live` in the order of their ids, each with its node.
+    fn members(&self, live: &[usize]) -> Vec<(Peer, usize)> {
+        let (params, mut members) = (params(&self.ring), Vec::new());
+        for &index in live {
+            let member =
+                |vnode| Some((Peer::derive(&params, &self.nodes[index].p2p, vnode)?, index));
+            members.extend((0..self.places).filter_map(member));
+        }
+        members.sort_by_key(|(peer, _)| peer.id());
+        members
+    }
+
+    /// The nodes `live` in the order of their first virtual nodes.
     #[must_use]
     pub fn order(&self, live: &[usize]) -> Vec<usize> {
         let ids = live.iter().map(|index| (self.id(*index), *index));
         ids.collect::<BTreeMap<_, _>>().into_values().collect()
     }
 
-    /// The id of node `index`, computed from its name.
+    /// The id of the first virtual node of node `index`, computed from its name.
     #[must_use]
     pub fn id(&self, index: usize) -> Id {
         let peer = Peer::derive(&params(&self.ring), &self.nodes[index].p2p, 0);
@@ -138,19 +133,32 @@ impl Circle {
     /// The node of `live` that owns `key`: the first at or after its position.
     #[must_use]
     pub fn owner(&self, live: &[usize], key: &[u8; 32]) -> usize {
-        let position = Key::from_bytes(*key).position();
-        let order = self.order(live);
-        let found = order.iter().find(|index| self.id(**index) >= position);
-        *found.unwrap_or(&order[0])
+        self.owning_member(live, key).1
     }
 
-    /// The arc that node `index` owns while all nodes live.
+    /// The member that owns `key`, and its node.
     #[must_use]
-    pub fn arc(&self, index: usize) -> IdArc {
-        let order = self.order(&self.all());
-        let rank = order.iter().position(|other| *other == index);
-        let before = rank.expect("a node of the ring") + order.len() - 1;
-        IdArc::new(self.id(order[before % order.len()]), self.id(index))
+    pub fn owning_member(&self, live: &[usize], key: &[u8; 32]) -> (Peer, usize) {
+        let (position, members) = (Key::from_bytes(*key).position(), self.members(live));
+        members[members.partition_point(|(peer, _)| peer.id() < position) % members.len()].clone()
+    }
+
+    /// The arcs, each with the first `copies` nodes from its owner on, while all nodes live.
+    #[must_use]
+    pub fn arcs(&self, copies: usize) -> Vec<(IdArc, Vec<usize>)> {
+        let members = self.members(&self.all());
+        let at = |rank: usize| &members[rank % members.len()];
+        let arc = |rank| {
+            let mut seen = BTreeSet::new();
+            let nodes = (1..=members.len())
+                .map(|step| at(rank + step).1)
+                .filter(|node| seen.insert(*node));
+            (
+                IdArc::new(at(rank).0.id(), at(rank + 1).0.id()),
+                nodes.take(copies).collect(),
+            )
+        };
+        (0..members.len()).map(arc).collect()
     }
 
     /// Asks node `via` for the owner of `key`. Returns the owner's name, or the error. The lookup
@@ -179,6 +187,45 @@ impl Circle {
     }
 }
 
+/// The first difference between the pointers that a member has `reported` and its true ones.
+fn member_flaw(members: &[(Peer, usize)], rank: usize, reported: &Value) -> Option<String> {
+    let name = |step: usize| {
+        let (peer, _) = &members[(rank + step) % members.len()];
+        Some((peer.name().as_str(), u64::from(peer.vnode())))
+    };
+    let others = members.len() - 1;
+    let want: Vec<_> = (1..=others.min(SUCCESSORS)).map(name).collect();
+    let got: Vec<_> = reported["successors"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(member_name)
+        .collect();
+    if got != want {
+        return Some(format!("successors {got:?} instead of {want:?}"));
+    }
+    let (got, want) = (member_name(&reported["predecessor"]), name(others));
+    // A single member may report itself as its predecessor, or none.
+    (others > 0 && got != want).then(|| format!("predecessor {got:?} instead of {want:?}"))
+}
+
+fn member_name(peer: &Value) -> Option<(&str, u64)> {
+    peer["node"].as_str().zip(peer["vnode"].as_u64())
+}
+
+/// The virtual nodes of a new node with these settings, each `key = value`.
+pub(crate) fn places(settings: &[&str]) -> u16 {
+    let value = |line: &&str| {
+        let (key, value) = line.split_once('=')?;
+        value
+            .trim()
+            .parse()
+            .ok()
+            .filter(|_| key.trim() == "virtual_nodes")
+    };
+    settings.iter().rev().find_map(value).unwrap_or(PLACES)
+}
+
 /// The default parameters of a ring called `ring`.
 #[must_use]
 pub fn params(ring: &str) -> RingParams {
@@ -200,5 +247,8 @@ fn find_members(status: &Value) -> Option<&Vec<Value>> {
     };
     status["members"].as_array().or_else(nested)
 }
+
+/// The virtual nodes of a new node by default.
+pub const PLACES: u16 = 32;
 
 const SUCCESSORS: usize = 16;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use proto::peer::NodeName;
 use rustix::process::Signal;
 
-use crate::circle::{Circle, Node};
+use crate::circle::{self, Circle, Node};
 use crate::deadline::{self, secs};
 use crate::dht::Client;
 use crate::native::{Native, Own};
@@ -96,7 +96,10 @@ impl Ring {
         let mut ring = Self {
             dev,
             args,
-            circle: Circle::default(),
+            circle: Circle {
+                places: circle::places(settings),
+                ..Circle::default()
+            },
             dir,
             restarted: Vec::new(),
             _permit: permit,

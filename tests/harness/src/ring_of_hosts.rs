@@ -6,7 +6,7 @@ use std::thread::{self, ScopedJoinHandle};
 use proto::message::Role;
 
 use crate::certs::{Authority, Subject};
-use crate::circle::{Circle, Node};
+use crate::circle::{self, Circle, Node};
 use crate::namespace::Switch;
 use crate::native::{Native, Own};
 use crate::serve::{Plan, Serve};
@@ -32,6 +32,7 @@ impl RingOfHosts {
         let mut circle = Circle {
             ring: ring.into(),
             nodes: Vec::new(),
+            places: circle::places(settings),
         };
         let mut serves = Vec::new();
         for index in 0..nodes {

@@ -100,7 +100,7 @@ fn every_kind_of_lookup_finds_the_owner_and_counts_its_hops() {
     ring.wait_ideal(&ring.all(), harness::deadline::secs(30));
     let mut client = client(&ring, 3);
     for key in keys(24) {
-        let owner = ring.owner(&ring.all(), key.as_bytes());
+        let (member, owner) = ring.owning_member(&ring.all(), key.as_bytes());
         for mode in [
             LookupMode::Recursive,
             LookupMode::Traced,
@@ -111,7 +111,7 @@ fn every_kind_of_lookup_finds_the_owner_and_counts_its_hops() {
             let target = key.position();
             let found = look_up(&mut client, &Message::Lookup(Lookup { target, mode }));
             assert_eq!(found.owner.name(), &ring.nodes[owner].p2p, "{mode:?}");
-            assert_eq!(found.owner.id(), ring.id(owner), "{mode:?}");
+            assert_eq!(found.owner.id(), member.id(), "{mode:?}");
             let rpcs = usize::from(found.route.rpcs);
             assert_eq!(rpcs == 0, owner == 3, "{mode:?}: {found:?}");
             assert!(rpcs <= 8, "{mode:?}: {found:?}");

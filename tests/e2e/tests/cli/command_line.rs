@@ -83,7 +83,7 @@ fn the_shell_runs_what_it_is_told() {
 
 #[test]
 fn status_ring_and_lookup_tell_what_they_know() {
-    let ring = Ring::with(5, &[]);
+    let ring = Ring::with(5, &["virtual_nodes=1"]);
     let admin = ring.nodes[1].admin.to_string();
     let asked = |args: &[&str]| run(&[args, &["-a", &admin]].concat());
 
@@ -138,7 +138,8 @@ fn a_ring_with_a_paused_node_is_not_clean() {
     let admin = ring.nodes[0].admin.to_string();
     let check = run(&["ring", "--check", "-a", &admin]);
     let members = json(&run(&["ring", "--json", "-a", &admin]));
-    let still_three = members["members"].as_array().map(Vec::len) == Some(3);
+    let still_three =
+        members["members"].as_array().map(Vec::len) == Some(3 * usize::from(ring.places));
     assert!(check.code != Some(0) || !still_three, "{}", check.stdout);
     ring.signal(2, rustix::process::Signal::CONT);
 }

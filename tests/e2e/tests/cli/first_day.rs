@@ -160,7 +160,7 @@ fn is_ready_ring(node: &Serve) -> bool {
     let check = || run(&["ring", "--check", "-a", &admin.to_string()]);
     is_ready && {
         let check = check();
-        check.code == Some(0) && check.stdout.starts_with("3 members")
+        check.code == Some(0) && check.stdout.starts_with("96 members")
     }
 }
 

@@ -66,7 +66,7 @@ fn a_ring_that_grows_and_shrinks_keeps_its_values() {
 
 #[test]
 fn values_outlive_the_disks_of_nodes_that_are_not_neighbours() {
-    let mut ring = Ring::with(9, SETTINGS);
+    let mut ring = Ring::with(9, &[SETTINGS, &["virtual_nodes=1"]].concat());
     let keys: Vec<_> = (0..500).map(|i| dht::key(&format!("key {i}"))).collect();
     let mut client = ring.client(0);
     keys.iter().for_each(|key| client.write(key, b"value"));

@@ -59,8 +59,8 @@ fn a_ring_of_nodes_with_two_cores_works() {
 }
 
 #[test]
-fn a_ring_with_virtual_nodes_answers_for_every_key() {
-    let ring = Ring::with(3, &["virtual_nodes=4"]);
+fn a_ring_with_one_place_a_node_answers_for_every_key() {
+    let ring = Ring::with(3, &["virtual_nodes=1"]);
     let check = ring.check(0);
     assert_eq!(
         check.code,

@@ -108,10 +108,15 @@ fn strike(ring: &mut Ring, fate: Fate, doubt: &Doubt, dice: &mut Dice) {
         }
     };
     if matches!(fate, Fate::KillNeighbours) {
-        // The node before them may have its copies on both.
-        let before = order[(at + nodes - 1) % nodes];
-        let doubtful = victims.iter().chain([&before]);
-        doubt.set(doubtful.map(|node| ring.arc(*node)).collect());
+        // They own these arcs, or have both copies of them.
+        let is_doubtful = |nodes: &[usize]| {
+            victims.contains(&nodes[0]) || victims.iter().all(|it| nodes.contains(it))
+        };
+        let arcs = ring
+            .arcs(3)
+            .into_iter()
+            .filter(|(_, nodes)| is_doubtful(nodes));
+        doubt.set(arcs.map(|(arc, _)| arc).collect());
     }
     for victim in &victims {
         if matches!(fate, Fate::Stop) {

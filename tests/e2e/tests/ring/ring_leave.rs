@@ -170,12 +170,11 @@ fn newcomer(ring: &Ring) -> Serve {
     plan.write_with(&issue_from(&authority_dir(&ring.dir), &subject));
     let mut node = plan.start();
     node.wait_ready();
-    let members = deadline::until("four members", secs(10), || {
+    deadline::until("the members of four nodes", secs(10), || {
         let reply = harness::http::get(ring.nodes[2].admin, "/ring", secs(5)).ok()?;
         let count = reply.json().as_array().map(Vec::len);
-        (count == Some(4)).then_some(4)
+        (count == Some(4 * usize::from(ring.places))).then_some(())
     });
-    assert_eq!(members, 4);
     assert!(
         fs::metadata(node.plan.log_path()).is_ok(),
         "the log file is where the configuration puts it"

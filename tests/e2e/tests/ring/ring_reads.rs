@@ -104,24 +104,15 @@ fn read_during(mut client: Client, keys: &[KeyBytes], event: impl FnOnce()) -> V
     })
 }
 
-/// Three nodes that serve many of the keys. No two of them are neighbours, so that each value keeps
-/// a copy on a node that lives.
-fn victims(ring: &Ring, keys: &[KeyBytes]) -> [usize; 3] {
-    let order = ring.order(&ring.all());
-    let mut served = vec![0; order.len()];
+/// The two nodes that serve most of the keys. Any three may have all copies of a value.
+fn victims(ring: &Ring, keys: &[KeyBytes]) -> [usize; 2] {
+    let mut nodes = ring.all();
+    let mut served = vec![0; nodes.len()];
     for key in keys {
-        served[ring.owner(&ring.all(), key)] += 1;
+        served[ring.owner(&nodes, key)] += 1;
     }
-    let mut places: Vec<usize> = (0..order.len()).collect();
-    places.sort_by_key(|place| Reverse(served[order[*place]]));
-    let mut chosen: Vec<usize> = Vec::new();
-    for place in places {
-        let is_near = |other: &usize| [1, order.len() - 1].contains(&other.abs_diff(place));
-        if !chosen.iter().any(is_near) {
-            chosen.push(place);
-        }
-    }
-    [0, 1, 2].map(|rank| order[chosen[rank]])
+    nodes.sort_by_key(|node| Reverse(served[*node]));
+    [nodes[0], nodes[1]]
 }
 
 /// Reads go on for at least this long after a node was killed.
@@ -129,9 +120,4 @@ const AFTER_KILL: Duration = Duration::from_millis(1_300);
 
 /// With several places for each node, a new node gets about a third of the values. A read that a
 /// busy machine delays must not look like one that finds no value, so it has much time.
-const SINGLE_COPIES: &[&str] = &[
-    "replication=1",
-    "write_quorum=1",
-    "virtual_nodes=8",
-    "request_deadline=20s",
-];
+const SINGLE_COPIES: &[&str] = &["replication=1", "write_quorum=1", "request_deadline=20s"];

@@ -1,5 +1,6 @@
 //! Upgrades a ring node by node under load, takes it back, and switches it to format 3.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, TryRecvError};
@@ -72,7 +73,9 @@ impl Hosts {
             self.stop(host);
             let (path, mut manifest) = self.manifest(host);
             manifest["format"] = 2.into();
-            manifest.as_object_mut().expect("an object").remove("level");
+            for field in ["level", "founder", "virtual_nodes"] {
+                manifest.as_object_mut().expect("an object").remove(field);
+            }
             fs::write(path, manifest.to_string()).expect("the folder is ours");
         }
     }
@@ -91,8 +94,12 @@ impl Hosts {
                     .ok()
                     .filter(|it| it.status == 200)
             };
-            let members = page("/ring").and_then(|ring| Some(ring.json().as_array()?.len()));
-            members == Some(running.len()) && page("/readyz?level").is_some()
+            let hosts = page("/ring").and_then(|ring| {
+                let members = ring.json();
+                let names = members.as_array()?.iter().map(|it| it["node"].as_str());
+                Some(names.collect::<BTreeSet<_>>().len())
+            });
+            hosts == Some(running.len()) && page("/readyz?level").is_some()
         };
         deadline::until("one ring with all copies", secs(90), || {
             running.iter().all(is_whole).then_some(())

@@ -219,7 +219,7 @@ impl Hosts {
     }
 
     fn wait_ready(&self) {
-        let whole = "3 members, the invariant holds, the ring is ideal";
+        let whole = "96 members, the invariant holds, the ring is ideal";
         deadline::until("the ring is ready", secs(10), || {
             let check = self
                 .shell(0, &self.dir, "chordite ring --check")
