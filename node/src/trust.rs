@@ -113,7 +113,7 @@ impl Identity {
             name: config.advertise.clone(),
             params: config.ring_params(),
             copies: config.copy_rules(),
-            features: proto::message::level::FEATURE_FORMAT_3,
+            features: config.features(),
         };
         let stamps = Stamps::of(config);
         let files = IdentityFiles::of_node(config);

@@ -168,6 +168,7 @@ impl Core {
         assert!(self.is_recovered(), "a core first reads its log");
         self.now = now;
         if let Some(ring) = &mut self.ring {
+            ring.remember_hosts(&self.owner.marked_hosts(), now);
             ring.start(now);
         }
     }
@@ -559,13 +560,20 @@ impl Core {
     /// Whether every virtual node of this node is a member of the ring and serves.
     #[must_use]
     pub fn is_member(&self) -> bool {
-        !self.view.own.is_empty() && self.view.own.iter().all(|member| member.serving)
+        !self.view.own.is_empty()
+            && self.view.own.iter().all(|member| member.serving)
+            && self.ring().is_none_or(Ring::is_complete)
     }
 
     /// The ring, which only core 0 has.
     #[must_use]
     pub fn ring(&self) -> Option<&Ring> {
         self.ring.as_deref()
+    }
+
+    /// The ring, for its settings and for news about links.
+    pub fn ring_mut(&mut self) -> Option<&mut Ring> {
+        self.ring.as_deref_mut()
     }
 
     /// The router.

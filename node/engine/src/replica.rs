@@ -145,7 +145,7 @@ impl Replica {
     pub fn accept_loss(&mut self, copies: &mut impl Copies, now: Now) {
         let is_in_doubt = |state: &SlotState| state.leadership.awaited().is_some();
         self.step_all(is_in_doubt, copies, now, |state, _| {
-            state.leadership.accept_loss()
+            state.leadership.accept_loss();
         });
     }
 
@@ -158,7 +158,7 @@ impl Replica {
         let host = &mut self.host;
         host.is_new |= !host.placement.is_member();
         // A host that has left remembers its neighbours, because they take over its records.
-        if host.is_leaving && view.own.is_empty() {
+        if host.is_leaving && (view.own.is_empty() || self.is_retired && view.hops.is_empty()) {
             return;
         }
         let is_back = is_member && host.is_leaving && !self.is_retired;
@@ -229,7 +229,7 @@ impl Replica {
         }
         let is_back = self.host.reach.hear(from);
         self.step(slot, copies, now, |state, cx| {
-            state.handle_ask((from, to), ask, cx)
+            state.handle_ask((from, to), ask, cx);
         });
         if is_back {
             self.advance_all(copies, now);
@@ -599,7 +599,7 @@ impl Replica {
             let slot = self.slots.iter().find(needs_it).map(|(slot, _)| slot);
             match slot {
                 Some(slot) => self.step(slot, copies, now, |state, cx| {
-                    state.repair.compare(&host, true, cx)
+                    state.repair.compare(&host, true, cx);
                 }),
                 None => self.host.reach.forget(&host),
             }

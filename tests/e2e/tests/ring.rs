@@ -1,5 +1,6 @@
 //! Rings of real nodes and of simulated ones, under faults.
 
+mod founding;
 pub(crate) mod known;
 mod papers;
 mod ring_copies;

@@ -1,6 +1,7 @@
 //! The copies of this core's records on other hosts. The owner passes messages to [`Replica`], and
 //! lets requests wait until enough hosts have a write.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -93,6 +94,20 @@ impl Owner {
         self.replica
             .handle_reply(from, slot, round, reply, shard, now);
         self.look_around();
+    }
+
+    /// The hosts in the marks that name this one.
+    pub(crate) fn marked_hosts(&self) -> Vec<NodeName> {
+        let standings = Slot::all()
+            .map(|slot| self.shard.standing(slot))
+            .filter(|it| it.is_member());
+        let mut hosts = BTreeSet::new();
+        hosts.extend(
+            standings
+                .flat_map(|it| &it.mark)
+                .flat_map(|mark| mark.group.iter()),
+        );
+        hosts.into_iter().cloned().collect()
     }
 
     /// The ring has this level, or had it once.

@@ -454,7 +454,7 @@ impl Follower {
         match reply {
             // The records of a host that leaves stay on its disk. It may come back.
             Reply::Release if cx.host.is_leaving => {
-                (self.is_owing, self.is_needed) = (false, false)
+                (self.is_owing, self.is_needed) = (false, false);
             }
             Reply::Release if cx.standing().is_member() => {}
             Reply::Release => {

@@ -1,8 +1,8 @@
 //! The place of this host in the ring: the slots that the ring names it for, and the next hosts,
 //! which should have copies.
 
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,25 +38,18 @@ pub struct Placement {
     found: Found,
 }
 
-/// The holders of slots for which they were asked since the place of this host has changed. They
-/// follow from the rest of the state, so they make no difference between two places.
+/// The known members cut the ring into arcs, and all slots of an arc have the same hosts. These are
+/// computed when they are first needed. They follow from the rest of the state, so they make no
+/// difference between two places.
 #[derive(Clone, Default, Debug)]
-struct Found {
-    by_slot: RefCell<HashMap<Slot, Arc<[NodeName]>>>,
-    /// Each different list once: most slots have the same holders as their neighbours.
-    lists: RefCell<BTreeSet<Arc<[NodeName]>>>,
-}
+struct Found(OnceCell<Vec<Stretch>>);
 
-impl Found {
-    fn share(&self, holders: Vec<NodeName>) -> Arc<[NodeName]> {
-        let mut lists = self.lists.borrow_mut();
-        if let Some(list) = lists.get(&holders[..]) {
-            return Arc::clone(list);
-        }
-        let list: Arc<[NodeName]> = holders.into();
-        lists.insert(Arc::clone(&list));
-        list
-    }
+#[derive(Clone, Default, Debug)]
+struct Stretch {
+    /// The highest 64 bits of the position at which the arc ends.
+    end: u64,
+    holders: OnceCell<Arc<[NodeName]>>,
+    regulars: OnceCell<Option<Vec<NodeName>>>,
 }
 
 impl PartialEq for Found {
@@ -93,7 +86,8 @@ impl Placement {
         let has_changed = view.own != self.view.own;
         if has_changed {
             let lost = lost_members(&self.view.own, &view.own);
-            self.lost.retain(|(peer, _)| !is_listed(peer, &view.own));
+            // A member that is back keeps its entry, because it returns to the lists one by one.
+            self.lost.retain(|(peer, _)| !lost.contains(peer));
             for peer in lost {
                 let is_gone = self.gone.contains_key(peer.name());
                 if !is_gone && !self.lost.iter().any(|(it, _)| *it == peer) {
@@ -181,11 +175,38 @@ impl Placement {
 
     /// The hosts that should have a copy, besides this one.
     pub(super) fn holders(&self, slot: Slot) -> Arc<[NodeName]> {
-        let mut found = self.found.by_slot.borrow_mut();
-        let holders = found
-            .entry(slot)
-            .or_insert_with(|| self.found.share(self.find_holders(slot)));
-        Arc::clone(holders)
+        Arc::clone(
+            self.stretch(slot)
+                .holders
+                .get_or_init(|| self.find_holders(slot).into()),
+        )
+    }
+
+    fn stretch(&self, slot: Slot) -> &Stretch {
+        let stretches = self.found.0.get_or_init(|| {
+            let own = self
+                .view
+                .own
+                .iter()
+                .flat_map(|own| own.predecessor.iter().chain([&own.me]));
+            let known = own
+                .chain(self.after.iter().flatten())
+                .chain(self.lost.iter().map(|(peer, _)| peer));
+            let mut ends: Vec<_> = known
+                .map(|peer| peer.id().high())
+                .chain([u64::MAX])
+                .collect();
+            ends.sort_unstable();
+            ends.dedup();
+            ends.into_iter()
+                .map(|end| Stretch {
+                    end,
+                    ..Stretch::default()
+                })
+                .collect()
+        });
+        let position = slot.position().high();
+        &stretches[stretches.partition_point(|it| it.end < position)]
     }
 
     fn find_holders(&self, slot: Slot) -> Vec<NodeName> {
@@ -227,9 +248,18 @@ impl Placement {
     /// one was lost a short time ago and may come back, or it is nearer to the slot and has not
     /// claimed it yet.
     pub(super) fn is_substitute(&self, slot: Slot, host: &NodeName) -> bool {
+        let regulars = self
+            .stretch(slot)
+            .regulars
+            .get_or_init(|| self.find_regulars(slot));
+        regulars.as_ref().is_some_and(|hosts| !hosts.contains(host))
+    }
+
+    /// The hosts that would have the copies if all did their part, unless all do.
+    fn find_regulars(&self, slot: Slot) -> Option<Vec<NodeName>> {
         let has_nearer = self.peers_after(slot).count() < self.after_member(slot).len();
         if self.lost.is_empty() && !has_nearer && self.is_named(slot) {
-            return false;
+            return None;
         }
         let position = slot.position();
         // After a start, a host is the predecessor of this one before it is in the successor lists.
@@ -246,24 +276,28 @@ impl Placement {
             known.push(*host);
             is_new
         });
-        !self.choose(hosts.into_values()).contains(host)
+        Some(self.choose(hosts.into_values()))
     }
 
     /// Gives up the places of a host that has left for good, and keeps none for it before `until`.
     /// Returns whether any was kept.
     pub(super) fn forget_lost(&mut self, host: &NodeName, until: Duration) -> bool {
         self.gone.insert(host.clone(), until);
-        let kept = self.lost.len();
-        self.lost.retain(|(peer, _)| peer.name() != host);
-        self.lost.len() < kept
+        self.give_up(|(peer, _)| peer.name() == host)
+    }
+
+    fn give_up(&mut self, is_meant: impl Fn(&(Peer, Duration)) -> bool) -> bool {
+        let has_any = self.lost.extract_if(.., |it| is_meant(it)).count() > 0;
+        if has_any {
+            self.found = Found::default();
+        }
+        has_any
     }
 
     /// Does not keep places any longer than until now. Returns whether any was kept.
     pub(super) fn give_up_overdue(&mut self, now: Duration) -> bool {
         self.gone.retain(|_, until| *until > now);
-        let kept = self.lost.len();
-        self.lost.retain(|(_, until)| *until > now);
-        self.lost.len() < kept
+        self.give_up(|(_, until)| *until <= now)
     }
 
     /// When the next kept place is given up.
@@ -290,7 +324,7 @@ impl Placement {
         let member = self.view.member_after(&slot.position());
         let place = member.and_then(|it| {
             let mut own = self.view.own.iter();
-            own.position(|own| own.me == it.me)
+            own.position(|own| std::ptr::eq(own, it))
         });
         place.map_or(&[][..], |place| &self.after[place])
     }
@@ -301,12 +335,12 @@ impl Placement {
     }
 }
 
-/// Whether a member is among the neighbours of these members of this host.
-fn is_listed(peer: &Peer, own: &[OwnMember]) -> bool {
-    let mut neighbours = own
+/// Whether a member is among the neighbours of a member of this host.
+fn is_listed(peer: &Peer, own: &OwnMember) -> bool {
+    own.successors
         .iter()
-        .flat_map(|own| own.successors.iter().chain(&own.predecessor));
-    neighbours.any(|it| it == peer)
+        .chain(&own.predecessor)
+        .any(|it| it.id() == peer.id())
 }
 
 /// The neighbours that have gone. One that only lies too far away now, because others have joined,
@@ -330,7 +364,7 @@ fn lost_members(before: &[OwnMember], now: &[OwnMember]) -> Vec<Peer> {
         let successors = before.successors.iter().filter(is_in_reach);
         let predecessor = before.predecessor.iter().filter(is_nearer);
         let gone = successors.chain(predecessor);
-        lost.extend(gone.filter(|peer| !is_listed(peer, now)).cloned());
+        lost.extend(gone.filter(|peer| !is_listed(peer, own)).cloned());
     }
     lost
 }

@@ -210,7 +210,7 @@ impl Repair {
             match session.stage {
                 // This host's disk must have all records that the digest covers.
                 Stage::Syncing if session.covers <= cx.copies.committed() => {
-                    session.stage = Stage::Queued
+                    session.stage = Stage::Queued;
                 }
                 Stage::Resting => session.transfer(sending, cx),
                 _ => {}
@@ -251,7 +251,7 @@ impl Repair {
                 self.unlike = UNLIKE_MAX.min(self.unlike + 1);
             }
             (Stage::Fetching, Reply::Fetched { records }) if !records.is_empty() => {
-                self.take(from, records, is_bound, cx)?
+                self.take(from, records, is_bound, cx)?;
             }
             _ => {}
         }

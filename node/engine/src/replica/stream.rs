@@ -323,6 +323,9 @@ impl Write {
     }
 }
 
+/// The most writes of a slot that may wait for a majority. Further ones wait to be applied.
+const STAMPS_AHEAD: u64 = 4_096;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -332,25 +335,23 @@ mod tests {
     #[test]
     fn a_holder_that_is_always_behind_catches_up_with_each_write() {
         let (fast, slow) = (name(1), name(2));
-        let mut writes = Writes::default();
+        let mut writes = Stream::default();
         for number in 1..10 {
             writes.unanswered.push(Write {
                 number,
                 lsn: Lsn(number),
                 key: Key::from_name("key"),
+                bound: 0,
                 since: Duration::ZERO,
                 asked: vec![fast.clone(), slow.clone()],
                 confirmed: vec![fast.clone()],
             });
-            writes.answer(|_| true);
+            writes.remove(|_| true);
             writes.confirm(&slow, number - 1);
             assert!(writes.is_lagging(&slow, number) && !writes.is_lagging(&fast, number));
             assert!(!writes.is_lagging(&slow, number - 1));
         }
         writes.confirm_all(&slow, Lsn(9));
-        assert_eq!(writes, Writes::default());
+        assert_eq!(writes, Stream::default());
     }
 }
-
-/// The most writes of a slot that may wait for a majority. Further ones wait to be applied.
-const STAMPS_AHEAD: u64 = 4_096;

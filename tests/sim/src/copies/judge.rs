@@ -176,14 +176,11 @@ fn accept_loss(cast: &Cast, world: &mut World) -> bool {
         world.hosts[*number].machine.is_in_doubt(|| cast.slot)
             && promises::may_stay_in_doubt(&cast.plan)
     };
-    let stuck = members(world).first().copied().filter(is_stuck);
-    stuck
-        .inspect(|number| {
-            cast.on(world, *number, |machine, log, now| {
-                machine.accept_loss(log, now)
-            })
-        })
-        .is_some()
+    let Some(stuck) = members(world).first().copied().filter(is_stuck) else {
+        return false;
+    };
+    cast.on(world, stuck, engine::replica::Replica::accept_loss);
+    true
 }
 
 /// Whether a timer of a host runs out soon. The comparisons of copies come later.

@@ -106,7 +106,7 @@ impl SlotState {
         let (from, to) = asker;
         match ask {
             GroupAsk::Mark { .. } | GroupAsk::Dismiss(_) if !self.leadership.is_holder() => {
-                refuse(to, cx)
+                refuse(to, cx);
             }
             GroupAsk::Mark { mark, clock, copy } => {
                 cx.copies.observe(clock);

@@ -28,7 +28,7 @@ impl SlotState {
         let is_claiming = self.leadership.is_claiming();
         match reply {
             Reply::Follows { .. } if is_current && planted::is(Bug::RefusalIgnored) => {
-                self.abort_session(from, false, cx)
+                self.abort_session(from, false, cx);
             }
             // The host has followed another one since it answered the claim, or before.
             Reply::Follows { .. } if !is_claiming => self.stop(cx.host),
@@ -36,14 +36,13 @@ impl SlotState {
             Reply::Follows { host }
                 if is_current && !self.leadership.is_named() && !self.learners.contains(&host) =>
             {
-                self.resign(cx.host, cx.now.mono)
+                self.resign(cx.host, cx.now.mono);
             }
             Reply::Follows { .. } if is_current => self.retreat(cx),
+            Reply::Elsewhere { host } if host == *cx.host.name() => {}
             Reply::Elsewhere { host } if !is_claiming => {
-                if host != *cx.host.name() {
-                    self.follower.note_nearest(host);
-                    self.leadership.set_due(Some(cx.now.mono));
-                }
+                self.follower.note_nearest(host);
+                self.leadership.set_due(Some(cx.now.mono));
             }
             Reply::Elsewhere { host } => {
                 // A host that has logged the term takes no records of earlier ones.
@@ -68,7 +67,7 @@ impl SlotState {
                 cx,
             ),
             Reply::Group(GroupReply::Held { holding, clock }) => {
-                self.take_held(from, is_current, *holding, clock, cx)
+                self.take_held(from, is_current, *holding, clock, cx);
             }
             Reply::Group(reply) => self.take_group_reply(from, &reply, cx),
             reply if is_current => self.continue_session(from, &reply, cx),
@@ -132,7 +131,7 @@ impl SlotState {
         let own = self.leadership.term();
         match (reply, self.leadership.group_mut()) {
             (&GroupReply::Marked(term, step, copy), Some(group)) if term == own => {
-                group.handle_marked(from, step, copy)
+                group.handle_marked(from, step, copy);
             }
             (&GroupReply::Dismissed(term), Some(group)) if term == own => {
                 group.handle_dismissed(from);
