@@ -279,7 +279,8 @@ impl Rig {
         for (node, before) in self.nodes.iter().zip(&self.before) {
             deadline::until("every node is a member", secs(5), || {
                 let ring = http::get(node.admin, "/ring", secs(2)).ok()?.json();
-                (ring.as_array()?.len() == self.nodes.len()).then_some(())
+                (ring.as_array()?.len() == self.nodes.len() * usize::from(harness::circle::PLACES))
+                    .then_some(())
             });
             let key = dht::key(&format!("after {}", node.index));
             Client::connect(node.api).write(&key, b"the flood");

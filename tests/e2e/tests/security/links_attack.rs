@@ -47,7 +47,11 @@ impl Rig {
         let ring = http::get(self.node.plan.admin(), "/ring", secs(5))
             .expect("an answer")
             .json();
-        assert_eq!(ring.as_array().map(Vec::len), Some(1), "{ring}");
+        assert_eq!(
+            ring.as_array().map(Vec::len),
+            Some(harness::circle::PLACES.into()),
+            "{ring}"
+        );
         let status = http::get(self.node.plan.admin(), "/status", secs(5)).expect("an answer");
         let named = status.body.contains(&self.attacker.id().to_string());
         assert!(

@@ -21,7 +21,11 @@ fn expect_apart(first: &Serve, second: &Serve) {
     let ring = http::get(first.plan.admin(), "/ring", secs(5))
         .expect("an answer")
         .json();
-    assert_eq!(ring.as_array().map(Vec::len), Some(1), "{ring}");
+    assert_eq!(
+        ring.as_array().map(Vec::len),
+        Some(harness::circle::PLACES.into()),
+        "{ring}"
+    );
     let ready = http::get(second.plan.admin(), "/readyz", secs(5)).expect("an answer");
     assert_eq!(ready.status, 503, "{}", ready.body);
 }
