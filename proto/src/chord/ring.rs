@@ -27,7 +27,10 @@ pub struct Ring {
     members: Vec<Chord>,
     view: Arc<RoutingView>,
     shown: u64,
-    /// Whether `view` lacks changes that move neither keys nor copies.
+    /// When `view` was published, and the time of the last input.
+    shown_at: Duration,
+    now: Duration,
+    /// Whether `view` lacks changes that move no keys.
     is_view_behind: bool,
     /// The number of members that know their siblings.
     introduced: usize,
@@ -92,6 +95,8 @@ impl Ring {
             old_hosts: BTreeMap::new(),
             view: Arc::default(),
             shown: 0,
+            shown_at: Duration::ZERO,
+            now: Duration::ZERO,
             local: VecDeque::new(),
             outputs: VecDeque::new(),
         }
@@ -312,7 +317,8 @@ impl Ring {
     }
 
     /// The routing view, when it has changed since the last call. With several virtual nodes, changes
-    /// that move neither keys nor copies wait until the lists are quiet.
+    /// that move no keys wait until the lists are quiet, because a view costs a pass over all
+    /// slots. Those that move copies wait for about half a stabilise interval at most.
     pub fn poll_view(&mut self) -> Option<Arc<RoutingView>> {
         let changes = 1 + self.members.iter().map(Chord::changes).sum::<u64>();
         let may_wait = self.members.len() > 1 && !self.members.iter().any(Chord::is_quiet);
@@ -341,6 +347,7 @@ impl Ring {
         if self.is_view_behind {
             return None;
         }
+        self.shown_at = self.now;
         self.view = Arc::new(RoutingView::new(changes, own, hops.collect()));
         Some(Arc::clone(&self.view))
     }
@@ -394,6 +401,7 @@ impl Ring {
     /// Collects the outputs of all members, delivers messages between them, and starts the others
     /// once virtual node 0 is a member.
     fn settle(&mut self, now: Now) {
+        self.now = now.mono;
         if self.is_outside() {
             self.seek_ring(now.mono);
         }
@@ -445,16 +453,21 @@ impl Ring {
         while siblings::share(&mut self.members, now) {}
     }
 
-    /// Whether `own` has the arcs of the published view, and the same hosts after each.
+    /// Whether `own` has the arcs of the published view, and the same hosts after each. While
+    /// that view is fresh, as many hosts are enough.
     fn has_same_places(&self, own: &[OwnMember]) -> bool {
         let wanted = self.members[0].successors.hosts_wanted;
+        let is_fresh = self.now < self.shown_at + self.members[0].config.stabilize_interval / 2;
         let is_same = |(new, old): (&OwnMember, &OwnMember)| {
             let [new_hosts, old_hosts] = [new, old].map(|it| {
                 first_of_hosts(it.successors.iter(), &self.name)
                     .into_iter()
                     .take(wanted)
             });
-            new.serving == old.serving && new.arc() == old.arc() && new_hosts.eq(old_hosts)
+            new.serving == old.serving
+                && new.arc() == old.arc()
+                && new_hosts.len() == old_hosts.len()
+                && (is_fresh || new_hosts.eq(old_hosts))
         };
         own.len() == self.view.own.len() && own.iter().zip(&self.view.own).all(is_same)
     }
