@@ -369,6 +369,9 @@ pub struct RingSettings {
     /// The nodes have `lookup_shortcuts = off`.
     #[serde(default)]
     pub without_shortcuts: bool,
+    /// The virtual nodes of each host; 0 stands for 1.
+    #[serde(default)]
+    pub virtual_nodes: u16,
     pub stabilize_interval_ms: u64,
     /// The start of its first node in milliseconds since 1970.
     pub started_unix_ms: u64,

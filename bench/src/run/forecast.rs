@@ -61,6 +61,13 @@ impl Forecast {
                 sim = sim.args([format!("--{}", key.replace('_', "-")), value.clone()]);
             }
         }
+        if !ring
+            .settings()
+            .iter()
+            .any(|(key, _)| key == "virtual_nodes")
+        {
+            sim = sim.args(["--virtual-nodes", NEW_NODE_PLACES]);
+        }
         Ok(serde_json::from_str(&sim.capture()?)?)
     }
 
@@ -175,6 +182,9 @@ impl Member {
 
 /// Settings that `sim hops` has to know.
 const SETTINGS: [&str; 4] = ["ring", "virtual_nodes", "finger_bits", "successors"];
+
+/// The virtual nodes that a new node takes by default.
+const NEW_NODE_PLACES: &str = "32";
 
 /// The name of lookups that bypass the arc cache.
 const COLD: &str = "recursive";

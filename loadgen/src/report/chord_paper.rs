@@ -45,7 +45,7 @@ pub(crate) fn path(summary: &Summary, churn: &Churn) -> Option<f64> {
 /// The ring's settings, if it has fingers at powers of 2 and no shortcuts.
 fn plain_ring(churn: &Churn) -> Option<&RingSettings> {
     let ring = churn.ring.as_ref()?;
-    (ring.finger_bits == 1 && ring.without_shortcuts).then_some(ring)
+    (ring.finger_bits == 1 && ring.without_shortcuts && ring.virtual_nodes <= 1).then_some(ring)
 }
 
 /// The hops of a run with churn as text.
@@ -165,6 +165,7 @@ mod tests {
             finger_bits,
             successors,
             without_shortcuts,
+            virtual_nodes: 1,
             stabilize_interval_ms: 1_000,
             ..RingSettings::default()
         }

@@ -65,6 +65,7 @@ impl Replay {
     fn new(summary: &Summary, ring: &RingSettings, nodes: Vec<NodeName>, seed: u64) -> Self {
         let mut plan = Plan {
             successors: ring.successors,
+            vnodes: ring.virtual_nodes.max(1),
             finger_bits: ring.finger_bits,
             interval: Duration::from_millis(ring.stabilize_interval_ms),
             delay: Delay::Uniform(DELAY),
@@ -247,6 +248,7 @@ mod tests {
                     successors: 4,
                     finger_bits: 1,
                     without_shortcuts: false,
+                    virtual_nodes: 1,
                     stabilize_interval_ms: 1_000,
                     started_unix_ms: 0,
                 }),

@@ -278,11 +278,14 @@ impl Fleet {
         else {
             return Ok(None);
         };
+        let members: Vec<Member> = json(node.admin, "/ring").await?;
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let started = now.saturating_sub(Duration::from_secs(status.uptime_s));
         Ok(Some(RingSettings {
             name: status.ring,
             successors: status.successors,
+            virtual_nodes: u16::try_from(members.iter().filter(|it| it.node == node.p2p).count())
+                .unwrap_or(1),
             finger_bits,
             without_shortcuts: status.lookup_shortcuts == Some(false),
             stabilize_interval_ms,
