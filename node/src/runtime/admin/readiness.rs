@@ -42,7 +42,10 @@ fn of_serving(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Che
     };
     let mut checks = vec![
         (reports.is_ok(), "cores answer".into()),
-        (is_member, "member of the ring".into()),
+        match cores.first().and_then(|core| core.waiting.as_ref()) {
+            Some(why) if !is_member => (false, format!("member of the ring: {why}")),
+            _ => (is_member, "member of the ring".into()),
+        },
         (!node.is_stopping(), "not stopping".into()),
         (!current.identity.expiry.has_passed(now), certificate),
     ];

@@ -130,6 +130,8 @@ pub(crate) struct KeyPage {
 pub(crate) struct CoreReport {
     /// Whether the node is a member of its ring, as this core sees it.
     pub(crate) is_member: bool,
+    /// Why it is none yet, if core 0 knows.
+    pub(crate) waiting: Option<String>,
     /// Whether the node and its neighbours agree. Only core 0, which holds the ring, knows it.
     pub(crate) is_settled: bool,
     pub(crate) level: Level,
@@ -200,6 +202,9 @@ impl CoreReport {
             };
             Self {
                 is_member: core.is_member(),
+                waiting: core
+                    .ring()
+                    .and_then(|ring| ring.waiting().map(ToString::to_string)),
                 is_settled: core.ring().is_some_and(Ring::is_settled),
                 level: core.levels().own(),
                 counters: core.counters(),
