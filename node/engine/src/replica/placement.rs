@@ -479,7 +479,12 @@ mod tests {
         assert!(!places.give_up_overdue(UNTIL / 2));
         assert_eq!(places.next_given_up(), Some(UNTIL));
         places.set_view(&world.view(&[1, 2, 3, 4, 5]), UNTIL * 2);
-        assert_eq!(places.next_given_up(), None, "the host is back");
+        assert_eq!(
+            world.numbers(&places.holders(slot)),
+            [1, 2],
+            "the host is back"
+        );
+        assert!(world.substitutes(&places, slot).is_empty());
         places.set_view(&world.view(&[1, 3, 4, 5]), UNTIL * 2);
         assert!(places.give_up_overdue(UNTIL * 2));
         assert!(world.substitutes(&places, slot).is_empty());

@@ -268,7 +268,9 @@ fn a_claimant_asks_a_host_that_is_back_for_its_copy() {
         });
         hosts.collect::<Vec<_>>()
     };
-    assert_eq!(claimed(&mut holder.replica), holder.others);
+    let mut others = holder.others.clone();
+    others.sort();
+    assert_eq!(claimed(&mut holder.replica), others);
     let (back, now) = (holder.others[0].clone(), holder.now);
     let lose = |holder: &mut Holder| {
         let records = &mut holder.records;

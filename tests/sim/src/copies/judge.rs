@@ -162,6 +162,10 @@ pub fn heals(cast: &Cast, world: &World) -> Result<(), String> {
         }
     }
     check_rest(cast, &world)?;
+    // Hosts that have all left for good go on to look for one that takes their records.
+    if members(&world).is_empty() {
+        return Ok(());
+    }
     // The wall clocks stand still during the healing. So a host never forgets a record that has
     // ended, cannot take an older one in its place, and compares the copies again and again.
     if has_ended_record(cast, &world) {
