@@ -2,7 +2,7 @@
 //! writes, and the next job for the disk. `recovery` reads a log at the start.
 
 mod results;
-mod standings;
+
 #[cfg(test)]
 mod tests;
 mod write;
@@ -14,7 +14,7 @@ use proto::key::{KEY_BYTES, Key};
 use proto::time::Now;
 
 use self::results::Round;
-pub(crate) use self::standings::Demands;
+pub(crate) use self::write::Demands;
 use self::write::batch_bytes;
 use super::batch::{BATCH_BYTES_MAX, Batch, Place};
 use super::buffer::{BLOCK_BYTES, Buffer};
