@@ -92,7 +92,7 @@ pub enum Mail {
     },
     /// The answer to a `Request` comes later, because it has to wait for the disk.
     Later(Ticket),
-    /// A host without room passes its requests on to this node.
+    /// A host that catches up passes its requests on to this node.
     Ward(NodeName),
     /// A host is about to leave the ring.
     Leaving(NodeName),

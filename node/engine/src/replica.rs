@@ -250,8 +250,9 @@ impl Replica {
             return;
         };
         let is_refusal = reply == Reply::Failed && state.leadership.is_leading();
-        if is_refusal && self.host.reach.refuse(from, now.mono) {
-            self.lose(from, Loss::Refusal, copies, now);
+        if is_refusal {
+            self.host.reach.refuse(slot, from, now.mono);
+            self.expect(self.host.reach.retry_at());
         }
         let is_back = self.host.reach.hear(from);
         match reply {
@@ -519,10 +520,8 @@ impl Replica {
 
     /// Goes on without a host that is out of reach or does not do its part.
     fn lose(&mut self, host: &NodeName, loss: Loss, copies: &mut dyn Copies, now: Now) {
-        if loss != Loss::Refusal {
-            self.host.reach.lose(host, now.mono);
-        }
-        self.expect(self.host.reach.retry_at());
+        let retry_at = self.host.reach.lose(host, now.mono);
+        self.expect(Some(retry_at));
         self.step_all(
             |it| it.depends_on(host),
             copies,
@@ -592,7 +591,11 @@ impl Replica {
     /// Tries to reach the hosts that are away, each with the comparison of one slot. Forgets those
     /// that should have no copy.
     fn retry_away(&mut self, copies: &mut dyn Copies, now: Now) {
-        for host in self.host.reach.take_retries(now.mono) {
+        let (hosts, refused) = self.host.reach.take_retries(now.mono);
+        for slot in refused {
+            self.step(slot, copies, now, |_, _| {});
+        }
+        for host in hosts {
             let needs_it = |(slot, state): &(Slot, &SlotState)| {
                 state.leadership.is_complete() && state.targets(*slot, &self.host).contains(&host)
             };

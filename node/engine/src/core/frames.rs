@@ -459,15 +459,12 @@ impl Core {
         }
     }
 
-    /// Handles a request of another host. One without room passes its clients' requests on for long,
+    /// Handles a request of another host. One that catches up passes its clients' requests on,
     /// and these may arrive on any core.
     pub(super) fn take_ask(&mut self, from: &NodeName, reply: ReplyTo, ask: Ask) {
-        let is_full = matches!(ask, Ask::Group(GroupAsk::CatchUp { is_full: true, .. }));
-        if is_full
-            && !self
-                .owner
-                .is_heir(from, Slot::new(reply.request.instance()))
-        {
+        let slot = Slot::new(reply.request.instance());
+        let is_ward = matches!(ask, Ask::Group(GroupAsk::CatchUp { is_full, .. }) if is_full || self.replica().is_serving(slot));
+        if is_ward && !self.owner.is_heir(from, slot) {
             self.owner.add_ward(from.clone());
             for core in (0..self.config.cores).filter(|core| *core != self.config.core) {
                 self.outbox.mail(core, Mail::Ward(from.clone()));

@@ -18,7 +18,6 @@ use super::waits::{Until, Waiter, Wanted, Written};
 use super::{Owner, Shard};
 use super::{answers, doubt};
 use crate::mail::SharedView;
-use crate::replica::message::copy_of;
 use crate::replica::{Copies, CopiesReport, DoubtRules, PUSHED, Replica, ReplicaOutput};
 use crate::request::Terms;
 use crate::shard::WriteError;
@@ -417,8 +416,8 @@ impl Copies for Shard {
         self.store().digest(slot, range, at_ms)
     }
 
-    fn copy(&self, _: Slot, key: &Key) -> Option<Copied> {
-        self.store().record(key).as_ref().map(copy_of)
+    fn find(&self, _: Slot, key: &Key, visit: &mut dyn FnMut(&Record<'_>)) {
+        self.store().record(key).iter().for_each(visit);
     }
 
     fn clear(&mut self, slot: Slot) {

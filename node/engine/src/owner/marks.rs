@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use proto::mark::Standing;
 use proto::message::level::Level;
 use proto::slot::Slot;
 use proto::time::Now;
@@ -73,6 +74,14 @@ impl Marking {
         let founds = self.is_founder && is_own_ring && !shard.has_marks();
         if keeps_marks && before == Some(Level::Joining) || !keeps_marks && replica.keeps_marks() {
             replica.end_marks(shard, now);
+        }
+        if keeps_marks && before == Some(Level::Compatible) {
+            // Marks from before the ring gave way to an older one say nothing about its copies now.
+            for slot in Slot::all() {
+                if *shard.standing(slot) != Standing::BLANK {
+                    shard.set_standing(slot, Standing::BLANK);
+                }
+            }
         }
         if keeps_marks && (founds || !replica.keeps_marks()) {
             replica.begin_marks(self.tie, founds, shard, now);

@@ -24,7 +24,7 @@ pub(super) struct CatchUp {
     due: Duration,
     /// Whether the source has said that it serves.
     is_served: bool,
-    /// Whether a claim of this host has failed for lack of room.
+    /// Whether this host has had no room for the records.
     is_full: bool,
 }
 
@@ -56,8 +56,12 @@ impl CatchUp {
         self.is_served
     }
 
-    pub(super) const fn lacks_room(&self, host: &Host) -> bool {
-        self.is_served && (self.is_full || host.is_full)
+    pub(super) const fn lacks_room(&self) -> bool {
+        self.is_served && self.is_full
+    }
+
+    pub(super) const fn note_full(&mut self) {
+        self.is_full = true;
     }
 
     pub(super) const fn next_due(&self) -> Duration {
@@ -81,7 +85,8 @@ impl CatchUp {
             return false;
         };
         (self.source, self.due) = (source, cx.now.mono);
-        (self.is_asked, self.is_served, self.is_full) = (false, false, false);
+        (self.is_asked, self.is_served) = (false, false);
+        self.is_full &= hint == Some(&self.source);
         self.advance(cx);
         true
     }
@@ -97,7 +102,7 @@ impl CatchUp {
             cx.host.config.reach_timeout
         };
         (self.is_asked, self.due) = (true, cx.now.mono + timeout);
-        let (at_ms, is_full) = (cx.now.wall_ms, self.lacks_room(cx.host) || self.is_full);
+        let (at_ms, is_full) = (cx.now.wall_ms, self.is_full);
         let ask = GroupAsk::CatchUp {
             member: cx.member(),
             digest: cx.digest(at_ms),
@@ -164,6 +169,18 @@ impl Learners {
 
     pub(super) fn next_due(&self) -> Option<Duration> {
         self.0.iter().map(|it| it.until).min()
+    }
+
+    /// Sends all learners to another host.
+    pub(super) fn refer(&mut self, other: &NodeName, host: &mut Host) {
+        for Unhashed(to) in self.0.drain(..).filter_map(|it| it.to) {
+            host.reply(
+                to,
+                Reply::Elsewhere {
+                    host: other.clone(),
+                },
+            );
+        }
     }
 
     /// Tells the learners to claim for which `is_ready` returns true. Its second argument says

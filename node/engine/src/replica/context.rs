@@ -38,8 +38,6 @@ pub(super) struct Host {
     /// Whether this host leaves the ring or has left it, and whether it will not come back.
     pub(super) is_leaving: bool,
     pub(super) is_gone: bool,
-    /// Whether it has refused the last records that were sent to make its copies equal.
-    pub(super) is_full: bool,
     /// The number of the last write that was sent to holders.
     pub(super) number: u64,
     /// The same when the holders last changed. A host that is no holder has no later write.
@@ -69,7 +67,7 @@ impl Host {
             is_new: true,
             is_leaving: false,
             is_gone: false,
-            is_full: false,
+
             number: PUSHED,
             number_at_change: PUSHED,
             ticket: 0,
@@ -209,7 +207,7 @@ impl Context<'_> {
     /// Removes a stale copy before it can bring back deleted values. Returns false if the log does
     /// not allow that now.
     pub(super) fn set_aside(&mut self) -> bool {
-        if self.copies.is_storing(self.slot) {
+        if self.copies.is_stuck() || self.copies.is_storing(self.slot) {
             return false;
         }
         let mut records = Vec::new();

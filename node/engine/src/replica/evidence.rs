@@ -39,6 +39,7 @@ pub(super) enum Verdict {
 pub(super) struct Patience {
     pub(super) rules: DoubtRules,
     pub(super) waited: Duration,
+    pub(super) waited_with_half: Duration,
     pub(super) accepts_loss: bool,
 }
 
@@ -115,6 +116,11 @@ impl Evidence {
         self.answers.get(host).is_some_and(|it| self.is_marked(it)) && self.is_in_group(host)
     }
 
+    pub(super) fn has_half(&self) -> bool {
+        let keepers = self.group().filter(|it| self.is_keeper(it)).count();
+        keepers > 0 && keepers * 2 >= self.group().count()
+    }
+
     fn is_marked(&self, holding: &Holding) -> bool {
         let origin = holding.standing.mark.as_ref().map(|mark| mark.origin);
         origin.is_some() && origin == self.origin() && !holding.standing.is_void
@@ -160,9 +166,10 @@ impl Evidence {
         let Patience {
             rules,
             waited,
+            waited_with_half,
             accepts_loss,
         } = patience;
-        let is_over = |time: Option<Duration>| time.is_some_and(|time| time <= waited);
+        let is_over = |time: Option<Duration>, waited| time.is_some_and(|time| time <= waited);
         let is_enough = if rules.needs_majority {
             marked * 2 > hosts
         } else {
@@ -171,9 +178,12 @@ impl Evidence {
         let is_half = marked > 0 && marked * 2 >= hosts && !rules.needs_majority;
         if is_enough || answered == hosts && marked > 0 || is_half && planted::is(Bug::HalfAtOnce) {
             Verdict::Known
-        } else if is_half && is_over(rules.doubt_wait) && !planted::is(Bug::HalfNever) {
+        } else if is_half
+            && is_over(rules.doubt_wait, waited_with_half)
+            && !planted::is(Bug::HalfNever)
+        {
             Verdict::Presumed
-        } else if accepts_loss || is_over(rules.give_up_after) {
+        } else if accepts_loss || is_over(rules.give_up_after, waited) {
             Verdict::GivenUp
         } else {
             Verdict::InDoubt

@@ -197,21 +197,21 @@ impl Follower {
 
     /// Applies records. Returns false if this host has no room for them.
     pub(super) fn store(&mut self, records: &[Copied], cx: &mut Context<'_>) -> bool {
+        let mut is_stored = true;
+        // The tombstones behind a refused value make room.
         for copied in records {
             cx.copies.observe(copied.entry.version.stamp);
-            if cx
-                .copies
-                .apply(&record_of(copied), cx.slot, cx.now)
-                .is_err()
-            {
-                if planted::is(Bug::RefusalCostsMark) {
-                    cx.log(|standing| standing.mark = None);
-                }
-                self.lapse();
-                return false;
+            if is_stored || copied.value.is_none() {
+                is_stored &= cx.copies.apply(&record_of(copied), cx.slot, cx.now).is_ok();
             }
         }
-        true
+        if !is_stored {
+            if planted::is(Bug::RefusalCostsMark) {
+                cx.log(|standing| standing.mark = None);
+            }
+            self.lapse();
+        }
+        is_stored
     }
 
     /// Logs a mark. A host gets its first one only when it has all records.
@@ -508,7 +508,7 @@ impl Follower {
     pub(super) fn nearest(&mut self, cx: &Context<'_>) -> Option<NodeName> {
         // Another host's word counts only once: it may be out of date.
         let told = self.nearest.take().filter(|host| host != cx.host.name());
-        let may_ask = |peer: &Peer| !cx.host.is_leaving || !cx.host.reach.is_away(peer.name());
+        let may_ask = |peer: &Peer| !cx.host.is_leaving || !cx.host.reach.is_lost(peer.name());
         told.or_else(|| Some(cx.host.placement.other(cx.slot, may_ask)?.name().clone()))
     }
 }

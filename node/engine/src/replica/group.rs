@@ -11,7 +11,7 @@ use proto::peer::NodeName;
 use proto::planted::{self, Bug};
 
 use super::context::{Context, Host};
-use super::evidence::Evidence;
+use super::evidence::{Evidence, Verdict};
 use super::repair::Repair;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -59,14 +59,15 @@ impl Group {
         group
     }
 
-    /// Logs the first mark of a claim. `is_lost` says that the former group is given up.
+    /// Logs the first mark of a claim.
     pub(super) fn succeed(
         term: Term,
         evidence: &Evidence,
-        is_lost: bool,
+        verdict: Verdict,
         cx: &mut Context<'_>,
     ) -> Self {
         let me = cx.host.name().clone();
+        let is_lost = verdict == Verdict::GivenUp;
         let mut hosts: Vec<_> = evidence.group().filter(|_| !is_lost).cloned().collect();
         // A group at its limit makes room for this host.
         if planted::is(Bug::AbsentForgotten) || hosts.len() == GROUP_HOSTS_MAX {
@@ -76,7 +77,13 @@ impl Group {
         if hosts.is_empty() || !cx.host.needs_majority() {
             hosts.push(me.clone());
         }
-        let origin = evidence.origin().filter(|_| !is_lost);
+        // After a long stop of all hosts, the absent ones must not set their newer records aside.
+        let is_guess = verdict == Verdict::Presumed
+            && evidence
+                .answers()
+                .iter()
+                .any(|(host, it)| it.standing.is_stale && evidence.is_keeper(host));
+        let origin = evidence.origin().filter(|_| !is_lost && !is_guess);
         let mut group = Self::new(term, origin.unwrap_or(term.tie ^ term.counter), hosts, cx);
         for (host, holding) in evidence.answers() {
             let standing = &holding.standing;
@@ -143,9 +150,16 @@ impl Group {
     }
 
     /// Whether a host may still believe that it gets all writes, although it is being removed.
-    pub(super) fn is_dismissing(&self, host: &NodeName) -> bool {
+    fn is_dismissing(&self, host: &NodeName) -> bool {
         self.find(host)
             .is_some_and(|it| it.tenure == Tenure::Dismissing)
+    }
+
+    /// Whether a comparison with a host has to wait: it is being removed, or does not know yet that
+    /// its copy is merged.
+    pub(super) fn is_busy_with(&self, host: &NodeName) -> bool {
+        self.is_dismissing(host)
+            || !self.is_open && self.find(host).is_some_and(|it| it.sent.is_none())
     }
 
     pub(super) fn involves(&self, host: &NodeName) -> bool {
@@ -266,9 +280,9 @@ impl Group {
             self.members
                 .retain(|it| mark.names(&it.host) || needs_majority && holders.contains(&it.host));
             let hosts = match needs_majority {
-                true => self.change_one(&holders, cx.host),
+                true => self.change_one(&holders, cx),
                 false => self
-                    .grown(&holders, repair, cx.host)
+                    .grown(&holders, repair, cx)
                     .or_else(|| self.shrunk(&holders, &is_wanted, cx)),
             };
             let Some(hosts) = hosts else { return };
@@ -313,12 +327,18 @@ impl Group {
     }
 
     /// The group with the holders that are in sync, if it lacks any.
-    fn grown(&self, holders: &[NodeName], repair: &Repair, host: &Host) -> Option<Vec<NodeName>> {
+    fn grown(
+        &self,
+        holders: &[NodeName],
+        repair: &Repair,
+        cx: &Context<'_>,
+    ) -> Option<Vec<NodeName>> {
+        let host = &*cx.host;
         let is_new = |it: &&NodeName| {
             !self.mark.names(it)
                 && repair.is_in_sync(it)
                 && !host.left.contains(it)
-                && !host.reach.is_away(it)
+                && !host.reach.is_away(cx.slot, it)
         };
         let new = holders
             .iter()
@@ -343,7 +363,9 @@ impl Group {
             let is_replaced = is_complete && !holders.contains(host) && !is_wanted(host);
             let goes = match self.find(host).map_or(Tenure::Stays, |it| it.tenure) {
                 Tenure::Stays => {
-                    is_replaced || cx.host.reach.is_away(host) || cx.host.left.contains(host)
+                    is_replaced
+                        || cx.host.reach.is_away(cx.slot, host)
+                        || cx.host.left.contains(host)
                 }
                 tenure => tenure == Tenure::Leaves,
             };
@@ -366,9 +388,12 @@ impl Group {
     }
 
     /// The group with one host more or less, so that its majorities overlap with the present ones.
-    fn change_one(&self, holders: &[NodeName], host: &Host) -> Option<Vec<NodeName>> {
+    fn change_one(&self, holders: &[NodeName], cx: &Context<'_>) -> Option<Vec<NodeName>> {
+        let host = &*cx.host;
         let (me, hosts) = (host.name(), &self.mark.group);
-        if planted::is(Bug::ChangeUnconfirmed) && hosts.iter().any(|it| host.reach.is_away(it)) {
+        if planted::is(Bug::ChangeUnconfirmed)
+            && hosts.iter().any(|it| host.reach.is_away(cx.slot, it))
+        {
             return Some(vec![me.clone()]);
         }
         let counts = |it: &NodeName| it == me || self.counts(it);
@@ -377,7 +402,7 @@ impl Group {
             .into_iter()
             .chain(holders)
             .filter(|it| !hosts.contains(it) && !host.left.contains(it) && !leaves(it));
-        let may_grow = new.clone().any(|it| !host.reach.is_away(it));
+        let may_grow = new.clone().any(|it| !host.reach.is_away(cx.slot, it));
         if let Some(new) = new.find(|it| counts(it) && hosts.len() < GROUP_HOSTS_MAX) {
             return Some(hosts.iter().chain([new]).cloned().collect());
         }

@@ -57,6 +57,8 @@ enum Role {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Doubt {
     since: Duration,
+    /// Since when half of the group has answered. The other hosts have `doubt_wait` from then on.
+    half_since: Option<Duration>,
     /// When the last claim was judged.
     judged_at: Duration,
     /// Whether clients hear of it. At first they wait, because most doubts end at once.
@@ -432,6 +434,9 @@ impl Leadership {
                 })
             });
             doubt.judged_at = cx.now.mono;
+            doubt.half_since = evidence
+                .has_half()
+                .then(|| doubt.half_since.unwrap_or(since));
             doubt.awaited = evidence
                 .missing()
                 .filter(|it| evidence.is_in_group(it))
@@ -443,7 +448,7 @@ impl Leadership {
         take_head_start(cx.copies, cx.now);
         cx.host.presumed += u64::from(verdict == Verdict::Presumed);
         cx.host.given_up += u64::from(verdict == Verdict::GivenUp);
-        let group = Group::succeed(self.term, &evidence, verdict == Verdict::GivenUp, cx);
+        let group = Group::succeed(self.term, &evidence, verdict, cx);
         (self.role, self.doubt) = (Role::Known(Box::new(group)), None);
     }
 
@@ -465,6 +470,9 @@ impl Leadership {
         let doubt = self.doubt.as_ref();
         Patience {
             rules: cx.host.rules,
+            waited_with_half: doubt
+                .and_then(|it| it.half_since)
+                .map_or(Duration::ZERO, |since| cx.now.mono.saturating_sub(since)),
             waited: doubt.map_or(Duration::ZERO, |it| cx.now.mono.saturating_sub(it.since)),
             accepts_loss: doubt.is_some_and(|it| it.accepts_loss),
         }
@@ -478,11 +486,14 @@ impl Doubt {
 
     /// The next time at which fewer answers are enough.
     fn ends_at(&self, host: &Host) -> Option<Duration> {
-        let times = [host.rules.doubt_wait, host.rules.give_up_after]
+        let waits = [
+            self.half_since.zip(host.rules.doubt_wait),
+            Some(self.since).zip(host.rules.give_up_after),
+        ];
+        waits
             .into_iter()
-            .flatten();
-        times
-            .map(|time| self.since.saturating_add(time))
+            .flatten()
+            .map(|(since, time)| since.saturating_add(time))
             .filter(|at| *at > self.judged_at)
             .min()
     }

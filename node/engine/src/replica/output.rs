@@ -11,7 +11,6 @@ use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 
-use super::message::copy_of;
 use crate::shard::WriteError;
 use crate::store::record::{Record, is_expired};
 use crate::store::{KeyRange, digest_of};
@@ -101,7 +100,7 @@ pub trait Copies {
     /// Notes a version stamp, so that the next write gets a greater one.
     fn observe(&mut self, stamp: u64);
 
-    /// Like [`Copies::apply`], without a memory cap.
+    /// Like [`Copies::apply`], also far above the memory cap.
     fn apply_beyond_cap(
         &mut self,
         record: &Record<'_>,
@@ -145,15 +144,13 @@ pub trait Copies {
         sum
     }
 
-    /// The committed record of a key.
-    fn copy(&self, slot: Slot, key: &Key) -> Option<Copied> {
-        let mut found = None;
+    /// Visits the committed record of a key, if there is one.
+    fn find(&self, slot: Slot, key: &Key, visit: &mut dyn FnMut(&Record<'_>)) {
         self.walk(slot, &mut |record| {
             if record.key == *key {
-                found = Some(copy_of(record));
+                visit(record);
             }
         });
-        found
     }
 
     /// Removes all records of a slot, if the log allows it now.

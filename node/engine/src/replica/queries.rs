@@ -4,6 +4,7 @@ use proto::key::Key;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
+use super::catch_up::CatchUp;
 use super::{Copies, CopiesReport, DoubtReport, Placement, Replica, SlotState};
 use crate::mail::SharedView;
 use crate::store::prefetch_whole;
@@ -88,6 +89,7 @@ impl Replica {
             && self.slots.doubtful.is_empty()
             && self.slots.shared.is_empty()
             && !self.needs_majority()
+            && !(self.host.is_leaving && self.keeps_marks())
     }
 
     /// Whether other hosts may go on without this one. They need not be in its view of the ring.
@@ -124,7 +126,7 @@ impl Replica {
     }
 
     fn has_hosts(&self, slot: Slot) -> bool {
-        let is_there = |host: &NodeName| !self.host.reach.is_away(host);
+        let is_there = |host: &NodeName| !self.host.reach.is_away(slot, host);
         let group = self.slots.get(slot).and_then(|it| it.leadership.group());
         let has_majority = !self.needs_majority()
             || group.is_some_and(|it| it.is_majority(self.host.name(), is_there));
@@ -202,7 +204,7 @@ impl Replica {
                 report.lacking +=
                     u64::from(!state.is_level(&self.places().holders(slot), copies.committed()));
                 report.misplaced += u64::from(!state.leadership.is_named());
-            } else if self.is_excused(state) {
+            } else if is_excused(state) {
                 report.lacking += 1;
             } else {
                 report.unserved += u64::from(state.leadership.is_named());
@@ -218,21 +220,9 @@ impl Replica {
     pub fn count_unserved(&self, view: &SharedView) -> u64 {
         let named = view.own_slots();
         let unserved = self.slots.iter().filter(|(slot, state)| {
-            named.contains(*slot) && !self.is_serving(*slot) && !self.is_excused(state)
+            named.contains(*slot) && !self.is_serving(*slot) && !is_excused(state)
         });
         unserved.count() as u64
-    }
-
-    /// Whether this host does all that it can for a slot that it does not serve as known.
-    fn is_excused(&self, state: &SlotState) -> bool {
-        state.leadership.awaited().is_some() || self.lacks_room(state)
-    }
-
-    fn lacks_room(&self, state: &SlotState) -> bool {
-        state
-            .leadership
-            .catch_up()
-            .is_some_and(|it| it.lacks_room(&self.host))
     }
 
     /// The slots that need an operator's attention.
@@ -247,7 +237,7 @@ impl Replica {
             return report;
         }
         for (_, state) in self.slots.iter() {
-            if self.lacks_room(state) {
+            if lacks_room(state) {
                 report.without_room += 1;
             } else if let Some(awaited) = state.leadership.awaited() {
                 report.in_doubt += 1;
@@ -256,4 +246,13 @@ impl Replica {
         }
         report
     }
+}
+
+/// Whether this host does all that it can for a slot that it does not serve as known.
+fn is_excused(state: &SlotState) -> bool {
+    state.leadership.awaited().is_some() || lacks_room(state)
+}
+
+fn lacks_room(state: &SlotState) -> bool {
+    state.leadership.catch_up().is_some_and(CatchUp::lacks_room)
 }

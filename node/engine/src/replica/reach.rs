@@ -4,15 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proto::peer::NodeName;
+use proto::slot::Slot;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Reach {
     /// Hosts that could not be reached. From time to time one slot tries again.
     away: BTreeSet<NodeName>,
-    /// Those of them that are in reach and cannot store records.
-    refusing: BTreeSet<NodeName>,
-    /// Those of them that have sent nothing since.
-    lost: BTreeSet<NodeName>,
+    /// Hosts that have refused records of a slot. They keep their other slots.
+    refusing: BTreeSet<(Slot, NodeName)>,
+    /// The last of these that was tried again, and whether any has refused since.
+    retried: Option<(Slot, NodeName)>,
+    has_refused: bool,
     retry_at: Option<Duration>,
     /// Hosts that were silent at the last look.
     suspects: BTreeSet<NodeName>,
@@ -23,34 +25,33 @@ pub(super) struct Reach {
 }
 
 impl Reach {
-    pub(super) fn is_away(&self, host: &NodeName) -> bool {
-        self.away.contains(host)
+    /// Whether a host is out of reach, or stores no records of this slot.
+    pub(super) fn is_away(&self, slot: Slot, host: &NodeName) -> bool {
+        self.is_lost(host)
+            || !self.refusing.is_empty() && self.refusing.contains(&(slot, host.clone()))
     }
 
-    /// Whether a host is away for another reason than that it refuses records.
     pub(super) fn is_lost(&self, host: &NodeName) -> bool {
-        self.lost.contains(host)
+        self.away.contains(host)
     }
 
     /// A host cannot be reached. Returns when to try again.
     pub(super) fn lose(&mut self, host: &NodeName, now: Duration) -> Duration {
         self.away.insert(host.clone());
-        self.lost.insert(host.clone());
+
         *self.retry_at.get_or_insert(now + RETRY)
     }
 
     /// A host is in reach and cannot store records. It counts as away until the next attempt.
-    /// Returns whether that is news.
-    pub(super) fn refuse(&mut self, host: &NodeName, now: Duration) -> bool {
-        self.lose(host, now);
-        self.lost.remove(host);
-        self.refusing.insert(host.clone())
+    pub(super) fn refuse(&mut self, slot: Slot, host: &NodeName, now: Duration) {
+        self.refusing.insert((slot, host.clone()));
+        self.has_refused = true;
+        self.retry_at.get_or_insert(now + RETRY);
     }
 
     /// A host has sent something. Returns whether it was away before.
     pub(super) fn hear(&mut self, host: &NodeName) -> bool {
-        self.lost.remove(host);
-        !self.refusing.contains(host) && self.away.remove(host)
+        self.away.remove(host)
     }
 
     /// A host has answered a claim.
@@ -92,20 +93,41 @@ impl Reach {
         self.retry_at
     }
 
-    /// The hosts to try again, if it is time to do so.
-    pub(super) fn take_retries(&mut self, now: Duration) -> Vec<NodeName> {
+    /// The lost hosts to try again, and the slots whose refusals have ended, if it is time to do so.
+    /// While hosts go on to refuse, only some slots take their turn: each attempt sends records.
+    pub(super) fn take_retries(&mut self, now: Duration) -> (Vec<NodeName>, Vec<Slot>) {
         if self.retry_at.is_none_or(|at| at > now) {
-            return Vec::new();
+            return Default::default();
         }
-        self.refusing.clear();
-        self.retry_at = (!self.away.is_empty()).then_some(now + RETRY);
-        self.away.iter().cloned().collect()
+        let most = if std::mem::take(&mut self.has_refused) {
+            RETRIED_SLOTS
+        } else {
+            usize::MAX
+        };
+        let (later, earlier): (Vec<_>, Vec<_>) = self
+            .refusing
+            .iter()
+            .partition(|it| Some(*it) > self.retried.as_ref());
+        let retried: Vec<_> = later
+            .into_iter()
+            .chain(earlier)
+            .take(most)
+            .cloned()
+            .collect();
+        for refusal in &retried {
+            self.refusing.remove(refusal);
+        }
+        self.retried = retried.last().cloned();
+        self.retry_at = (!self.away.is_empty() || !self.refusing.is_empty()).then_some(now + RETRY);
+        (
+            self.away.iter().cloned().collect(),
+            retried.into_iter().map(|(slot, _)| slot).collect(),
+        )
     }
 
     /// A host should have no copy, so that it does not matter whether it is away.
     pub(super) fn forget(&mut self, host: &NodeName) {
         self.away.remove(host);
-        self.lost.remove(host);
     }
 }
 
@@ -117,3 +139,4 @@ pub(super) const HAND_OVER_PAUSE: Duration = Duration::from_millis(100);
 pub(super) const RETRY: Duration = Duration::from_secs(1);
 /// The least time between two looks at all slots for what is due.
 pub(super) const LOOK_PAUSE: Duration = Duration::from_millis(20);
+const RETRIED_SLOTS: usize = 128;

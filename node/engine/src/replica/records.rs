@@ -9,7 +9,7 @@ use proto::time::Now;
 use proto::version::stamp_at;
 
 use super::Copies;
-use super::message::{entry_of, newest_of, record_of};
+use super::message::{copy_of, entry_of, newest_of, record_of};
 use crate::store::KeyRange;
 use crate::store::record::{Record, is_expired};
 
@@ -41,12 +41,31 @@ pub(super) fn page(
     (entries, last)
 }
 
+/// This host's records of the listed keys.
+pub(super) fn counterparts(
+    slot: Slot,
+    listed: &[Entry],
+    at_ms: u64,
+    copies: &dyn Copies,
+) -> Vec<Entry> {
+    let mut entries = Vec::new();
+    for entry in listed {
+        copies.find(slot, &entry.key, &mut |record| {
+            entries.push(entry_of(record));
+        });
+    }
+    entries.retain(|entry| !is_expired(entry.end_ms, at_ms));
+    entries
+}
+
 /// The records of the first keys, as many as one message may have, but at least one. Also returns
 /// the number of keys that this covers.
 pub(super) fn fetch(slot: Slot, keys: &[Key], copies: &dyn Copies) -> (Vec<Copied>, usize) {
     let (mut records, mut bytes) = (Vec::new(), 0);
     for (used, key) in keys.iter().enumerate() {
-        let Some(copied) = copies.copy(slot, key) else {
+        let mut found = None;
+        copies.find(slot, key, &mut |record| found = Some(copy_of(record)));
+        let Some(copied) = found else {
             continue;
         };
         bytes += size(&record_of(&copied));

@@ -199,7 +199,7 @@ impl Repair {
         for host in targets {
             let is_needed = !self.is_in_sync(host)
                 && self.session(host).is_none()
-                && !cx.host.reach.is_away(host);
+                && !cx.host.reach.is_away(cx.slot, host);
             if is_needed && self.rest_until.is_none() && !may_wait(host, cx.host) {
                 self.compare(host, true, cx);
             }
@@ -289,7 +289,7 @@ impl Repair {
     }
 
     /// Records that this host has appended for another one count like those of its claim.
-    pub(super) fn await_disk(&mut self, cx: &Context<'_>) {
+    pub(super) fn wait_for_disk(&mut self, cx: &Context<'_>) {
         self.taken = Some(cx.copies.appended());
     }
 

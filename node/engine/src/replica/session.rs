@@ -237,7 +237,13 @@ impl SyncSession {
     /// Compares the other host's page with the own records, as far as both reach.
     fn take_page(&mut self, listed: &[Entry], is_last: bool, cx: &Context<'_>) {
         let last = listed.last().map(|entry| entry.key).filter(|_| !is_last);
-        let (own, last) = records::page(cx.slot, (self.range.0, last), self.at_ms, cx.copies);
+        let (own, last) = match self.pushes {
+            true => records::page(cx.slot, (self.range.0, last), self.at_ms, cx.copies),
+            false => (
+                records::counterparts(cx.slot, listed, self.at_ms, cx.copies),
+                last,
+            ),
+        };
         let listed = &listed[..listed.partition_point(|it| last.is_none_or(|last| it.key <= last))];
         self.range.1 = last;
         self.wanted = records::newer(listed, &own);

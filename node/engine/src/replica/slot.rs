@@ -245,8 +245,8 @@ impl SlotState {
             .claim(self.follower.holding(0, cx), &mut self.repair, cx)
         {
             self.follower.unfollow();
-            if cx.host.keeps_marks() && cx.copies.is_storing(cx.slot) {
-                self.repair.await_disk(cx);
+            if cx.host.keeps_marks() {
+                self.repair.wait_for_disk(cx);
             }
         }
     }
@@ -299,7 +299,7 @@ impl SlotState {
                 let is_needed = self.stream.has_missed(other)
                     || learners.contains(other)
                     || group.is_some_and(|it| it.involves(other));
-                group.is_some_and(|it| it.is_dismissing(other))
+                group.is_some_and(|it| it.is_busy_with(other))
                     || !is_needed && host.placement.is_substitute(slot, other)
             };
             self.repair.advance(&targets, may_wait, sending, cx);
@@ -336,7 +336,7 @@ impl SlotState {
             |other: &NodeName| group.is_some_and(|it| it.keepers().any(|it| it == other));
         let mut hosts = self.targets(write.0, host).to_vec();
         hosts.retain(|it| {
-            !host.reach.is_away(it) || self.repair.session(it).is_some() || may_be_live(it)
+            !host.reach.is_away(write.0, it) || self.repair.session(it).is_some() || may_be_live(it)
         });
         let mandate = self.leadership.mandate(self.stream.bound(), host);
         self.stream.send(write, hosts, mandate, host, now);
@@ -503,7 +503,7 @@ impl SlotState {
                 cx.holders()
             }
             .to_vec();
-            needed.retain(|it| !host.reach.is_away(it));
+            needed.retain(|it| !host.reach.is_away(cx.slot, it));
             silent = self.stream.silent(&needed, host.config.reach_timeout, now);
         }
         let sessions = self
@@ -547,7 +547,7 @@ impl SlotState {
         for host in self.targets(cx.slot, cx.host).iter() {
             let may_wait =
                 !self.repair.is_in_sync(host) && cx.host.placement.is_substitute(cx.slot, host);
-            if !cx.host.reach.is_away(host) && !may_wait {
+            if !cx.host.reach.is_away(cx.slot, host) && !may_wait {
                 self.repair.compare(host, true, cx);
             }
         }

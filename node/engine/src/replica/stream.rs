@@ -165,7 +165,7 @@ impl Stream {
             ..
         } = host;
         let holders = placement.holders(slot);
-        let holders = holders.iter().filter(|host| !reach.is_away(host));
+        let holders = holders.iter().filter(|host| !reach.is_away(slot, host));
         let needed = config.write_quorum.min(1 + holders.clone().count());
         self.remove(|write| {
             let has_it = |host: &NodeName| write.confirmed.contains(host);

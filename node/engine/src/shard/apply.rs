@@ -69,15 +69,22 @@ impl Shard {
         self.apply_within(extended(self.store.memory_max()), record, slot, now)
     }
 
-    /// Like [`Shard::apply_copy`], without a memory cap. The next start reads the log if it has marks
-    /// and its records take at most twice the cap.
+    /// Like [`Shard::apply_copy`], up to about twice the memory cap. The next start reads that much from a
+    /// log with marks.
     pub fn apply_beyond_cap(
         &mut self,
         record: &Record<'_>,
         slot: Slot,
         now: Now,
     ) -> Result<Applied, WriteError> {
-        self.apply_within(u64::MAX, record, slot, now)
+        self.apply_within(
+            self.store
+                .memory_max()
+                .saturating_add(extended(self.store.memory_max())),
+            record,
+            slot,
+            now,
+        )
     }
 
     fn apply_within(

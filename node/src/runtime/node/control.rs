@@ -373,7 +373,8 @@ fn keys(core: &Core, from: ScanCursor, now: Now) -> KeyPage {
 
 fn tally(core: &Core, slot: Option<Slot>) -> Option<Tally> {
     if let Some(slot) = slot {
-        return (!core.is_in_doubt(slot)).then(|| core.tally(slot).unwrap_or_default());
+        let is_own = core.router().owns(&slot.position()) && core.replica().share(slot).is_some();
+        return core.tally(slot).or((!is_own).then(Tally::default));
     }
     let served = Slot::all().filter_map(|slot| core.tally(slot));
     Some(served.fold(Tally::default(), |sum, it| Tally {

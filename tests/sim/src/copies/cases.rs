@@ -64,7 +64,10 @@ fn a_majority_waits_for_the_last_host_to_stop() -> Outcome {
 
 fn half_of_a_group_serves_after_the_wait() -> Outcome {
     let mut story = Story::new(3, 3, &[], DoubtRules::standard(true));
-    story.take(&[Crash(0), Crash(1), Crash(2), Start(1), Start(2)])?;
+    story.take(&[Crash(0), Crash(1), Crash(2), Start(1)])?;
+    // The wait begins only with the second host.
+    story.pass(70)?;
+    story.take(&[Start(2)])?;
     story.pass(50)?;
     story.expect_doubt(1)?;
     story.pass(10)?;

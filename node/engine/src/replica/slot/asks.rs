@@ -269,8 +269,11 @@ impl SlotState {
         // A majority may need a host that leaves, until the group has changed.
         let is_willing = !cx.host.is_leaving || cx.host.needs_majority();
         let is_stored = is_willing && freshen(mandate, cx) && self.follower.store(records, cx);
-        if number == PUSHED {
-            cx.host.is_full = is_willing && !is_stored;
+        if !is_stored {
+            self.leadership.hear_source(asker.0, |catch_up| {
+                catch_up.note_full();
+                true
+            });
         }
         // A claim shares its records if it can, and must not fail because of that.
         let is_claim = number == PUSHED && mandate.is_some_and(|it| it.origin.is_none());
@@ -388,7 +391,7 @@ impl SlotState {
             // A substitute gets no old records yet, but may have newer ones.
             if !holders.contains(from)
                 || host.placement.is_substitute(cx.slot, from)
-                || host.reach.is_away(from)
+                || host.reach.is_away(cx.slot, from)
             {
                 self.repair.compare(from, false, cx);
                 self.repair.note_digest(from, holding.digest);
@@ -413,8 +416,10 @@ impl SlotState {
         let is_level = |it: &NodeName| {
             self.repair.is_in_sync(it) && !self.stream.is_lagging(it, host.number_at_change)
         };
-        let are_level =
-            is_surplus && has_all && self.stream.is_empty() && holders.iter().all(is_level);
+        // A holder that has confirmed the present mark has the writes that were sent before it.
+        let is_drained =
+            self.stream.is_empty() || host.keeps_marks() && holding.standing.mark.is_some();
+        let are_level = is_surplus && has_all && is_drained && holders.iter().all(is_level);
         let is_early = planted::is(Bug::ReleaseTooEarly) && is_surplus && has_all;
         if (are_level || is_early) && holders.len() + 1 == host.config.copies {
             return Reply::Release;

@@ -7,6 +7,7 @@ use proto::planted::{self, Bug};
 
 use super::SlotState;
 use crate::replica::context::Context;
+use crate::replica::reach::RETRY;
 use crate::shard::WriteError;
 use crate::wal::log::AppendError;
 
@@ -162,6 +163,11 @@ impl SlotState {
             .handle_reply(from, reply, self.sending(cx.host), is_bound, cx)
         {
             Ok(()) => drop(self.end_sessions()),
+            // The slot is known without these records, and another claim would not make room.
+            Err(_) if self.leadership.group().is_some() => {
+                self.repair.abort(from);
+                self.repair.rest(cx.now.mono + RETRY);
+            }
             Err(WriteError::Log(AppendError::Busy)) => self.retreat(cx),
             Err(_) => self.delegate(from, cx),
         }
@@ -180,6 +186,7 @@ impl SlotState {
                 keeper.unwrap_or(source).clone()
             });
         self.retreat(cx);
+        self.learners.refer(source, cx.host);
         if deputy.is_some() && self.leadership.is_named() {
             self.leadership.approach(deputy.as_ref(), true, cx);
         }
