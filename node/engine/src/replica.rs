@@ -295,14 +295,11 @@ impl Replica {
 
     /// A host leaves the ring. It serves nothing any more, but still hands over records.
     pub fn handle_leaving(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
-        if self.host.left.insert(host.clone()) || !self.keeps_marks() {
-            self.step_all(
-                |_| true,
-                copies,
-                now,
-                |state, cx| state.handle_leaving(host, cx),
-            );
-        }
+        self.host.left.insert(host.clone());
+        let is_meant = |state: &SlotState| state.leadership.is_leading() || state.depends_on(host);
+        self.step_all(is_meant, copies, now, |state, cx| {
+            state.handle_leaving(host, cx)
+        });
     }
 
     /// A host has confirmed that it knows that this one leaves.

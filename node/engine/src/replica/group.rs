@@ -335,10 +335,7 @@ impl Group {
     ) -> Option<Vec<NodeName>> {
         let host = &*cx.host;
         let is_new = |it: &&NodeName| {
-            !self.mark.names(it)
-                && repair.is_in_sync(it)
-                && !host.left.contains(it)
-                && !host.reach.is_away(cx.slot, it)
+            !self.mark.names(it) && repair.is_in_sync(it) && !host.reach.is_away(cx.slot, it)
         };
         let new = holders
             .iter()
@@ -362,11 +359,7 @@ impl Group {
         for host in hosts.iter() {
             let is_replaced = is_complete && !holders.contains(host) && !is_wanted(host);
             let goes = match self.find(host).map_or(Tenure::Stays, |it| it.tenure) {
-                Tenure::Stays => {
-                    is_replaced
-                        || cx.host.reach.is_away(cx.slot, host)
-                        || cx.host.left.contains(host)
-                }
+                Tenure::Stays => is_replaced || cx.host.reach.is_away(cx.slot, host),
                 tenure => tenure == Tenure::Leaves,
             };
             if !goes || host == cx.host.name() {
@@ -401,7 +394,7 @@ impl Group {
         let mut new = [me]
             .into_iter()
             .chain(holders)
-            .filter(|it| !hosts.contains(it) && !host.left.contains(it) && !leaves(it));
+            .filter(|it| !hosts.contains(it) && !leaves(it));
         let may_grow = new.clone().any(|it| !host.reach.is_away(cx.slot, it));
         if let Some(new) = new.find(|it| counts(it) && hosts.len() < GROUP_HOSTS_MAX) {
             return Some(hosts.iter().chain([new]).cloned().collect());

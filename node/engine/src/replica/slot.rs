@@ -7,7 +7,6 @@ mod replies;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::mark::Mark;
 use proto::message::ReplyTo;
 use proto::message::copies::Ask;
 use proto::peer::NodeName;
@@ -462,23 +461,12 @@ impl SlotState {
     }
 
     /// The ring begins to keep marks. The serving host vouches for its copy, and a founder for
-    /// all. A holder notes the host that it follows, in case that one dies before it logs its mark.
+    /// all.
     pub(super) fn begin_marks(&mut self, founding: Option<u64>, floor: u64, cx: &mut Context<'_>) {
         if self.leadership.is_leading() || founding.is_some() {
             self.leadership.found(founding.unwrap_or_default(), cx);
             self.repair.reset(false);
             self.open_stream(floor, cx);
-        } else if let Some(followed) = self.followed().filter(|_| cx.standing().mark.is_none()) {
-            let group = [followed.clone()].into();
-            cx.log_mark(
-                &mut Mark {
-                    term: cx.standing().term,
-                    step: 0,
-                    origin: 0,
-                    group,
-                },
-                false,
-            );
         }
         if self.leadership.is_claiming() {
             self.stop(cx.host);

@@ -152,7 +152,18 @@ impl Run {
                 return Vec::new();
             };
             let mut hosts: Vec<usize> = Vec::new();
-            for id in [first.id].iter().chain(&first.successors) {
+            // The view also has the further hosts behind a list that names few.
+            let ring = self
+                .world
+                .core(ids[&first.id], 0)
+                .and_then(engine::core::Core::ring);
+            let own = ring.and_then(|ring| ring.view().member_after(&first.id));
+            let further: Vec<_> = own
+                .iter()
+                .flat_map(|own| &own.successors)
+                .map(Peer::id)
+                .collect();
+            for id in [first.id].iter().chain(&first.successors).chain(&further) {
                 if !hosts.contains(&ids[id]) {
                     hosts.push(ids[id]);
                 }

@@ -34,8 +34,8 @@ pub(super) fn wait_copies(hosts: &Hosts) {
 #[ignore = "long: requests wait for their deadlines"]
 fn slots_without_a_copy_in_reach_fail_until_their_hosts_are_back() {
     let (mut hosts, mut stock) = three_down();
-    expect_error(&hosts, "DBSIZE");
-    expect_error(&hosts, "KEYS *");
+    expect_error(hosts.resp(0), "DBSIZE");
+    expect_error(hosts.resp(0), "KEYS *");
     hosts.start(2..5);
     hosts.wait_level();
     stock.wait_whole(hosts.resp(3));
@@ -43,8 +43,8 @@ fn slots_without_a_copy_in_reach_fail_until_their_hosts_are_back() {
     assert_eq!(hosts.doubt("presumed") + hosts.doubt("given_up"), 0);
 }
 
-fn expect_error(hosts: &Hosts, command: &str) {
-    let answer = pipe(hosts.resp(0), 1, |_| command.into()).remove(0);
+fn expect_error(address: std::net::SocketAddr, command: &str) {
+    let answer = pipe(address, 1, |_| command.into()).remove(0);
     assert!(
         answer.starts_with('-') && answer.contains("in doubt"),
         "{command}: {answer}"
@@ -122,9 +122,9 @@ fn every_report_names_the_awaited_hosts_and_the_way_out() {
     hosts.wait_page(0, "/readyz", 200, "");
     hosts.wait_page(0, "/metrics", 200, "chordite_slots_in_doubt 16384");
     hosts.wait_page(0, "/kv/other", 503, "in doubt");
-    expect_error(&hosts, "DEL counter0");
+    expect_error(hosts.resp(0), "DEL counter0");
     expect_error(
-        &hosts,
+        hosts.plans[0].cluster(),
         &format!(
             "CLUSTER COUNTKEYSINSLOT {}",
             Slot::of_name(b"lock0").number()
