@@ -244,6 +244,12 @@ impl SlotState {
             .claim(self.follower.holding(0, cx), &mut self.repair, cx)
         {
             self.follower.unfollow();
+            // A host without room is nearer to the slot, and may have its only mark.
+            for host in self.learners.hosts() {
+                if self.repair.session(host).is_none() {
+                    self.leadership.ask(host, false, &mut self.repair, cx);
+                }
+            }
             if cx.host.keeps_marks() {
                 self.repair.wait_for_disk(cx);
             }

@@ -177,7 +177,11 @@ impl Run {
     /// Starts the first node, and stores the counters and locks there.
     pub(super) fn open_ledger(&mut self) -> Result<(), String> {
         self.start(0);
-        while !(self.is_whole(0) && self.are_level()) {
+        let is_ready = |run: &Self| {
+            let mut seats = run.world.hosts[0].process.iter().flat_map(|it| &it.seats);
+            run.is_whole(0) && run.are_level() && seats.all(|it| it.is_open && it.core.is_member())
+        };
+        while !is_ready(self) {
             if self.world.now() > FOUNDING_MAX {
                 return Err(format!(
                     "the founder does not serve:\n{}",
