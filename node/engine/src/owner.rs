@@ -174,6 +174,9 @@ impl Owner {
     /// folder of this core's shard.
     pub fn recover(&mut self, files: &[FoundFile]) {
         if let Some(log) = self.config.log {
+            if files.is_empty() {
+                self.marking.handle_empty_log();
+            }
             self.shard = Shard::with_log(self.config.shard, log, files);
         }
     }

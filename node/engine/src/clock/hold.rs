@@ -35,7 +35,8 @@ impl Hold {
     }
 
     /// Returns true once, when expired records may be removed. The first host of a ring that starts
-    /// has no clock to compare with, so it keeps them while it waits for other hosts.
+    /// has no clock to compare with, and the second may follow it. So they keep them while they wait
+    /// for other hosts.
     pub(crate) fn poll_expiry(
         &mut self,
         clock: ClockState,
@@ -45,7 +46,7 @@ impl Hold {
         let Some((_, end)) = self.keeping.filter(|(due, _)| *due <= now) else {
             return false;
         };
-        let keeps = clock == ClockState::Unconfirmed && now < end && awaits_hosts();
+        let keeps = clock != ClockState::Right && now < end && awaits_hosts();
         self.keeping = keeps.then_some((now + CHECK_PAUSE, end));
         !keeps
     }

@@ -249,7 +249,7 @@ fn without_a_third_host_the_second_one_follows_the_first() {
     each_seed(1, |net, error_ms| {
         net.start(&[error_ms]);
         net.keep(15_000, 0);
-        assert_eq!(net.states(), [Right, Wrong]);
+        assert_eq!(net.states(), [Unconfirmed, Wrong]);
     });
 }
 

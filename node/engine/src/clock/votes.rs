@@ -111,7 +111,8 @@ impl Votes {
     }
 
     pub(super) fn confirm(&self, host: i64) -> bool {
-        self.votes().any(|it| agree(it.ring, host))
+        // A peer that only follows this host confirms nothing.
+        self.votes().any(|it| agree(it.host, host))
     }
 
     pub(super) fn contradict(&self, host: i64) -> bool {

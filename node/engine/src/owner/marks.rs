@@ -51,6 +51,11 @@ impl Marking {
         }
     }
 
+    /// The folder of the shard is empty. If the host was in a ring, it has lost its copies.
+    pub(super) fn handle_empty_log(&mut self) {
+        self.is_founder &= self.level <= Level::Founding;
+    }
+
     /// Call this before each view and each request of another host.
     #[inline]
     pub(super) fn begin(&mut self, replica: &mut Replica, shard: &mut Shard, now: Now) {
@@ -58,9 +63,10 @@ impl Marking {
             return;
         }
         let was_off = shard.stamp() < stamp_at(now.wall_ms.saturating_sub(self.tombstone_age_ms));
-        let is_stale = was_off && shard.has_marks();
+        // A log with terms and without marks is not the one with which the host has founded.
+        self.is_founder &= Slot::all().all(|slot| *shard.standing(slot) == Standing::BLANK);
         self.apply(replica, shard, now);
-        if is_stale {
+        if was_off && replica.keeps_marks() {
             replica.handle_absence(shard, now);
         }
     }

@@ -311,7 +311,9 @@ impl Shard {
                 }
                 let mut put =
                     restore_keeping(store, stamp, segment, entries, self.keeps_expired, now);
-                if put.is_err() && std::mem::take(&mut self.keeps_expired) {
+                // At the cap, expired values would displace tombstones.
+                let is_tight = put.is_err() || store.bytes_used() > memory_max / 8 * 7;
+                if is_tight && std::mem::take(&mut self.keeps_expired) {
                     // The expired values make room. They are due within the next second.
                     let mono = now.mono + std::time::Duration::from_secs(1);
                     store.advance(Now { mono, ..now }, usize::MAX);
