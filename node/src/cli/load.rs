@@ -1,7 +1,8 @@
 //! `chordite load`: writes values that a node has set aside back into the ring.
 
+use std::collections::{HashMap, HashSet};
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, Read as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _};
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -36,15 +37,25 @@ impl Load {
         let name = self.file.display();
         let unreadable = |error| Failure::usage(format!("cannot read {name}: {error}"));
         let mut file = BufReader::new(File::open(&self.file).map_err(unreadable)?);
-        let (mut stored, mut present, mut expired) = (0_u64, 0_u64, 0_u64);
-        for number in 1_u64.. {
-            let mut line = Vec::new();
-            let read = (&mut file)
-                .take(LINE_BYTES_MAX)
-                .read_until(b'\n', &mut line);
-            if read.map_err(unreadable)? == 0 {
+        // A key that was set aside more than once has its newest value in the last line.
+        let mut last_lines = HashMap::new();
+        for (number, line) in lines(&mut file) {
+            let Ok(line) = serde_json::from_slice::<Line>(&line.map_err(unreadable)?) else {
                 break;
-            }
+            };
+            last_lines.insert(
+                (line.key, line.name.and_then(|name| name.decode().ok())),
+                number,
+            );
+        }
+        let checked = last_lines.values().copied().max().unwrap_or(0);
+        let newest: HashSet<_> = last_lines.into_values().collect();
+        file.rewind().map_err(unreadable)?;
+        let (mut stored, mut present, mut expired) = (0_u64, 0_u64, 0_u64);
+        for (number, line) in
+            lines(&mut file).filter(|(number, _)| *number > checked || newest.contains(number))
+        {
+            let line = line.map_err(unreadable)?;
             let failed = |exit, why| {
                 Failure::new(
                     exit,
@@ -70,6 +81,29 @@ impl Load {
             json!({ "stored": stored, "present": present, "expired": expired }),
         )
     }
+}
+
+/// The lines that are not blank, with their numbers, and without the byte order mark of an editor.
+fn lines(file: &mut BufReader<File>) -> impl Iterator<Item = (u64, io::Result<Vec<u8>>)> {
+    let lines = std::iter::from_fn(|| {
+        let mut line = Vec::new();
+        match file
+            .by_ref()
+            .take(LINE_BYTES_MAX)
+            .read_until(b'\n', &mut line)
+        {
+            Ok(0) => None,
+            read => Some(read.map(|_| {
+                line.strip_prefix("\u{feff}".as_bytes())
+                    .unwrap_or(&line)
+                    .trim_ascii()
+                    .to_vec()
+            })),
+        }
+    });
+    (1..)
+        .zip(lines)
+        .filter(|(_, line)| !line.as_ref().is_ok_and(Vec::is_empty))
 }
 
 /// The path and the body that store the value of a line; `None` if it has expired.

@@ -245,7 +245,10 @@ pub fn stored_line(length: usize, stored: &Stored, ttl_s: u32) -> String {
     let until = match u64::from(ttl_s) {
         0 => "until deleted".to_owned(),
         seconds => {
-            let end = stored.version.wall_ms() / 1_000 + seconds;
+            // With `minority = refuse`, the time in the version may be long past.
+            let end = (stored.version.wall_ms() / 1_000)
+                .max(crate::runtime::node::wall_clock().as_secs())
+                + seconds;
             format!("until {}", utc::show(end))
         }
     };
