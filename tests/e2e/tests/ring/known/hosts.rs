@@ -70,7 +70,16 @@ impl Hosts {
             plan.write(&self.authority);
             let clock = plan.dir.join("clock");
             let node = match (&self.switch, &self.faketime) {
-                (Some(switch), _) => plan.start_in(&switch.name(host)),
+                (Some(switch), _) => {
+                    let file = plan.ini_path();
+                    let text = fs::read_to_string(&file).expect("it was written");
+                    fs::write(
+                        file,
+                        text.replace(&plan.resp().to_string(), &self.resp(host).to_string()),
+                    )
+                    .expect("the folder is ours");
+                    plan.start_in(&switch.name(host))
+                }
                 (_, Some(faketime)) if clock.exists() => start_faked(plan, faketime, &clock),
                 _ => plan.start(),
             };
@@ -113,8 +122,9 @@ impl Hosts {
         }
     }
 
+    /// Clients without a password have to use the loopback address of the host.
     pub(super) fn resp(&self, host: usize) -> SocketAddr {
-        self.plans[host].resp()
+        ([127, 0, 0, 1], self.plans[host].resp().port()).into()
     }
 
     /// Runs `work` where it reaches a host, whatever is cut.

@@ -86,7 +86,7 @@ fn no_read_fails_while_a_large_slot_moves_to_a_joiner_and_back_at_sigterm() {
             "CLUSTER COUNTKEYSINSLOT {}",
             Slot::of_name(tag.as_bytes()).number()
         );
-        let served = pipe(hosts.resp(2), 1, |_| count.clone()).remove(0);
+        let served = pipe(hosts.plans[2].cluster(), 1, |_| count.clone()).remove(0);
         assert!(
             served.parse().is_ok_and(|keys: usize| keys >= TAGGED),
             "{served}"

@@ -131,6 +131,27 @@ fn a_host_that_is_back_after_tombstone_age_sets_deleted_values_aside() {
 }
 
 #[test]
+#[ignore = "long: three starts of a host"]
+fn a_founder_whose_logs_are_lost_does_not_found_again() {
+    let mut hosts = Hosts::ring(2, &[]);
+    let mut stock = Stock::fill(hosts.resp(0));
+    hosts.kill(0..2);
+    for shard in 0..2 {
+        let folder = node::data::manifest::shard_path(&hosts.plans[0].dir.join("data"), 0, shard);
+        fs::remove_dir_all(&folder)
+            .and_then(|()| fs::create_dir(&folder))
+            .expect("the folder is ours");
+    }
+    for _ in 0..2 {
+        hosts.start([0]);
+        hosts.wait_page(0, "/readyz?level", 503, "16384 slots are in doubt");
+        hosts.kill([0]);
+    }
+    hosts.start(0..2);
+    stock.wait_whole(hosts.resp(0));
+}
+
+#[test]
 fn load_stores_only_live_values_of_absent_keys_and_names_a_bad_line() {
     let hosts = Hosts::ring(1, &[]);
     let line = |name: &str, expiry_ms: u64| {
@@ -140,7 +161,9 @@ fn load_stores_only_live_values_of_absent_keys_and_names_a_bad_line() {
         });
         format!("{line}\n")
     };
-    let lines = line("a/watch", 4_000_000_000_000) + &line("b", 0) + &line("c", 5);
+    // An editor has saved the file, and the first key was set aside twice.
+    let first = format!("\u{feff}{}\r\n", line("a/watch", 0).replace("6f6c64", "00"));
+    let lines = first + &line("a/watch", 4_000_000_000_000) + &line("b", 0) + &line("c", 5);
     let file = hosts.plans[0].dir.join("lines").display().to_string();
     fs::write(&file, &lines).expect("the folder is ours");
     write(hosts.resp(0), 1, |_| "SET b new".into());
@@ -163,7 +186,7 @@ fn load_stores_only_live_values_of_absent_keys_and_names_a_bad_line() {
         secs(20),
     );
     assert!(
-        said.code == Some(2) && said.stderr.contains("line 4"),
+        said.code == Some(2) && said.stderr.contains("line 6"),
         "{said:?}"
     );
 }
