@@ -227,6 +227,10 @@ impl Replica {
         {
             self.advance_all(copies, now);
         }
+        // The last writes of a dead host may arrive after the end of the link.
+        if !matches!(ask.bare(), Ask::Store { .. }) {
+            self.host.reach.note_request(from, now.mono);
+        }
         let is_back = self.host.reach.hear(from);
         self.step(slot, copies, now, |state, cx| {
             state.handle_ask((from, to), ask, cx);
@@ -249,6 +253,7 @@ impl Replica {
         let Some(state) = self.slots.get(slot) else {
             return;
         };
+        self.host.reach.note_answer(from);
         let is_refusal = reply == Reply::Failed && state.leadership.is_leading();
         if is_refusal {
             self.host.reach.refuse(slot, from, now.mono);
@@ -290,6 +295,9 @@ impl Replica {
             self.host.left.remove(host);
         }
         self.untold.remove(host);
+        if self.keeps_marks() {
+            self.host.reach.note_link_ended(host, now.mono);
+        }
         self.lose(host, Loss::Link, copies, now);
     }
 
@@ -298,7 +306,7 @@ impl Replica {
         self.host.left.insert(host.clone());
         let is_meant = |state: &SlotState| state.leadership.is_leading() || state.depends_on(host);
         self.step_all(is_meant, copies, now, |state, cx| {
-            state.handle_leaving(host, cx)
+            state.handle_leaving(host, cx);
         });
     }
 

@@ -151,14 +151,18 @@ impl Replica {
     /// claim it, and follows no other.
     #[must_use]
     pub fn may_serve(&self, slot: Slot, next: &NodeName) -> bool {
-        let state = self.slots.get(slot).filter(|it| it.leadership.is_holder());
+        let state = self
+            .slots
+            .get(slot)
+            .filter(|it| it.leadership.is_holder() && it.leadership.catch_up().is_none());
         state.is_some_and(|it| it.followed().is_none_or(|host| host == next))
     }
 
     /// The host that serves a slot until this one has its records.
     #[must_use]
     pub fn deputy(&self, slot: Slot) -> Option<&NodeName> {
-        Some(self.slots.get(slot)?.leadership.catch_up()?.source())
+        let catch_up = self.slots.get(slot)?.leadership.catch_up()?;
+        catch_up.is_served().then(|| catch_up.source())
     }
 
     /// Whether a host that the ring names has asked this one to serve a slot.

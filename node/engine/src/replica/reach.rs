@@ -15,6 +15,9 @@ pub(super) struct Reach {
     /// The last of these that was tried again, and whether any has refused since.
     retried: Option<(Slot, NodeName)>,
     has_refused: bool,
+    /// Hosts that have not answered since their links ended, each with the time of its first request
+    /// since then.
+    undialled: BTreeMap<NodeName, Option<Duration>>,
     retry_at: Option<Duration>,
     /// Hosts that were silent at the last look.
     suspects: BTreeSet<NodeName>,
@@ -52,6 +55,36 @@ impl Reach {
     /// A host has sent something. Returns whether it was away before.
     pub(super) fn hear(&mut self, host: &NodeName) -> bool {
         self.away.remove(host)
+    }
+
+    pub(super) fn note_link_ended(&mut self, host: &NodeName, now: Duration) {
+        if self.undialled.len() >= UNDIALLED_MAX {
+            self.undialled.clear();
+        }
+        self.undialled
+            .entry(host.clone())
+            .or_default()
+            .take_if(|since| now >= *since + RETURN_TIME * 4);
+    }
+
+    pub(super) fn note_request(&mut self, host: &NodeName, now: Duration) {
+        if let Some(since) = self.undialled.get_mut(host) {
+            since.get_or_insert(now);
+        }
+    }
+
+    pub(super) fn note_answer(&mut self, host: &NodeName) {
+        self.undialled.remove(host);
+    }
+
+    /// Whether a host has just come back. The shell may not dial it yet, which must not pass for its
+    /// death.
+    pub(super) fn is_returning(&self, host: &NodeName, now: Duration) -> bool {
+        self.undialled
+            .get(host)
+            .copied()
+            .flatten()
+            .is_some_and(|since| now < since + RETURN_TIME)
     }
 
     /// A host has answered a claim.
@@ -140,3 +173,6 @@ pub(super) const RETRY: Duration = Duration::from_secs(1);
 /// The least time between two looks at all slots for what is due.
 pub(super) const LOOK_PAUSE: Duration = Duration::from_millis(20);
 const RETRIED_SLOTS: usize = 128;
+/// The longest pause of the shell after a dial that found no listener.
+const RETURN_TIME: Duration = Duration::from_secs(1);
+const UNDIALLED_MAX: usize = 4_096;

@@ -307,7 +307,10 @@ impl SlotState {
                 group.is_some_and(|it| it.is_busy_with(other))
                     || !is_needed && host.placement.is_substitute(slot, other)
             };
-            self.repair.advance(&targets, may_wait, sending, cx);
+            // A comparison may set a stale copy aside, so this host has to remember its own one first.
+            if !group.is_some_and(|it| it.is_logging() && !it.is_open()) {
+                self.repair.advance(&targets, may_wait, sending, cx);
+            }
             if self.end_sessions() {
                 return self.lead(cx);
             }
@@ -431,6 +434,10 @@ impl SlotState {
         }
         self.learners.remove(host);
         self.leadership.hear_source(host, |it| it.move_on(None, cx));
+        let is_asked = self.leadership.is_claiming() && self.repair.session(host).is_some();
+        if is_asked && cx.host.reach.is_returning(host, cx.now.mono) {
+            return self.retreat(cx);
+        }
         self.abort_session(host, loss == Loss::Link, cx);
         if self.leadership.group_mut().is_some_and(|it| !it.lose(host)) {
             self.reclaim(cx);
