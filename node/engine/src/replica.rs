@@ -253,7 +253,7 @@ impl Replica {
         let Some(state) = self.slots.get(slot) else {
             return;
         };
-        self.host.reach.note_answer(from);
+        self.host.reach.note_answer(from, now.mono);
         let is_refusal = reply == Reply::Failed && state.leadership.is_leading();
         if is_refusal {
             self.host.reach.refuse(slot, from, now.mono);
@@ -351,7 +351,7 @@ impl Replica {
         self.replace_lost(copies, now);
         let reach_timeout = self.host.config.reach_timeout;
         let due = self.slots.take_due(reach_timeout, now.mono);
-        let mut silent = BTreeSet::new();
+        let (mut silent, mut excused) = (BTreeSet::new(), Vec::new());
         for &slot in &due {
             let cx = Context {
                 slot,
@@ -359,13 +359,21 @@ impl Replica {
                 host: &mut self.host,
                 copies,
             };
-            silent.extend(self.slots.get_mut(slot).silent(&cx));
+            let state = self.slots.get_mut(slot);
+            let hosts = state.silent(&cx);
+            if hosts.is_empty() && state.overdue(&self.host, now.mono).next().is_some() {
+                excused.push(slot);
+            }
+            silent.extend(hosts);
         }
         for host in self.host.reach.still_silent(silent) {
             self.lose(&host, Loss::Silence, copies, now);
         }
         for slot in due {
             self.step(slot, copies, now, SlotState::handle_timeout);
+        }
+        for slot in excused {
+            self.slots.put_off(slot, now.mono + reach_timeout / 2);
         }
         self.start_queued(copies, now);
         let next = [

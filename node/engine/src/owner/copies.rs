@@ -34,9 +34,11 @@ impl Owner {
     pub fn handle_view(&mut self, view: &SharedView, now: Now) {
         self.marking.begin(&mut self.replica, &mut self.shard, now);
         let followed = self.replica.places().view();
-        let is_urgent = !view.owns_no_more(followed) || self.replica.lacks_hosts();
+        // The first members of a joining host own long arcs for a moment, which other hosts serve.
+        let is_joining = !followed.is_serving() && view.is_serving() && !view.hops.is_empty();
+        let is_urgent = !is_joining && !view.owns_no_more(followed) || self.replica.lacks_hosts();
         let is_followed = view.own == followed.own;
-        let is_joining = !followed.is_serving();
+
         let is_new = view.own != self.view.own;
         self.view = Arc::clone(view);
         if is_new {
@@ -49,7 +51,9 @@ impl Owner {
             let pending = self.settles.map(|(_, latest)| latest);
             let latest = pending.unwrap_or(now.mono + VIEW_PAUSE_MAX);
             let pause = if is_joining { JOIN_PAUSE } else { VIEW_PAUSE };
-            self.settles = Some((latest.min(now.mono + pause), latest));
+            // The longer the ring has been changing, the likelier is another change.
+            let waited = (now.mono + VIEW_PAUSE_MAX).saturating_sub(latest);
+            self.settles = Some((latest.min(now.mono + pause.max(waited / 2)), latest));
         }
         self.look_around();
     }

@@ -116,6 +116,12 @@ impl Evidence {
         self.answers.get(host).is_some_and(|it| self.is_marked(it)) && self.is_in_group(host)
     }
 
+    pub(super) fn has_live(&self) -> bool {
+        self.answers
+            .iter()
+            .any(|(host, it)| it.is_live && self.is_keeper(host))
+    }
+
     pub(super) fn has_half(&self) -> bool {
         let keepers = self.group().filter(|it| self.is_keeper(it)).count();
         keepers > 0 && keepers * 2 >= self.group().count()

@@ -122,9 +122,9 @@ impl Follower {
         self.offer_at.into_iter().chain(self.checked_until).min()
     }
 
-    pub(super) fn silent(&self, cx: &Context<'_>) -> Option<&NodeName> {
+    pub(super) fn silent(&self, now: Duration) -> Option<&NodeName> {
         self.followed()
-            .filter(|_| self.is_checked && cx.is_due(self.checked_until))
+            .filter(|_| self.is_checked && self.checked_until.is_some_and(|at| at <= now))
     }
 
     pub(super) fn holding(&self, digest: u64, cx: &Context<'_>) -> Holding {

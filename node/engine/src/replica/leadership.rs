@@ -301,7 +301,7 @@ impl Leadership {
         }
     }
 
-    /// Asks all hosts in reach for their copies, and to follow this one. A host that has just
+    /// Asks the next hosts for their copies, and to follow this one. A host that has just
     /// joined the ring claims only some slots at the same time, because others still serve the
     /// rest. Returns whether the claim has begun.
     pub(super) fn claim(
@@ -320,10 +320,16 @@ impl Leadership {
             take_head_start(cx.copies, cx.now);
         }
         let host = &*cx.host;
-        let mut hosts: BTreeSet<_> = match planted::is(Bug::ClaimAsksFew) {
-            true => cx.holders().iter().cloned().collect(),
-            false => host.placement.hosts_after(cx.slot).cloned().collect(),
-        };
+        let mut hosts: BTreeSet<_> = cx.holders().iter().cloned().collect();
+        if !planted::is(Bug::ClaimAsksFew) {
+            // Marks tell whether the nearest hosts are enough: see `advance_claim`.
+            let most = if host.keeps_marks() {
+                host.config.copies.max(ASKED_FIRST_MIN)
+            } else {
+                usize::MAX
+            };
+            hosts.extend(host.placement.hosts_after(cx.slot).take(most).cloned());
+        }
         let left = host
             .left
             .iter()
@@ -386,15 +392,21 @@ impl Leadership {
         }
     }
 
-    /// Takes the next step of the claim. Returns false if it cannot go on.
+    /// Takes the next step of the claim, which goes to all successors unless a live host of the group
+    /// has answered. Returns false if it cannot go on.
     #[must_use]
     pub(super) fn advance_claim(&mut self, repair: &mut Repair, cx: &mut Context<'_>) -> bool {
-        if repair.is_between_sources() {
-            for host in self.evidence().map(Evidence::unasked).unwrap_or_default() {
+        let patience = self.patience(cx);
+        if let Some(evidence) = self.evidence().filter(|_| repair.is_between_sources()) {
+            let mut hosts = evidence.unasked();
+            if hosts.is_empty() && cx.host.keeps_marks() && !evidence.has_live() {
+                let after = cx.host.placement.hosts_after(cx.slot);
+                hosts.extend(after.filter(|it| !evidence.was_asked(it)).cloned());
+            }
+            for host in hosts {
                 self.ask(&host, false, repair, cx);
             }
         }
-        let patience = self.patience(cx);
         let Role::Claiming(evidence) = &mut self.role else {
             return true;
         };
@@ -526,3 +538,5 @@ fn skip_stale(
 /// The pause after a claim that was refused. It doubles with each refusal in a row.
 const CLAIM_PAUSE_MIN: Duration = Duration::from_millis(50);
 const CLAIM_PAUSE_DOUBLINGS: u32 = 4;
+/// A claim first goes to one successor more than the holders, and to at least so many.
+const ASKED_FIRST_MIN: usize = 3;

@@ -6,6 +6,8 @@ use std::time::Duration;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
+use super::context::Unhashed;
+
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Reach {
     /// Hosts that could not be reached. From time to time one slot tries again.
@@ -21,6 +23,8 @@ pub(super) struct Reach {
     retry_at: Option<Duration>,
     /// Hosts that were silent at the last look.
     suspects: BTreeSet<NodeName>,
+    /// When other hosts last answered any request.
+    heard_at: Unhashed<BTreeMap<NodeName, Duration>>,
     /// When other hosts last answered one of this host's claims.
     answered_at: BTreeMap<NodeName, Duration>,
     /// When another host last claimed a slot that this one served.
@@ -41,6 +45,7 @@ impl Reach {
     /// A host cannot be reached. Returns when to try again.
     pub(super) fn lose(&mut self, host: &NodeName, now: Duration) -> Duration {
         self.away.insert(host.clone());
+        self.heard_at.0.remove(host);
 
         *self.retry_at.get_or_insert(now + RETRY)
     }
@@ -73,8 +78,17 @@ impl Reach {
         }
     }
 
-    pub(super) fn note_answer(&mut self, host: &NodeName) {
+    pub(super) fn note_answer(&mut self, host: &NodeName, now: Duration) {
         self.undialled.remove(host);
+        match self.heard_at.0.get_mut(host) {
+            Some(at) => *at = now,
+            None => drop(self.heard_at.0.insert(host.clone(), now)),
+        }
+    }
+
+    /// Whether a host has answered any request after this time.
+    pub(super) fn has_answered(&self, host: &NodeName, since: Duration) -> bool {
+        self.heard_at.0.get(host).is_some_and(|at| *at > since)
     }
 
     /// Whether a host has just come back. The shell may not dial it yet, which must not pass for its

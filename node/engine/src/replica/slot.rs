@@ -138,7 +138,7 @@ impl SlotState {
         self.followed() == Some(host)
             || self.repair.session(host).is_some()
             || self.repair.is_in_sync(host)
-            || self.leadership.is_claiming()
+            || self.leadership.is_claiming() && self.repair.has_merged(host, None)
             || !self.stream.is_empty()
             || self.learners.contains(host)
             || self.leadership.group().is_some_and(|it| it.involves(host))
@@ -507,22 +507,35 @@ impl SlotState {
             needed.retain(|it| !host.reach.is_away(cx.slot, it));
             silent = self.stream.silent(&needed, host.config.reach_timeout, now);
         }
+        // A host that answers other requests is busy, and gets more time unless a write waits. To give
+        // it up would change all its groups, and make the ring busier still.
+        let lately = now.saturating_sub(host.config.reach_timeout);
+        let late = self
+            .overdue(host, now)
+            .filter(|it| !host.reach.has_answered(it, lately));
+        silent.extend(
+            late.chain(self.overdue(host, now.saturating_sub(host.patience())))
+                .cloned(),
+        );
+        silent
+    }
+
+    /// The hosts whose answers were due by this time, apart from those to writes.
+    pub(super) fn overdue<'a>(
+        &'a self,
+        host: &'a Host,
+        at: Duration,
+    ) -> impl Iterator<Item = &'a NodeName> {
         let sessions = self
             .repair
             .sessions()
             .iter()
-            .filter(|it| cx.is_due(it.until(host)));
+            .filter(move |it| it.until(host).is_some_and(|until| until <= at));
         let members = self.leadership.group().into_iter().flat_map(Group::awaited);
-        let members = members.filter(|(_, since)| *since + host.patience() <= now);
-        let source = self.leadership.catch_up().and_then(|it| it.silent(now));
+        let members = members.filter(move |(_, since)| *since + host.patience() <= at);
+        let source = self.leadership.catch_up().and_then(|it| it.silent(at));
         let others = sessions.map(|it| &it.host).chain(members.map(|(it, _)| it));
-        silent.extend(
-            others
-                .chain(source)
-                .chain(self.follower.silent(cx))
-                .cloned(),
-        );
-        silent
+        others.chain(source).chain(self.follower.silent(at))
     }
 
     pub(super) fn handle_timeout(&mut self, cx: &mut Context<'_>) {

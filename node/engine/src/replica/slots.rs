@@ -119,6 +119,15 @@ impl Slots {
         }
     }
 
+    /// Replaces the plan of a slot, also by a later time.
+    pub(super) fn put_off(&mut self, slot: Slot, at: Duration) {
+        let place = self.place(slot).expect("the core has the slot");
+        if let Some(before) = self.planned[place].take() {
+            self.plans.remove(&(before, slot));
+        }
+        self.plan(slot, at);
+    }
+
     /// Whether all writes are answered.
     pub(super) fn is_quiet(&self) -> bool {
         self.writing.is_empty()

@@ -6,7 +6,7 @@ use proto::mark::Term;
 use proto::message::ReplyTo;
 use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::group::{GroupAsk, GroupReply, Holding, Mandate, Progress};
-use proto::peer::NodeName;
+use proto::peer::{NodeName, Peer};
 use proto::planted::{self, Bug};
 
 use super::SlotState;
@@ -182,8 +182,10 @@ impl SlotState {
             cx.host.reply(to, Reply::Elsewhere { host });
         }
         if self.leadership.is_leading() {
-            // If the claimant does not serve in the end, another host needs the records.
             cx.host.reach.note_claim(cx.now.mono);
+        }
+        if !self.leadership.is_holder() {
+            // If the claimant does not serve in the end, another host needs the records.
             self.follower.offer_by(cx.now.mono + RETRY);
         }
         if self
@@ -221,14 +223,18 @@ impl SlotState {
         if !self.leadership.is_holder() || self.is_meant() {
             return None;
         }
+        // Each host names one that is nearer to the slot, so that `from` is not sent in a circle.
         let placement = &cx.host.placement;
-        let known = || {
-            let other = placement.other(cx.slot, |_| true)?;
-            let distance = cx.slot.position().distance_to(&other.id());
-            (Some(distance) < placement.own_distance(cx.slot)).then(|| other.name())
-        };
-        let host = self.followed().filter(|host| *host != from).or_else(known);
-        host.filter(|host| *host != from).cloned()
+        let own = placement.own_distance(cx.slot);
+        let known = placement
+            .other(cx.slot, |_| true)
+            .filter(|other| Some(cx.slot.position().distance_to(&other.id())) < own);
+        let mut hosts = self
+            .follower
+            .nearer_than(own)
+            .into_iter()
+            .chain(known.map(Peer::name));
+        hosts.find(|host| *host != from).cloned()
     }
 
     /// Whether the sender may store and compare records here. If not, it is told why.
@@ -239,10 +245,14 @@ impl SlotState {
         mandate: Option<Mandate>,
         cx: &mut Context<'_>,
     ) -> bool {
+        // A claim need not reach the hosts outside the group. They hear of it from its first request.
+        let is_later = mandate
+            .is_some_and(|it| it.origin.is_some() && it.term > cx.standing().term)
+            && !cx.standing().is_member();
         let other = match self.leadership.is_holder() {
             true => self
                 .followed()
-                .filter(|host| *host != from && !cx.host.is_leaving),
+                .filter(|host| *host != from && !cx.host.is_leaving && !is_later),
             false => Some(cx.host.name()),
         };
         if let Some(host) = other.cloned() {
