@@ -26,6 +26,7 @@ use std::time::Duration;
 use proto::copy_rules::{CopyRules, Zone};
 use proto::lifetimes::Lifetimes;
 use proto::message::level::{FEATURE_FORMAT_3, FEATURE_MAJORITY};
+use proto::message::stream::feature_streams;
 use proto::peer::{NodeName, RingParams};
 
 use crate::engine::replica::DoubtRules;
@@ -206,10 +207,11 @@ impl Config {
     /// The features in this node's Hello.
     #[must_use]
     pub const fn features(&self) -> u64 {
-        match self.minority {
-            Minority::Serve => FEATURE_FORMAT_3,
-            Minority::Refuse => FEATURE_FORMAT_3 | FEATURE_MAJORITY,
-        }
+        let majority = match self.minority {
+            Minority::Serve => 0,
+            Minority::Refuse => FEATURE_MAJORITY,
+        };
+        FEATURE_FORMAT_3 | feature_streams(self.shards) | majority
     }
 
     /// Whether the node chooses the value of `key`.

@@ -24,11 +24,13 @@ pub mod kind;
 mod labelled;
 pub(crate) mod protocol_1;
 mod scan;
+mod stream;
 
 pub use decode::decode;
 pub use encode::{encode, encode_flagged};
 pub use error::DecodeError;
 pub use kind::allowed;
+pub use stream::AppendFrame;
 
 use crate::frame::{Frame, FrameError};
 

@@ -93,6 +93,11 @@ impl Header {
     /// Appends the header to `out`.
     #[inline]
     pub fn write(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.to_bytes());
+    }
+
+    #[inline]
+    pub(crate) fn to_bytes(self) -> [u8; HEADER_BYTES] {
         let mut bytes = [0; HEADER_BYTES];
         bytes[0..2].copy_from_slice(&MAGIC.to_le_bytes());
         bytes[2] = PROTOCOL_VERSION;
@@ -100,7 +105,7 @@ impl Header {
         bytes[4..8].copy_from_slice(&self.body_len.to_le_bytes());
         bytes[8..16].copy_from_slice(&self.request.0.to_le_bytes());
         bytes[16..18].copy_from_slice(&self.flags.to_le_bytes());
-        out.extend_from_slice(&bytes);
+        bytes
     }
 
     /// Length of the whole frame in bytes.

@@ -13,6 +13,7 @@ pub mod group;
 pub mod health;
 pub mod level;
 pub mod scan;
+pub mod stream;
 mod summary;
 
 pub use self::aliases::{Delete, Get, Put};
@@ -132,6 +133,10 @@ pub enum Message<'a> {
     Ping,
     /// Answer to `Ping`.
     Pong,
+    /// Serving host to holder: records of a stream of writes.
+    Append(stream::Append<'a>),
+    /// Answer to `Append`.
+    Ack(stream::Ack),
     /// Node to node: find the owner of a position, recursively. Answered on the same link by
     /// `HopAck` as soon as the receiver takes the lookup over. The origin gets `Found` or
     /// `LookupFailed`.

@@ -101,6 +101,11 @@ impl SlotSet {
         self.0.contains(usize::from(slot.0))
     }
 
+    /// The slots of the set, in ascending order.
+    pub fn iter(&self) -> impl Iterator<Item = Slot> {
+        self.0.ones().map(|number| Slot(number as u16))
+    }
+
     /// The first slot of the set that is not before `slot`.
     #[must_use]
     pub fn first_from(&self, slot: Slot) -> Option<Slot> {
@@ -120,6 +125,7 @@ impl SlotSet {
     }
 
     /// Adds or removes a slot, for which the set must have room.
+    #[inline]
     pub fn set(&mut self, slot: Slot, is_in: bool) {
         self.0.set(usize::from(slot.0), is_in);
     }

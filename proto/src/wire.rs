@@ -382,6 +382,28 @@ pub(crate) struct LookupAnswer<'a> {
     pub(crate) path: Vec<Peer<'a>>,
 }
 
+#[derive(Archive, Serialize)]
+pub(crate) struct Span {
+    pub(crate) stream: u64,
+    pub(crate) first: u64,
+    pub(crate) count: u32,
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Ack {
+    pub(crate) span: Span,
+    pub(crate) is_stored: bool,
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct StreamedHead {
+    pub(crate) slot: u16,
+    pub(crate) member: u16,
+    pub(crate) mandate: Option<Mandate>,
+    pub(crate) has_label: bool,
+    pub(crate) record: CopiedHead,
+}
+
 /// Goes before the body of a `CopiesAsk`.
 #[derive(Archive, Serialize)]
 pub(crate) struct Mandate {

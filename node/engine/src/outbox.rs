@@ -68,6 +68,15 @@ impl Outbox {
         codec::encode(self.frames(index), request, message);
     }
 
+    /// The same for a whole frame, which is not copied.
+    pub(super) fn send_frame(&mut self, to: NodeName, frames: Vec<u8>) {
+        let index = self.push(Output::Send {
+            to: to.clone(),
+            frames,
+        });
+        self.peers.insert(to, index);
+    }
+
     /// Sends a request to a third node, because this node cannot reach the owner.
     pub(super) fn send_relayed(
         &mut self,

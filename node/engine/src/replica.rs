@@ -10,7 +10,8 @@
 //! - `leadership` claims the slot. `catch_up`, `evidence` and `group` are its stages, and
 //!   `follower` is its other side.
 //! - `repair` makes copies equal, with a `session` for each other host.
-//! - `stream` sends the writes, and counts the hosts that have them.
+//! - `stream` sends the writes, and counts the hosts that have them. `writes` has their way,
+//!   through `senders` and `receipts`, which all slots share.
 //!
 //! This file passes each input to the slots that it concerns.
 //!
@@ -30,12 +31,16 @@ mod placement;
 mod queries;
 mod queue;
 mod reach;
+mod receipts;
 mod records;
 mod repair;
+mod route;
+mod senders;
 mod session;
 mod slot;
 mod slots;
 mod stream;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -43,23 +48,24 @@ use std::time::Duration;
 use proto::copy_rules::Zone;
 use proto::message::ReplyTo;
 use proto::message::copies::{Ask, Reply};
-use proto::message::group::GroupAsk;
+use proto::message::group::{GroupAsk, GroupReply};
 use proto::peer::{NodeName, RingParams};
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 
+pub(crate) use self::context::NO_ROUND;
 use self::context::{Context, Host, PROBE_ROUND};
 pub use self::doubt::{DoubtReport, DoubtRules};
 use self::evidence::Evidence;
 pub use self::output::{Copies, CopiesReport, ReplicaConfig, ReplicaOutput};
 pub use self::placement::{Placement, Placement as Places};
 use self::reach::LOOK_PAUSE;
+use self::receipts::Receipts;
 use self::slot::Loss;
 pub use self::slot::{SlotState, SlotState as Share};
 use self::slots::Slots;
 use super::mail::SharedView;
-use super::store::record::Record;
 use super::wal::names::Lsn;
 
 /// The copies of a core's slots.
@@ -67,6 +73,7 @@ use super::wal::names::Lsn;
 pub struct Replica {
     host: Host,
     slots: Slots,
+    receipts: Receipts,
     /// Whether this host has left the ring on purpose, and whether it had no records then.
     is_retired: bool,
     was_empty: bool,
@@ -94,6 +101,7 @@ impl Replica {
         Self {
             host: Host::new(config, placement),
             slots: Slots::new(slots),
+            receipts: Receipts::default(),
             is_retired: false,
             was_empty: false,
             told: BTreeSet::new(),
@@ -262,10 +270,9 @@ impl Replica {
         let is_back = self.host.reach.hear(from);
         match reply {
             Reply::Stored { number } if number != PUSHED => {
-                let state = self.slots.get_mut(slot);
-                state.stream.confirm(from, number);
-                state.answer_writes(slot, copies.committed(), &mut self.host);
-                self.slots.refile_writes(slot, copies.committed());
+                let peer = self.host.senders.id(from);
+                self.host.senders.end_single(peer, number);
+                self.confirm(slot, peer, number, copies.committed());
             }
             Reply::Fetched { .. } if round == PROBE_ROUND => {
                 let misses = |evidence: &Evidence| evidence.missing().any(|it| it == from);
@@ -280,7 +287,22 @@ impl Replica {
                 if is_refusal {
                     state.lose(from, Loss::Refusal, cx);
                 }
+                let may_refuse_write = round == NO_ROUND
+                    && matches!(
+                        reply,
+                        Reply::Failed
+                            | Reply::Follows { .. }
+                            | Reply::Group(GroupReply::Outdated(_))
+                    );
                 state.handle_reply(from, round, reply, cx);
+                if may_refuse_write {
+                    let upto = if is_refusal {
+                        u64::MAX
+                    } else {
+                        state.stream.closed_at()
+                    };
+                    cx.host.senders.end_singles(from, slot, upto);
+                }
             }),
         }
         if is_back {
@@ -298,6 +320,7 @@ impl Replica {
         if self.keeps_marks() {
             self.host.reach.note_link_ended(host, now.mono);
         }
+        self.host.senders.close(host);
         self.lose(host, Loss::Link, copies, now);
     }
 
@@ -326,8 +349,16 @@ impl Replica {
     /// The log has dropped all records from this lsn on.
     pub fn handle_dropped(&mut self, from: Lsn, copies: &mut impl Copies, now: Now) {
         let kept = Lsn(from.0.saturating_sub(1));
+        // No answer may say that a copy is live once it lacks a record.
+        for slot in self.receipts.handle_dropped(kept) {
+            if self.slots.get(slot).is_some() {
+                self.slots.get_mut(slot).follower.lapse();
+            }
+        }
+        self.receipts
+            .flush(copies.committed(), &mut self.host.outputs);
         self.step_all(
-            |it| it.is_waiting(kept),
+            |it| it.is_waiting(kept) || it.stream.last_lsn() > Some(kept),
             copies,
             now,
             |state, cx| state.handle_dropped(kept, cx),
@@ -336,6 +367,7 @@ impl Replica {
 
     /// Call this when the log has committed more records or standings, or is stuck.
     pub fn handle_committed(&mut self, copies: &mut impl Copies, now: Now) {
+        self.commit_writes(copies.committed());
         for slot in self.slots.take_waiting() {
             self.step(slot, copies, now, |_, _| {});
         }
@@ -366,6 +398,14 @@ impl Replica {
             }
             silent.extend(hosts);
         }
+        // A holder that no write waits for must not fall behind without end.
+        let patience = self.host.patience();
+        let behind = self
+            .host
+            .senders
+            .waiting()
+            .filter(|(_, since)| *since + patience <= now.mono);
+        silent.extend(behind.map(|(host, _)| host.clone()));
         for host in self.host.reach.still_silent(silent) {
             self.lose(&host, Loss::Silence, copies, now);
         }
@@ -378,6 +418,11 @@ impl Replica {
         self.start_queued(copies, now);
         let next = [
             self.slots.next_due(reach_timeout),
+            self.host
+                .senders
+                .waiting()
+                .map(|(_, since)| since + patience)
+                .min(),
             self.host.reach.retry_at(),
             self.places().next_given_up(),
             self.host.queue.next_due(now.mono),
@@ -399,23 +444,6 @@ impl Replica {
         let stamp = stream.next_stamp(now);
         copies.observe(stream.bound());
         Some(stamp)
-    }
-
-    /// Sends a write to the holders. This host serves the slot, and has appended the record with
-    /// this lsn. Ends in a [`ReplicaOutput::Stored`] or [`ReplicaOutput::Unknown`].
-    pub fn write(
-        &mut self,
-        slot: Slot,
-        record: &Record<'_>,
-        lsn: Lsn,
-        copies: &impl Copies,
-        now: Now,
-    ) {
-        let state = self.slots.get_mut(slot);
-        state.write((slot, record, lsn), &mut self.host, now);
-        state.answer_writes(slot, copies.committed(), &mut self.host);
-        self.slots.refile_writes(slot, copies.committed());
-        self.expect(Some(now.mono + self.host.config.reach_timeout));
     }
 
     /// Compares all copies now.
@@ -442,6 +470,7 @@ impl Replica {
 
     /// The next effect.
     pub fn poll_output(&mut self) -> Option<ReplicaOutput> {
+        self.host.senders.flush(&mut self.host.outputs);
         loop {
             match self.host.outputs.pop_front()? {
                 // A later request of the same turn counts on the records.
@@ -533,6 +562,7 @@ impl Replica {
 
     /// Goes on without a host that is out of reach or does not do its part.
     fn lose(&mut self, host: &NodeName, loss: Loss, copies: &mut dyn Copies, now: Now) {
+        self.host.senders.give_up(host);
         let retry_at = self.host.reach.lose(host, now.mono);
         self.expect(Some(retry_at));
         self.step_all(
@@ -561,6 +591,7 @@ impl Replica {
     }
 
     fn tell_leaving(&mut self) {
+        self.host.senders.flush(&mut self.host.outputs);
         for to in self.host.placement.neighbours() {
             if self.told.insert(to.clone()) {
                 self.untold.insert(to.clone());

@@ -22,7 +22,7 @@ pub(super) fn append_ask(out: &mut Vec<u8>, ask: &Ask) {
     let values;
     let ask = match ask {
         Ask::InTerm(mandate, ask) => {
-            group::append_mandate(out, mandate);
+            append(out, &group::mandate(mandate));
             return append_ask(out, ask);
         }
         Ask::Group(ask) => return group::append_ask(out, ask),
@@ -135,7 +135,8 @@ fn written<'a>(records: &[Copied], values: &'a [u8]) -> wire::Records<'a> {
     }
 }
 
-fn entry(entry: &Entry) -> wire::CopiedEntry {
+#[inline]
+pub(super) fn entry(entry: &Entry) -> wire::CopiedEntry {
     wire::CopiedEntry {
         key: *entry.key.as_bytes(),
         stamp: entry.version.stamp,
@@ -269,7 +270,8 @@ fn read_entries(entries: &ArchivedVec<wire::ArchivedCopiedEntry>) -> Vec<Entry> 
     entries.iter().map(read_entry).collect()
 }
 
-fn read_entry(entry: &wire::ArchivedCopiedEntry) -> Entry {
+#[inline]
+pub(super) fn read_entry(entry: &wire::ArchivedCopiedEntry) -> Entry {
     Entry {
         key: Key::from_bytes(entry.key),
         version: Version {
@@ -281,4 +283,4 @@ fn read_entry(entry: &wire::ArchivedCopiedEntry) -> Entry {
 }
 
 /// The length of the value in a tombstone.
-const TOMBSTONE: u32 = u32::MAX;
+pub(super) const TOMBSTONE: u32 = u32::MAX;

@@ -14,7 +14,7 @@ use rkyv::vec::ArchivedVec;
 
 use super::code::Code;
 use super::error::DecodeError;
-use super::{copies, group, kind, labelled, scan};
+use super::{copies, group, kind, labelled, scan, stream};
 use crate::copy_rules::{CopyRules, ZONE_BYTES_MAX, Zone};
 use crate::id::Id;
 use crate::key::Key;
@@ -24,6 +24,7 @@ use crate::limits::{
 use crate::message::health::{ClockReading, Doubt};
 use crate::message::level::LevelReport;
 use crate::message::scan::{Rank, Scan};
+use crate::message::stream::Ack;
 use crate::message::{
     Action, Answer, Change, Changed, Expiry, Failed, Hello, Lookup, LookupAnswer, Message, Refuse,
     Request, Route, Stored, Summary, Value,
@@ -88,6 +89,14 @@ pub fn decode<'a>(
         kind::GET_DOUBT => body.empty(Message::GetDoubt),
         kind::ACCEPT_LOSS => body.empty(Message::AcceptLoss),
         kind::DOUBT => body.doubt(),
+        kind::APPEND => stream::read_append(body.body)
+            .map(Message::Append)
+            .ok_or_else(|| body.malformed()),
+        kind::ACK => {
+            let ack = body.fixed::<wire::ArchivedAck>()?;
+            let (span, is_stored) = (stream::read_span(&ack.span), ack.is_stored);
+            Ok(Message::Ack(Ack { span, is_stored }))
+        }
         kind::SCAN => body.scan(),
         kind::PAGE => scan::read_page(body.root()?)
             .map(Message::Page)

@@ -11,7 +11,7 @@ use rkyv::rancor::Failure;
 use rkyv::ser::allocator::SubAllocator;
 
 use super::code::Code;
-use super::{copies, kind, labelled, scan};
+use super::{copies, kind, labelled, scan, stream};
 use crate::frame::{HEADER_BYTES, Header};
 use crate::limits::{
     FRAME_BODY_BYTES_MAX, PEERS_IN_MESSAGE_MAX, REASON_BYTES_MAX, SUCCESSORS_MAX, VALUE_BYTES_MAX,
@@ -75,6 +75,14 @@ fn append_body(out: &mut Vec<u8>, message: &Message<'_>) {
             append(out, &clock);
         }
         Message::Doubt(doubt) => append_doubt(out, doubt),
+        Message::Append(records) => {
+            out.extend_from_slice(records.bytes);
+            append(out, &stream::span(records.span));
+        }
+        Message::Ack(ack) => {
+            let (span, is_stored) = (stream::span(ack.span), ack.is_stored);
+            append(out, &wire::Ack { span, is_stored });
+        }
         Message::Level(report) => {
             let lost: Vec<_> = report.lost.iter().map(NodeName::as_str).collect();
             let (level, lost) = (report.level.to_byte(), &lost.join(" "));

@@ -14,20 +14,13 @@ use crate::message::group::{GroupAsk, GroupReply, Holding, Mandate};
 use crate::peer::{NodeName, RingParams};
 use crate::wire;
 
-pub(super) fn append_mandate(out: &mut Vec<u8>, mandate: &Mandate) {
-    let Mandate {
-        term: own,
-        clock,
-        origin,
-    } = *mandate;
-    append(
-        out,
-        &wire::Mandate {
-            term: term(own),
-            clock,
-            origin,
-        },
-    );
+#[inline]
+pub(super) const fn mandate(mandate: &Mandate) -> wire::Mandate {
+    wire::Mandate {
+        term: term(mandate.term),
+        clock: mandate.clock,
+        origin: mandate.origin,
+    }
 }
 
 pub(super) fn append_ask(out: &mut Vec<u8>, ask: &GroupAsk) {
@@ -124,11 +117,7 @@ fn holding(holding: &Holding) -> wire::Holding {
 pub(super) fn read_in_term(params: &RingParams, body: &[u8]) -> Option<Message<'static>> {
     let (head, rest) = body.split_at_checked(size_of::<wire::ArchivedMandate>())?;
     let read = rkyv::api::low::access::<wire::ArchivedMandate, Failure>(head).ok()?;
-    let mandate = Mandate {
-        term: read_term(&read.term),
-        clock: read.clock.to_native(),
-        origin: read.origin.as_ref().map(|origin| origin.to_native()),
-    };
+    let mandate = read_mandate(read);
     match super::decode(params, kind::COPIES_ASK, rest).ok()? {
         Message::CopiesAsk(ask) => Some(Message::CopiesAsk(Ask::InTerm(mandate, Box::new(ask)))),
         _ => None,
@@ -198,6 +187,16 @@ pub(super) fn read_reply(reply: &wire::ArchivedGroupReply) -> Option<Message<'st
     Some(Message::CopiesReply(Reply::Group(reply)))
 }
 
+#[inline]
+pub(super) fn read_mandate(read: &wire::ArchivedMandate) -> Mandate {
+    Mandate {
+        term: read_term(&read.term),
+        clock: read.clock.to_native(),
+        origin: read.origin.as_ref().map(|origin| origin.to_native()),
+    }
+}
+
+#[inline]
 fn read_term([counter, tie]: &Archived<[u64; 2]>) -> Term {
     Term {
         counter: counter.to_native(),

@@ -19,6 +19,9 @@
 //!  83  LabelledRequest 84  LabelledAsk       85  LabelledReply
 //!  86  AskInTerm       87  GroupAsk          88  GroupReply
 //!  90  GetClock        91  Clock             92  GetDoubt          93  AcceptLoss   94  Doubt
+//!
+//! Only for peers that take streams:
+//!  96  Append          97  Ack
 //! ```
 //!
 //! Within one version of the protocol a number never gets another layout: a changed message gets a
@@ -125,6 +128,10 @@ pub const GET_DOUBT: u8 = 92;
 pub const ACCEPT_LOSS: u8 = 93;
 /// `Doubt`.
 pub const DOUBT: u8 = 94;
+/// `Append`.
+pub const APPEND: u8 = 96;
+/// `Ack`.
+pub const ACK: u8 = 97;
 
 /// The kind of a message.
 #[inline]
@@ -199,6 +206,8 @@ pub(super) const fn unlabelled(message: &Message<'_>) -> u8 {
         Message::GetDoubt => GET_DOUBT,
         Message::AcceptLoss => ACCEPT_LOSS,
         Message::Doubt(_) => DOUBT,
+        Message::Append(_) => APPEND,
+        Message::Ack(_) => ACK,
     }
 }
 
@@ -252,6 +261,8 @@ pub const fn name(kind: u8) -> &'static str {
         GET_DOUBT => "GetDoubt",
         ACCEPT_LOSS => "AcceptLoss",
         DOUBT => "Doubt",
+        APPEND => "Append",
+        ACK => "Ack",
         LABELLED_REQUEST => "LabelledRequest",
         LABELLED_ASK => "LabelledAsk",
         LABELLED_REPLY => "LabelledReply",
@@ -276,7 +287,10 @@ pub const fn is_labelled(kind: u8) -> bool {
 /// Whether messages of this kind are requests about the copies of a slot.
 #[must_use]
 pub const fn is_on_copies(kind: u8) -> bool {
-    matches!(kind, COPIES_ASK | LABELLED_ASK | ASK_IN_TERM | GROUP_ASK)
+    matches!(
+        kind,
+        COPIES_ASK | LABELLED_ASK | ASK_IN_TERM | GROUP_ASK | APPEND
+    )
 }
 
 /// Whether the receiver of such a request has to know that the ring is upgraded.

@@ -71,6 +71,6 @@ fn read<'a>(params: &RingParams, body: &'a [u8]) -> Option<Message<'a>> {
 }
 
 /// The name, if `key` is its hash.
-fn checked<'a>(name: &'a [u8], key: &Key) -> Option<&'a [u8]> {
+pub(super) fn checked<'a>(name: &'a [u8], key: &Key) -> Option<&'a [u8]> {
     (key.is_hashed() && Key::from_name(name) == *key).then_some(name)
 }

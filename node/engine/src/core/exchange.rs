@@ -12,6 +12,7 @@ use proto::message::copies::Reply;
 use proto::message::health::ClockState;
 use proto::message::level::{Level, LevelReport};
 use proto::message::scan::{Page, Scan};
+use proto::message::stream::Ack;
 use proto::message::{
     Action, Answer, FailureCode, LookupMode, Message, ReplyTo, Request, RequestId, Role,
 };
@@ -27,7 +28,7 @@ use crate::levels::{LevelOutput, Levels};
 use crate::mail::{Mail, Parcel, SharedView};
 use crate::operators::{AdminAnswer, OperatorsOutput};
 use crate::output::Output;
-use crate::replica::ReplicaOutput;
+use crate::replica::{NO_ROUND, ReplicaOutput};
 use crate::request::{AHEAD_MAX, Asker, Taker, Terms, Ticket, failure};
 use crate::scan::{ScanError, ScanOutput};
 use crate::store::{Probe, to_warm};
@@ -168,10 +169,21 @@ impl Core {
                 self.pass_answer(terms.asker, terms.settle(answer));
                 false
             }
-            Mail::Frame { reply, header, .. } => {
+            Mail::Frame {
+                reply,
+                header,
+                body,
+                ..
+            } => {
                 // The sender must not believe that this node has the record.
                 if kind::is_on_copies(header.kind) {
-                    let refused = Message::CopiesReply(Reply::Failed);
+                    let refused = match codec::decode(&self.config.params, header.kind, body) {
+                        Ok(Message::Append(append)) => Message::Ack(Ack {
+                            span: append.span,
+                            is_stored: false,
+                        }),
+                        _ => Message::CopiesReply(Reply::Failed),
+                    };
                     self.outbox.reply(*reply, &refused);
                 }
                 header.kind == kind::LEVEL
@@ -296,6 +308,11 @@ impl Core {
                 self.outbox
                     .reply(to, &for_ring(Message::CopiesReply(reply), &self.levels));
             }
+            // The slot with the number of a core is on that core.
+            ReplicaOutput::Append { to, core, frame } => self
+                .outbox
+                .send_frame(to, frame.finish(id(core.into(), NO_ROUND))),
+            ReplicaOutput::Ack { to, ack } => self.outbox.reply(to, &Message::Ack(ack)),
             ReplicaOutput::Leaving { to } => {
                 self.outbox.send(&to, id(0, 0), &Message::Leaving);
             }

@@ -10,6 +10,7 @@ use proto::frame::{Frame, Header, RELAYED};
 use proto::message::copies::{Ask, Reply};
 use proto::message::group::{GroupAsk, GroupReply};
 use proto::message::health::{ClockState, Doubt};
+use proto::message::stream::{Ack, streams_of};
 use proto::message::{
     Answer, Failed, FailureCode, Message, ReplyTo, Request, RequestId, Role, Summary,
 };
@@ -79,6 +80,9 @@ impl Core {
     ) -> Result<(), TooOld> {
         self.levels.handle_hello(name, features, is_dialled)?;
         self.drain_levels();
+        if is_dialled {
+            self.owner.handle_streams(name, streams_of(features));
+        }
         if *name != self.config.name {
             self.steer_clock(|clock, _| clock.handle_link(name));
         }
@@ -93,7 +97,8 @@ impl Core {
         let mut level = Some(self.level_request());
         for frame in codec::frames(frames).map_while(Result::ok) {
             let kind = frame.header.kind;
-            if kind::needs_format_3(kind) && self.levels.is_old(peer) {
+            // A stream ends with its link.
+            if kind == kind::APPEND || kind::needs_format_3(kind) && self.levels.is_old(peer) {
                 continue;
             }
             // A peer that has missed the upgrade would drop the names.
@@ -270,6 +275,7 @@ impl Core {
                     self.owner.handle_reply(from, request, reply, now);
                 }
                 Message::Done => self.owner.handle_told(from),
+                Message::Ack(ack) => self.owner.handle_ack(from, &ack, now),
                 _ => self.counters.stray_answers += 1,
             },
             _ => self.counters.stray_answers += 1,
@@ -358,6 +364,16 @@ impl Core {
                 }
             }
             Message::CopiesAsk(ask) => self.take_ask(from, reply, ask),
+            Message::Append(append) if self.clock.state() == ClockState::Comparing => {
+                self.outbox.reply(
+                    reply,
+                    &Message::Ack(Ack {
+                        span: append.span,
+                        is_stored: false,
+                    }),
+                );
+            }
+            Message::Append(append) => self.owner.handle_append(from, reply, &append, now),
             Message::Level(_) => {
                 self.outbox
                     .reply(reply, &Message::Level(self.levels.report()));
@@ -384,6 +400,7 @@ impl Core {
             | Message::CopiesReply(_)
             | Message::Summary(_)
             | Message::Page(_)
+            | Message::Ack(_)
             | Message::Clock(_)
             | Message::Doubt(_)
             | Message::Late { .. }

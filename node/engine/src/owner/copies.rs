@@ -8,18 +8,20 @@ use std::time::Duration;
 use proto::copy_rules::Zone;
 use proto::key::Key;
 use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::stream::{Ack, Append};
 use proto::message::{ReplyTo, Request, RequestId};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{Version, WriteId};
+use smallvec::SmallVec;
 
 use super::waits::{Until, Waiter, Wanted, Written};
 use super::{Owner, Shard};
 use super::{answers, doubt};
 use crate::mail::SharedView;
 use crate::replica::{Copies, CopiesReport, DoubtRules, PUSHED, Replica, ReplicaOutput};
-use crate::request::Terms;
+use crate::request::{AHEAD_MAX, Terms};
 use crate::shard::WriteError;
 use crate::store::KeyRange;
 use crate::store::record::Record;
@@ -74,13 +76,7 @@ impl Owner {
         {
             self.counters.claimed_records += records.len() as u64;
         }
-        self.replica.prefetch(slot);
-        if let Ask::Store { records, .. } = ask.bare()
-            && let [copied] = &records[..]
-        {
-            // The cache misses of the slot and of the key overlap.
-            let _ = shard.prepare(&copied.entry.key);
-        }
+
         self.replica.handle_ask(from, to, slot, ask, shard, now);
         self.look_around();
     }
@@ -96,6 +92,43 @@ impl Owner {
         let shard = &mut self.shard;
         self.replica
             .handle_reply(from, slot, round, reply, shard, now);
+        self.look_around();
+    }
+
+    /// See [`Replica::handle_streams`].
+    pub(crate) fn handle_streams(&mut self, host: &NodeName, cores: u8) {
+        self.replica.handle_streams(host, cores);
+    }
+
+    /// Stores the records of a frame of a stream.
+    pub(crate) fn handle_append(
+        &mut self,
+        from: &NodeName,
+        to: ReplyTo,
+        append: &Append<'_>,
+        now: Now,
+    ) {
+        self.marking.begin(&mut self.replica, &mut self.shard, now);
+        let (mut span, mut records) = (append.span, append.records());
+        let mut batch = SmallVec::<[_; AHEAD_MAX]>::new();
+        while span.first < append.span.end() {
+            batch.clear();
+            batch.extend(records.by_ref().take(AHEAD_MAX));
+            let mut probes = SmallVec::<[_; AHEAD_MAX]>::new();
+            probes.extend(batch.iter().map(|it| {
+                self.replica.prefetch(it.slot);
+                self.shard.prepare(&it.entry.key)
+            }));
+            probes.iter_mut().for_each(|probe| self.shard.warm(probe));
+            self.replica
+                .handle_append((from, to), span, &batch, &mut self.shard, now);
+            span.first += batch.len() as u64;
+        }
+        self.look_around();
+    }
+
+    pub(crate) fn handle_ack(&mut self, from: &NodeName, ack: &Ack, now: Now) {
+        self.replica.handle_ack(from, ack, &mut self.shard, now);
         self.look_around();
     }
 
@@ -282,11 +315,9 @@ impl Owner {
         now: Now,
     ) -> Option<Until> {
         let slot = slot.unwrap_or_else(|| record.key.slot());
-        let is_here = self.replica.is_serving(slot) || self.replica.is_in_doubt(|| slot);
-        if !is_here || self.replica.is_single(slot) {
+        if !self.replica.is_replicated(slot) {
             return None;
         }
-        self.replica.prefetch(slot);
         // The shard has computed how long the record is needed.
         let age_ms = self.config.shard.tombstone_age_ms;
         let record = match self.shard.newest(&record.key, now) {

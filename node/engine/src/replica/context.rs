@@ -16,6 +16,9 @@ use proto::time::Now;
 use super::message::copy_of;
 use super::queue::{Claims, Queue};
 use super::reach::Reach;
+use super::route::Route;
+use super::senders::Senders;
+use super::stream::Write;
 use super::{Copies, DoubtRules, PUSHED, Placement, ReplicaConfig, ReplicaOutput};
 
 /// This host, as one core knows it.
@@ -49,6 +52,12 @@ pub(super) struct Host {
     pub(super) given_up: u64,
     /// The groups of recent marks. Most slots have the same group as many others.
     groups: Unhashed<BTreeSet<Arc<[NodeName]>>>,
+    /// The same for routes.
+    routes: Unhashed<BTreeSet<Arc<Route>>>,
+    pub(super) senders: Senders,
+    /// The slots whose next answer to a write waits only for this host's disk.
+    pub(super) unsynced: Unhashed<Vec<Slot>>,
+    pub(super) spare_queues: Unhashed<Vec<VecDeque<Write>>>,
     pub(super) outputs: VecDeque<ReplicaOutput>,
 }
 
@@ -74,6 +83,10 @@ impl Host {
             presumed: 0,
             given_up: 0,
             groups: Unhashed::default(),
+            routes: Unhashed::default(),
+            senders: Senders::default(),
+            unsynced: Unhashed::default(),
+            spare_queues: Unhashed::default(),
             outputs: VecDeque::new(),
         }
     }
@@ -97,7 +110,7 @@ impl Host {
 
     pub(super) fn ask(&mut self, to: &NodeName, slot: Slot, round: u32, ask: Ask) {
         let to = to.clone();
-        self.outputs.push_back(ReplicaOutput::Ask {
+        self.send(ReplicaOutput::Ask {
             to,
             slot,
             round,
@@ -106,19 +119,29 @@ impl Host {
     }
 
     pub(super) fn reply(&mut self, to: ReplyTo, reply: Reply) {
-        self.outputs.push_back(ReplicaOutput::Reply { to, reply });
+        self.send(ReplicaOutput::Reply { to, reply });
     }
 
-    fn intern(&mut self, group: &mut Arc<[NodeName]>) {
-        let groups = &mut self.groups.0;
-        if let Some(known) = groups.get(&**group) {
-            return group.clone_from(known);
-        }
-        if groups.len() >= GROUPS_MAX {
-            groups.clear();
-        }
-        groups.insert(Arc::clone(group));
+    /// Sends a message behind the writes so far.
+    pub(super) fn send(&mut self, message: ReplicaOutput) {
+        self.senders.flush(&mut self.outputs);
+        self.outputs.push_back(message);
     }
+
+    pub(super) fn share_route(&mut self, route: Route) -> Arc<Route> {
+        intern(&mut self.routes.0, &Arc::new(route))
+    }
+}
+
+fn intern<T: Ord + ?Sized>(known: &mut BTreeSet<Arc<T>>, item: &Arc<T>) -> Arc<T> {
+    if let Some(known) = known.get(item) {
+        return Arc::clone(known);
+    }
+    if known.len() >= INTERNED_MAX {
+        known.clear();
+    }
+    known.insert(Arc::clone(item));
+    Arc::clone(item)
 }
 
 /// All that a step of one slot may read and change besides the slot's own state.
@@ -186,7 +209,7 @@ impl Context<'_> {
 
     /// Logs a mark. `is_complete` says that this host has all records.
     pub(super) fn log_mark(&mut self, mark: &mut Mark, is_complete: bool) {
-        self.host.intern(&mut mark.group);
+        mark.group = intern(&mut self.host.groups.0, &mark.group);
         let name = self.host.name().clone();
         self.log(|standing| {
             standing.term = standing.term.max(mark.term);
@@ -246,9 +269,9 @@ impl<T> Hash for Unhashed<T> {
 
 /// The round of a request whose answer says by itself what it belongs to. Other even rounds are
 /// those of offers, and odd ones those of sessions.
-pub(super) const NO_ROUND: u32 = u32::MAX - 1;
+pub(crate) const NO_ROUND: u32 = u32::MAX - 1;
 /// The round of a request that only finds out whether a host is in reach.
 pub(super) const PROBE_ROUND: u32 = u32::MAX - 3;
 
 const PATIENCE: u32 = 8;
-const GROUPS_MAX: usize = 1_024;
+const INTERNED_MAX: usize = 1_024;

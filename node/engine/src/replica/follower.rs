@@ -114,6 +114,12 @@ impl Follower {
         self.followed.is_none() || self.is_offered
     }
 
+    /// Whether further records of this host change nothing here. While an offer is open, each of them
+    /// has to void a late `Release`.
+    pub(super) fn is_settled(&self, host: &NodeName) -> bool {
+        self.followed() == Some(host) && !self.is_checked && !self.is_offered
+    }
+
     pub(super) fn deferred(&self) -> impl Iterator<Item = (&NodeName, ReplyTo)> {
         self.deferred.iter().map(|it| (&it.host, it.to.0))
     }
@@ -288,8 +294,7 @@ impl Follower {
             let (to, answer) = (first.to.0, first.answer);
             self.deferred.pop_front();
             self.send(to, answer, cx);
-            // Only a slot with writes needs the memory again.
-            if self.deferred.is_empty() && !matches!(answer, Answer::Stored { .. }) {
+            if self.deferred.is_empty() {
                 self.deferred = VecDeque::new();
             }
         }
@@ -410,7 +415,10 @@ impl Follower {
             return;
         }
         let has_copy = || {
-            !self.deferred.is_empty() || cx.copies.has_records(cx.slot) || cx.standing().is_member()
+            !self.deferred.is_empty()
+                || cx.copies.has_records(cx.slot)
+                || cx.standing().is_member()
+                || cx.copies.is_storing(cx.slot)
         };
         let is_awaited = self.is_owing || self.is_needed && cx.host.is_gone;
         self.offer_at = Some(if is_awaited && !self.is_offered {

@@ -408,7 +408,7 @@ impl Group {
         (rest.contains(me) && is_majority(&rest, counts)).then_some(rest)
     }
 
-    fn groups(&self) -> impl Iterator<Item = &[NodeName]> {
+    pub(super) fn groups(&self) -> impl Iterator<Item = &[NodeName]> {
         [&*self.mark.group]
             .into_iter()
             .chain(self.former.as_deref())

@@ -1,6 +1,7 @@
 //! Turns records into the form in which they travel between hosts, and back.
 
 use proto::message::copies::{Copied, Entry};
+use proto::message::stream::Streamed;
 
 use crate::store::Newest;
 use crate::store::record::Record;
@@ -36,6 +37,18 @@ pub fn record_of(copied: &Copied) -> Record<'_> {
         end_ms: copied.entry.end_ms,
         value: copied.value.as_deref(),
         name: copied.name.as_deref(),
+    }
+}
+
+/// The record that came in a stream.
+pub(super) const fn unstreamed<'a>(record: &Streamed<'a>) -> Record<'a> {
+    Record {
+        key: record.entry.key,
+        version: record.entry.version,
+        expiry_ms: record.expiry_ms,
+        end_ms: record.entry.end_ms,
+        value: record.value,
+        name: record.name,
     }
 }
 

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use proto::codec::AppendFrame;
 use proto::copy_rules::Zone;
 use proto::key::Key;
 use proto::mark::Standing;
 use proto::message::ReplyTo;
 use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::stream::Ack;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
@@ -198,6 +200,23 @@ pub enum ReplicaOutput {
         to: ReplyTo,
         /// The answer.
         reply: Reply,
+    },
+    /// Send writes to a core of a host, which passes them to [`super::Replica::handle_append`]. Only a
+    /// host named in [`super::Replica::handle_streams`] gets them in this form.
+    Append {
+        /// The host.
+        to: NodeName,
+        /// Its core.
+        core: u8,
+        /// The writes.
+        frame: AppendFrame,
+    },
+    /// Answer such writes. Their sender passes it to [`super::Replica::handle_ack`].
+    Ack {
+        /// The request.
+        to: ReplyTo,
+        /// The answer.
+        ack: Ack,
     },
     /// Tell a host that this one leaves the ring. That host passes it to
     /// [`super::Replica::handle_leaving`].

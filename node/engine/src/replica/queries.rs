@@ -7,7 +7,7 @@ use proto::slot::Slot;
 use super::catch_up::CatchUp;
 use super::{Copies, CopiesReport, DoubtReport, Placement, Replica, SlotState};
 use crate::mail::SharedView;
-use crate::store::prefetch_whole;
+
 use crate::wal::names::Lsn;
 
 impl Replica {
@@ -60,7 +60,7 @@ impl Replica {
 
     /// Begins to load this host's part in a slot into the processor's cache.
     pub fn prefetch(&self, slot: Slot) {
-        self.slots.get(slot).into_iter().for_each(prefetch_whole);
+        self.slots.prefetch(slot);
     }
 
     /// The place of this host in the ring.
@@ -115,6 +115,9 @@ impl Replica {
     /// The last write of a key, up to `upto`, that not enough hosts have confirmed.
     #[must_use]
     pub fn unconfirmed(&self, slot: Slot, key: &Key, upto: Lsn) -> Option<Lsn> {
+        if !self.slots.writing.contains(slot) {
+            return None;
+        }
         self.slots.get(slot)?.stream.last_of(key, upto)
     }
 

@@ -12,6 +12,8 @@ use super::context::Unhashed;
 pub(super) struct Reach {
     /// Hosts that could not be reached. From time to time one slot tries again.
     away: BTreeSet<NodeName>,
+    /// Grows with each change of `away`.
+    epoch: Unhashed<u64>,
     /// Hosts that have refused records of a slot. They keep their other slots.
     refusing: BTreeSet<(Slot, NodeName)>,
     /// The last of these that was tried again, and whether any has refused since.
@@ -44,7 +46,7 @@ impl Reach {
 
     /// A host cannot be reached. Returns when to try again.
     pub(super) fn lose(&mut self, host: &NodeName, now: Duration) -> Duration {
-        self.away.insert(host.clone());
+        self.epoch.0 += u64::from(self.away.insert(host.clone()));
         self.heard_at.0.remove(host);
 
         *self.retry_at.get_or_insert(now + RETRY)
@@ -59,7 +61,13 @@ impl Reach {
 
     /// A host has sent something. Returns whether it was away before.
     pub(super) fn hear(&mut self, host: &NodeName) -> bool {
-        self.away.remove(host)
+        let was_away = self.away.remove(host);
+        self.epoch.0 += u64::from(was_away);
+        was_away
+    }
+
+    pub(super) const fn epoch(&self) -> u64 {
+        self.epoch.0
     }
 
     pub(super) fn note_link_ended(&mut self, host: &NodeName, now: Duration) {
@@ -174,7 +182,7 @@ impl Reach {
 
     /// A host should have no copy, so that it does not matter whether it is away.
     pub(super) fn forget(&mut self, host: &NodeName) {
-        self.away.remove(host);
+        self.hear(host);
     }
 }
 

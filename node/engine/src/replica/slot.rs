@@ -12,7 +12,6 @@ use proto::message::copies::Ask;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
-use proto::time::Now;
 
 use super::Copies;
 use super::catch_up::Learners;
@@ -22,10 +21,11 @@ use super::group::Group;
 use super::leadership::Leadership;
 use super::reach::RETRY;
 use super::repair::Repair;
+use super::route::Route;
 use super::session::Sending;
 use super::slots::next_comparison;
 use super::stream::Stream;
-use crate::store::record::Record;
+
 use crate::wal::names::Lsn;
 
 /// This host's part in one slot.
@@ -112,8 +112,7 @@ impl SlotState {
 
     /// Whether a step waits for this host's disk.
     pub(super) fn is_waiting(&self, committed: Lsn) -> bool {
-        self.stream.last_lsn() > Some(committed)
-            || self.owed().next().is_some()
+        self.owed().next().is_some()
             || self.repair.is_waiting(committed)
             || self.leadership.group().is_some_and(Group::is_logging)
     }
@@ -163,6 +162,7 @@ impl SlotState {
 
     /// Lets each machine take its next step.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
+        self.stream.set_route(None);
         self.follower.flush(cx);
         if self.leadership.has_hope(cx) || self.lacks_majority(cx.host) {
             self.reclaim(cx);
@@ -289,7 +289,7 @@ impl SlotState {
             self.compare_at = Some(next_comparison(1, cx));
         }
         if self.leadership.is_complete() {
-            self.end_sessions();
+            self.end_sessions(cx.host);
             let (learners, bound) = (&self.learners, self.stream.bound());
             if let Some(group) = self.leadership.group_mut() {
                 group.advance(&self.repair, bound, |it| learners.contains(it), cx);
@@ -301,7 +301,7 @@ impl SlotState {
             let (targets, group) = (self.targets(slot, cx.host), self.leadership.group());
             let may_wait = |other: &NodeName, host: &Host| {
                 // A write that began before the host was a holder waits for it.
-                let is_needed = self.stream.has_missed(other)
+                let is_needed = self.stream.has_missed(host.senders.find(other))
                     || learners.contains(other)
                     || group.is_some_and(|it| it.involves(other));
                 group.is_some_and(|it| it.is_busy_with(other))
@@ -311,7 +311,7 @@ impl SlotState {
             if !group.is_some_and(|it| it.is_logging() && !it.is_open()) {
                 self.repair.advance(&targets, may_wait, sending, cx);
             }
-            if self.end_sessions() {
+            if self.end_sessions(cx.host) {
                 return self.lead(cx);
             }
         }
@@ -319,12 +319,13 @@ impl SlotState {
     }
 
     /// Returns whether any session has ended.
-    fn end_sessions(&mut self) -> bool {
+    fn end_sessions(&mut self, host: &mut Host) -> bool {
         let mut has_ended = false;
         while let Some(session) = self.repair.poll_done() {
             has_ended = true;
-            if session.pushes {
-                self.stream.confirm_all(&session.host, session.covers);
+            if session.pushes && !self.stream.is_empty() {
+                self.stream
+                    .confirm_all(host.senders.id(&session.host), session.covers);
             }
         }
         has_ended
@@ -337,22 +338,28 @@ impl SlotState {
         }
     }
 
-    pub(super) fn write(&mut self, write: (Slot, &Record<'_>, Lsn), host: &mut Host, now: Now) {
-        // A host that is away gets the write if it is being compared, or may believe to be live.
-        let group = self.leadership.group().filter(|_| !host.needs_majority());
-        let may_be_live =
-            |other: &NodeName| group.is_some_and(|it| it.keepers().any(|it| it == other));
-        let mut hosts = self.targets(write.0, host).to_vec();
-        hosts.retain(|it| {
-            !host.reach.is_away(write.0, it) || self.repair.session(it).is_some() || may_be_live(it)
-        });
-        let mandate = self.leadership.mandate(self.stream.bound(), host);
-        self.stream.send(write, hosts, mandate, host, now);
+    /// The route of the writes, which is computed once after each step.
+    #[inline]
+    pub(super) fn route(&mut self, slot: Slot, host: &mut Host) -> &Route {
+        if self
+            .stream
+            .route()
+            .is_none_or(|it| it.epoch != host.reach.epoch())
+        {
+            let route = Route::new(slot, self, host);
+            self.stream.set_route(Some(host.share_route(route)));
+        }
+        let route = self.stream.route().expect("it was just set");
+        debug_assert_eq!(*route, Route::new(slot, self, host));
+        route
     }
 
+    #[inline]
     pub(super) fn answer_writes(&mut self, slot: Slot, committed: Lsn, host: &mut Host) {
-        let group = self.leadership.group().filter(|_| host.needs_majority());
-        self.stream.answer(slot, committed, group, host);
+        if !self.stream.is_empty() {
+            self.route(slot, host);
+            self.stream.answer(slot, committed, host);
+        }
     }
 
     /// Becomes a holder. The outcomes of the writes in progress are unknown.
@@ -413,7 +420,7 @@ impl SlotState {
     /// Goes on without a host.
     pub(super) fn lose(&mut self, host: &NodeName, loss: Loss, cx: &mut Context<'_>) {
         self.repair.distrust(host);
-        self.stream.give_up(host, cx.now.mono);
+        self.stream.give_up(cx.host.senders.find(host), cx.now.mono);
         if loss == Loss::Refusal {
             // The host still hands over its records.
             if self.leadership.is_leading() && self.repair.session(host).is_some_and(|it| it.pushes)
@@ -497,15 +504,22 @@ impl SlotState {
     pub(super) fn silent(&mut self, cx: &Context<'_>) -> Vec<NodeName> {
         let (host, now) = (&*cx.host, cx.now.mono);
         let mut silent = Vec::new();
-        if !self.stream.is_empty() {
-            let mut needed = if host.needs_majority() {
+        if !self.stream.is_empty()
+            && let Some(since) = now.checked_sub(host.config.reach_timeout)
+        {
+            silent = if host.needs_majority() {
                 self.targets(cx.slot, host)
             } else {
                 cx.holders()
             }
             .to_vec();
-            needed.retain(|it| !host.reach.is_away(cx.slot, it));
-            silent = self.stream.silent(&needed, host.config.reach_timeout, now);
+            silent.retain(|it| {
+                !host.reach.is_away(cx.slot, it)
+                    && self.stream.is_silent(host.senders.find(it), since)
+            });
+            if silent.is_empty() {
+                self.stream.extend_waits(since, now);
+            }
         }
         // A host that answers other requests is busy, and gets more time unless a write waits. To give
         // it up would change all its groups, and make the ring busier still.

@@ -4,10 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use proto::mark::Term;
 use proto::slot::{SLOTS, Slot, SlotSet};
 
 use super::SlotState;
-use super::context::{Context, Host};
+use super::context::{Context, Host, Unhashed};
+use super::senders::PeerId;
+use crate::store::{prefetch, prefetch_whole};
 use crate::wal::names::Lsn;
 
 /// The slots of a core, in ascending order, with this host's part in each.
@@ -21,9 +24,11 @@ pub(super) struct Slots {
     plans: BTreeSet<(Duration, Slot)>,
     /// The slots with unanswered writes. Their timeouts are not in `plans`, because it is slow to
     /// change such a large set for each write.
-    writing: BTreeSet<Slot>,
+    pub(super) writing: Tally,
+    /// The host and the term whose records each slot has admitted since its last step.
+    admitted: Unhashed<Vec<Option<(PeerId, Term)>>>,
     /// The slots in which a step waits for this host's disk.
-    waiting: BTreeSet<Slot>,
+    pub(super) waiting: BTreeSet<Slot>,
     /// Every request asks for these, and the states do not fit into the processor's cache.
     pub(super) known: Tally,
     pub(super) in_doubt: Tally,
@@ -61,6 +66,8 @@ impl Slots {
             unserved: none(),
             shared: none(),
             claiming: none(),
+            writing: none(),
+            admitted: Unhashed(vec![None; slots.len()]),
             states: vec![SlotState::default(); slots.len()],
             planned: vec![None; slots.len()],
             slots,
@@ -76,7 +83,9 @@ impl Slots {
         committed: Lsn,
         now: Duration,
     ) -> Option<Duration> {
-        let state = &self.states[self.place(slot)?];
+        let place = self.place(slot)?;
+        let state = &self.states[place];
+        self.admitted.0[place] = None;
         let leadership = &state.leadership;
         let (is_known, is_in_doubt) = (leadership.is_known(), leadership.is_in_doubt());
         self.known.set(slot, is_known);
@@ -90,22 +99,27 @@ impl Slots {
         host.queue
             .set(slot, state.repair.sessions(), state.is_urgent());
         let due = state.next_due(host, now);
-        self.refile_writes(slot, committed);
-        due.inspect(|at| self.plan(slot, *at))
-    }
-
-    /// The same after a step that concerns only the stream of writes.
-    pub(super) fn refile_writes(&mut self, slot: Slot, committed: Lsn) {
-        let Some(state) = self.place(slot).map(|place| &self.states[place]) else {
-            return;
-        };
         if state.is_waiting(committed) {
             self.waiting.insert(slot);
         }
-        match state.stream.is_empty() {
-            true => self.writing.remove(&slot),
-            false => self.writing.insert(slot),
-        };
+        self.writing.set(slot, !state.stream.is_empty());
+        due.inspect(|at| self.plan(slot, *at))
+    }
+
+    /// See the field. `None` if the slot belongs to another core.
+    #[inline]
+    pub(super) fn admitted(&mut self, slot: Slot) -> Option<&mut Option<(PeerId, Term)>> {
+        self.place(slot).map(|place| &mut self.admitted.0[place])
+    }
+
+    /// Begins to load the state that a write of a slot needs into the processor's cache.
+    #[inline]
+    pub(super) fn prefetch(&self, slot: Slot) {
+        match self.place(slot) {
+            Some(place) if self.known.contains(slot) => prefetch_whole(&self.states[place].stream),
+            Some(place) => prefetch(&self.admitted.0[place]),
+            None => {}
+        }
     }
 
     /// Notes that a slot has something to do at this time.
@@ -163,8 +177,9 @@ impl Slots {
 
     /// For each slot with unanswered writes, when the oldest of them has waited too long.
     fn write_timeouts(&self, reach_timeout: Duration) -> impl Iterator<Item = (Duration, Slot)> {
-        let since = |slot: &Slot| Some((self.get(*slot)?.stream.waiting_since()?, *slot));
+        let since = |slot: Slot| Some((self.get(slot)?.stream.waiting_since()?, slot));
         self.writing
+            .slots
             .iter()
             .filter_map(since)
             .map(move |(since, slot)| (since + reach_timeout, slot))

@@ -1,29 +1,35 @@
 //! The stream of writes of one slot: sends each write to the other hosts, and answers it when enough
 //! of them have it on their disks.
 
+use std::collections::VecDeque;
+use std::mem;
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::key::Key;
-use proto::message::copies::Ask;
 use proto::message::group::Mandate;
-use proto::peer::NodeName;
-use proto::planted::{self, Bug};
+use proto::message::stream::Streamed;
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::stamp_at;
 
 use super::ReplicaOutput;
-use super::context::{Host, NO_ROUND, in_term};
-use super::group::Group;
-use super::message::copy_of;
+use super::context::{Host, Unhashed};
+use super::message::entry_of;
+use super::route::{Peers, Route};
+use super::senders::PeerId;
 use crate::store::record::Record;
 use crate::wal::names::Lsn;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Stream {
     /// The writes without an answer, in the order of their numbers and lsns.
-    unanswered: Vec<Write>,
-    lags: Vec<Lag>,
+    unanswered: VecDeque<Write>,
+    route: Unhashed<Option<Arc<Route>>>,
+    /// Whether the slot is in `Host::unsynced`.
+    awaits_disk: Unhashed<bool>,
+    /// The writes up to this number were sent before this host last stopped to serve.
+    closed_at: Unhashed<u64>,
     stamps: Stamps,
 }
 
@@ -42,7 +48,7 @@ struct Stamps {
 
 /// A write that is not answered yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Write {
+pub(super) struct Write {
     /// Its number in messages. Lsns may be given again.
     number: u64,
     lsn: Lsn,
@@ -52,20 +58,9 @@ struct Write {
     /// When the holders were asked, or when one of them was last given up.
     since: Duration,
     /// The holders that were asked to store it.
-    asked: Vec<NodeName>,
+    asked: Peers,
     /// The holders that have it on their disks, in ascending order.
-    confirmed: Vec<NodeName>,
-}
-
-/// The answered writes that a holder has not confirmed. A holder confirms writes in their order, so
-/// the range of their numbers is enough.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-struct Lag {
-    host: NodeName,
-    first: u64,
-    last: u64,
-    /// The lsn of the last one.
-    lsn: Lsn,
+    confirmed: Peers,
 }
 
 impl Stream {
@@ -105,12 +100,19 @@ impl Stream {
         stamp
     }
 
+    #[inline]
+    pub(super) fn route(&self) -> Option<&Route> {
+        self.route.0.as_deref()
+    }
+
+    pub(super) fn set_route(&mut self, route: Option<Arc<Route>>) {
+        self.route.0 = route;
+    }
+
     /// Sends a record that this host has appended.
     pub(super) fn send(
         &mut self,
         (slot, record, lsn): (Slot, &Record<'_>, Lsn),
-        asked: Vec<NodeName>,
-        mandate: Option<Mandate>,
         host: &mut Host,
         now: Now,
     ) {
@@ -118,93 +120,108 @@ impl Stream {
             self.last_lsn() < Some(lsn),
             "writes are sent in the order of the log"
         );
+        let route = self.route.0.as_deref().expect("a write has a route");
+        let clock = self.bound();
+        let mandate = route.mandate.map(|(term, origin)| Mandate {
+            term,
+            clock,
+            origin,
+        });
+        let streamed = Streamed {
+            slot,
+            member: route.member,
+            mandate,
+            entry: entry_of(record),
+            expiry_ms: record.expiry_ms,
+            value: record.value,
+            // A ring without marks may have hosts that know no names.
+            name: mandate.and(record.name),
+        };
         host.number += 1;
-        let (member, number) = (host.placement.member_number(slot), host.number);
-        for to in &asked {
-            let ask = Ask::Store {
-                member,
-                number,
-                records: vec![copy_of(record)],
-            };
-            host.ask(to, slot, NO_ROUND, in_term(mandate, ask));
-        }
+        host.senders.send(
+            &route.targets,
+            host.number,
+            &streamed,
+            now.mono,
+            &mut host.outputs,
+        );
         if record.version.stamp <= self.stamps.confirmed {
             self.stamps.last = self.stamps.last.max(record.version.stamp);
         }
-        self.unanswered.push(Write {
-            number,
+        if self.unanswered.capacity() == 0 {
+            self.unanswered = host
+                .spare_queues
+                .0
+                .pop()
+                .unwrap_or_else(|| VecDeque::with_capacity(1));
+        }
+        self.unanswered.push_back(Write {
+            number: host.number,
             lsn,
             key: record.key,
-            bound: self.bound(),
+            bound: clock,
             since: now.mono,
-            asked,
-            confirmed: Vec::new(),
+            asked: Peers::from_slice(&route.targets),
+            confirmed: Peers::new(),
         });
     }
 
-    /// Answers the writes that enough holders have, and a majority of `group` if there is one.
-    pub(super) fn answer(
-        &mut self,
-        slot: Slot,
-        committed: Lsn,
-        group: Option<&Group>,
-        host: &mut Host,
-    ) {
-        if self
-            .unanswered
-            .first()
-            .is_none_or(|write| write.lsn > committed)
-        {
-            return;
-        }
-        let Host {
-            config,
-            placement,
-            reach,
-            outputs,
-            ..
-        } = host;
-        let holders = placement.holders(slot);
-        let holders = holders.iter().filter(|host| !reach.is_away(slot, host));
-        let needed = config.write_quorum.min(1 + holders.clone().count());
-        self.remove(|write| {
-            let has_it = |host: &NodeName| write.confirmed.contains(host);
-            let hosts = 1 + match planted::is(Bug::SurplusCounted) {
-                true => write.confirmed.len(),
-                false => holders.clone().filter(|it| has_it(it)).count(),
+    /// Answers the writes that enough hosts have, in their order.
+    pub(super) fn answer(&mut self, slot: Slot, committed: Lsn, host: &mut Host) {
+        let route = self.route.0.as_deref().expect("a write has a route");
+        while let Some(write) = self.unanswered.front() {
+            let (Some(hosts), lsn) = (route.count(&write.confirmed), write.lsn) else {
+                return;
             };
-            let is_majority = |group: &Group| {
-                group.is_majority(&placement.name, |it| has_it(it) && group.counts(it))
-            };
-            let lsn = write.lsn;
-            let is_stored = lsn <= committed && hosts >= needed && group.is_none_or(is_majority);
-            if is_stored {
-                outputs.push_back(match hosts < config.write_quorum_min {
+            if lsn > committed {
+                if !mem::replace(&mut self.awaits_disk.0, true) {
+                    host.unsynced.0.push(slot);
+                }
+                return;
+            }
+            host.outputs
+                .push_back(match hosts < host.config.write_quorum_min {
                     true => ReplicaOutput::Unknown { lsn },
                     false => ReplicaOutput::Stored { lsn, hosts },
                 });
-            }
-            is_stored
-        });
+            self.stamps.confirmed = self.stamps.confirmed.max(write.bound);
+            self.unanswered.pop_front();
+        }
+        // The next write is probably one of another slot, and finds this memory in the cache.
+        let queue = mem::take(&mut self.unanswered);
+        if (1..=SPARE_WRITES_MAX).contains(&queue.capacity())
+            && host.spare_queues.0.len() < SPARE_QUEUES_MAX
+        {
+            host.spare_queues.0.push(queue);
+        }
+    }
+
+    /// The slot was taken out of `Host::unsynced`.
+    pub(super) const fn note_commit(&mut self) {
+        self.awaits_disk.0 = false;
     }
 
     /// This host stops to serve. The outcomes of the writes in progress are unknown.
     pub(super) fn close(&mut self, host: &mut Host) {
-        let writes = std::mem::take(self).unanswered.into_iter();
+        let writes = mem::take(self).unanswered.into_iter();
         host.outputs
             .extend(writes.map(|write| ReplicaOutput::Unknown { lsn: write.lsn }));
+        self.closed_at.0 = host.number;
+    }
+
+    pub(super) const fn closed_at(&self) -> u64 {
+        self.closed_at.0
     }
 
     /// Forgets the writes that the log has dropped. Returns whether there were any.
     pub(super) fn handle_dropped(&mut self, kept: Lsn) -> bool {
-        self.unanswered
-            .extract_if(.., |write| write.lsn > kept)
-            .count()
-            > 0
+        let has_any = self.last_lsn() > Some(kept);
+        self.unanswered.retain(|write| write.lsn <= kept);
+        has_any
     }
 
     pub(super) fn last_lsn(&self) -> Option<Lsn> {
-        self.unanswered.last().map(|write| write.lsn)
+        self.unanswered.back().map(|write| write.lsn)
     }
 
     /// The last write of a key, up to `upto`, that is not answered.
@@ -217,10 +234,10 @@ impl Stream {
     }
 
     /// Whether a write waits that was not sent to this host.
-    pub(super) fn has_missed(&self, host: &NodeName) -> bool {
+    pub(super) fn has_missed(&self, peer: Option<PeerId>) -> bool {
         self.unanswered
             .iter()
-            .any(|write| !write.asked.contains(host))
+            .any(|write| peer.is_none_or(|it| !write.asked.contains(&it)))
     }
 
     /// Since when the oldest write has waited.
@@ -228,130 +245,64 @@ impl Stream {
         self.unanswered.iter().map(|write| write.since).min()
     }
 
-    /// Those of the `hosts` that have not confirmed a write within `timeout`.
-    pub(super) fn silent(
-        &mut self,
-        hosts: &[NodeName],
-        timeout: Duration,
-        now: Duration,
-    ) -> Vec<NodeName> {
-        let is_late = |write: &Write| write.since + timeout <= now;
-        let is_silent = |host: &&NodeName| {
-            self.unanswered
-                .iter()
-                .any(|it| is_late(it) && !it.confirmed.contains(host))
-        };
-        let silent: Vec<_> = hosts.iter().filter(is_silent).cloned().collect();
-        if silent.is_empty() {
-            self.unanswered
-                .iter_mut()
-                .filter(|it| is_late(it))
-                .for_each(|it| it.since = now);
-        }
-        silent
+    /// Whether a peer has not confirmed a write that has waited since `since` or longer.
+    pub(super) fn is_silent(&self, peer: Option<PeerId>, since: Duration) -> bool {
+        self.unanswered.iter().any(|write| {
+            write.since <= since && peer.is_none_or(|it| !write.confirmed.contains(&it))
+        })
+    }
+
+    /// Gives the writes that have waited since `since` or longer their full time again.
+    pub(super) fn extend_waits(&mut self, since: Duration, now: Duration) {
+        self.unanswered
+            .iter_mut()
+            .filter(|it| it.since <= since)
+            .for_each(|it| it.since = now);
     }
 
     /// Whether all writes are answered.
-    pub(super) const fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.unanswered.is_empty()
     }
 
     /// Notes that a holder has the write with this number on its disk.
-    pub(super) fn confirm(&mut self, host: &NodeName, number: u64) {
-        if let Some(write) = self.unanswered.iter_mut().find(|it| it.number == number) {
-            write.confirm(host);
+    #[inline]
+    pub(super) fn confirm(&mut self, peer: PeerId, number: u64) {
+        if let Ok(place) = self
+            .unanswered
+            .binary_search_by_key(&number, |it| it.number)
+        {
+            self.unanswered[place].confirm(peer);
         }
-        self.lags.retain_mut(|lag| {
-            if lag.host == *host {
-                lag.first = lag.first.max(number.saturating_add(1));
-            }
-            lag.first <= lag.last
-        });
     }
 
     /// Notes that a holder has all records up to `covers` on its disk.
-    pub(super) fn confirm_all(&mut self, host: &NodeName, covers: Lsn) {
+    pub(super) fn confirm_all(&mut self, peer: PeerId, covers: Lsn) {
         for write in self.unanswered.iter_mut().filter(|it| it.lsn <= covers) {
-            write.confirm(host);
+            write.confirm(peer);
         }
-        self.lags
-            .retain(|lag| lag.host != *host || lag.lsn > covers);
     }
 
     /// Does not count on a host any more. The others get their full time to answer again.
-    pub(super) fn give_up(&mut self, host: &NodeName, now: Duration) {
+    pub(super) fn give_up(&mut self, peer: Option<PeerId>, now: Duration) {
         for write in &mut self.unanswered {
-            write.confirmed.retain(|it| it != host);
+            write.confirmed.retain(|it| Some(*it) != peer);
             write.since = now;
         }
-        self.lags.retain(|lag| lag.host != *host);
-    }
-
-    /// Removes the writes for which `answer` returns true.
-    fn remove(&mut self, mut answer: impl FnMut(&Write) -> bool) {
-        for write in self.unanswered.extract_if(.., |write| answer(write)) {
-            let (number, lsn) = (write.number, write.lsn);
-            self.stamps.confirmed = self.stamps.confirmed.max(write.bound);
-            let asked = write.asked.into_iter();
-            for host in asked.filter(|host| !write.confirmed.contains(host)) {
-                match self.lags.iter_mut().find(|lag| lag.host == host) {
-                    Some(lag) if lag.last < number => (lag.last, lag.lsn) = (number, lsn),
-                    Some(lag) => lag.first = lag.first.min(number),
-                    None => self.lags.push(Lag {
-                        host,
-                        first: number,
-                        last: number,
-                        lsn,
-                    }),
-                }
-            }
-        }
-    }
-
-    /// Whether a holder may lack an answered write whose number is at most `upto`.
-    pub(super) fn is_lagging(&self, host: &NodeName, upto: u64) -> bool {
-        let mut lags = self.lags.iter();
-        lags.any(|lag| lag.host == *host && lag.first <= upto)
     }
 }
 
 impl Write {
-    fn confirm(&mut self, host: &NodeName) {
-        if let Err(place) = self.confirmed.binary_search(host) {
-            self.confirmed.insert(place, host.clone());
+    #[inline]
+    fn confirm(&mut self, peer: PeerId) {
+        if let Err(place) = self.confirmed.binary_search(&peer) {
+            self.confirmed.insert(place, peer);
         }
     }
 }
 
+/// The most emptied queues that a core keeps, and the most writes that each has room for.
+const SPARE_QUEUES_MAX: usize = 2_048;
+const SPARE_WRITES_MAX: usize = 8;
 /// The most writes of a slot that may wait for a majority. Further ones wait to be applied.
 const STAMPS_AHEAD: u64 = 4_096;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testnet::name;
-
-    /// A slot that is written all the time must not keep a host from leaving.
-    #[test]
-    fn a_holder_that_is_always_behind_catches_up_with_each_write() {
-        let (fast, slow) = (name(1), name(2));
-        let mut writes = Stream::default();
-        for number in 1..10 {
-            writes.unanswered.push(Write {
-                number,
-                lsn: Lsn(number),
-                key: Key::from_name("key"),
-                bound: 0,
-                since: Duration::ZERO,
-                asked: vec![fast.clone(), slow.clone()],
-                confirmed: vec![fast.clone()],
-            });
-            writes.remove(|_| true);
-            writes.confirm(&slow, number - 1);
-            assert!(writes.is_lagging(&slow, number) && !writes.is_lagging(&fast, number));
-            assert!(!writes.is_lagging(&slow, number - 1));
-        }
-        writes.confirm_all(&slow, Lsn(9));
-        assert_eq!(writes, Stream::default());
-    }
-}

@@ -1,5 +1,7 @@
 //! Tests of a host that has a copy of a slot, and of what it asks other hosts.
 
+mod streams;
+
 use std::sync::Arc;
 
 use proto::chord::{OwnMember, RoutingView};

@@ -550,6 +550,9 @@ impl Cast {
                     let host = &mut *world.hosts[number];
                     host.machine.handle_committed(&mut host.log, now);
                 }
+                ReplicaOutput::Append { .. } | ReplicaOutput::Ack { .. } => {
+                    unreachable!("no host takes streams")
+                }
                 ReplicaOutput::Unknown { .. } | ReplicaOutput::SetAside { .. } => {}
             }
         }

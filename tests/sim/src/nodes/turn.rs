@@ -13,6 +13,7 @@ use engine::wal::disk::DiskJob;
 use proto::codec::frames;
 use proto::message::Role;
 use proto::message::level::{FEATURE_FORMAT_3, Level};
+use proto::message::stream::feature_streams;
 use proto::time::Now;
 
 use super::clock::NANOS_PER_MS;
@@ -213,8 +214,18 @@ impl World {
         let is_dialled = peer == Side::Acceptor;
         let peer = self.names[self.net.link(link).node(peer)].clone();
         let zone = self.setup.zone_of(&peer);
+        // Some links have no streams, as those to an earlier release.
+        let cores = if self.dice.below(8) == 0 {
+            0
+        } else {
+            self.setup.cores
+        };
         if let Some(seat) = self.seat(to) {
-            let met = seat.core.handle_hello(&peer, FEATURE_FORMAT_3, is_dialled);
+            let met = seat.core.handle_hello(
+                &peer,
+                FEATURE_FORMAT_3 | feature_streams(cores),
+                is_dialled,
+            );
             met.expect("all nodes have the same version");
             seat.core.handle_zone(&peer, zone, now);
         }

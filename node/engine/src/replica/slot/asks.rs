@@ -276,14 +276,9 @@ impl SlotState {
         records: &[Copied],
         cx: &mut Context<'_>,
     ) {
-        // A majority may need a host that leaves, until the group has changed.
-        let is_willing = !cx.host.is_leaving || cx.host.needs_majority();
-        let is_stored = is_willing && freshen(mandate, cx) && self.follower.store(records, cx);
+        let is_stored = is_willing(mandate, cx) && self.follower.store(records, cx);
         if !is_stored {
-            self.leadership.hear_source(asker.0, |catch_up| {
-                catch_up.note_full();
-                true
-            });
+            self.note_full(asker.0);
         }
         // A claim shares its records if it can, and must not fail because of that.
         let is_claim = number == PUSHED && mandate.is_some_and(|it| it.origin.is_none());
@@ -292,6 +287,42 @@ impl SlotState {
         }
         self.follower.lapse();
         cx.host.reply(asker.1, Reply::Failed);
+    }
+
+    /// Whether a record of a stream may be stored. If not, the sender is told why.
+    pub(in crate::replica) fn admit_stream(
+        &mut self,
+        asker: Asker<'_>,
+        member: u16,
+        mandate: Option<Mandate>,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        if !self.admit(asker, member, mandate, cx) {
+            return false;
+        }
+        let is_willing = is_willing(mandate, cx);
+        if !is_willing {
+            self.refuse_record(asker, cx);
+        }
+        is_willing
+    }
+
+    /// This host cannot store a record of a stream.
+    pub(in crate::replica) fn refuse_record(
+        &mut self,
+        (from, to): Asker<'_>,
+        cx: &mut Context<'_>,
+    ) {
+        self.note_full(from);
+        self.follower.lapse();
+        cx.host.reply(to, Reply::Failed);
+    }
+
+    fn note_full(&mut self, sender: &NodeName) {
+        self.leadership.hear_source(sender, |catch_up| {
+            catch_up.note_full();
+            true
+        });
     }
 
     /// Handles the reminder of a host that serves a slot of this one.
@@ -424,7 +455,7 @@ impl SlotState {
             is_surplus &= !is_member && !holding.standing.is_member() && group.is_settled(&holders);
         }
         let is_level = |it: &NodeName| {
-            self.repair.is_in_sync(it) && !self.stream.is_lagging(it, host.number_at_change)
+            self.repair.is_in_sync(it) && !host.senders.is_lagging(it, host.number_at_change)
         };
         // A holder that has confirmed the present mark has the writes that were sent before it.
         let is_drained =
@@ -455,6 +486,12 @@ fn accept_term(term: Term, to: ReplyTo, cx: &mut Context<'_>) -> bool {
 fn refuse(to: ReplyTo, cx: &mut Context<'_>) {
     let host = cx.host.name().clone();
     cx.host.reply(to, Reply::Follows { host });
+}
+
+/// Whether this host stores records now. A majority may need one that leaves, until the group has
+/// changed.
+fn is_willing(mandate: Option<Mandate>, cx: &mut Context<'_>) -> bool {
+    (!cx.host.is_leaving || cx.host.needs_majority()) && freshen(mandate, cx)
 }
 
 /// Sets a stale copy aside if the sender's slot is known without it. Returns whether the copy may

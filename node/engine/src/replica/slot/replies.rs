@@ -162,7 +162,7 @@ impl SlotState {
             .repair
             .handle_reply(from, reply, self.sending(cx.host), is_bound, cx)
         {
-            Ok(()) => drop(self.end_sessions()),
+            Ok(()) => drop(self.end_sessions(cx.host)),
             // The slot is known without these records, and another claim would not make room.
             Err(_) if self.leadership.group().is_some() => {
                 self.repair.abort(from);

@@ -1,0 +1,267 @@
+//! The sending side of the streams of writes: numbers the peers, fills a frame for each core of
+//! each holder, and remembers the writes that are not acknowledged.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{Hash, Hasher};
+use std::time::Duration;
+
+use proto::codec::AppendFrame;
+use proto::message::copies::Ask;
+use proto::message::stream::{Ack, Streamed};
+use proto::peer::NodeName;
+use proto::slot::Slot;
+
+use super::ReplicaOutput;
+use super::context::{NO_ROUND, in_term};
+use super::message::{copy_of, unstreamed};
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(super) struct Senders {
+    ids: BTreeMap<NodeName, PeerId>,
+    peers: Vec<Peer>,
+    /// The streams that have got a frame since the last flush.
+    filled: Vec<(PeerId, u8)>,
+    streams_opened: u64,
+    /// The encoded head of the last record.
+    head: Vec<u8>,
+}
+
+/// A core's number for another host. It is never given again.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) struct PeerId(u32);
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Peer {
+    name: NodeName,
+    /// One for each of its cores, from the Hello of a link to its end.
+    streams: Vec<Sender>,
+    /// The writes that went as a `Store` each, because there was no stream.
+    singles: VecDeque<Sent>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+struct Sender {
+    stream: u64,
+    /// The position of the first write in `sent`.
+    first: u64,
+    sent: VecDeque<Sent>,
+    frame: Option<AppendFrame>,
+    last_frame_bytes: usize,
+}
+
+/// A write that a host has not acknowledged.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Sent {
+    pub(super) number: u64,
+    pub(super) slot: Slot,
+    at: Duration,
+}
+
+type Outputs = VecDeque<ReplicaOutput>;
+
+impl Senders {
+    pub(super) fn id(&mut self, name: &NodeName) -> PeerId {
+        self.find(name).unwrap_or_else(|| {
+            let id = PeerId(u32::try_from(self.peers.len()).expect("fewer than 2^32 hosts"));
+            self.ids.insert(name.clone(), id);
+            self.peers.push(Peer {
+                name: name.clone(),
+                streams: Vec::new(),
+                singles: VecDeque::new(),
+            });
+            id
+        })
+    }
+
+    pub(super) fn find(&self, name: &NodeName) -> Option<PeerId> {
+        self.ids.get(name).copied()
+    }
+
+    /// Opens a stream to each of a peer's cores, unless it has streams already.
+    pub(super) fn open(&mut self, name: &NodeName, cores: u8) {
+        let id = self.id(name);
+        let streams = &mut self.peers[id.0 as usize].streams;
+        if streams.is_empty() {
+            streams.resize_with(cores.into(), || {
+                self.streams_opened += 1;
+                Sender {
+                    stream: self.streams_opened,
+                    ..Sender::default()
+                }
+            });
+        }
+    }
+
+    /// The link to a peer has ended, and its streams with it.
+    pub(super) fn close(&mut self, name: &NodeName) {
+        if let Some(id) = self.find(name) {
+            self.peers[id.0 as usize].streams = Vec::new();
+            self.filled.retain(|(it, _)| *it != id);
+        }
+    }
+
+    /// Expects no acknowledgement of the writes so far.
+    pub(super) fn give_up(&mut self, name: &NodeName) {
+        let Some(id) = self.find(name) else { return };
+        let peer = &mut self.peers[id.0 as usize];
+        peer.singles = VecDeque::new();
+        for sender in &mut peer.streams {
+            sender.first += std::mem::take(&mut sender.sent).len() as u64;
+        }
+    }
+
+    /// Encodes a write once, and adds it to the frames for these peers.
+    pub(super) fn send(
+        &mut self,
+        to: &[PeerId],
+        number: u64,
+        record: &Streamed<'_>,
+        at: Duration,
+        outputs: &mut Outputs,
+    ) {
+        let (slot, value) = (record.slot, record.value.unwrap_or_default());
+        let sent = Sent { number, slot, at };
+        self.head.clear();
+        record.encode_head(&mut self.head);
+        for id in to {
+            let peer = &mut self.peers[id.0 as usize];
+            let core = slot.core(peer.streams.len() as u8);
+            let Some(sender) = peer.streams.get_mut(usize::from(core)) else {
+                peer.send_single(sent, record, outputs);
+                continue;
+            };
+            let frame = sender.frame.get_or_insert_with(|| {
+                self.filled.push((*id, core));
+                let first = sender.first + sender.sent.len() as u64;
+                AppendFrame::new(
+                    sender.stream,
+                    first,
+                    sender
+                        .last_frame_bytes
+                        .next_power_of_two()
+                        .min(FRAME_BYTES * 2),
+                )
+            });
+            frame.push(&self.head, value);
+            sender.sent.push_back(sent);
+            if frame.bytes() >= FRAME_BYTES {
+                peer.flush(core, outputs);
+            }
+        }
+    }
+
+    /// Ends all frames. Call this before any other message, which must not overtake the writes.
+    #[inline]
+    pub(super) fn flush(&mut self, outputs: &mut Outputs) {
+        while let Some((id, core)) = self.filled.pop() {
+            self.peers[id.0 as usize].flush(core, outputs);
+        }
+    }
+
+    /// Removes the next write whose outcome follows from an acknowledgement, and tells whether it is
+    /// stored. A write in the gap before the acknowledgement is not: a full mailbox drops frames.
+    #[inline]
+    pub(super) fn pop_acked(&mut self, id: PeerId, ack: &Ack) -> Option<(Sent, bool)> {
+        let streams = &mut self.peers[id.0 as usize].streams;
+        let core = ack.span.stream.checked_sub(streams.first()?.stream)?;
+        let sender = streams
+            .get_mut(core as usize)
+            .filter(|it| it.first < ack.span.end())?;
+        let sent = sender.sent.pop_front()?;
+        sender.first += 1;
+        Some((sent, ack.is_stored && sender.first > ack.span.first))
+    }
+
+    /// A peer has stored the write of a `Store`.
+    pub(super) fn end_single(&mut self, id: PeerId, number: u64) {
+        let singles = &mut self.peers[id.0 as usize].singles;
+        if let Ok(place) = singles.binary_search_by_key(&number, |it| it.number) {
+            singles.remove(place);
+        }
+    }
+
+    /// A peer has refused a `Store` of a slot. The refusal does not say which of those up to `upto`.
+    pub(super) fn end_singles(&mut self, name: &NodeName, slot: Slot, upto: u64) {
+        if let Some(id) = self.find(name) {
+            self.peers[id.0 as usize]
+                .singles
+                .retain(|it| it.slot != slot || it.number > upto);
+        }
+    }
+
+    /// Whether a host has not acknowledged a write whose number is at most `upto`.
+    pub(super) fn is_lagging(&self, name: &NodeName, upto: u64) -> bool {
+        self.find(name).is_some_and(|id| {
+            self.peers[id.0 as usize]
+                .oldest()
+                .any(|it| it.number <= upto)
+        })
+    }
+
+    /// For each stream that waits for an acknowledgement, its peer and since when.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = (&NodeName, Duration)> {
+        self.peers
+            .iter()
+            .flat_map(|peer| peer.oldest().map(|sent| (&peer.name, sent.at)))
+    }
+}
+
+impl Peer {
+    #[cold]
+    fn send_single(&mut self, sent: Sent, record: &Streamed<'_>, outputs: &mut Outputs) {
+        let ask = Ask::Store {
+            member: record.member,
+            number: sent.number,
+            records: vec![copy_of(&unstreamed(record))],
+        };
+        self.singles.push_back(sent);
+        outputs.push_back(ReplicaOutput::Ask {
+            to: self.name.clone(),
+            slot: sent.slot,
+            round: NO_ROUND,
+            ask: in_term(record.mandate, ask),
+        });
+    }
+
+    fn flush(&mut self, core: u8, outputs: &mut Outputs) {
+        let sender = &mut self.streams[usize::from(core)];
+        if let Some(frame) = sender.frame.take() {
+            sender.last_frame_bytes = frame.bytes();
+            outputs.push_back(ReplicaOutput::Append {
+                to: self.name.clone(),
+                core,
+                frame,
+            });
+        }
+    }
+
+    fn oldest(&self) -> impl Iterator<Item = &Sent> {
+        self.streams
+            .iter()
+            .filter_map(|it| it.sent.front())
+            .chain(self.singles.front())
+    }
+}
+
+/// The explorer's fingerprint: only the writes on their way tell two states apart.
+impl Hash for Senders {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        for (name, id) in &self.ids {
+            let peer = &self.peers[id.0 as usize];
+            let sent = peer
+                .streams
+                .iter()
+                .flat_map(|it| &it.sent)
+                .chain(&peer.singles);
+            sent.for_each(|it| (name, it.number).hash(hasher));
+        }
+    }
+}
+
+/// A frame ends with the record that takes it to this length.
+const FRAME_BYTES: usize = 48 * 1024;
+
+const _: () = {
+    use proto::limits::{FRAME_BODY_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
+    assert!(FRAME_BYTES + VALUE_BYTES_MAX + NAME_BYTES_MAX + 1024 < FRAME_BODY_BYTES_MAX);
+};

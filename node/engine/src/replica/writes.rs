@@ -1,0 +1,182 @@
+//! The way of a write from the serving host to the holders, and of its acknowledgement back. While
+//! nothing else happens to a slot, its machines take no step for that.
+
+use proto::message::copies::Reply;
+use proto::message::stream::{Ack, Span, Streamed};
+use proto::message::{ReplyTo, RequestId};
+use proto::peer::NodeName;
+use proto::slot::Slot;
+use proto::time::Now;
+
+use super::context::NO_ROUND;
+use super::follower::Asker;
+use super::message::unstreamed;
+use super::senders::PeerId;
+use super::{Copies, Replica};
+use crate::store::record::Record;
+use crate::wal::names::Lsn;
+
+impl Replica {
+    /// This core's link to a host is up, and the host takes a stream for each of so many cores.
+    pub fn handle_streams(&mut self, host: &NodeName, cores: u8) {
+        self.host.senders.open(host, cores);
+    }
+
+    /// Whether this host answers for a slot, and its writes concern other hosts.
+    #[inline]
+    pub(crate) fn is_replicated(&mut self, slot: Slot) -> bool {
+        (self.is_serving(slot) || self.is_in_doubt(|| slot))
+            && !self
+                .slots
+                .get_mut(slot)
+                .route(slot, &mut self.host)
+                .is_single
+    }
+
+    /// Sends a write to the holders. This host serves the slot, and has appended the record with
+    /// this lsn. Ends in a [`super::ReplicaOutput::Stored`] or [`super::ReplicaOutput::Unknown`].
+    pub fn write(
+        &mut self,
+        slot: Slot,
+        record: &Record<'_>,
+        lsn: Lsn,
+        copies: &impl Copies,
+        now: Now,
+    ) {
+        let state = self.slots.get_mut(slot);
+        let is_repairing = state.route(slot, &mut self.host).is_repairing;
+        state.stream.send((slot, record, lsn), &mut self.host, now);
+        if is_repairing {
+            self.slots.waiting.insert(slot);
+        }
+        self.answer_writes(slot, copies.committed());
+        self.expect(Some(now.mono + self.host.config.reach_timeout));
+    }
+
+    /// Stores records of a stream. `span` has the position of the first one.
+    pub fn handle_append(
+        &mut self,
+        (from, to): (&NodeName, ReplyTo),
+        mut span: Span,
+        mut records: &[Streamed<'_>],
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        let (peer, is_back) = (self.host.senders.id(from), self.host.reach.hear(from));
+        while !records.is_empty() {
+            let stored = records
+                .iter()
+                .take_while(|it| self.store((from, to), peer, it, copies, now))
+                .count();
+            for (count, is_stored) in [(stored, true), (1, false)] {
+                if count > 0
+                    && let Some(part) = records.split_off(..count)
+                {
+                    span.count = count as u32;
+                    self.receipts.push(
+                        to,
+                        Ack { span, is_stored },
+                        part.iter().map(|it| it.slot),
+                        copies.appended(),
+                    );
+                    span.first = span.end();
+                }
+            }
+        }
+        self.receipts
+            .flush(copies.committed(), &mut self.host.outputs);
+        if is_back {
+            self.advance_all(copies, now);
+        }
+    }
+
+    /// Handles a holder's answer to records of a stream.
+    pub fn handle_ack(&mut self, from: &NodeName, ack: &Ack, copies: &mut impl Copies, now: Now) {
+        self.host.reach.note_answer(from, now.mono);
+        let (peer, is_back) = (self.host.senders.id(from), self.host.reach.hear(from));
+        while let Some((sent, is_stored)) = self.host.senders.pop_acked(peer, ack) {
+            if is_stored {
+                self.confirm(sent.slot, peer, sent.number, copies.committed());
+            } else if sent.number > self.slots.get_mut(sent.slot).stream.closed_at() {
+                self.handle_reply(from, sent.slot, NO_ROUND, Reply::Failed, copies, now);
+            }
+        }
+        if is_back {
+            self.advance_all(copies, now);
+        }
+    }
+
+    #[inline]
+    pub(super) fn confirm(&mut self, slot: Slot, peer: PeerId, number: u64, committed: Lsn) {
+        if self.slots.writing.contains(slot) {
+            self.slots.get_mut(slot).stream.confirm(peer, number);
+            self.answer_writes(slot, committed);
+        }
+    }
+
+    /// Sends the acknowledgements and the answers that have waited for this host's disk.
+    pub(super) fn commit_writes(&mut self, committed: Lsn) {
+        self.receipts.flush(committed, &mut self.host.outputs);
+        for slot in std::mem::take(&mut self.host.unsynced.0) {
+            self.slots.get_mut(slot).stream.note_commit();
+            self.answer_writes(slot, committed);
+        }
+    }
+
+    #[inline]
+    fn answer_writes(&mut self, slot: Slot, committed: Lsn) {
+        let state = self.slots.get_mut(slot);
+        state.answer_writes(slot, committed, &mut self.host);
+        let is_writing = !state.stream.is_empty();
+        self.slots.writing.set(slot, is_writing);
+    }
+
+    /// Applies a record of a stream. Returns false if it is refused.
+    #[inline]
+    fn store(
+        &mut self,
+        (from, to): Asker<'_>,
+        peer: PeerId,
+        streamed: &Streamed<'_>,
+        copies: &mut impl Copies,
+        now: Now,
+    ) -> bool {
+        let (slot, mandate) = (
+            streamed.slot,
+            streamed.mandate.filter(|_| self.keeps_marks()),
+        );
+        let sender = Some((peer, mandate.map(|it| it.term).unwrap_or_default()));
+        let Some(is_admitted) = self.slots.admitted(slot).map(|it| *it == sender) else {
+            return false;
+        };
+        let record = Record {
+            name: mandate.and(streamed.name),
+            ..unstreamed(streamed)
+        };
+        let apply = |copies: &mut dyn Copies| {
+            copies.observe(record.version.stamp.max(mandate.map_or(0, |it| it.clock)));
+            copies.apply(&record, slot, now).is_ok()
+        };
+        if is_admitted && apply(copies) {
+            return true;
+        }
+        // The reason for a refusal goes to the sender's slot.
+        let request = RequestId::of(to.request.core(), to.request.tag(), slot.number(), NO_ROUND);
+        let (asker, mut is_stored) = ((from, ReplyTo { request, ..to }), false);
+        self.step(slot, copies, now, |state, cx| {
+            if state.admit_stream(asker, streamed.member, mandate, cx) {
+                is_stored = !is_admitted && apply(cx.copies);
+                if !is_stored {
+                    state.refuse_record(asker, cx);
+                }
+            }
+        });
+        if is_stored
+            && self.slots.get_mut(slot).follower.is_settled(from)
+            && let Some(admitted) = self.slots.admitted(slot)
+        {
+            *admitted = sender;
+        }
+        is_stored
+    }
+}

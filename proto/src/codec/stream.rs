@@ -1,0 +1,182 @@
+//! Encodes and decodes streams of writes. Their records are read in place.
+//!
+//! ```text
+//! Append   records | `wire::Span`
+//! record   `wire::StreamedHead` | label, if the head says so | value
+//! ```
+
+use std::iter;
+
+use rkyv::api::low::access;
+use rkyv::rancor::Failure;
+
+use super::copies::{TOMBSTONE, entry, read_entry};
+use super::encode::append;
+use super::group::{mandate, read_mandate};
+use super::{kind, labelled};
+use crate::frame::{HEADER_BYTES, Header};
+use crate::limits::{FRAME_BODY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::message::RequestId;
+use crate::message::stream::{Append, Span, Streamed};
+use crate::slot::Slot;
+use crate::{label, wire};
+
+/// The frame of an `Append` that is being filled.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct AppendFrame {
+    span: Span,
+    bytes: Vec<u8>,
+}
+
+impl AppendFrame {
+    /// An empty frame for the records from position `first` on, with memory for `bytes`.
+    #[must_use]
+    pub fn new(stream: u64, first: u64, bytes: usize) -> Self {
+        let mut bytes = Vec::with_capacity(bytes);
+        bytes.resize(HEADER_BYTES, 0);
+        Self {
+            span: Span {
+                stream,
+                first,
+                count: 0,
+            },
+            bytes,
+        }
+    }
+
+    /// Adds a record, with the result of [`Streamed::encode_head`].
+    #[inline]
+    pub fn push(&mut self, head: &[u8], value: &[u8]) {
+        self.span.count = self.span.count.saturating_add(1);
+        self.bytes.reserve(
+            head.len()
+                .saturating_add(value.len())
+                .saturating_add(SPAN_BYTES),
+        );
+        self.bytes.extend_from_slice(head);
+        self.bytes.extend_from_slice(value);
+    }
+
+    /// The length of the finished frame.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.bytes.len().saturating_add(SPAN_BYTES)
+    }
+
+    /// The whole frame.
+    #[must_use]
+    pub fn finish(mut self, request: RequestId) -> Vec<u8> {
+        append(&mut self.bytes, &span(self.span));
+        let (header, body) = self.bytes.split_at_mut(HEADER_BYTES);
+        assert!(body.len() <= FRAME_BODY_BYTES_MAX, "a body above its limit");
+        header.copy_from_slice(
+            &Header {
+                kind: kind::APPEND,
+                flags: 0,
+                request,
+                body_len: body.len() as u32,
+            }
+            .to_bytes(),
+        );
+        self.bytes
+    }
+}
+
+impl Streamed<'_> {
+    /// Appends all that comes before the value.
+    #[inline]
+    pub fn encode_head(&self, out: &mut Vec<u8>) {
+        let head = wire::StreamedHead {
+            slot: self.slot.number(),
+            member: self.member,
+            mandate: self.mandate.as_ref().map(mandate),
+            has_label: self.name.is_some(),
+            record: wire::CopiedHead {
+                entry: entry(&self.entry),
+                expiry_ms: self.expiry_ms,
+                value_bytes: self.value.map_or(TOMBSTONE, |value| value.len() as u32),
+            },
+        };
+        append(out, &head);
+        if let Some(name) = self.name {
+            out.extend(label::head(name));
+            out.extend(name);
+        }
+    }
+}
+
+impl<'a> Append<'a> {
+    /// The records, in their order.
+    #[inline]
+    pub fn records(&self) -> impl Iterator<Item = Streamed<'a>> + use<'a> {
+        let mut rest = self.bytes;
+        iter::from_fn(move || read_record(&mut rest))
+    }
+}
+
+pub(super) const fn span(
+    Span {
+        stream,
+        first,
+        count,
+    }: Span,
+) -> wire::Span {
+    wire::Span {
+        stream,
+        first,
+        count,
+    }
+}
+
+pub(super) const fn read_span(span: &wire::ArchivedSpan) -> Span {
+    Span {
+        stream: span.stream.to_native(),
+        first: span.first.to_native(),
+        count: span.count.to_native(),
+    }
+}
+
+pub(super) fn read_append(body: &[u8]) -> Option<Append<'_>> {
+    let (bytes, span) = body.split_last_chunk::<SPAN_BYTES>()?;
+    let span = read_span(access::<_, Failure>(span).ok()?);
+    span.first.checked_add(span.count.into())?;
+    let mut rest = bytes;
+    for _ in 0..span.count {
+        let record = read_record(&mut rest)?;
+        if let Some(name) = record.name {
+            record
+                .value
+                .and(labelled::checked(name, &record.entry.key))?;
+        }
+    }
+    rest.is_empty().then_some(Append { span, bytes })
+}
+
+#[inline(always)]
+fn read_record<'a>(rest: &mut &'a [u8]) -> Option<Streamed<'a>> {
+    let head = rest.split_off(..size_of::<wire::ArchivedStreamedHead>())?;
+    let head = access::<wire::ArchivedStreamedHead, Failure>(head).ok()?;
+    let mut name = None;
+    if head.has_label {
+        let (found, after) = label::split(rest)?;
+        (name, *rest) = (Some(found), after);
+    }
+    let value = match head.record.value_bytes.to_native() {
+        TOMBSTONE => None,
+        bytes => Some(
+            rest.split_off(..bytes as usize)
+                .filter(|it| it.len() <= VALUE_BYTES_MAX)?,
+        ),
+    };
+    Some(Streamed {
+        slot: Slot::new(head.slot.to_native()),
+        member: head.member.to_native(),
+        mandate: head.mandate.as_ref().map(read_mandate),
+        entry: read_entry(&head.record.entry),
+        expiry_ms: head.record.expiry_ms.to_native(),
+        value,
+        name,
+    })
+}
+
+const SPAN_BYTES: usize = size_of::<wire::ArchivedSpan>();

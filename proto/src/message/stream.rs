@@ -1,0 +1,92 @@
+//! Streams of writes: a serving host sends all records of a turn to a holder in one frame, and the
+//! holder acknowledges all records of a commit in one.
+
+use super::copies::Entry;
+use super::group::Mandate;
+use crate::slot::Slot;
+
+/// The bits of `Hello::features` of a node that takes streams, and has so many cores.
+#[must_use]
+pub const fn feature_streams(cores: u8) -> u64 {
+    (cores as u64) << CORES_SHIFT
+}
+
+/// The number of streams that a node with these features takes from a core: one for each of its own
+/// cores, or none.
+#[must_use]
+pub const fn streams_of(features: u64) -> u8 {
+    (features >> CORES_SHIFT) as u8
+}
+
+/// Consecutive records of a stream.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Span {
+    /// The stream. A new link has new ones.
+    pub stream: u64,
+    /// The position of the first record. Positions are no lsns, which a full disk gives again.
+    pub first: u64,
+    /// The number of records.
+    pub count: u32,
+}
+
+/// Store these records. Answered by [`Ack`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Append<'a> {
+    /// Their place in the stream.
+    pub span: Span,
+    /// The encoded records, which are valid.
+    pub(crate) bytes: &'a [u8],
+}
+
+/// The outcome of some records. It says nothing about the records before them.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Ack {
+    /// The records.
+    pub span: Span,
+    /// Whether they are on the disk. Otherwise they were refused.
+    pub is_stored: bool,
+}
+
+/// A record in a stream.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Streamed<'a> {
+    /// The slot of its key.
+    pub slot: Slot,
+    /// The sender's virtual node that is nearest to the slot.
+    pub member: u16,
+    /// The sender's authority, if the ring keeps marks.
+    pub mandate: Option<Mandate>,
+    /// Its key, version and end.
+    pub entry: Entry,
+    /// Time of expiry in milliseconds since 1970; 0 means never.
+    pub expiry_ms: u64,
+    /// `None` in a tombstone.
+    pub value: Option<&'a [u8]>,
+    /// The name of a hashed key.
+    pub name: Option<&'a [u8]>,
+}
+
+impl Span {
+    /// The position after the last record.
+    #[must_use]
+    pub const fn end(&self) -> u64 {
+        self.first.saturating_add(self.count as u64)
+    }
+}
+
+impl Ack {
+    /// Includes `next`, if that follows without a gap and has the same outcome. Returns whether it
+    /// does.
+    pub fn join(&mut self, next: &Self) -> bool {
+        let follows = (self.span.stream, self.span.end(), self.is_stored)
+            == (next.span.stream, next.span.first, next.is_stored);
+        let count = self
+            .span
+            .count
+            .checked_add(next.span.count)
+            .filter(|_| follows);
+        count.inspect(|count| self.span.count = *count).is_some()
+    }
+}
+
+const CORES_SHIFT: u32 = 32;
