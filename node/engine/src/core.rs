@@ -1,6 +1,6 @@
 //! One core of a node. It passes each input to the state machine that it concerns (ring, router,
 //! gateway, owner, levels, scans or operators), and passes their outputs to each other and to the
-//! outbox. `way` decides which of them gets a request.
+//! outbox. `dispatch` decides which of them gets a request.
 //!
 //! Drain rule: after any call that takes `&mut self`, call [`Core::poll_output`] until it returns
 //! `None`, then [`Core::poll_timeout`], and call [`Core::handle_timeout`] when that moment comes.
@@ -10,18 +10,19 @@ mod config;
 mod exchange;
 mod frames;
 mod lazy;
+mod requests;
 
 use std::time::Duration;
 
 use proto::chord::{Ring, Router};
 use proto::copy_rules::Zone;
-use proto::id::Id;
+
 use proto::key::Key;
 use proto::message::copies::Copied;
 use proto::message::health::ClockState;
 use proto::message::level::Level;
 use proto::message::scan::Tally;
-use proto::message::{Answer, LookupMode, Request, RequestIds};
+use proto::message::{Request, RequestIds};
 use proto::peer::{NodeName, Peer};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -40,15 +41,14 @@ use super::operators::inquiries::Inquiries;
 use super::operators::{AdminAnswer, AdminRequest, Operators};
 use super::outbox::Outbox;
 use super::output::Output;
-use super::owner::{LocalRead, Owner, OwnerConfig, Prepared};
+use super::owner::{Owner, OwnerConfig};
 use super::replica::{CopiesReport, DoubtReport, DoubtRules, Replica, ReplicaConfig};
-use super::request::{Asker, AtOnce, Taker, Terms, Ticket};
+use super::request::Ticket;
 use super::scan::pager::Pager;
 use super::scan::{ScanError, ScanRequest, Scans};
 use super::shard::Shard;
 use super::wal::disk::DiskDone;
 use super::wal::recovery::FoundFile;
-use super::way;
 
 /// One core of a node. The module's documentation has the drain rule.
 pub struct Core {
@@ -182,62 +182,6 @@ impl Core {
         if let Some(ring) = &mut self.ring {
             ring.set_bootstrappers(&renewal.bootstrappers);
         }
-    }
-
-    /// The first pass over the keys that a turn reads or writes: see [`Owner::prepare`].
-    #[inline]
-    #[must_use]
-    pub fn prepare(&self, key: &Key) -> Prepared {
-        self.owner.prepare(key)
-    }
-
-    /// The second pass: see [`Owner::warm`].
-    #[inline]
-    pub fn warm(&self, prepared: &mut Prepared) {
-        self.owner.warm(prepared);
-    }
-
-    /// The fast path of a read, after the key was prepared: see [`Owner::read_local`].
-    #[inline(always)]
-    pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
-        if matches!(prepared, Prepared::Here(_)) && self.gateway.may_hold_own(now) {
-            // An earlier write of this client may have to be served first.
-            return LocalRead::Pending;
-        }
-        self.owner.without_effects().read_local(prepared, key, now)
-    }
-
-    /// Handles a client's request to one of this core's own servers (DHT API or admin), which gets
-    /// an answer in `Output::Answers`. Returns the part of the system that has the request now.
-    #[inline(always)]
-    pub fn handle_request(
-        &mut self,
-        ticket: Ticket,
-        mut request: Request<&[u8]>,
-        now: Now,
-    ) -> Taker {
-        self.now = now;
-        self.take_request(&self.terms(self.front(ticket)), &mut request, None)
-    }
-
-    /// The same for a server that can send an answer at once. Returns [`Taker::Answered`] if
-    /// `at_once` has got the answer. Otherwise the answer comes in `Output::Answers`.
-    pub fn handle_or_answer(
-        &mut self,
-        ticket: Ticket,
-        request: &mut Request<&[u8]>,
-        now: Now,
-        at_once: AtOnce<'_>,
-    ) -> Taker {
-        self.now = now;
-        self.take_request(&self.terms(self.front(ticket)), request, Some(at_once))
-    }
-
-    /// The same for a request for the owner of a position.
-    pub fn handle_lookup(&mut self, ticket: Ticket, target: Id, mode: LookupMode, now: Now) {
-        self.now = now;
-        let asker = self.front(ticket);
-        self.take_lookup(asker, target, mode);
     }
 
     /// Handles an operator's request. Only core 0 knows the ring.
@@ -580,97 +524,6 @@ impl Core {
     #[must_use]
     pub const fn router(&self) -> &Router {
         &self.router
-    }
-
-    const fn front(&self, ticket: Ticket) -> Asker {
-        let core = self.config.core;
-        Asker::Front { core, ticket }
-    }
-
-    /// The terms of a new request.
-    #[inline(always)]
-    fn terms(&self, asker: Asker) -> Terms {
-        Terms {
-            asker,
-            since: self.now.mono,
-            deadline: self.now.mono + self.config.request_deadline,
-            is_doubtful: false,
-        }
-    }
-
-    /// Serves a client's request, or one that another node relays.
-    #[inline(always)]
-    fn take_request(
-        &mut self,
-        terms: &Terms,
-        request: &mut Request<&[u8]>,
-        at_once: Option<AtOnce<'_>>,
-    ) -> Taker {
-        if let Err(failed) = self.gateway.accept(terms.asker, request) {
-            self.outbox.answer(terms.asker, Answer::Failed(failed));
-            return Taker::Elsewhere;
-        }
-        let machines = (&self.gateway, &*self.owner);
-        let mail = (self.config.core, self.handed_over.1 > 0);
-        if way::goes_to_shard(machines, mail, &terms.asker, request, self.now) {
-            return self.serve(terms, request, at_once);
-        }
-        let (router, now) = (&mut self.router, self.now);
-        self.gateway
-            .handle_request(terms.asker, *request, router, now);
-        Taker::Elsewhere
-    }
-
-    fn take_lookup(&mut self, asker: Asker, target: Id, mode: LookupMode) {
-        if let Err(failed) = self.gateway.accept_from(asker) {
-            return self.outbox.answer(asker, Answer::Failed(failed));
-        }
-        let (router, now) = (&mut self.router, self.now);
-        self.gateway.handle_lookup(asker, target, mode, router, now);
-    }
-
-    /// Serves a request on a key of this node, here or on the key's core. If the answer is known at
-    /// once, `at_once` gets it.
-    #[inline(always)]
-    fn serve(
-        &mut self,
-        terms: &Terms,
-        request: &mut Request<&[u8]>,
-        at_once: Option<AtOnce<'_>>,
-    ) -> Taker {
-        let core = self.owner.core_of(request);
-        if core != self.config.core {
-            return self.mail_to_core(core, *terms, *request);
-        }
-        self.serve_here(terms, request, at_once)
-    }
-
-    /// Serves a request on a key of this core.
-    #[inline(always)]
-    fn serve_here(
-        &mut self,
-        terms: &Terms,
-        request: &mut Request<&[u8]>,
-        at_once: Option<AtOnce<'_>>,
-    ) -> Taker {
-        if let Some(detour) = way::detour(&mut self.owner, &terms.asker, request, self.now) {
-            return self.take_detour(detour, *terms, *request);
-        }
-        if !self.levels.own().writes_format_3() {
-            request.name = None;
-        }
-        let probe = at_once.as_ref().and_then(|it| it.probe);
-        // The answer is not moved: the processor stalls when it copies what it has just stored.
-        let answer = self.owner.handle_request(terms, request, probe, self.now);
-        match (&answer, at_once) {
-            (Some(answer), Some(AtOnce { on_answer, .. })) => {
-                on_answer(answer);
-                return Taker::Answered;
-            }
-            (Some(answer), None) => self.outbox.answer(terms.asker, answer.clone()),
-            (None, _) => self.tell_later(terms.asker, request),
-        }
-        Taker::Shard
     }
 }
 

@@ -126,13 +126,6 @@ impl Counters {
         histogram.record(now.mono.saturating_sub(terms.since));
     }
 
-    /// The same for the answers to `count` stored writes of clients, which began at the same time.
-    #[inline]
-    pub(super) fn count_stored(&mut self, terms: &Terms, count: u64, now: Now) {
-        let latency = now.mono.saturating_sub(terms.since);
-        self.latencies.writes.record_many(latency, count);
-    }
-
     /// The same for the answer to a lookup.
     pub(super) fn count_lookup_answer(&mut self, terms: &Terms, is_failed: bool, now: Now) {
         self.failed_requests += u64::from(is_failed);

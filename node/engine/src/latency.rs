@@ -42,16 +42,11 @@ impl Histogram {
         if latency.is_zero() {
             return self.record_at_once();
         }
-        self.record_many(latency, 1);
-    }
 
-    /// Counts the same latency `count` times.
-    #[inline]
-    pub(super) fn record_many(&mut self, latency: Duration, count: u64) {
         let latency_us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
         let place = BOUNDS_US.partition_point(|bound| *bound < latency_us);
-        self.counts[place] += count;
-        self.sum_us = self.sum_us.saturating_add(latency_us.saturating_mul(count));
+        self.counts[place] += 1;
+        self.sum_us = self.sum_us.saturating_add(latency_us);
     }
 
     /// Counts a request that was answered within its turn. Its latency is 0, because a turn reads

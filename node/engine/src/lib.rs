@@ -8,6 +8,7 @@ pub mod core;
 #[cfg(test)]
 mod core_tests;
 pub mod counters;
+mod dispatch;
 mod gateway;
 pub mod latency;
 pub mod levels;
@@ -29,4 +30,3 @@ mod sweep;
 mod testnet;
 pub mod values;
 pub mod wal;
-mod way;

@@ -8,7 +8,7 @@ use proto::codec;
 use proto::frame::RELAYED;
 use proto::key::Key;
 use proto::message::level::Level;
-use proto::message::{Answer, Message, ReplyTo, Request, RequestId, Stored};
+use proto::message::{Answer, Message, ReplyTo, Request, RequestId};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
@@ -102,13 +102,6 @@ impl Outbox {
                 parcel.mail.push(Mail::Answer { asker, answer });
             }
         }
-    }
-
-    /// Answers writes of one of this core's own servers. They have consecutive tickets, from
-    /// `first` on.
-    #[inline(always)]
-    pub(super) fn answer_stored(&mut self, first: Ticket, stored: impl Iterator<Item = Stored>) {
-        self.answers().add_stored(first, stored);
     }
 
     /// Answers a peer, on this core's link or through the mailbox of the core that holds it.

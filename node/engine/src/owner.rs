@@ -8,44 +8,46 @@
 
 mod answers;
 mod clocks;
+mod commands;
 mod commit_times;
 mod copies;
 mod doubt;
 mod marks;
 mod outcome;
+mod replies;
 #[cfg(test)]
 mod tests;
-mod waits;
-mod writes;
+mod txn;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::iter;
+
 use std::time::Duration;
 
 use proto::id::Id;
 use proto::key::Key;
 use proto::message::copies::Copied;
-use proto::message::{Action, Answer, Failed, FailureCode, Request, Stored};
+use proto::message::{Action, Answer, Changed, Failed, FailureCode, Request, Stored};
 use proto::peer::{NodeName, Peer};
 use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
 use proto::version::VersionClock;
 
 pub use self::answers::LocalRead;
-use self::answers::{expiry_ms, given_up, refusal};
+use self::answers::{given_up, refusal};
 use self::clocks::PeerClocks;
 use self::commit_times::CommitTimes;
 use self::marks::Marking;
 pub use self::outcome::whole_number;
-use self::waits::{Until, Waiter, Waits, Wanted};
-use self::writes::Drafts;
+use self::replies::{Replies, Until, Waiter, Wanted};
+use self::txn::Txn;
 use super::counters::Counters;
 use super::mail::SharedView;
 use super::replica::{DoubtRules, Replica};
-use super::request::{Asker, Terms, Ticket, failure};
+use super::request::{Asker, Terms, failure};
 use super::shard::{Phase, Shard, ShardConfig, WriteError};
 use super::store::Probe;
-use super::store::record::{Record, RecordRef};
+use super::values::ShortValue;
+
 use super::sweep::{SWEEP_INTERVAL, Sweep};
 use super::wal::disk::{DiskDone, DiskJob};
 use super::wal::names::Lsn;
@@ -89,15 +91,17 @@ pub struct Owner {
     settles: Option<(Duration, Duration)>,
     /// Whether this node is the only one in the ring, and so owns every key.
     is_alone: bool,
-    waits: Waits,
-    /// Requests whose wait has ended without a commit: with the number of hosts that have the
-    /// write, or with the failure to answer.
+    replies: Replies,
+    /// The writes whose replies may leave, each with the number of hosts that have it.
+    confirmed: VecDeque<(Lsn, u8)>,
+    /// Requests whose wait has ended early: with the number of hosts, or with the failure to answer.
     ended: VecDeque<(Waiter, Result<u8, Failed>)>,
     /// Reads that have waited in slots which another host has claimed meanwhile.
     displaced: Vec<(Terms, Key)>,
-    drafts: Drafts,
-    /// The last answer that had to wait for other hosts, or that belongs to a change.
-    seen: Option<Answer<Vec<u8>>>,
+    /// Until then the values of all pending writes are kept, not only those of changes.
+    keeps_values_until: Duration,
+    /// The last answer whose value is not in the store.
+    seen: Option<Answer<ShortValue>>,
     /// The state of the log that the copies know: the last lsn and the last standing on the disk,
     /// and whether it is stuck.
     committed: (Lsn, u64, bool),
@@ -107,6 +111,9 @@ pub struct Owner {
     /// Hosts that pass their requests on to this one, and that its view does not name.
     wards: BTreeSet<NodeName>,
     sweep: Sweep,
+    /// A wait ends so long before the client's own deadline, which then gets the reason and not a bare
+    /// timeout.
+    margin: Duration,
     counters: Counters,
     commit_times: CommitTimes,
     peer_clocks: PeerClocks,
@@ -134,6 +141,27 @@ pub enum Prepared {
     Elsewhere(Slot),
 }
 
+/// The result of the pass over the keys of a batch, for one key.
+#[derive(Clone, Copy, Debug)]
+pub struct Located {
+    /// Where the key is.
+    pub prepared: Prepared,
+    /// Its slot, which a node that is alone and has one core does not compute.
+    pub slot: Option<Slot>,
+}
+
+impl Located {
+    /// The probe of the key, if this core has it.
+    #[inline]
+    #[must_use]
+    pub const fn probe(&self) -> Option<Probe> {
+        match self.prepared {
+            Prepared::Here(probe) => Some(probe),
+            Prepared::Near(_) | Prepared::Elsewhere(_) => None,
+        }
+    }
+}
+
 impl Owner {
     /// An owner with an empty shard. [`Owner::recover`] reads the log.
     #[must_use]
@@ -153,16 +181,18 @@ impl Owner {
             named: SlotSet::default(),
             settles: None,
             is_alone: false,
-            waits: Waits::default(),
+            replies: Replies::default(),
+            confirmed: VecDeque::new(),
             ended: VecDeque::new(),
             displaced: Vec::new(),
-            drafts: Drafts::default(),
+            keeps_values_until: Duration::ZERO,
             seen: None,
             committed: (Lsn(0), 0, false),
             marking: Marking::new(tie, config.shard.tombstone_age_ms),
             set_aside: Vec::new(),
             wards: BTreeSet::new(),
             sweep: Sweep::default(),
+            margin: margin(config.request_deadline),
             counters: Counters::default(),
             commit_times: CommitTimes::default(),
             peer_clocks: PeerClocks::default(),
@@ -199,7 +229,7 @@ impl Owner {
     /// Applies new settings. Requests that wait keep their deadlines.
     pub fn renew(&mut self, memory_max: u64, request_deadline: Duration) {
         self.config.shard.memory_max = memory_max;
-        self.config.request_deadline = request_deadline;
+        self.margin = margin(request_deadline);
         self.shard.set_memory_max(memory_max);
     }
 
@@ -286,19 +316,25 @@ impl Owner {
     #[inline(always)]
     #[must_use]
     pub fn prepare(&self, key: &Key) -> Prepared {
-        if !self.is_alone || self.config.cores > 1 {
-            let slot = key.slot();
-            if !self.is_named(slot) {
-                return Prepared::Elsewhere(slot);
+        self.locate(key).prepared
+    }
+
+    #[inline(always)]
+    pub(super) fn locate(&self, key: &Key) -> Located {
+        let slot = (!self.is_alone || self.config.cores > 1).then(|| key.slot());
+        let prepared = match slot {
+            Some(slot) if !self.is_named(slot) => Prepared::Elsewhere(slot),
+            Some(slot) if slot.core(self.config.cores) != self.config.core => Prepared::Near(slot),
+            Some(slot) if !self.serves(|| slot) => Prepared::Elsewhere(slot),
+            _ => {
+                // More writes are likely while some wait for other hosts.
+                if let Some(slot) = slot.filter(|_| !self.replica.is_quiet()) {
+                    self.replica.prefetch(slot);
+                }
+                Prepared::Here(self.shard.prepare(key))
             }
-            if slot.core(self.config.cores) != self.config.core {
-                return Prepared::Near(slot);
-            }
-            if !self.serves(|| slot) {
-                return Prepared::Elsewhere(slot);
-            }
-        }
-        Prepared::Here(self.shard.prepare(key))
+        };
+        Located { prepared, slot }
     }
 
     /// The second pass: prefetches the record itself.
@@ -314,30 +350,41 @@ impl Owner {
     #[inline(always)]
     pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
         match prepared {
-            Prepared::Here(probe) => self.read_here(probe, key, true, now),
+            Prepared::Here(probe) if self.is_pending(probe, key) => LocalRead::Pending,
+            Prepared::Here(probe) => {
+                let found = self.shard.read(probe, key, now);
+                self.counters.count_get(found.is_some());
+                self.counters.latencies.reads.record_at_once();
+                found.map_or(LocalRead::Absent, LocalRead::Value)
+            }
             Prepared::Near(slot) => LocalRead::Near(slot),
             Prepared::Elsewhere(slot) => LocalRead::Elsewhere(slot),
         }
     }
 
-    /// Reads a key that this core serves, unless the read has to wait for a write. It counts the
-    /// latency only for a client of this node, as [`Counters::count_answer`] does.
+    /// Whether this core has the newest record of the key in memory. If not, the disk has it at
+    /// this moment, and a change has to be tried again.
+    pub fn can_change(&mut self, request: &Request<&[u8]>, now: Now) -> bool {
+        self.can_run(request, self.shard.prepare(&request.key), now)
+    }
+
+    /// The same for a key that is prepared.
     #[inline(always)]
-    pub(super) fn read_here(
-        &mut self,
-        probe: Probe,
-        key: &Key,
-        is_client: bool,
-        now: Now,
-    ) -> LocalRead<'_> {
-        if self.shard.last_write(probe, key).is_some() || self.unconfirmed(key).is_some() {
-            return LocalRead::Pending;
+    pub(super) fn can_run(&mut self, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
+        let key = &request.key;
+        if self.replica.needs_majority()
+            && request.is_write()
+            && self.replica.lacks_stamps(key.slot())
+        {
+            return false;
         }
-        if is_client {
-            self.counters.latencies.reads.record_at_once();
+        let is_at_disk = matches!(request.action, Action::Change(_))
+            && self.shard.last_write(probe, key).is_some()
+            && self.shard.read_newest(probe, key, now).is_none();
+        if is_at_disk {
+            self.keeps_values_until = now.mono + KEEP_TIME;
         }
-        let found = self.find(probe, key, now);
-        found.map_or(LocalRead::Absent, LocalRead::Value)
+        !is_at_disk
     }
 
     /// Carries out a request on a key of this core. Returns `None` if the answer has to wait for
@@ -350,83 +397,44 @@ impl Owner {
         probe: Option<Probe>,
         now: Now,
     ) -> Option<Answer<&[u8]>> {
-        if self.replica.is_in_doubt(|| request.key.slot())
-            && let Some(failed) = doubt::refusal(&self.replica, &self.shard, request, now)
-        {
-            self.counters
-                .count_answer(terms, request.is_write(), true, now);
-            return Some(terms.settle(Answer::Failed(failed)));
+        if let Some(failed) = self.refusal(request, now) {
+            return Some(self.fail(terms, request.is_write(), failed, now));
         }
-        let held_bytes = request.held_bytes();
-        // A write cannot be refused any more once it is appended: first make sure that its answer
-        // may wait.
-        let may_wait = request.is_write() && (self.shard.has_log() || !self.is_alone);
-        let written = if may_wait && !self.has_room(held_bytes) {
-            Err(failure(FailureCode::Overloaded))
-        } else if let Some(repeated) = self.repeated(request, now) {
-            Ok(repeated)
-        } else {
-            match request.action {
-                Action::Get => return self.read(*terms, &request.key, now),
-                Action::Put {
-                    ttl_s,
-                    write,
-                    value,
-                } => {
-                    let expiry_ms = expiry_ms(ttl_s, now.wall_ms);
-                    let version = self.next_version(&request.key, write, now);
-                    let record = Record {
-                        name: request.name,
-                        ..Record::new(request.key, version, expiry_ms, value)
-                    };
-                    let written = self.write(&record, request.slot, probe, now);
-                    return self.conclude(terms, written, held_bytes, now);
-                }
-                Action::Delete { write } => self.delete(request, write, now),
-                Action::Change(change) => return self.change(*terms, request, &change, now),
-            }
+        let probe = probe.unwrap_or_else(|| self.shard.prepare(&request.key));
+        if !request.is_write() {
+            return self.read(terms, probe, &request.key, now);
+        }
+        let mut txn = Txn::new(self, request, probe, now);
+        let reply = match commands::execute(&request.action, &mut txn) {
+            Ok(reply) => reply,
+            Err(failed) => return Some(self.fail(terms, true, failed, now)),
         };
-        self.conclude(terms, written, held_bytes, now)
-    }
-
-    /// The fast path of [`Owner::poll_answer`], for committed writes of this core's own servers
-    /// that have consecutive tickets. Returns the first ticket, and the answers.
-    #[inline(always)]
-    pub(super) fn poll_stored(
-        &mut self,
-        now: Now,
-    ) -> Option<(Ticket, impl Iterator<Item = Stored>)> {
-        let own = self.config.core;
-        let ticket = move |terms: &Terms| match terms.asker {
-            Asker::Front { core, ticket } if core == own => Some(ticket),
-            _ => None,
+        let Some(until) = txn.until() else {
+            return Some(self.answer_write(terms, reply, 1, now));
         };
-        let is_next = self.ended.is_empty();
-        let is_meant = move |terms: &Terms| is_next && ticket(terms).is_some();
-        let (terms, first, others) = self.waits.pop_stored(self.shard.committed(), is_meant)?;
-        let count = 1 + others.len();
-        self.counters.count_stored(&terms, count as u64, now);
-        let mut versions = iter::once(first).chain(others);
-        let stored = move |_| {
-            let version = versions.next().expect("each write has a version");
-            answers::stored(version, 1, &terms)
+        let returned_bytes = match &reply {
+            Answer::Changed(changed) => changed.value.as_ref().map_or(0, ShortValue::len),
+            _ => 0,
         };
-        // `extend` trusts the length of a range, and then builds each answer in its place.
-        Some((ticket(&terms)?, (0..count).map(stored)))
+        self.wait(
+            until,
+            *terms,
+            Wanted::Written(reply),
+            request.held_bytes() + returned_bytes,
+        );
+        None
     }
 
     /// The next answer that had to wait for the disk, and where it goes.
+    #[inline(always)]
     pub fn poll_answer(&mut self, now: Now) -> Option<(Asker, Answer<&[u8]>)> {
         loop {
-            let (waiter, result) = match self.ended.pop_front() {
-                Some(ended) => ended,
-                None => (self.waits.pop_committed(self.shard.committed())?, Ok(1)),
-            };
-            let terms = waiter.terms;
-            let is_write = waiter.wanted.is_write();
-            let answer = match (result, waiter.wanted) {
-                (Err(failed), _) => terms.settle(Answer::Failed(failed)),
-                (Ok(hosts), Wanted::Written(written)) => written.answer(hosts, &terms),
+            let (Waiter { terms, wanted, .. }, result) = self.pop_ended()?;
+            let answer = match (result, wanted) {
+                (Err(failed), wanted) => {
+                    self.fail(&terms, matches!(wanted, Wanted::Written(_)), failed, now)
+                }
+                (Ok(hosts), Wanted::Written(reply)) => self.answer_write(&terms, reply, hosts, now),
                 (Ok(_), Wanted::Read(key)) => {
                     if !self.is_known(&key) && !self.replica.is_in_doubt(|| key.slot()) {
                         self.displaced.push((terms, key));
@@ -436,25 +444,14 @@ impl Owner {
                         self.show_later(until, terms, &key, now);
                         continue;
                     }
-                    let probe = self.shard.prepare(&key);
-                    return Some((terms.asker, self.answer_read(terms, probe, &key, now)));
-                }
-                (Ok(hosts), Wanted::Changed(mut answer)) => {
-                    if let Answer::Changed(changed) = &mut *answer {
-                        changed.hosts = hosts;
-                    }
-                    self.counters.count_answer(&terms, true, false, now);
-                    let answer = self.seen.insert(*answer).borrowed();
-                    return Some((terms.asker, terms.settle(answer)));
+                    self.answer_read(&terms, self.shard.prepare(&key), &key, now)
                 }
                 (Ok(_), Wanted::Seen(_, answer)) => {
                     self.counters.count_get(matches!(*answer, Answer::Value(_)));
                     self.counters.count_answer(&terms, false, false, now);
-                    return Some((terms.asker, self.seen.insert(*answer).borrowed()));
+                    self.seen.insert(*answer).borrowed()
                 }
             };
-            self.counters
-                .count_answer(&terms, is_write, answer.is_failed(), now);
             return Some((terms.asker, answer));
         }
     }
@@ -500,14 +497,9 @@ impl Owner {
         self.look_around();
         if self.sweep.begin(now.mono) {
             self.end_overdue(now);
-            self.drafts.sweep(self.shard.committed(), now.mono);
-            if !self.drafts.is_empty() {
-                self.sweep.expect(now.mono);
+            if let Some(due) = self.replies.next_due() {
+                self.sweep.expect(due.saturating_sub(self.margin));
             }
-            self.waits
-                .next_due()
-                .into_iter()
-                .for_each(|due| self.sweep.expect(due));
         }
     }
 
@@ -540,14 +532,14 @@ impl Owner {
     /// Whether another request that holds `bytes` of a value may wait for the disk.
     #[must_use]
     pub fn has_room(&self, bytes: usize) -> bool {
-        self.waits.len() < self.config.waits_max
-            && self.waits.held_bytes() + bytes <= self.config.waits_bytes_max
+        self.replies.len() < self.config.waits_max
+            && self.replies.held_bytes() + bytes <= self.config.waits_bytes_max
     }
 
     /// The number of requests that wait for the disk: those of this node's clients, and all.
     #[must_use]
     pub fn waits_len(&self) -> (usize, usize) {
-        (self.waits.clients_len(), self.waits.len())
+        (self.replies.clients_len(), self.replies.len())
     }
 
     /// The owner's own counts.
@@ -557,35 +549,92 @@ impl Owner {
 }
 
 impl Owner {
-    fn read(&mut self, terms: Terms, key: &Key, now: Now) -> Option<Answer<&[u8]>> {
+    #[inline(always)]
+    fn refusal(&self, request: &Request<&[u8]>, now: Now) -> Option<Failed> {
+        // A write cannot be refused any more once it is appended, so its answer must have room to wait.
+        let may_wait = request.is_write() && (self.shard.has_log() || !self.is_alone);
         if !self.shard.is_serving() {
-            return Some(Answer::Failed(refusal(&WriteError::NotOpen)));
+            Some(refusal(&WriteError::NotOpen))
+        } else if may_wait && !self.has_room(request.held_bytes()) {
+            Some(failure(FailureCode::Overloaded))
+        } else if self.replica.is_in_doubt(|| request.key.slot()) {
+            doubt::refusal(&self.replica, &self.shard, request, now)
+        } else {
+            None
         }
-        let probe = self.shard.prepare(key);
-        if let Some(last) = self.shard.last_write(probe, key) {
-            if !self.has_room(0) {
-                self.counters.failed_requests += 1;
-                return Some(Answer::Failed(failure(FailureCode::Overloaded)));
-            }
-            self.counters.waited_reads += 1;
-            self.wait(self.until(key, last.lsn), terms, Wanted::Read(*key), 0);
-            return None;
+    }
+
+    #[cold]
+    fn fail<V>(&mut self, terms: &Terms, is_write: bool, failed: Failed, now: Now) -> Answer<V> {
+        self.counters.count_answer(terms, is_write, true, now);
+        terms.settle(Answer::Failed(failed))
+    }
+
+    #[inline(always)]
+    fn is_pending(&self, probe: Probe, key: &Key) -> bool {
+        self.shard.last_write(probe, key).is_some() || self.unconfirmed(key).is_some()
+    }
+
+    #[inline(always)]
+    fn read(&mut self, terms: &Terms, probe: Probe, key: &Key, now: Now) -> Option<Answer<&[u8]>> {
+        if !self.is_pending(probe, key) {
+            return Some(self.answer_read(terms, probe, key, now));
         }
-        if let Some(until) = self.unconfirmed(key) {
-            self.show_later(until, terms, key, now);
-            return None;
+        if !self.has_room(0) {
+            return Some(self.fail(terms, false, failure(FailureCode::Overloaded), now));
         }
-        Some(self.answer_read(terms, probe, key, now))
+        self.counters.waited_reads += 1;
+        let until = self.pending(probe, key).expect("the key is pending");
+        if self.shard.last_write(probe, key).is_some() {
+            self.wait(until, *terms, Wanted::Read(*key), 0);
+        } else {
+            self.show_later(until, *terms, key, now);
+        }
+        None
     }
 
     /// Answers a read whose key is not pending.
-    fn answer_read(&mut self, terms: Terms, probe: Probe, key: &Key, now: Now) -> Answer<&[u8]> {
+    #[inline(always)]
+    fn answer_read(&mut self, terms: &Terms, probe: Probe, key: &Key, now: Now) -> Answer<&[u8]> {
         let found = self.shard.read(probe, key, now);
-        let answer = doubt::answer(&self.replica, key, found, self.is_known(key));
+        let is_known = found.is_some() || self.is_known(key);
         self.counters.count_get(found.is_some());
-        self.counters
-            .count_answer(&terms, false, answer.is_failed(), now);
-        answer
+        self.counters.count_answer(terms, false, !is_known, now);
+        doubt::answer(&self.replica, key, found, is_known)
+    }
+
+    /// Answers a write that so many hosts have.
+    #[inline(always)]
+    fn answer_write(
+        &mut self,
+        terms: &Terms,
+        reply: Answer<ShortValue>,
+        hosts: u8,
+        now: Now,
+    ) -> Answer<&[u8]> {
+        self.counters.count_answer(terms, true, false, now);
+        terms.settle(match reply {
+            Answer::Stored(stored) => Answer::Stored(Stored { hosts, ..stored }),
+            Answer::Changed(changed) => self
+                .seen
+                .insert(Answer::Changed(Changed { hosts, ..changed }))
+                .borrowed(),
+            other => self.seen.insert(other).borrowed(),
+        })
+    }
+
+    #[inline(always)]
+    fn pop_ended(&mut self) -> Option<(Waiter, Result<u8, Failed>)> {
+        while let Some(&(lsn, hosts)) = self.confirmed.front() {
+            if let Some(waiter) = self.replies.pop_confirmed(lsn) {
+                return Some((waiter, Ok(hosts)));
+            }
+            self.confirmed.pop_front();
+        }
+        if !self.ended.is_empty() {
+            return self.ended.pop_front();
+        }
+        Some((self.replies.pop_committed(self.shard.committed())?, Ok(1)))
     }
 
     /// Whether the lack of a record means that the key is absent.
@@ -593,28 +642,18 @@ impl Owner {
         !self.replica.keeps_marks() || self.serves(|| key.slot())
     }
 
-    /// Reads a key that is not pending, and counts the read.
     #[inline(always)]
-    fn find(&mut self, probe: Probe, key: &Key, now: Now) -> Option<RecordRef<'_>> {
-        let found = self.shard.read(probe, key, now);
-        self.counters.count_get(found.is_some());
-        found
-    }
-
-    #[inline(never)]
     fn wait(&mut self, until: Until, terms: Terms, wanted: Wanted, held_bytes: usize) {
-        // Expire slightly before the client's own deadline, so that it gets the reason and not a
-        // bare timeout.
-        let margin = (SWEEP_INTERVAL * 2).min(self.config.request_deadline / 8);
-        let deadline = terms.deadline.saturating_sub(margin);
-        self.sweep.expect(deadline);
-        self.waits.push(Waiter {
+        self.sweep
+            .expect(terms.deadline.saturating_sub(self.margin));
+        self.replies.push(
             until,
-            terms,
-            wanted,
-            deadline,
-            held_bytes,
-        });
+            Waiter {
+                terms,
+                wanted,
+                held_bytes,
+            },
+        );
     }
 
     /// Ends the waits for records that the log has dropped.
@@ -622,10 +661,10 @@ impl Owner {
         while let Some(dropped) = self.shard.poll_dropped() {
             let shard = &mut self.shard;
             self.replica.handle_dropped(dropped.from, shard, now);
-            for waiter in self.waits.take_dropped(dropped.from) {
-                let was_sent = matches!(waiter.until, Until::Confirmed(_));
+            for (until, waiter) in self.replies.take_dropped(dropped.from) {
+                let was_sent = matches!(until, Until::Confirmed(_));
                 let result = match waiter.wanted {
-                    Wanted::Written(_) | Wanted::Changed(_) => Err(given_up(&dropped, was_sent)),
+                    Wanted::Written(_) => Err(given_up(&dropped, was_sent)),
                     // A read gets the old value, because the new one was dropped.
                     Wanted::Read(_) | Wanted::Seen(..) => Ok(1),
                 };
@@ -636,16 +675,14 @@ impl Owner {
 
     /// Ends the waits that have reached their deadlines.
     fn end_overdue(&mut self, now: Now) {
-        for waiter in self.waits.take_overdue(now.mono) {
-            let silent = match waiter.until {
+        for (until, waiter) in self.replies.take_overdue(now.mono + self.margin) {
+            let silent = match until {
                 Until::Committed(_) => "the disk does",
                 Until::Confirmed(_) => "the disk or the hosts with copies do",
             };
-            self.counters.disk_timeouts += u64::from(matches!(waiter.until, Until::Committed(_)));
+            self.counters.disk_timeouts += u64::from(matches!(until, Until::Committed(_)));
             let (code, effect) = match waiter.wanted {
-                Wanted::Written(_) | Wanted::Changed(_) => {
-                    (FailureCode::Unknown, ": the write may still be applied")
-                }
+                Wanted::Written(_) => (FailureCode::Unknown, ": the write may still be applied"),
                 Wanted::Read(_) | Wanted::Seen(..) => (
                     FailureCode::Overloaded,
                     ", and a write of this key waits for that: try again",
@@ -656,3 +693,11 @@ impl Owner {
         }
     }
 }
+
+fn margin(request_deadline: Duration) -> Duration {
+    (SWEEP_INTERVAL * 2).min(request_deadline / 8)
+}
+
+/// The time for which all pending values are kept after a change has missed one. It is longer than
+/// the pause before the change is tried again.
+const KEEP_TIME: Duration = Duration::from_millis(500);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::message::{Answer, Failed, FailureCode, ReplyTo, Route};
+use proto::message::{Answer, Failed, FailureCode, ReplyTo};
 use proto::planted::{self, Bug};
 
 use super::store::Probe;
@@ -101,15 +101,6 @@ impl Terms {
             Self::doubt(answer)
         } else {
             answer
-        }
-    }
-
-    /// The route of an answer that this node gives itself: see [`Terms::settle`].
-    #[inline]
-    pub(super) fn route(&self) -> Route {
-        Route {
-            timeouts: u8::from(self.is_doubtful),
-            ..Route::default()
         }
     }
 

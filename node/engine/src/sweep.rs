@@ -12,7 +12,11 @@ pub(super) struct Sweep {
 
 impl Sweep {
     /// An operation is due at `due`: a sweep follows then, or soon after.
+    #[inline]
     pub(super) fn expect(&mut self, due: Duration) {
+        if self.next.is_some_and(|next| next <= due) {
+            return;
+        }
         let by = due.max(self.last + SWEEP_INTERVAL);
         self.next = Some(self.next.map_or(by, |earlier| earlier.min(by)));
     }

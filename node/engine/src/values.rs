@@ -8,6 +8,9 @@ use proto::message::{Answer, Route, Stored, Value};
 use super::request::Ticket;
 use super::store::prefetch_start;
 
+/// A value that needs no allocation if it is as short as most counters.
+pub(crate) type ShortValue = smallvec::SmallVec<[u8; 16]>;
+
 /// Several values, one after another.
 #[derive(Debug, Default)]
 pub struct Values(Vec<u8>);
@@ -106,13 +109,6 @@ impl Answers {
     #[inline(always)]
     fn keep(&mut self, value: &[u8]) -> u32 {
         u32::try_from(self.values.add(value).len).expect("a value is below 4 GiB")
-    }
-
-    /// Adds the answers to writes that have consecutive tickets, from `first` on.
-    #[inline(always)]
-    pub(super) fn add_stored(&mut self, first: Ticket, stored: impl Iterator<Item = Stored>) {
-        let item = |(number, it)| (Ticket(first.0 + number as u64), Item::Stored(it));
-        self.items.extend(stored.enumerate().map(item));
     }
 
     /// The number of answers, and the bytes of their values.

@@ -1,8 +1,8 @@
 //! The protocols that clients speak to this node.
 
-mod ahead;
 mod answer_bytes;
 mod answers;
+mod batch;
 mod connection;
 pub(crate) mod connections;
 mod dht;

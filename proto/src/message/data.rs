@@ -295,7 +295,7 @@ impl Answer<&[u8]> {
     }
 }
 
-impl Answer<Vec<u8>> {
+impl<V: std::ops::Deref<Target = [u8]>> Answer<V> {
     /// The same answer with a borrowed value.
     #[must_use]
     pub fn borrowed(&self) -> Answer<&[u8]> {

@@ -1,13 +1,14 @@
 //! Passes mail of other cores to a core's machines, and the outputs of these machines to each other
 //! and to the outbox.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
 use proto::chord::{ChordOutput, Ring, RouterOutput};
 use proto::codec::{self, kind};
 use proto::frame::Frame;
-use proto::key::Key;
+
 use proto::message::copies::Reply;
 use proto::message::health::ClockState;
 use proto::message::level::{Level, LevelReport};
@@ -17,34 +18,49 @@ use proto::message::{
     Action, Answer, FailureCode, LookupMode, Message, ReplyTo, Request, RequestId, Role,
 };
 use proto::peer::Peer;
-use proto::slot::Slot;
+
 use proto::time::Now;
 
 use super::frames::Sender;
 use super::{Core, TAG_COPIES, TAG_HEALTH, TAG_LEVEL, TAG_SCAN};
 use crate::clock::RingClock;
+use crate::dispatch::{self, Detour};
 use crate::gateway::{GatewayOutput, Wanted};
 use crate::levels::{LevelOutput, Levels};
 use crate::mail::{Mail, Parcel, SharedView};
 use crate::operators::{AdminAnswer, OperatorsOutput};
 use crate::output::Output;
+use crate::owner::Located;
 use crate::replica::{NO_ROUND, ReplicaOutput};
-use crate::request::{AHEAD_MAX, Asker, Taker, Terms, Ticket, failure};
+use crate::request::{Asker, Taker, Terms, failure};
 use crate::scan::{ScanError, ScanOutput};
-use crate::store::{Probe, to_warm};
 use crate::values::Values;
-use crate::way::{self, Detour};
 
 impl Core {
     /// Handles the mail of another core's turn.
-    pub fn handle_mail(&mut self, parcel: Parcel, now: Now) {
+    pub fn handle_mail(&mut self, mut parcel: Parcel, now: Now) {
         self.now = now;
+        let mut requests = Vec::new();
         for mail in parcel.mail {
-            self.take_mail(mail, &parcel.values);
+            if let Mail::Request { terms, request } = mail {
+                requests.push((terms, request.map_all(|span| parcel.values.get(span))));
+            } else {
+                self.serve_all_mailed(&mut requests);
+                self.take_mail(mail, &parcel.values);
+            }
         }
-        for reads in parcel.reads.chunks(AHEAD_MAX) {
-            self.take_reads(parcel.from, reads);
-        }
+        self.serve_all_mailed(&mut requests);
+        let Ok(()) = self.handle_batch(
+            &mut parcel.reads,
+            |(_, key, _)| key,
+            |core, &mut (ticket, key, _), located| {
+                let asker = Asker::Front {
+                    core: parcel.from,
+                    ticket,
+                };
+                core.serve_mailed(&core.terms(asker), &mut Request::get(key), located)
+            },
+        );
         let [ended, _] = parcel.answers.lengths();
         if ended > 0 {
             self.handed_over.0 -= ended;
@@ -79,43 +95,29 @@ impl Core {
         Taker::Core
     }
 
-    /// Answers GETs of the servers of core `from`. The records are prefetched together, so that
-    /// their cache misses overlap.
-    fn take_reads(&mut self, from: u8, reads: &[(Ticket, Key, Slot)]) {
-        let mut probes = [Probe::of(0); AHEAD_MAX];
-        let probes = &mut probes[..reads.len()];
-        for (probe, (_, key, _)) in probes.iter_mut().zip(reads) {
-            *probe = self.shard().prepare(key);
-        }
-        let answers = self.outbox.answers_for(from);
-        let mut waiting = Vec::new();
-        let may_wait = self.gateway.may_hold_own(self.now);
-        for (at, (ticket, key, slot)) in reads.iter().enumerate() {
-            let shard = self.owner.shard();
-            to_warm(probes, at).iter_mut().for_each(|it| shard.warm(it));
-            if may_wait || !self.owner.serves(|| *slot) {
-                waiting.push((*ticket, *key));
-                continue;
-            }
-            let owner = self.owner.without_effects();
-            match owner.read_here(probes[at], key, true, self.now).answer() {
-                Some(answer) => answers.add(*ticket, answer),
-                None => waiting.push((*ticket, *key)),
-            }
-        }
-        for (ticket, key) in waiting {
-            let terms = self.terms(Asker::Front { core: from, ticket });
-            self.serve_mailed(terms, Request::get(key));
-        }
+    fn serve_all_mailed(&mut self, requests: &mut Vec<(Terms, Request<&[u8]>)>) {
+        let Ok(()) = self.handle_batch(
+            requests,
+            |(_, it)| &it.key,
+            |core, (terms, request), located| core.serve_mailed(terms, request, located),
+        );
+        requests.clear();
     }
 
     /// Serves a request of another core's client, after earlier ones that were taken back.
-    fn serve_mailed(&mut self, terms: Terms, mut request: Request<&[u8]>) {
+    fn serve_mailed(
+        &mut self,
+        terms: &Terms,
+        request: &mut Request<&[u8]>,
+        located: &Located,
+    ) -> Result<(), Infallible> {
+        request.slot = located.slot;
         if self.gateway.must_wait(&terms.asker, &request.key, self.now) {
-            self.turn_away(terms, request);
+            self.turn_away(*terms, *request);
         } else {
-            self.serve(&terms, &mut request, None);
+            self.serve(terms, request, located.probe(), None);
         }
+        Ok(())
     }
 
     fn take_mail(&mut self, mail: Mail, values: &Values) {
@@ -131,9 +133,7 @@ impl Core {
                 self.take_frame(&Sender { reply, name, role }, &header, &body);
             }
             Mail::Reply { link, frames } => self.outbox.relay(link, &frames),
-            Mail::Request { terms, request } => {
-                self.serve_mailed(terms, request.map_all(|span| values.get(span)));
-            }
+            Mail::Request { .. } => unreachable!("requests are served in batches"),
             Mail::Answer { asker, answer } => {
                 self.pass_answer(asker, answer.map(|span| values.get(span)));
             }
@@ -232,9 +232,6 @@ impl Core {
         }
 
         loop {
-            while let Some((first, stored)) = self.owner.poll_stored(now) {
-                self.outbox.answer_stored(first, stored);
-            }
             if let Some((asker, answer)) = self.owner.poll_answer(now) {
                 self.outbox.answer(asker, answer);
             } else if let Some((terms, key)) = self.owner.poll_displaced() {
@@ -248,7 +245,7 @@ impl Core {
 
     /// Passes on a request that this core does not serve now.
     fn turn_away(&mut self, terms: Terms, mut request: Request<&[u8]>) {
-        let detour = way::unserved(&self.owner, terms.asker, &mut request);
+        let detour = dispatch::unserved(&self.owner, terms.asker, &mut request);
         self.take_detour(detour, terms, request);
     }
 
@@ -471,12 +468,17 @@ impl Core {
                 }
                 GatewayOutput::Serve(number) => {
                     let can_serve = |request: &mut Request<Vec<u8>>| {
-                        way::check_hand_over(&mut self.owner, self.config.core, request, self.now)
+                        dispatch::check_hand_over(
+                            &mut self.owner,
+                            self.config.core,
+                            request,
+                            self.now,
+                        )
                     };
                     let router = &mut self.router;
                     let taken = self.gateway.hand_over(number, can_serve, router, self.now);
                     if let Some((terms, request)) = taken {
-                        self.serve(&terms, &mut request.borrowed(), None);
+                        self.serve(&terms, &mut request.borrowed(), None, None);
                     }
                 }
                 GatewayOutput::Answer(asker, answer) => {

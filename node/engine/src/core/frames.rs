@@ -4,6 +4,8 @@
 //! Some functions are never inlined. Otherwise the tuned build makes one function of a megabyte out
 //! of all this, and needs up to half an hour to compile it.
 
+use std::convert::Infallible;
+
 use proto::chord::Misbehaviour;
 use proto::codec::{self, kind};
 use proto::frame::{Frame, Header, RELAYED};
@@ -25,6 +27,7 @@ use super::{
     Core, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_OPERATION, TAG_RING, TAG_ROUTER,
     TAG_SCAN,
 };
+use crate::dispatch;
 use crate::levels::TooOld;
 use crate::mail::Mail;
 use crate::operators::AdminAnswer;
@@ -32,8 +35,7 @@ use crate::operators::inquiries::Inquiry;
 use crate::output::Output;
 use crate::request::{AHEAD_MAX, Asker, Ticket};
 use crate::shard::Phase;
-use crate::store::{Probe, to_warm};
-use crate::way;
+use crate::store::Probe;
 
 /// A message that its sender may not send (the peer's fault).
 #[derive(Debug, Error)]
@@ -44,15 +46,6 @@ pub enum BrokenRule {
     /// The sender has no right to send this message.
     #[error(transparent)]
     Misbehaviour(#[from] Misbehaviour),
-}
-
-/// A frame that has arrived on a link of this core.
-struct Arrival<'a> {
-    frame: Frame<'a>,
-    /// The request in the frame, if it contains a valid one.
-    request: Option<Request<&'a [u8]>>,
-    /// The probe of the request's key, if this core has the key.
-    probe: Option<Probe>,
 }
 
 /// The sender of a frame, and where the answer goes.
@@ -116,8 +109,6 @@ impl Core {
     /// Handles frames from a link that this core accepted, and returns their number. `from` and
     /// `role` are those in the sender's certificate. The link has checked that this role may send
     /// frames of these kinds.
-    ///
-    /// All requests are decoded first. Their records are prefetched, so that cache misses overlap.
     pub fn handle_frames<'a>(
         &mut self,
         link: u64,
@@ -127,53 +118,62 @@ impl Core {
         now: Now,
     ) -> usize {
         self.now = now;
-        let mut arrivals = SmallVec::<[_; AHEAD_MAX]>::new();
-        arrivals.extend(frames.into_iter().map(|frame| Arrival {
-            frame,
-            request: None,
-            probe: None,
-        }));
-        let arrivals = arrivals.as_mut_slice();
-        arrivals.iter_mut().for_each(|it| self.read_request(it));
-        self.counters.frames_in += arrivals.len() as u64;
-        for at in 0..arrivals.len() {
-            let later = to_warm(arrivals, at).iter_mut();
-            let probes = later.filter_map(|it| it.probe.as_mut());
-            probes.for_each(|probe| self.shard().warm(probe));
-            let Arrival {
-                frame,
-                request,
-                probe,
-            } = &mut arrivals[at];
-            let reply = ReplyTo {
-                core: self.config.core,
+        let core = self.config.core;
+        let sender = |header: &Header| Sender {
+            reply: ReplyTo {
+                core,
                 link,
-                request: frame.header.request,
-            };
-            let sender = Sender {
-                reply,
-                name: from,
-                role,
-            };
-            if frame.header.kind == kind::LEVEL {
-                self.note_level(frame.body);
-            }
-            if let Some(request) = request {
-                self.take_sent(&sender, &frame.header, request, *probe);
-            } else if let Some(home) = self.home(&frame.header) {
-                let mail = Mail::Frame {
-                    reply,
-                    from: from.clone(),
-                    role,
-                    header: frame.header,
-                    body: frame.body.to_vec(),
-                };
-                self.outbox.mail(home, mail);
+                request: header.request,
+            },
+            name: from,
+            role,
+        };
+        let serve = |core: &mut Self, requests: &mut [(Header, Request<&[u8]>)]| {
+            let Ok(()) = core.handle_batch(
+                requests,
+                |(_, it)| &it.key,
+                |core, (header, request), located| {
+                    request.slot = located.slot;
+                    core.take_sent(&sender(header), header, request, located.probe());
+                    Ok::<_, Infallible>(())
+                },
+            );
+        };
+        let (mut requests, mut count) = (SmallVec::<[_; AHEAD_MAX]>::new(), 0);
+        for Frame { header, body, .. } in frames {
+            count += 1;
+            if kind::is_on_key(header.kind)
+                && let Ok(Message::Request(request)) =
+                    codec::decode(&self.config.params, header.kind, body)
+            {
+                requests.push((header, request));
             } else {
-                self.take_frame(&sender, &frame.header, frame.body);
+                serve(self, &mut requests);
+                requests.clear();
+                self.route_frame(&sender(&header), header, body);
             }
         }
-        arrivals.len()
+        serve(self, &mut requests);
+        self.counters.frames_in += count as u64;
+        count
+    }
+
+    /// Handles a frame that is no request on a key, or passes it to the core that it concerns.
+    fn route_frame(&mut self, sender: &Sender<'_>, header: Header, body: &[u8]) {
+        if header.kind == kind::LEVEL {
+            self.note_level(body);
+        }
+        let Some(home) = self.home(&header) else {
+            return self.take_frame(sender, &header, body);
+        };
+        let mail = Mail::Frame {
+            reply: sender.reply,
+            from: sender.name.clone(),
+            role: sender.role,
+            header,
+            body: body.to_vec(),
+        };
+        self.outbox.mail(home, mail);
     }
 
     /// Takes over a peer's level before the next frames, which may have names. Core 0 answers.
@@ -182,21 +182,6 @@ impl Core {
         if let Ok(Message::Level(report)) = codec::decode(&self.config.params, kind::LEVEL, body) {
             self.levels.handle_level(report.level);
             self.drain_levels();
-        }
-    }
-
-    /// Decodes a frame if it is a request on a key, and begins to prefetch the record.
-    #[inline]
-    fn read_request(&self, arrival: &mut Arrival<'_>) {
-        let Frame { header, body, .. } = arrival.frame;
-        if kind::is_on_key(header.kind)
-            && let Ok(Message::Request(request)) =
-                codec::decode(&self.config.params, header.kind, body)
-        {
-            let request = arrival.request.insert(request);
-            if self.owner.core_of(request) == self.config.core {
-                arrival.probe = Some(self.shard().prepare(&request.key));
-            }
         }
     }
 
@@ -324,7 +309,7 @@ impl Core {
         let (reply, from, now) = (sender.reply, sender.name, self.now);
         match message {
             Message::Ping => self.outbox.reply(reply, &Message::Pong),
-            // Only for a kind of request that `read_request` does not prefetch.
+
             Message::Request(mut request) => self.take_sent(sender, header, &mut request, None),
             Message::Lookup(lookup) if sender.role == Role::Client => {
                 self.take_lookup(Asker::Client(reply), lookup.target, lookup.mode);
@@ -510,13 +495,13 @@ impl Core {
     ) {
         let reply = sender.reply;
         if sender.role == Role::Client {
-            self.take_request(&self.terms(Asker::Client(reply)), request, None);
-        } else if way::is_late(request, self.now) {
+            self.take_request(&self.terms(Asker::Client(reply)), request, probe, None);
+        } else if dispatch::is_late(request, self.now) {
             // The gateway learns by how much the clocks differ.
             let at_ms = self.now.wall_ms;
             self.outbox.reply(reply, &Message::Late { at_ms });
         } else if sender.relays(header) {
-            self.take_request(&self.terms(Asker::Gateway(reply)), request, None);
+            self.take_request(&self.terms(Asker::Gateway(reply)), request, probe, None);
         } else {
             self.take_owned(sender, request, probe);
         }
@@ -530,18 +515,14 @@ impl Core {
         probe: Option<Probe>,
     ) {
         self.counters.owner_requests += 1;
-        if let Some(refusal) = way::refusal(&self.owner, sender.name, request) {
+        if let Some(refusal) = dispatch::refusal(&self.owner, sender.name, request) {
             return self.outbox.reply(sender.reply, &refusal);
         }
-        if let Some(probe) = probe.filter(|_| !request.is_write())
-            && self.owner.is_serving(request)
-            && let owner = self.owner.without_effects()
-            && let Some(answer) = owner
-                .read_here(probe, &request.key, false, self.now)
-                .answer()
-        {
-            return self.outbox.reply(sender.reply, &Message::Answer(answer));
-        }
-        self.serve(&self.terms(Asker::Gateway(sender.reply)), request, None);
+        self.serve(
+            &self.terms(Asker::Gateway(sender.reply)),
+            request,
+            probe,
+            None,
+        );
     }
 }

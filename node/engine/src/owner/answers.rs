@@ -1,11 +1,8 @@
 //! The answers of an owner, and the reasons for its refusals.
 
-use proto::message::{Answer, Failed, FailureCode, Route, Stored, Value};
+use proto::message::{Answer, Failed, FailureCode, Route, Value};
 use proto::slot::Slot;
-use proto::version::Version;
 
-use super::waits::Written;
-use crate::request::Terms;
 use crate::shard::WriteError;
 use crate::store::PutError;
 use crate::store::record::{RecordRef, TIME_MS_MAX};
@@ -24,39 +21,6 @@ pub enum LocalRead<'a> {
     Near(Slot),
     /// Another node has the key's slot, or this one cannot tell.
     Elsewhere(Slot),
-}
-
-impl Written {
-    /// The answer to the write, which so many hosts have.
-    #[inline(always)]
-    pub(super) fn answer<V>(self, hosts: u8, terms: &Terms) -> Answer<V> {
-        match self {
-            Self::Stored(version) => Answer::Stored(stored(version, hosts, terms)),
-            Self::Absent => Answer::Absent(terms.route()),
-        }
-    }
-}
-
-impl<'a> LocalRead<'a> {
-    /// The answer to the read, if it is known.
-    #[inline(always)]
-    pub(crate) fn answer(self) -> Option<Answer<&'a [u8]>> {
-        match self {
-            Self::Value(found) => Some(show(Some(found))),
-            Self::Absent => Some(show(None)),
-            Self::Pending | Self::Near(_) | Self::Elsewhere(_) => None,
-        }
-    }
-}
-
-/// The answer to a write that so many hosts have stored.
-#[inline(always)]
-pub(super) fn stored(version: Version, hosts: u8, terms: &Terms) -> Stored {
-    Stored {
-        version,
-        hosts,
-        route: terms.route(),
-    }
 }
 
 /// The answer to a read.

@@ -9,22 +9,23 @@ use proto::copy_rules::Zone;
 use proto::key::Key;
 use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::stream::{Ack, Append};
-use proto::message::{ReplyTo, Request, RequestId};
+use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
-use proto::version::{Version, WriteId};
+
 use smallvec::SmallVec;
 
-use super::waits::{Until, Waiter, Wanted, Written};
+use super::replies::{Until, Waiter, Wanted};
 use super::{Owner, Shard};
 use super::{answers, doubt};
 use crate::mail::SharedView;
 use crate::replica::{Copies, CopiesReport, DoubtRules, PUSHED, Replica, ReplicaOutput};
 use crate::request::{AHEAD_MAX, Terms};
 use crate::shard::WriteError;
-use crate::store::KeyRange;
 use crate::store::record::Record;
+use crate::store::{KeyRange, Probe};
+use crate::values::ShortValue;
 use crate::wal::names::Lsn;
 use proto::mark::Standing;
 use proto::message::level::Level;
@@ -256,12 +257,10 @@ impl Owner {
             match self.replica.poll_output()? {
                 ReplicaOutput::Stored { lsn, hosts } => {
                     let hosts = u8::try_from(hosts).unwrap_or(u8::MAX);
-                    while let Some(waiter) = self.waits.pop_confirmed(lsn) {
-                        self.ended.push_back((waiter, Ok(hosts)));
-                    }
+                    self.confirmed.push_back((lsn, hosts));
                 }
                 ReplicaOutput::Unknown { lsn } => {
-                    while let Some(waiter) = self.waits.pop_confirmed(lsn) {
+                    while let Some(waiter) = self.replies.pop_confirmed(lsn) {
                         self.displace(waiter);
                     }
                 }
@@ -300,81 +299,23 @@ impl Owner {
             }
             // The gateway of another node repeats the write by itself. A client of this node hears
             // that the outcome is unknown: its next write of the key may be on the way already.
-            Wanted::Written(_) | Wanted::Changed(_) => {
+            Wanted::Written(_) => {
                 self.ended.push_back((waiter, Err(answers::unconfirmed())));
             }
         }
     }
 
-    /// Sends a record that was just applied to the hosts that should have a copy, if there are any.
-    /// Returns the event that the answer has to wait for.
-    pub(super) fn copy(
-        &mut self,
-        record: &Record<'_>,
-        slot: Option<Slot>,
-        now: Now,
-    ) -> Option<Until> {
-        let slot = slot.unwrap_or_else(|| record.key.slot());
-        if !self.replica.is_replicated(slot) {
-            return None;
-        }
-        // The shard has computed how long the record is needed.
-        let age_ms = self.config.shard.tombstone_age_ms;
-        let record = match self.shard.newest(&record.key, now) {
-            Some(newest) => Record {
-                end_ms: newest.end_ms,
-                ..*record
-            },
-            None => record.replacing(0, age_ms),
+    /// The event that makes the newest record of a key visible, if that is pending.
+    pub(super) fn pending(&self, probe: Probe, key: &Key) -> Option<Until> {
+        let Some(last) = self.shard.last_write(probe, key) else {
+            return self.unconfirmed(key);
         };
-        let lsn = self.shard.appended();
-        self.replica.write(slot, &record, lsn, &self.shard, now);
-        Some(Until::Confirmed(lsn))
-    }
-
-    /// The result of a write that is in progress already, if this is the same one again. A gateway
-    /// repeats a write when an owner does not answer. One that is no longer in progress is applied
-    /// again, because perhaps only this host has it.
-    #[inline(always)]
-    pub(super) fn repeated(
-        &mut self,
-        request: &Request<&[u8]>,
-        now: Now,
-    ) -> Option<(Written, Option<Until>)> {
-        let write = request.write_id().filter(|_| request.is_repeatable())?;
-        let version = self.version_of(&request.key, write, now)?;
-        self.counters.repeated_writes += 1;
-        let probe = self.shard.prepare(&request.key);
-        let last = self.shard.last_write(probe, &request.key);
-        let until = match last {
-            Some(last) => self.until(&request.key, last.lsn),
-            None => self.unconfirmed(&request.key)?,
-        };
-        // This host got the record as a copy, before it served the slot. The write is applied
-        // again, so that the other hosts get it.
-        let is_copy = matches!(until, Until::Committed(_));
-        let slot = || request.slot.unwrap_or_else(|| request.key.slot());
-        if is_copy && !self.replica.is_single(slot()) {
-            return None;
-        }
-        Some((Written::Stored(version), Some(until)))
-    }
-
-    /// The version of the newest record of a key, if the record comes from this write.
-    pub(super) fn version_of(&self, key: &Key, write: WriteId, now: Now) -> Option<Version> {
-        if self.is_alone || write.0 == 0 {
-            return None;
-        }
-        let version = self.shard.newest(key, now)?.version;
-        write.has_version(&version).then_some(version)
-    }
-
-    /// The event that a request has to wait for after this write of a key, which is not committed.
-    pub(super) fn until(&self, key: &Key, lsn: Lsn) -> Until {
-        match self.last_unconfirmed(key, lsn) {
-            Some(last) if last == lsn => Until::Confirmed(lsn),
-            _ => Until::Committed(lsn),
-        }
+        let is_sent = self.last_unconfirmed(key, last.lsn) == Some(last.lsn);
+        Some(if is_sent {
+            Until::Confirmed(last.lsn)
+        } else {
+            Until::Committed(last.lsn)
+        })
     }
 
     /// The event that makes the value of a key visible, if this host has committed the value and
@@ -397,9 +338,11 @@ impl Owner {
     /// wait longer, and a key that is always being written could never be read.
     pub(super) fn show_later(&mut self, until: Until, terms: Terms, key: &Key, now: Now) {
         let found = self.shard.read(self.shard.prepare(key), key, now);
-        let answer =
-            Box::new(doubt::answer(&self.replica, key, found, self.is_known(key)).into_owned());
-        self.counters.waited_reads += 1;
+        let answer = Box::new(
+            doubt::answer(&self.replica, key, found, self.is_known(key))
+                .map(ShortValue::from_slice),
+        );
+
         self.wait(until, terms, Wanted::Seen(*key, answer), 0);
     }
 }

@@ -1,43 +1,38 @@
 //! Computes the effect of a change on the record that its key has.
 
-use std::borrow::Cow;
-
-use proto::message::{Change, Condition, Edit, Expiry, Failed, FailureCode, Returned};
+use proto::message::{Change, Condition, Edit, Expiry, Failed, FailureCode};
 use rust_decimal::Decimal;
 
 use crate::store::record::{RecordRef, TIME_MS_MAX, is_expired};
+use crate::values::ShortValue;
 
 /// The result of a change.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Outcome<'a> {
+pub(super) struct Outcome {
     /// Whether the condition held and there was something to change.
     pub(super) is_applied: bool,
-    pub(super) effect: Effect<'a>,
-    /// The old value, if the answer has to contain it.
-    pub(super) old: Option<Vec<u8>>,
+    pub(super) effect: Effect,
 }
 
 /// The effect on the record.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Effect<'a> {
+pub(super) enum Effect {
     /// The record stays as it is.
     Nothing,
     /// The key gets this value and this expiry.
-    Put(Cow<'a, [u8]>, u64),
+    Put(ShortValue, u64),
     /// The value is deleted.
     Delete,
 }
 
 /// The outcome of `change` at `wall_ms` for a key that has the value `found`. The error says why
 /// the change does not fit the value.
-pub(super) fn outcome<'a>(
-    change: &Change<&'a [u8]>,
+pub(super) fn outcome(
+    change: &Change<&[u8]>,
     found: Option<RecordRef<'_>>,
     value_max: usize,
     wall_ms: u64,
-) -> Result<Outcome<'a>, Failed> {
-    let old = found.filter(|_| change.returned == Returned::Old);
-    let old = old.map(|found| found.value.to_vec());
+) -> Result<Outcome, Failed> {
     let expiry_ms = match change.expiry {
         Expiry::Keep => found.map_or(0, |found| found.expiry_ms),
         Expiry::Never => 0,
@@ -49,17 +44,16 @@ pub(super) fn outcome<'a>(
         return Ok(Outcome {
             is_applied: false,
             effect: Effect::Nothing,
-            old,
         });
     }
     let present = found.map_or(&[][..], |found| found.value);
     let value = match change.edit {
         Edit::Delete => None,
-        Edit::Keep => Some(Cow::Owned(present.to_vec())),
-        Edit::Put => Some(Cow::Borrowed(change.operand)),
-        Edit::Append => Some(Cow::Owned([present, change.operand].concat())),
-        Edit::Add => Some(Cow::Owned(sum(found, change.operand)?)),
-        Edit::AddFraction => Some(Cow::Owned(fraction_sum(found, change.operand)?)),
+        Edit::Keep => Some(ShortValue::from_slice(present)),
+        Edit::Put => Some(ShortValue::from_slice(change.operand)),
+        Edit::Append => Some([present, change.operand].concat().into()),
+        Edit::Add => Some(sum(found, change.operand)?),
+        Edit::AddFraction => Some(fraction_sum(found, change.operand)?.into()),
     };
     let effect = match value {
         Some(value) if value.len() > value_max => {
@@ -75,7 +69,6 @@ pub(super) fn outcome<'a>(
     Ok(Outcome {
         is_applied: true,
         effect,
-        old,
     })
 }
 
@@ -100,14 +93,16 @@ fn holds(change: &Change<&[u8]>, found: Option<RecordRef<'_>>, expiry_ms: u64) -
 }
 
 /// Adds two whole numbers. An absent value counts as 0.
-fn sum(found: Option<RecordRef<'_>>, operand: &[u8]) -> Result<Vec<u8>, Failed> {
+fn sum(found: Option<RecordRef<'_>>, operand: &[u8]) -> Result<ShortValue, Failed> {
     let not_whole = || invalid("value is not an integer or out of range".into());
     let present = found.map_or(Some(0), |found| whole_number(found.value));
     let present = present.ok_or_else(not_whole)?;
     let added = whole_number(operand).ok_or_else(not_whole)?;
     let sum = present.checked_add(added);
     let sum = sum.ok_or_else(|| invalid("increment or decrement would overflow".into()))?;
-    Ok(sum.to_string().into_bytes())
+    Ok(ShortValue::from_slice(
+        itoa::Buffer::new().format(sum).as_bytes(),
+    ))
 }
 
 /// Reads a whole number that is written in the shortest way: only such a text is a number for

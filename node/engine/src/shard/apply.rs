@@ -8,7 +8,7 @@ use proto::time::Now;
 
 use super::in_flight::{InFlight, Write};
 use super::{Applied, Backing, Shard, ShardCounters, WriteError, extended};
-use crate::store::record::{Record, is_expired, is_forgotten};
+use crate::store::record::{Record, RecordRef, is_expired, is_forgotten};
 use crate::store::{
     Before, Newest, Origin, Place, Probe, Promise, PutError, PutOutcome, Store, WARM_DISTANCE,
     check_length,
@@ -182,19 +182,37 @@ impl Shard {
     }
 
     /// The version and the end of a key's newest record, committed or not.
-    pub(crate) fn newest(&self, key: &Key, now: Now) -> Option<Newest> {
-        let probe = self.store.probe(key);
+    pub(crate) fn newest(&self, probe: Probe, key: &Key, now: Now) -> Option<Newest> {
         let last = self.in_flight.last(probe.hash(), key);
         let held = || self.store.newest(&self.store.place(probe, key), now);
         last.map(|last| last.newest).or_else(held)
     }
 
-    /// The record with this lsn, if the log has it in memory and has not passed it to the disk yet.
-    pub(crate) fn appended_record(&self, lsn: Lsn) -> Option<Record<'_>> {
-        match &self.backing {
-            Backing::Open(log) => log.appended(lsn),
-            Backing::Memory | Backing::Recovering(_) | Backing::Failed(_) => None,
+    /// Keeps the value of the record that was just appended for [`Shard::read_newest`].
+    #[inline]
+    pub(crate) fn keep_value(&mut self, record: &Record<'_>) {
+        if let Some(value) = record.value {
+            self.in_flight.keep_value(record.expiry_ms, value);
         }
+    }
+
+    /// The value that a key has after all writes in flight; `None` if only the disk has it now.
+    #[inline]
+    pub(crate) fn read_newest(
+        &self,
+        probe: Probe,
+        key: &Key,
+        now: Now,
+    ) -> Option<Option<RecordRef<'_>>> {
+        let (Some(last), Backing::Open(log)) = (self.last_write(probe, key), &self.backing) else {
+            return Some(self.read(probe, key, now));
+        };
+        let record = match self.in_flight.value(last.lsn) {
+            Some((expiry_ms, value)) => Record::new(*key, last.newest.version, expiry_ms, value),
+            None if last.is_delete => return Some(None),
+            None => log.appended(last.lsn)?,
+        };
+        Some(record.shown(now.wall_ms))
     }
 
     /// Removes all records of a slot, because other hosts have them. While a write of the slot is

@@ -14,6 +14,7 @@ use proto::version::Version;
 
 use crate::rewind::pop_and_rewind;
 use crate::store::{Before, Newest, Probe, Promise, prefetch};
+use crate::values::ShortValue;
 use crate::wal::names::Lsn;
 
 /// The writes in flight of a shard, in the order of their lsns.
@@ -25,6 +26,9 @@ pub(super) struct InFlight {
     writes: VecDeque<(Write, u64)>,
     /// The number of the first write. It is above 0, which stands for none.
     first: u64,
+    /// The expiries and values of the writes that a change may build on. The disk has the batch with
+    /// the records themselves.
+    values: VecDeque<(Lsn, u64, ShortValue)>,
 }
 
 /// A write in flight.
@@ -60,6 +64,7 @@ impl InFlight {
             buckets: vec![0; BUCKETS_MIN],
             writes: VecDeque::new(),
             first: 1,
+            values: VecDeque::new(),
         }
     }
 
@@ -142,6 +147,23 @@ impl InFlight {
         }
     }
 
+    /// Keeps the value of the last write until that is committed.
+    #[inline]
+    pub(super) fn keep_value(&mut self, expiry_ms: u64, value: &[u8]) {
+        let lsn = self.last_lsn().expect("a write is in flight");
+        self.values
+            .push_back((lsn, expiry_ms, ShortValue::from_slice(value)));
+    }
+
+    /// The expiry and the value of a write, if they were kept.
+    pub(super) fn value(&self, lsn: Lsn) -> Option<(u64, &[u8])> {
+        let (_, expiry_ms, value) = &self.values[self
+            .values
+            .binary_search_by_key(&lsn, |(lsn, ..)| *lsn)
+            .ok()?];
+        Some((*expiry_ms, value))
+    }
+
     /// Whether a write of a key in this slot is in flight.
     pub(super) fn has_slot(&self, slot: Slot) -> bool {
         let of = |write: &Write| write.slot.unwrap_or_else(|| write.key.slot());
@@ -163,6 +185,13 @@ impl InFlight {
     pub(super) fn pop(&mut self) -> Option<Write> {
         let (write, _) = pop_and_rewind(&mut self.writes)?;
         self.first += 1;
+        if self
+            .values
+            .front()
+            .is_some_and(|(lsn, ..)| *lsn == write.lsn)
+        {
+            pop_and_rewind(&mut self.values);
+        }
         if self.writes.is_empty() {
             self.buckets.truncate(BUCKETS_KEPT);
         }
@@ -172,6 +201,7 @@ impl InFlight {
     /// Removes the writes from `from` on, and passes each to `forgotten`.
     pub(super) fn drop_from(&mut self, from: Lsn, mut forgotten: impl FnMut(&Write)) {
         let kept = self.writes.partition_point(|(write, _)| write.lsn < from);
+        self.values.retain(|(lsn, ..)| *lsn < from);
         let dropped = self.writes.drain(kept..);
         dropped.for_each(|(write, _)| forgotten(&write));
         self.rebuild(self.buckets.len());
@@ -253,6 +283,25 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
+
+    #[test]
+    fn a_value_is_kept_until_its_write_is_committed_or_dropped() {
+        let mut in_flight = InFlight::new();
+        for lsn in 1..=3 {
+            in_flight.push(Write {
+                lsn: Lsn(lsn),
+                ..Write::DROP
+            });
+            in_flight.keep_value(lsn, b"value");
+        }
+        in_flight.pop();
+        in_flight.drop_from(Lsn(3), |_| {});
+        assert_eq!(
+            [1, 2, 3].map(|lsn| in_flight.value(Lsn(lsn))),
+            [None, Some((2, &b"value"[..])), None]
+        );
+    }
+
     use crate::store::record::Record;
 
     fn key(tag: u64) -> Key {

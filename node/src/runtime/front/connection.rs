@@ -7,8 +7,9 @@ use std::time::Duration;
 use proto::dht_api;
 use proto::key::Key;
 
-use super::ahead::{self, AHEAD_BYTES_MIN};
+use super::batch::Slice;
 use super::connections::ApiConnections;
+use super::dht::{self, Dht};
 use super::ordered::ApiQueue;
 use super::resp::{self, Session};
 use crate::runtime::deadlines::Watchdog;
@@ -201,12 +202,6 @@ impl ApiConnection {
         waits && self.memory.is_used_up(self.buffer_bytes() + queue.memory())
     }
 
-    /// Whether the limits of the connection allow so many PUTs with so many bytes of values.
-    pub(super) fn has_room(&self, queue: &ApiQueue, puts: usize, bytes: usize) -> bool {
-        let memory = self.buffer_bytes() + queue.memory() + bytes;
-        !queue.would_be_full(puts, bytes) && !self.memory.is_used_up(memory)
-    }
-
     /// Whether the connection is idle: the node waits for the client, which has neither sent nor
     /// received anything for a while.
     pub(super) fn has_rested(&self, now: Duration) -> bool {
@@ -242,12 +237,12 @@ impl ApiConnection {
         }
     }
 
-    /// The key of the first request, if `unread` is too short for `Ahead`, so that the connection
+    /// The key of the first request, if `unread` is too short for a batch, so that the connection
     /// should wait for the others of its turn.
     pub(super) fn lone_key(&self, connections: &ApiConnections, unread: &[u8]) -> Option<Key> {
         // Waiting connections make the event loop ask the kernel in the middle of a turn. Other
         // drivers then take new requests, and a loop that is never idle fires no timers.
-        if unread.len() >= AHEAD_BYTES_MIN || connections.shell.driver != Driver::Deferred {
+        if unread.len() >= BATCH_BYTES_MIN || connections.shell.driver != Driver::Deferred {
             return None;
         }
         let first = match self.protocol {
@@ -275,17 +270,21 @@ impl ApiConnection {
         let mut served = loop {
             let served = shell.input(|core, _| {
                 let has_many = || match &self.protocol {
-                    Protocol::Dht => ahead::has_many(buffer.unread()),
+                    Protocol::Dht => dht::has_many(buffer.unread()),
                     Protocol::Resp(session) => resp::has_many(&session.borrow(), buffer.unread()),
                 };
                 let room = { &shell.ready }.requests_allowed(&self.requests, is_called, has_many);
-                let room = (&mut work, room);
+                let mut slice = Slice {
+                    connections,
+                    connection: self,
+                    queue: &mut self.queue.borrow_mut(),
+                    now,
+                    room,
+                    work: &mut work,
+                };
                 match &self.protocol {
-                    Protocol::Dht => self.serve_messages(connections, core, buffer, room, now),
-                    Protocol::Resp(session) => {
-                        let session = &mut session.borrow_mut();
-                        self.serve_commands(session, connections, core, buffer, room, now)
-                    }
+                    Protocol::Dht => slice.serve(&mut Dht::default(), core, buffer),
+                    Protocol::Resp(session) => session.borrow_mut().serve(&mut slice, core, buffer),
                 }
             });
             // The next request may wait for an answer that is in the core's outputs already. Carry
@@ -363,3 +362,6 @@ impl ApiConnection {
         self.requests.set(queue.load());
     }
 }
+
+/// Fewer bytes have too few requests for their cache misses to overlap.
+const BATCH_BYTES_MIN: usize = 8 * 36;

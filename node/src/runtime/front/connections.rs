@@ -13,6 +13,7 @@ use proto::resp::Words;
 use proto::server_tls::ServerTls;
 use tokio::sync::oneshot;
 
+use super::batch::Head;
 use super::connection::{ApiConnection, Protocol};
 use super::resp::Session;
 use super::resp::question::{Question, write_reply};
@@ -43,6 +44,7 @@ pub(crate) struct ApiConnections {
     sessions: Cell<u64>,
     /// The words of the next commands of the connection that is being served.
     pub(super) words: RefCell<[Words; AHEAD_MAX]>,
+    pub(super) heads: RefCell<Vec<Head>>,
     /// The users of the Redis protocol.
     users: RefCell<Users>,
     /// If it is set, these clients have to use TLS.
@@ -104,6 +106,7 @@ impl ApiConnections {
             cluster,
             questions,
             words: RefCell::default(),
+            heads: RefCell::default(),
             sessions: Cell::default(),
             users: RefCell::new(Users::of(config)),
             tls: RefCell::new(tls),

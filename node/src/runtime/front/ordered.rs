@@ -119,18 +119,13 @@ struct Write {
 
 impl ApiQueue {
     /// Whether the node should stop reading requests of this connection for now.
-    pub(crate) fn is_full(&self) -> bool {
-        self.would_be_full(0, 0)
-    }
-
-    /// The same after so many more requests that hold so many bytes.
     #[inline(always)]
-    pub(crate) fn would_be_full(&self, requests: usize, bytes: usize) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         let under_way = self.asked.len() + self.writes.len() + self.shard_writes.len();
         let under_way = under_way + self.known.len() + self.groups.parts_waiting();
-        under_way + requests >= API_IN_FLIGHT_MAX
+        under_way >= API_IN_FLIGHT_MAX
             || self.output.len() >= API_OUTPUT_BYTES_PAUSE
-            || self.bytes_under_way() + bytes >= API_IN_FLIGHT_BYTES_MAX
+            || self.bytes_under_way() >= API_IN_FLIGHT_BYTES_MAX
     }
 
     /// The memory of the queue in bytes, including the expected answers to requests in progress.

@@ -26,14 +26,14 @@ use proto::time::Now;
 use self::commands::{Access, Command};
 use self::oversize::Oversize;
 use self::reply::{Reply, Shape};
-use super::ahead::{Ahead, Seen};
+use super::batch::{Dialect, Head, Slice};
 use super::connection::{ApiConnection, Protocol, Served};
 use super::connections::ApiConnections;
 use super::ordered::{ApiQueue, Form, Number, load};
 use super::ticket::{ApiTicket, Front};
 use super::users::{Role, Users};
 use crate::engine::core::Core;
-use crate::engine::owner::{LocalRead, Prepared, whole_number};
+use crate::engine::owner::{LocalRead, Located, Prepared, whole_number};
 use crate::engine::request::{AtOnce, Taker, Ticket};
 use crate::runtime::cluster::Redirects;
 use crate::runtime::count::bump;
@@ -83,8 +83,9 @@ struct Turn<'a> {
     queue: &'a mut ApiQueue,
     session: &'a mut Session,
     users: &'a Users,
-    /// The second word as a key, and where that key is, if that is known already.
-    first_key: Option<Seen<'a>>,
+    /// The second word as a key, and where that key is.
+    first_key: &'a Key,
+    located: &'a Located,
     /// The words of the command, and the bytes that they lie in.
     words: &'a Words,
     bytes: &'a [u8],
@@ -150,27 +151,6 @@ pub(super) fn first_key(bytes: &[u8], words: &mut Words) -> Option<(Key, usize)>
     Some((Key::from_name(words.get(bytes, 1)), consumed))
 }
 
-/// Reads the command at the start of `bytes`, unless `ahead` has done that.
-#[inline]
-fn read_command<'a>(bytes: &[u8], ahead: &Ahead, words: &'a mut [Words]) -> (Parse, &'a Words) {
-    match ahead.current() {
-        Some((number, seen)) => (
-            Parse::Command {
-                consumed: seen.bytes,
-            },
-            &words[number],
-        ),
-        None => (resp::parse(bytes, &mut words[0]), &words[0]),
-    }
-}
-
-/// Shrinks the lists of words if `read` is large enough to have held a long command.
-fn free_words(words: &mut [Words], read: &[u8]) {
-    if read.len() > RECEIVE_BYTES_MIN {
-        words.iter_mut().for_each(|it| it.shrink_to(WORDS_KEPT));
-    }
-}
-
 /// Whether a client has sent more commands than it may always have in progress.
 pub(super) fn has_many(session: &Session, mut unread: &[u8]) -> bool {
     if session.begun.is_some() {
@@ -187,12 +167,6 @@ pub(super) fn has_many(session: &Session, mut unread: &[u8]) -> bool {
 }
 
 impl ApiConnection {
-    /// Whether the next command has to wait for answers.
-    fn must_pause(&self, session: &Session, queue: &ApiQueue) -> bool {
-        // A command that has begun has to end, however scarce memory is.
-        queue.is_full() || session.group.is_none() && self.is_scarce(queue)
-    }
-
     /// Whether the next command cannot have arrived completely. A client that sends a long one byte
     /// by byte would otherwise cost much time.
     pub(super) fn awaits_more(&self, unread: &[u8]) -> bool {
@@ -215,93 +189,116 @@ impl ApiConnection {
             self.queue.borrow_mut().close_group(group);
         }
     }
+}
 
+impl Session {
     /// Serves the complete commands in `buffer`, up to a slice of work.
-    pub(super) fn serve_commands(
-        &self,
-        session: &mut Session,
-        connections: &Rc<ApiConnections>,
+    pub(super) fn serve(
+        &mut self,
+        slice: &mut Slice<'_>,
         core: &mut Core,
         buffer: &mut ReceiveBuffer,
-        (work, mut room): (&mut usize, usize),
-        now: Now,
     ) -> Served {
-        let mut queue = self.queue.borrow_mut();
-        if let Some(served) = session.skip(&mut queue, buffer, connections.value_max) {
+        let connections = slice.connections;
+        if let Some(served) = self.skip(slice.queue, buffer, connections.value_max) {
             return served;
         }
-        let users = connections.users();
-        let mut words = connections.words.borrow_mut();
-        session.next_bytes = 0;
-        let unread = buffer.unread();
-        let (mut consumed, mut commands) = (0, 0);
-        let mut ahead = Ahead::default();
-        let begun = session.begun.take();
-        let served = loop {
-            if self.must_pause(session, &queue) {
-                break Served::Paused;
-            }
-            let rest = unread.get(consumed..).unwrap_or(&[]);
-            let resumed = begun.as_ref().filter(|_| consumed == 0);
-            let (parse, words) = if let Some((words, length)) = resumed {
-                (Parse::Command { consumed: *length }, words)
-            } else {
-                ahead.look(core, rest, |at, bytes| first_key(bytes, &mut words[at]));
-                read_command(rest, &ahead, &mut *words)
-            };
-            let length = match parse {
-                Parse::NeedMore { bytes } => break session.await_bytes(bytes),
-                Parse::Violation(violation) => break session.reject(&mut queue, violation),
-                Parse::Command { consumed } => consumed,
-            };
-            if *work >= SLICE_WORK {
-                break Served::Slice;
-            }
-            if let Err(wait) = self.pay() {
-                break Served::Limited(wait);
-            }
-            let mut turn = Turn {
-                connections,
-                connection: self,
-                core,
-                queue: &mut queue,
-                session,
-                users: &users,
-                first_key: ahead.current().map(|(_, seen)| seen),
-                words,
-                bytes: rest,
-                is_last: rest.len() == length,
-                now,
-                room: &mut room,
-                work,
-            };
-            let is_last = match turn.finish() {
-                Ok(()) => false,
-                Err(Served::Finished) => true,
-                Err(served) => {
-                    if resumed.is_none() && words.len() > WORDS_KEPT {
-                        session.begun = Some((words.clone(), length));
-                    }
-                    break served;
-                }
-            };
-            self.note_paid();
-            *work += 1;
-            commands += 1;
-            consumed += length;
-            ahead.pass();
-            if is_last {
-                break Served::Finished;
-            }
+        self.next_bytes = 0;
+        let (mut words, may_be_long) = (
+            connections.words.borrow_mut(),
+            buffer.unread().len() > RECEIVE_BYTES_MIN,
+        );
+        let mut resp = Resp {
+            session: self,
+            users: &connections.users(),
+            words: &mut *words,
         };
-        if consumed == 0 && begun.is_some() {
-            session.begun = begun;
+        let served = slice.serve(&mut resp, core, buffer);
+        if may_be_long {
+            words.iter_mut().for_each(|it| it.shrink_to(WORDS_KEPT));
         }
-        free_words(&mut *words, unread);
-        buffer.consume(consumed);
-        self.note_load(&queue);
-        bump(&connections.counts.commands, commands);
         served
+    }
+}
+
+/// A session, with the words of each command of a batch.
+struct Resp<'a> {
+    session: &'a mut Session,
+    users: &'a Users,
+    words: &'a mut [Words],
+}
+
+impl Dialect for Resp<'_> {
+    type Gap = Result<usize, resp::Violation>;
+
+    #[inline(always)]
+    fn parse(&mut self, at: usize, bytes: &[u8]) -> Result<(Key, usize), Self::Gap> {
+        let words = &mut self.words[at];
+        let length = match self.session.begun.take_if(|_| at == 0) {
+            Some((begun, length)) => {
+                *words = begun;
+                length
+            }
+            None => match resp::parse(bytes, words) {
+                Parse::Command { consumed } => consumed,
+                Parse::NeedMore { bytes } => return Err(Ok(bytes)),
+                Parse::Violation(violation) => return Err(Err(violation)),
+            },
+        };
+        Ok((Key::from_name(words.get(bytes, 1)), length))
+    }
+
+    #[inline(always)]
+    fn must_pause(&self, slice: &Slice<'_>) -> bool {
+        // A command that has begun has to end, however scarce memory is.
+        slice.queue.is_full()
+            || self.session.group.is_none() && slice.connection.is_scarce(slice.queue)
+    }
+
+    #[inline(always)]
+    fn serve(
+        &mut self,
+        slice: &mut Slice<'_>,
+        core: &mut Core,
+        (head, located): (&Head, &Located),
+        bytes: &[u8],
+    ) -> Result<(), Served> {
+        let mut turn = Turn {
+            connections: slice.connections,
+            connection: slice.connection,
+            core,
+            queue: slice.queue,
+            session: self.session,
+            users: self.users,
+            first_key: &head.key,
+            located,
+            words: &self.words[head.at],
+            bytes,
+            is_last: bytes.len() == head.bytes,
+            now: slice.now,
+            room: &mut slice.room,
+            work: slice.work,
+        };
+        let served = turn.finish();
+        bump(
+            &slice.connections.counts.commands,
+            u64::from(matches!(served, Ok(()) | Err(Served::Finished))),
+        );
+        served
+    }
+
+    fn put_off(&mut self, head: &Head) {
+        let words = &mut self.words[head.at];
+        if words.len() > WORDS_KEPT {
+            self.session.begun = Some((std::mem::take(words), head.bytes));
+        }
+    }
+
+    fn end(&mut self, slice: &mut Slice<'_>, gap: Self::Gap) -> Served {
+        match gap {
+            Ok(bytes) => self.session.await_bytes(bytes),
+            Err(violation) => self.session.reject(slice.queue, violation),
+        }
     }
 }
 
@@ -389,9 +386,10 @@ impl<'a> Turn<'a> {
 
     #[inline(always)]
     fn key(&self, index: usize) -> Key {
-        match self.first_key {
-            Some(seen) if index == 1 => *seen.key,
-            _ => Key::from_name(self.word(index)),
+        if index == 1 {
+            *self.first_key
+        } else {
+            Key::from_name(self.word(index))
         }
     }
 
@@ -411,8 +409,8 @@ impl<'a> Turn<'a> {
     /// A word as a key, and where that key is.
     #[inline(always)]
     fn prepare(&self, index: usize) -> (Key, Prepared) {
-        if let Some(first) = self.first_key.filter(|_| index == 1) {
-            return (*first.key, *first.prepared);
+        if index == 1 {
+            return (*self.first_key, self.located.prepared);
         }
         let key = self.key(index);
         (key, self.core.prepare(&key))
@@ -499,11 +497,10 @@ impl<'a> Turn<'a> {
         let mut on_answer = |answer: &Answer<&[u8]>| {
             queue.answer_now(|out| reply.write(answer, wall_ms, out));
         };
+        let located = Some(self.located).filter(|_| *self.first_key == request.key);
+        request.slot = located.and_then(|it| it.slot);
         let at_once = AtOnce {
-            probe: self
-                .first_key
-                .filter(|seen| *seen.key == request.key)
-                .and_then(Seen::probe),
+            probe: located.and_then(Located::probe),
             on_answer: &mut on_answer,
         };
         let taker = self

@@ -94,14 +94,3 @@ fn a_condition_that_does_not_hold_changes_nothing() {
         assert_eq!(tickets.map(|it| rig.changed(it).is_applied), [true, false]);
     }
 }
-
-/// Without the sweep, the values of all keys that were ever changed would stay in memory.
-#[test]
-fn values_are_forgotten_once_they_are_committed() {
-    let mut rig = Rig::durable();
-    rig.ask(add(1, b"1"));
-    rig.end_turn();
-    assert!(!rig.owner.drafts.is_empty());
-    rig.run();
-    assert!(rig.owner.drafts.is_empty());
-}

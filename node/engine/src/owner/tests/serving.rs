@@ -10,6 +10,7 @@ use proto::peer::Peer;
 use super::*;
 use crate::replica::message::copy_of;
 use crate::replica::{ReplicaConfig, ReplicaOutput};
+use crate::store::record::Record;
 use crate::testnet::{name, no_copies, params};
 
 fn peer(node: usize) -> Peer {

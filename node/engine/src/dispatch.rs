@@ -9,6 +9,7 @@ use proto::time::Now;
 use super::gateway::Gateway;
 use super::owner::{Owner, Serving};
 use super::request::{Asker, failure};
+use super::store::Probe;
 
 /// The way of a request that the core with its slot cannot serve now.
 pub(super) enum Detour {
@@ -46,24 +47,25 @@ pub(super) fn detour(
     owner: &mut Owner,
     asker: &Asker,
     request: &mut Request<&[u8]>,
+    probe: Probe,
     now: Now,
 ) -> Option<Detour> {
     if !owner.takes(request) {
         return Some(unserved(owner, *asker, request));
     }
     if asker.is_client() {
-        return (!is_ready(owner, request, now)).then(|| unserved(owner, *asker, request));
+        return (!is_ready(owner, request, probe, now)).then(|| unserved(owner, *asker, request));
     }
-    let is_refused = is_late(request, now) || !owner.can_change(request, now);
+    let is_refused = is_late(request, now) || !owner.can_run(request, probe, now);
     is_refused.then_some(Detour::Refuse(FailureCode::Overloaded))
 }
 
 /// Whether the owner can carry out a request now. Otherwise it probably can in a moment, so the
 /// gateway keeps the request and the client sees no error.
 #[inline(always)]
-fn is_ready(owner: &mut Owner, request: &Request<&[u8]>, now: Now) -> bool {
+fn is_ready(owner: &mut Owner, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
     let waits_for_log = request.is_write() && owner.shard().is_backed_up(request.held_bytes());
-    !waits_for_log && owner.can_change(request, now)
+    !waits_for_log && owner.can_run(request, probe, now)
 }
 
 /// The way of a request that this core cannot serve now, mostly because another host does.
@@ -85,7 +87,15 @@ pub(super) fn check_hand_over(
 ) -> Result<(), Option<NodeName>> {
     // Another core checks by itself whether it is ready.
     let is_mailed = owner.core_of(request) != core;
-    if owner.can_serve(request) && (is_mailed || is_ready(owner, &request.borrowed(), now)) {
+    if owner.can_serve(request)
+        && (is_mailed
+            || is_ready(
+                owner,
+                &request.borrowed(),
+                owner.shard().prepare(&request.key),
+                now,
+            ))
+    {
         return Ok(());
     }
     Err(owner.former_host(request.slot()))

@@ -1,0 +1,72 @@
+//! The commands that write. Each runs at the owner against a [`Txn`], and returns its reply. It
+//! knows nothing of the log, of copies, or of waiting.
+
+use proto::message::{Action, Answer, Change, Changed, Failed, Returned, Route, Stored};
+use proto::version::Version;
+
+use super::answers::expiry_ms;
+use super::outcome::{self, Effect};
+use super::txn::Txn;
+use crate::values::ShortValue;
+
+type Reply = Result<Answer<ShortValue>, Failed>;
+
+#[inline(always)]
+pub(super) fn execute(action: &Action<&[u8]>, txn: &mut Txn<'_>) -> Reply {
+    if let Some(version) = txn.in_progress() {
+        return Ok(stored(version));
+    }
+    match action {
+        Action::Put { ttl_s, value, .. } => {
+            txn.put(value, expiry_ms(*ttl_s, txn.wall_ms())).map(stored)
+        }
+        Action::Delete { .. } => delete(txn),
+        Action::Change(it) => change(it, txn),
+        Action::Get => unreachable!("a read is no command"),
+    }
+}
+
+fn delete(txn: &mut Txn<'_>) -> Reply {
+    // The same delete again has to reach the hosts with copies: perhaps only this one has it.
+    if txn.exists() || txn.own_version().is_some() {
+        return txn.delete().map(stored);
+    }
+    Ok(Answer::Absent(Route::default()))
+}
+
+fn change(change: &Change<&[u8]>, txn: &mut Txn<'_>) -> Reply {
+    let found = txn.get()?;
+    let outcome = outcome::outcome(change, found, txn.value_max(), txn.wall_ms())?;
+    let mut returned = found
+        .filter(|_| change.returned == Returned::Old)
+        .map(|it| ShortValue::from_slice(it.value));
+    let (version, expiry_ms, bytes) = match &outcome.effect {
+        Effect::Nothing => found
+            .map(|it| (it.version, it.expiry_ms, it.value.len()))
+            .unwrap_or_default(),
+        Effect::Put(value, expiry_ms) => {
+            if change.returned == Returned::New {
+                returned = Some(ShortValue::from_slice(value));
+            }
+            (txn.put(value, *expiry_ms)?, *expiry_ms, value.len())
+        }
+        Effect::Delete => txn.delete().map(|_| Default::default())?,
+    };
+    Ok(Answer::Changed(Changed {
+        is_applied: outcome.is_applied,
+        version,
+        expiry_ms,
+        value_bytes: u32::try_from(bytes).unwrap_or(u32::MAX),
+        hosts: 1,
+        route: Route::default(),
+        value: returned,
+    }))
+}
+
+fn stored(version: Version) -> Answer<ShortValue> {
+    Answer::Stored(Stored {
+        version,
+        hosts: 1,
+        route: Route::default(),
+    })
+}
