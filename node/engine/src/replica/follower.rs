@@ -28,6 +28,8 @@ pub(super) struct Follower {
     nearest: Option<NodeName>,
     /// Whether this host has had all records, and has been sent every write since.
     is_live: bool,
+    /// Whether this host has claimed the slot, and no later serving host is known to have its records.
+    has_led: bool,
     /// The term in which it has last shown its copy, unless it may have missed a record since.
     shown_in: Option<Term>,
     /// Grows whenever an earlier answer to an offer becomes void.
@@ -111,7 +113,7 @@ impl Follower {
 
     /// Whether no serving host is known to have seen this copy.
     pub(super) const fn is_loose(&self) -> bool {
-        self.followed.is_none() || self.is_offered
+        self.followed.is_none() || self.is_offered || self.has_led
     }
 
     /// Whether further records of this host change nothing here. While an offer is open, each of them
@@ -139,6 +141,10 @@ impl Follower {
             standing: cx.standing().clone(),
             is_live: self.is_live,
         }
+    }
+
+    pub(super) const fn set_led(&mut self, has_led: bool) {
+        self.has_led = has_led;
     }
 
     /// This host serves the slot as known.
@@ -235,6 +241,7 @@ impl Follower {
             copy = CopyState::Merged;
         }
         let is_in_sync = copy == CopyState::InSync;
+        self.has_led &= copy == CopyState::Unseen || !has_shown;
         if cx
             .standing()
             .mark
@@ -396,6 +403,7 @@ impl Follower {
         let is_storing = cx.host.is_leaving && cx.copies.is_storing(cx.slot);
         if !has_records && !is_storing && !cx.standing().is_member() {
             (self.is_owing, self.is_needed) = (false, false);
+            self.has_led = false;
             return;
         }
         if self.followed.is_none()
@@ -423,7 +431,7 @@ impl Follower {
         let is_awaited = self.is_owing || self.is_needed && cx.host.is_gone;
         self.offer_at = Some(if is_awaited && !self.is_offered {
             cx.now.mono + HAND_OVER_PAUSE
-        } else if self.is_needed || self.followed.is_none() && has_copy() {
+        } else if self.is_needed || (self.followed.is_none() || self.has_led) && has_copy() {
             // No host has asked for this copy, which may have what the others lack.
             cx.now.mono + RETRY
         } else {
@@ -459,6 +467,7 @@ impl Follower {
     /// Takes the followed host's answer to an offer.
     pub(super) fn take_verdict(&mut self, reply: Reply, cx: &mut Context<'_>) {
         (self.is_checked, self.is_offered) = (false, false);
+        self.has_led &= !matches!(reply, Reply::Release | Reply::Keep { has_all: true, .. });
         match reply {
             // The records of a host that leaves stay on its disk. It may come back.
             Reply::Release if cx.host.is_leaving => {

@@ -244,6 +244,7 @@ impl SlotState {
             .claim(self.follower.holding(0, cx), &mut self.repair, cx)
         {
             self.follower.unfollow();
+            self.follower.set_led(cx.host.keeps_marks());
             // A host without room is nearer to the slot, and may have its only mark.
             for host in self.learners.hosts() {
                 if self.repair.session(host).is_none() {
@@ -496,6 +497,7 @@ impl SlotState {
     /// The ring has given way to one without marks.
     pub(super) fn end_marks(&mut self, cx: &mut Context<'_>) {
         self.learners = Learners::default();
+        self.follower.set_led(false);
         self.resign(cx.host, cx.now.mono);
         self.follower.lapse();
     }
