@@ -12,6 +12,7 @@ mod order;
 mod output;
 mod relay;
 mod retries;
+mod slot_map;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -34,8 +35,9 @@ use self::order::Order;
 use self::output::Step;
 pub(super) use self::output::{GatewayOutput, Wanted};
 use self::retries::Lost;
+use self::slot_map::SlotMap;
 use super::counters::Counters;
-use super::request::{Asker, failure};
+use super::request::{Asker, Terms, failure};
 use super::sweep::Sweep;
 
 /// The settings of a gateway.
@@ -62,6 +64,7 @@ pub(super) struct Gateway {
     config: GatewayConfig,
     operations: Operations,
     order: Order,
+    slot_map: SlotMap,
     /// Until when there may be operations on keys that this node serves.
     own_until: Duration,
     outputs: VecDeque<Step>,
@@ -86,6 +89,7 @@ impl Gateway {
             operations: Operations::new(core, tag),
             order: Order::new(config.hash_seed),
             own_until: Duration::ZERO,
+            slot_map: SlotMap::default(),
             outputs: VecDeque::new(),
             sweep: Sweep::default(),
             lost: BTreeMap::new(),
@@ -131,21 +135,35 @@ impl Gateway {
         Ok(())
     }
 
-    /// Handles a request on a key of another node.
+    /// Handles a request on a key of another node. If its owner is known, returns that host and the
+    /// number with which the caller sends the request there.
     pub(super) fn handle_request(
         &mut self,
         asker: Asker,
-        mut request: Request<&[u8]>,
+        request: &mut Request<&[u8]>,
         router: &mut Router,
         now: Now,
-    ) {
-        let position = request.slot().position();
-        let task = Task::Request(request.into_owned());
-        let operation = self.operation(asker, task, position, now);
-        if let Some(number) = self.admit(operation) {
-            self.counters.gateway_requests += 1;
+    ) -> Option<(&NodeName, RequestId)> {
+        let (terms, relay_at) = self.terms(asker, request.write_id(), now);
+        let number = self.admit_request(&terms, request, relay_at)?;
+        self.counters.gateway_requests += 1;
+        let Some(host) = self.slot_map.host(request.slot(), router, now.mono) else {
             self.begin(number, router, now);
+            return None;
+        };
+        let (number, operation) = self.operations.next_attempt(number)?;
+        (operation.route.cached, operation.route.rpcs) = (true, 1);
+        operation.await_owner(
+            &host.name,
+            host.timeout,
+            self.clocks.ahead_ms(&host.name, now),
+            now,
+        );
+        if let Some(id) = operation.task.write_id() {
+            request.set_write_id(id);
         }
+        self.sweep.expect(operation.due());
+        Some((operation.peer()?, number))
     }
 
     /// Whether an earlier request of the same client on this key is in progress here, so that the
@@ -180,8 +198,10 @@ impl Gateway {
         router: &mut Router,
         now: Now,
     ) {
-        let operation = self.operation(asker, Task::Lookup(mode), target, now);
-        if let Some(number) = self.admit(operation) {
+        let (terms, relay_at) = self.terms(asker, None, now);
+        if let Some(number) = self.admit(&terms, 0, || {
+            Operation::new(terms, Task::Lookup(mode), target, relay_at)
+        }) {
             self.begin(number, router, now);
         }
     }
@@ -413,36 +433,62 @@ impl Gateway {
 }
 
 impl Gateway {
-    /// Adds an operation, unless there are too many or their values take too much memory. Returns
-    /// its number if it may begin now.
+    /// Adds an operation, unless there are too many or their values take too much memory. It is built
+    /// in its place, because it is too large to be moved for each request.
     #[inline(always)]
-    fn admit(&mut self, mut operation: Operation) -> Option<RequestId> {
-        if !self.has_room(operation.held_bytes()) {
+    fn admit(
+        &mut self,
+        terms: &Terms,
+        held_bytes: usize,
+        build: impl FnOnce() -> Operation,
+    ) -> Option<RequestId> {
+        if !self.has_room(held_bytes) {
             self.counters.failed_requests += 1;
-            let terms = operation.terms;
             let failed = terms.settle(Answer::Failed(failure(FailureCode::Overloaded)));
             self.outputs.push_back(Step::Answer(terms.asker, failed));
             return None;
         }
-        self.sweep.expect(operation.terms.deadline);
-        if let Task::Request(request) = &operation.task {
-            operation.line = self.order.line_of(&operation.terms.asker, &request.key);
-        }
-        let (line, is_write) = (operation.line, operation.is_write());
-        let number = self.operations.insert(operation);
-        let may_begin = line.is_none_or(|line| self.order.join(line, number, is_write));
-        may_begin.then_some(number)
+        self.sweep.expect(terms.deadline);
+        Some(self.operations.insert(held_bytes, build))
+    }
+
+    /// The same for a request on a key. Returns its number only if it may begin now.
+    #[inline(always)]
+    fn admit_request(
+        &mut self,
+        terms: &Terms,
+        request: &mut Request<&[u8]>,
+        relay_at: Duration,
+    ) -> Option<RequestId> {
+        let (slot, line) = (
+            request.slot(),
+            self.order.line_of(&terms.asker, &request.key),
+        );
+        let number = self.admit(
+            terms,
+            request.held_bytes(),
+            #[inline(always)]
+            || Operation {
+                line,
+                ..Operation::new(
+                    *terms,
+                    Task::Request(request.into_owned()),
+                    slot.position(),
+                    relay_at,
+                )
+            },
+        )?;
+        line.is_none_or(|line| self.order.join(line, number, request.is_write()))
+            .then_some(number)
     }
 
     /// Removes an operation. The next requests of its client on the key may begin then.
     #[inline(always)]
-    fn remove(&mut self, number: RequestId) -> Option<Task> {
-        let (task, line) = self.operations.remove(number)?;
-        if let Some(line) = line {
+    fn remove(&mut self, number: RequestId) {
+        if let Some((Some(line), is_write)) = self.operations.remove(number) {
             let begin = |next| self.outputs.push_back(Step::Begin(next));
-            self.order.leave(line, number, task.is_write(), begin);
+            self.order.leave(line, number, is_write, begin);
         }
-        Some(task)
     }
 
     /// Begins an operation, or its next attempt.
@@ -501,33 +547,21 @@ impl Gateway {
         router: &Router,
         now: Now,
     ) {
-        let patience = router.rtt().timeout(name) * OWNER_PATIENCE_RTOS;
         let Some((number, operation)) = self.operations.next_attempt(number) else {
             return;
         };
-        let patience_min = if operation.is_write() {
-            WRITE_PATIENCE_MIN
-        } else {
-            READ_PATIENCE_MIN
-        };
-        let until = now.mono + patience.max(patience_min);
-        let given_up = if operation.relay_at > now.mono {
-            until.min(operation.relay_at)
-        } else {
-            until
-        };
-        operation.limit_write(given_up, self.clocks.ahead_ms(name, now), now);
-        operation.stage = Stage::Owner {
-            name: name.clone(),
-            since: now.mono,
-            until,
-        };
+        operation.await_owner(
+            name,
+            router.rtt().timeout(name),
+            self.clocks.ahead_ms(name, now),
+            now,
+        );
         self.outputs.push_back(Step::Ask {
             to: name.clone(),
             number,
             is_relayed: false,
         });
-        self.sweep.expect(until);
+        self.sweep.expect(operation.due());
     }
 
     /// Continues an operation that has waited long enough, or whose peer `is_lost`.
@@ -570,15 +604,16 @@ impl Gateway {
         answer: Answer<&'a [u8]>,
         now: Now,
     ) -> Option<End<'a>> {
-        let terms = self.operations.get_mut(number)?.terms;
-        let task = self.remove(number)?;
+        let Operation { terms, task, .. } = self.operations.get_mut(number)?;
         let (counters, is_failed) = (&mut self.counters, answer.is_failed());
-        if let Task::Request(request) = &task {
-            counters.count_answer(&terms, request.is_write(), is_failed, now);
+        if let Task::Request(request) = task {
+            counters.count_answer(terms, request.is_write(), is_failed, now);
         } else {
-            counters.count_lookup_answer(&terms, is_failed, now);
+            counters.count_lookup_answer(terms, is_failed, now);
         }
-        Some((terms.asker, terms.settle(answer)))
+        let end = (terms.asker, terms.settle(answer));
+        self.remove(number);
+        Some(end)
     }
 }
 
@@ -588,11 +623,5 @@ fn elapsed_us(since: Duration, now: Now) -> u64 {
     u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Time for an owner to answer, in retransmission timeouts.
-const OWNER_PATIENCE_RTOS: u32 = 4;
-/// The shortest time that an owner has to answer a read.
-const READ_PATIENCE_MIN: Duration = Duration::from_millis(250);
-/// The same for a write. It is longer, because asking twice is worse than waiting.
-const WRITE_PATIENCE_MIN: Duration = Duration::from_secs(1);
 /// The step between write ids. It is odd, so that they repeat only after 2^64 writes.
 const WRITE_STEP: u64 = 0x9e37_79b9_7f4a_7c15;

@@ -43,7 +43,10 @@ impl Histogram {
             return self.record_at_once();
         }
 
-        let latency_us = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX);
+        let latency_us = latency
+            .as_secs()
+            .saturating_mul(1_000_000)
+            .saturating_add(latency.subsec_micros().into());
         let place = BOUNDS_US.partition_point(|bound| *bound < latency_us);
         self.counts[place] += 1;
         self.sum_us = self.sum_us.saturating_add(latency_us);

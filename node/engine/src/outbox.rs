@@ -90,18 +90,21 @@ impl Outbox {
 
     /// Answers a client or another node's gateway. If the request came to another core, the answer
     /// goes through that core's mailbox.
+    #[inline(always)]
     pub(super) fn answer(&mut self, asker: Asker, answer: Answer<&[u8]>) {
         match asker {
             Asker::Front { core, ticket } => self.answers_for(core).add(ticket, answer),
-            Asker::Client(reply) | Asker::Gateway(reply) if reply.core == self.core => {
-                self.reply(reply, &Message::Answer(answer));
-            }
-            Asker::Client(reply) | Asker::Gateway(reply) => {
-                let parcel = self.parcel_for_mail(reply.core);
-                let answer = answer.map(|value| parcel.values.add(value));
-                parcel.mail.push(Mail::Answer { asker, answer });
-            }
+            Asker::Client(reply) | Asker::Gateway(reply) => self.answer_link(asker, reply, answer),
         }
+    }
+
+    fn answer_link(&mut self, asker: Asker, reply: ReplyTo, answer: Answer<&[u8]>) {
+        if reply.core == self.core {
+            return self.reply(reply, &Message::Answer(answer));
+        }
+        let parcel = self.parcel_for_mail(reply.core);
+        let answer = answer.map(|value| parcel.values.add(value));
+        parcel.mail.push(Mail::Answer { asker, answer });
     }
 
     /// Answers a peer, on this core's link or through the mailbox of the core that holds it.

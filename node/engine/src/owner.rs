@@ -38,7 +38,7 @@ use self::clocks::PeerClocks;
 use self::commit_times::CommitTimes;
 use self::marks::Marking;
 pub use self::outcome::whole_number;
-use self::replies::{Replies, Until, Waiter, Wanted};
+use self::replies::{Replies, Until, Wanted};
 use self::txn::Txn;
 use super::counters::Counters;
 use super::mail::SharedView;
@@ -92,10 +92,8 @@ pub struct Owner {
     /// Whether this node is the only one in the ring, and so owns every key.
     is_alone: bool,
     replies: Replies,
-    /// The writes whose replies may leave, each with the number of hosts that have it.
-    confirmed: VecDeque<(Lsn, u8)>,
-    /// Requests whose wait has ended early: with the number of hosts, or with the failure to answer.
-    ended: VecDeque<(Waiter, Result<u8, Failed>)>,
+    /// Requests whose wait has failed, each with whether it is a write.
+    failed: VecDeque<(Terms, bool, Failed)>,
     /// Reads that have waited in slots which another host has claimed meanwhile.
     displaced: Vec<(Terms, Key)>,
     /// Until then the values of all pending writes are kept, not only those of changes.
@@ -182,8 +180,7 @@ impl Owner {
             settles: None,
             is_alone: false,
             replies: Replies::default(),
-            confirmed: VecDeque::new(),
-            ended: VecDeque::new(),
+            failed: VecDeque::new(),
             displaced: Vec::new(),
             keeps_values_until: Duration::ZERO,
             seen: None,
@@ -401,59 +398,68 @@ impl Owner {
             return Some(self.fail(terms, request.is_write(), failed, now));
         }
         let probe = probe.unwrap_or_else(|| self.shard.prepare(&request.key));
-        if !request.is_write() {
-            return self.read(terms, probe, &request.key, now);
+        let call = (terms, request, probe, now);
+        match &request.action {
+            Action::Get => self.read(terms, probe, &request.key, now),
+            Action::Put { ttl_s, value, .. } => self.execute(
+                call,
+                #[inline(always)]
+                |txn| commands::put(value, *ttl_s, txn),
+            ),
+            Action::Delete { .. } => self.execute(call, commands::delete),
+            Action::Change(change) => self.execute(
+                call,
+                #[inline(always)]
+                |txn| commands::change(change, txn),
+            ),
         }
-        let mut txn = Txn::new(self, request, probe, now);
-        let reply = match commands::execute(&request.action, &mut txn) {
-            Ok(reply) => reply,
-            Err(failed) => return Some(self.fail(terms, true, failed, now)),
-        };
-        let Some(until) = txn.until() else {
-            return Some(self.answer_write(terms, reply, 1, now));
-        };
-        let returned_bytes = match &reply {
-            Answer::Changed(changed) => changed.value.as_ref().map_or(0, ShortValue::len),
-            _ => 0,
-        };
-        self.wait(
-            until,
-            *terms,
-            Wanted::Written(reply),
-            request.held_bytes() + returned_bytes,
-        );
-        None
     }
 
     /// The next answer that had to wait for the disk, and where it goes.
     #[inline(always)]
     pub fn poll_answer(&mut self, now: Now) -> Option<(Asker, Answer<&[u8]>)> {
-        loop {
-            let (Waiter { terms, wanted, .. }, result) = self.pop_ended()?;
-            let answer = match (result, wanted) {
-                (Err(failed), wanted) => {
-                    self.fail(&terms, matches!(wanted, Wanted::Written(_)), failed, now)
-                }
-                (Ok(hosts), Wanted::Written(reply)) => self.answer_write(&terms, reply, hosts, now),
-                (Ok(_), Wanted::Read(key)) => {
-                    if !self.is_known(&key) && !self.replica.is_in_doubt(|| key.slot()) {
-                        self.displaced.push((terms, key));
-                        continue;
-                    }
-                    if let Some(until) = self.unconfirmed(&key) {
-                        self.show_later(until, terms, &key, now);
-                        continue;
-                    }
-                    self.answer_read(&terms, self.shard.prepare(&key), &key, now)
-                }
-                (Ok(_), Wanted::Seen(_, answer)) => {
-                    self.counters.count_get(matches!(*answer, Answer::Value(_)));
-                    self.counters.count_answer(&terms, false, false, now);
-                    self.seen.insert(*answer).borrowed()
-                }
-            };
-            return Some((terms.asker, answer));
+        if let Some((terms, is_write, failed)) = self.failed.pop_front() {
+            return Some((terms.asker, self.fail(&terms, is_write, failed, now)));
         }
+        let (place, hosts) = loop {
+            let (place, hosts) = self.replies.pop(self.shard.committed())?;
+            let Wanted::Read(key) = self.replies.get(place).wanted else {
+                break (place, hosts);
+            };
+            let terms = self.replies.get(place).terms;
+            if !self.is_known(&key) && !self.replica.is_in_doubt(|| key.slot()) {
+                self.displaced.push((terms, key));
+            } else if let Some(until) = self.unconfirmed(&key) {
+                self.show_later(until, terms, &key, now);
+            } else {
+                return Some((
+                    terms.asker,
+                    self.answer_read(&terms, self.shard.prepare(&key), &key, now),
+                ));
+            }
+        };
+        let waiter = self.replies.get(place);
+        self.counters.count_answer(
+            &waiter.terms,
+            matches!(waiter.wanted, Wanted::Written(_)),
+            false,
+            now,
+        );
+        let answer = match &waiter.wanted {
+            Wanted::Written(Answer::Stored(stored)) => Answer::Stored(Stored { hosts, ..*stored }),
+            Wanted::Written(Answer::Changed(changed)) => Answer::Changed(Changed {
+                hosts,
+                ..changed.with(changed.value.as_deref())
+            }),
+            Wanted::Written(other) => other.borrowed(),
+            Wanted::Seen(_, answer) => {
+                self.counters
+                    .count_get(matches!(**answer, Answer::Value(_)));
+                answer.borrowed()
+            }
+            Wanted::Read(_) => unreachable!("it was answered above"),
+        };
+        Some((waiter.terms.asker, waiter.terms.settle(answer)))
     }
 
     /// The next job for the disk. Call this at the end of a turn until it returns `None`. All
@@ -586,7 +592,7 @@ impl Owner {
         self.counters.waited_reads += 1;
         let until = self.pending(probe, key).expect("the key is pending");
         if self.shard.last_write(probe, key).is_some() {
-            self.wait(until, *terms, Wanted::Read(*key), 0);
+            self.wait(until, terms, || Wanted::Read(*key), 0);
         } else {
             self.show_later(until, *terms, key, now);
         }
@@ -603,38 +609,36 @@ impl Owner {
         doubt::answer(&self.replica, key, found, is_known)
     }
 
-    /// Answers a write that so many hosts have.
+    /// Runs a command. Its reply waits for all that it has read or written.
     #[inline(always)]
-    fn answer_write(
+    fn execute(
         &mut self,
-        terms: &Terms,
-        reply: Answer<ShortValue>,
-        hosts: u8,
-        now: Now,
-    ) -> Answer<&[u8]> {
-        self.counters.count_answer(terms, true, false, now);
-        terms.settle(match reply {
-            Answer::Stored(stored) => Answer::Stored(Stored { hosts, ..stored }),
-            Answer::Changed(changed) => self
-                .seen
-                .insert(Answer::Changed(Changed { hosts, ..changed }))
-                .borrowed(),
-            other => self.seen.insert(other).borrowed(),
-        })
-    }
-
-    #[inline(always)]
-    fn pop_ended(&mut self) -> Option<(Waiter, Result<u8, Failed>)> {
-        while let Some(&(lsn, hosts)) = self.confirmed.front() {
-            if let Some(waiter) = self.replies.pop_confirmed(lsn) {
-                return Some((waiter, Ok(hosts)));
-            }
-            self.confirmed.pop_front();
-        }
-        if !self.ended.is_empty() {
-            return self.ended.pop_front();
-        }
-        Some((self.replies.pop_committed(self.shard.committed())?, Ok(1)))
+        (terms, request, probe, now): (&Terms, &Request<&[u8]>, Probe, Now),
+        command: impl FnOnce(&mut Txn<'_>) -> commands::Reply,
+    ) -> Option<Answer<&[u8]>> {
+        let mut txn = Txn::new(self, request, probe, now);
+        let reply = match txn.in_progress() {
+            Some(version) => commands::stored(version),
+            None => match command(&mut txn) {
+                Ok(reply) => reply,
+                Err(failed) => return Some(self.fail(terms, true, failed, now)),
+            },
+        };
+        let Some(until) = txn.until() else {
+            self.counters.count_answer(terms, true, false, now);
+            return Some(terms.settle(self.seen.insert(reply).borrowed()));
+        };
+        let returned_bytes = match &reply {
+            Answer::Changed(changed) => changed.value.as_ref().map_or(0, ShortValue::len),
+            _ => 0,
+        };
+        self.wait(
+            until,
+            terms,
+            || Wanted::Written(reply),
+            request.held_bytes() + returned_bytes,
+        );
+        None
     }
 
     /// Whether the lack of a record means that the key is absent.
@@ -643,17 +647,16 @@ impl Owner {
     }
 
     #[inline(always)]
-    fn wait(&mut self, until: Until, terms: Terms, wanted: Wanted, held_bytes: usize) {
+    fn wait(
+        &mut self,
+        until: Until,
+        terms: &Terms,
+        wanted: impl FnOnce() -> Wanted,
+        held_bytes: usize,
+    ) {
         self.sweep
             .expect(terms.deadline.saturating_sub(self.margin));
-        self.replies.push(
-            until,
-            Waiter {
-                terms,
-                wanted,
-                held_bytes,
-            },
-        );
+        self.replies.push(until, terms, wanted, held_bytes);
     }
 
     /// Ends the waits for records that the log has dropped.
@@ -661,26 +664,33 @@ impl Owner {
         while let Some(dropped) = self.shard.poll_dropped() {
             let shard = &mut self.shard;
             self.replica.handle_dropped(dropped.from, shard, now);
-            for (until, waiter) in self.replies.take_dropped(dropped.from) {
-                let was_sent = matches!(until, Until::Confirmed(_));
-                let result = match waiter.wanted {
-                    Wanted::Written(_) => Err(given_up(&dropped, was_sent)),
+            for waiter in self.replies.take_dropped(dropped.from) {
+                let was_sent = matches!(waiter.until, Until::Confirmed(_));
+                match waiter.wanted {
+                    Wanted::Written(_) => {
+                        self.failed
+                            .push_back((waiter.terms, true, given_up(&dropped, was_sent)));
+                    }
                     // A read gets the old value, because the new one was dropped.
-                    Wanted::Read(_) | Wanted::Seen(..) => Ok(1),
-                };
-                self.ended.push_back((waiter, result));
+                    wanted => self.wait(
+                        Until::Committed(self.shard.committed()),
+                        &waiter.terms,
+                        || wanted,
+                        0,
+                    ),
+                }
             }
         }
     }
 
     /// Ends the waits that have reached their deadlines.
     fn end_overdue(&mut self, now: Now) {
-        for (until, waiter) in self.replies.take_overdue(now.mono + self.margin) {
-            let silent = match until {
+        for waiter in self.replies.take_overdue(now.mono + self.margin) {
+            let silent = match waiter.until {
                 Until::Committed(_) => "the disk does",
                 Until::Confirmed(_) => "the disk or the hosts with copies do",
             };
-            self.counters.disk_timeouts += u64::from(matches!(until, Until::Committed(_)));
+            self.counters.disk_timeouts += u64::from(matches!(waiter.until, Until::Committed(_)));
             let (code, effect) = match waiter.wanted {
                 Wanted::Written(_) => (FailureCode::Unknown, ": the write may still be applied"),
                 Wanted::Read(_) | Wanted::Seen(..) => (
@@ -689,7 +699,9 @@ impl Owner {
                 ),
             };
             let reason = format!("{silent} not answer{effect}");
-            self.ended.push_back((waiter, Err(Failed { code, reason })));
+            let is_write = matches!(waiter.wanted, Wanted::Written(_));
+            self.failed
+                .push_back((waiter.terms, is_write, Failed { code, reason }));
         }
     }
 }

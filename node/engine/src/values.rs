@@ -3,7 +3,7 @@
 
 use std::iter;
 
-use proto::message::{Answer, Route, Stored, Value};
+use proto::message::{Answer, Changed, Route, Stored, Value};
 
 use super::request::Ticket;
 use super::store::prefetch_start;
@@ -39,6 +39,7 @@ enum Item {
     Value(Value<u32>),
     Absent(Route),
     Stored(Stored),
+    Changed(Changed<u32>),
     Other,
 }
 
@@ -95,7 +96,17 @@ impl Answers {
                 return self.items.extend(item);
             }
             Answer::Absent(route) => Item::Absent(route),
-            Answer::Stored(stored) => Item::Stored(stored),
+            Answer::Stored(stored) => {
+                return self
+                    .items
+                    .extend(iter::once_with(|| (ticket, Item::Stored(stored))));
+            }
+            Answer::Changed(changed) => {
+                let len = changed.value.map(|it| self.keep(it));
+                return self.items.extend(iter::once_with(|| {
+                    (ticket, Item::Changed(changed.with(len)))
+                }));
+            }
             other => {
                 let other = other.map(|value| self.keep(value));
                 self.others.push(other);
@@ -139,6 +150,10 @@ impl Answers {
                     hand(*ticket, Answer::Value(found));
                 }
                 Item::Stored(stored) => hand(*ticket, Answer::Stored(stored)),
+                Item::Changed(changed) => hand(
+                    *ticket,
+                    Answer::Changed(changed.with(changed.value.map(&mut take))),
+                ),
                 Item::Absent(route) => hand(*ticket, Answer::Absent(route)),
                 Item::Other => {
                     let other = others.next().expect("each answer was added");

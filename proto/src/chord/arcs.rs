@@ -17,6 +17,8 @@ pub struct ArcCache {
     arcs: BTreeMap<Id, Entry>,
     arcs_max: usize,
     dice: Dice,
+    /// Grows with each change.
+    pub(super) epoch: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -34,6 +36,7 @@ impl ArcCache {
             arcs: BTreeMap::new(),
             arcs_max,
             dice: Dice::new(seed),
+            epoch: 0,
         }
     }
 
@@ -51,6 +54,10 @@ impl ArcCache {
             return;
         }
         let upto = owner.id();
+        if self.arcs.get(&upto).is_some_and(|it| it.after == after) {
+            return;
+        }
+        self.epoch += 1;
         self.clear_overlap(&IdArc::new(after, upto));
         if self.arcs.len() >= self.arcs_max {
             self.evict();
@@ -64,12 +71,14 @@ impl ArcCache {
         if let Some(upto) = hit
             && self.find(target).is_some()
         {
+            self.epoch += 1;
             self.arcs.remove(&upto);
         }
     }
 
     /// Drops every arc of the members of `node`.
     pub fn forget_node(&mut self, node: &NodeName) {
+        self.epoch += 1;
         self.arcs.retain(|_, entry| entry.owner.name() != node);
     }
 

@@ -155,6 +155,7 @@ impl Router {
         let old = &self.view;
         self.suspects
             .retain(|node, _| names(old, node) || !names(&view, node));
+        self.arcs.epoch += u64::from(self.view.own != view.own);
         self.view = view;
     }
 
@@ -169,6 +170,12 @@ impl Router {
     #[must_use]
     pub fn cached(&self, target: &Id) -> Option<&Peer> {
         self.arcs.find(target)
+    }
+
+    /// A number that grows whenever [`Router::owns`] or [`Router::cached`] may give other results.
+    #[must_use]
+    pub const fn epoch(&self) -> u64 {
+        self.arcs.epoch
     }
 
     /// Drops the cached owner of `target`, which has turned out to be wrong.

@@ -143,6 +143,7 @@ impl<V> Request<V> {
     }
 
     /// The same request with its value and its name in another form.
+    #[inline(always)]
     pub fn map_all<W>(mut self, mut form: impl FnMut(V) -> W) -> Request<W> {
         let name = self.name.take().map(&mut form);
         Request {
@@ -152,6 +153,7 @@ impl<V> Request<V> {
     }
 
     /// The same request with its value in another form, and without a name.
+    #[inline(always)]
     pub fn map<W>(self, form: impl FnOnce(V) -> W) -> Request<W> {
         let action = match self.action {
             Action::Get => Action::Get,
@@ -179,6 +181,7 @@ impl<V> Request<V> {
 impl Request<&[u8]> {
     /// The same request with an owned value.
     #[must_use]
+    #[inline(always)]
     pub fn into_owned(self) -> Request<Vec<u8>> {
         self.map_all(<[u8]>::to_vec)
     }

@@ -3,7 +3,7 @@
 
 use proto::id::Id;
 use proto::key::Key;
-use proto::message::{Answer, LookupMode, Request};
+use proto::message::{Answer, LookupMode, Message, Request};
 use proto::time::Now;
 
 use super::Core;
@@ -134,10 +134,19 @@ impl Core {
         if dispatch::goes_to_shard(machines, mail, &terms.asker, request, self.now) {
             return self.serve(terms, request, probe, at_once);
         }
-        let (router, now) = (&mut self.router, self.now);
-        self.gateway
-            .handle_request(terms.asker, *request, router, now);
+        self.forward(terms.asker, request);
         Taker::Elsewhere
+    }
+
+    /// Encodes a request straight from the client's bytes into this turn's send to the owner.
+    fn forward(&mut self, asker: Asker, request: &mut Request<&[u8]>) {
+        if let Some((to, number)) =
+            self.gateway
+                .handle_request(asker, request, &mut self.router, self.now)
+        {
+            request.name.take_if(|_| !self.levels.own().refuses_old());
+            self.outbox.send(to, number, &Message::Request(*request));
+        }
     }
 
     pub(super) fn take_lookup(&mut self, asker: Asker, target: Id, mode: LookupMode) {
@@ -150,6 +159,7 @@ impl Core {
 
     /// Serves a request on a key of this node, here or on the key's core. If the answer is known at
     /// once, `at_once` gets it.
+    #[inline(always)]
     pub(super) fn serve(
         &mut self,
         terms: &Terms,

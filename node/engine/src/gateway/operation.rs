@@ -1,7 +1,6 @@
 //! Operations: requests that wait for another node. Each lies in a numbered slot, and its request
 //! id contains the number, so that an answer finds its operation without a map.
 
-use std::mem;
 use std::time::Duration;
 
 use proto::chord::Router;
@@ -85,6 +84,7 @@ pub(super) struct Operation {
 
 impl Operation {
     /// A new operation.
+    #[inline(always)]
     pub(super) fn new(terms: Terms, task: Task, position: Id, relay_at: Duration) -> Self {
         Self {
             terms,
@@ -143,6 +143,29 @@ impl Operation {
             let until_ms = now.wall_ms.saturating_add(ahead_ms).saturating_add(left_ms);
             request.set_write_id(id.valid_until(until_ms));
         }
+    }
+
+    /// The owner is asked now. It has the retransmission timeout `rto`, and a clock that is `ahead_ms`
+    /// ahead.
+    #[inline]
+    pub(super) fn await_owner(&mut self, name: &NodeName, rto: Duration, ahead_ms: u64, now: Now) {
+        let patience_min = if self.is_write() {
+            WRITE_PATIENCE_MIN
+        } else {
+            READ_PATIENCE_MIN
+        };
+        let until = now.mono + patience_min.max(rto * OWNER_PATIENCE_RTOS);
+        let given_up = if self.relay_at > now.mono {
+            until.min(self.relay_at)
+        } else {
+            until
+        };
+        self.limit_write(given_up, ahead_ms, now);
+        self.stage = Stage::Owner {
+            name: name.clone(),
+            since: now.mono,
+            until,
+        };
     }
 
     /// The peer that has to answer.
@@ -266,7 +289,11 @@ impl Operations {
     /// Adds an operation and returns its number. The caller makes sure that there are never more
     /// than [`OPERATIONS_MAX`].
     #[inline(always)]
-    pub(super) fn insert(&mut self, operation: Operation) -> RequestId {
+    pub(super) fn insert(
+        &mut self,
+        held_bytes: usize,
+        build: impl FnOnce() -> Operation,
+    ) -> RequestId {
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot {
                 generation: self.first_generation,
@@ -274,9 +301,9 @@ impl Operations {
             });
             u16::try_from(self.slots.len() - 1).expect("operations are bounded by 2^16")
         });
-        self.held_bytes += operation.held_bytes();
+        self.held_bytes += held_bytes;
         let slot = &mut self.slots[usize::from(index)];
-        slot.operation = Some(operation);
+        slot.operation.get_or_insert_with(build);
         let generation = slot.generation;
         self.number(index, generation)
     }
@@ -312,19 +339,16 @@ impl Operations {
         Some((number, operation))
     }
 
-    /// Removes the operation with this number. Returns only its task and line: an operation is too
-    /// large to be moved for each request.
+    /// Removes the operation with this number. Returns its line, and whether it was a write.
     #[inline(always)]
-    pub(super) fn remove(&mut self, number: RequestId) -> Option<(Task, Option<Line>)> {
+    pub(super) fn remove(&mut self, number: RequestId) -> Option<(Option<Line>, bool)> {
         let slot = self.slots.get_mut(slot_index(number))?;
         if slot.generation != number.sequence() {
             return None;
         }
         let operation = slot.operation.as_mut()?;
         self.held_bytes -= operation.held_bytes();
-        // Any other task will do: the operation is dropped next.
-        let task = mem::replace(&mut operation.task, Task::Lookup(LookupMode::Cached));
-        let line = operation.line;
+        let ended = (operation.line, operation.is_write());
         slot.operation = None;
         if !planted::is(Bug::NumberReused) {
             slot.generation = slot.generation.wrapping_add(1);
@@ -333,7 +357,7 @@ impl Operations {
         if self.len() == 0 && self.slots.len() > SLOTS_KEPT {
             self.shrink();
         }
-        Some((task, line))
+        Some(ended)
     }
 
     /// Frees the slots after a flood of operations, because every sweep looks at all slots. New
@@ -372,6 +396,12 @@ fn slot_index(number: RequestId) -> usize {
     usize::from(number.instance())
 }
 
+/// Time for an owner to answer, in retransmission timeouts.
+const OWNER_PATIENCE_RTOS: u32 = 4;
+/// The shortest time that an owner has to answer a read.
+const READ_PATIENCE_MIN: Duration = Duration::from_millis(250);
+/// The same for a write. It is longer, because asking twice is worse than waiting.
+const WRITE_PATIENCE_MIN: Duration = Duration::from_secs(1);
 /// The most slots that are kept when no operation is in progress.
 const SLOTS_KEPT: usize = 4096;
 
@@ -403,10 +433,10 @@ mod tests {
     #[test]
     fn numbers_of_one_slot_come_again_only_after_two_to_the_32() {
         let mut operations = Operations::new(0, 3);
-        let first = operations.insert(operation());
+        let first = operations.insert(0, operation);
         operations.remove(first);
         for _ in 0..70_000 {
-            let next = operations.insert(operation());
+            let next = operations.insert(0, operation);
             assert_ne!(first, next);
             operations.remove(next);
         }
@@ -416,23 +446,23 @@ mod tests {
     fn slots_of_a_flood_go_and_no_number_comes_again() {
         let mut operations = Operations::new(0, 3);
         let flood: Vec<_> = (0..=SLOTS_KEPT)
-            .map(|_| operations.insert(operation()))
+            .map(|_| operations.insert(0, operation))
             .collect();
         for number in &flood {
             operations.remove(*number);
         }
         assert!(operations.slots.is_empty());
-        let next = operations.insert(operation());
+        let next = operations.insert(0, operation);
         assert!(!flood.contains(&next) && operations.get_mut(flood[0]).is_none());
     }
 
     #[test]
     fn a_number_dies_with_its_operation() {
         let mut operations = Operations::new(3, 9);
-        let first = operations.insert(operation());
+        let first = operations.insert(0, operation);
         assert_eq!((first.core(), first.tag()), (3, 9));
         assert!(operations.remove(first).is_some());
-        let second = operations.insert(operation());
+        let second = operations.insert(0, operation);
         assert_eq!(first.instance(), second.instance());
         assert!(operations.get_mut(first).is_none() && operations.remove(first).is_none());
         assert!(operations.get_mut(second).is_some());
@@ -444,7 +474,7 @@ mod tests {
     #[test]
     fn a_repeated_write_has_a_new_number() {
         let mut operations = Operations::new(0, 3);
-        let first = operations.insert(operation());
+        let first = operations.insert(0, operation);
         let mut next = |number| operations.next_attempt(number).unwrap().0;
         assert_eq!(next(first), first);
         let second = next(first);

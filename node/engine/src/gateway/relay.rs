@@ -4,24 +4,29 @@
 use std::time::Duration;
 
 use proto::chord::Router;
-use proto::id::Id;
 use proto::message::{Answer, FailureCode, Message, RequestId, Route};
 use proto::time::Now;
+use proto::version::WriteId;
 
-use super::operation::{Operation, Stage, Task};
+use super::operation::Stage;
 use super::{End, Gateway, Step, elapsed_us};
 use crate::request::{Asker, Terms};
 
 impl Gateway {
-    /// A new operation. If another node relayed the request to this one, it is not relayed again,
-    /// and it ends before the other node gives it up.
+    /// The terms of a new operation, and when it is relayed. If another node relayed the request to this
+    /// one, it is not relayed again, and it ends before the other node gives it up.
     #[inline(always)]
-    pub(super) fn operation(&self, asker: Asker, task: Task, position: Id, now: Now) -> Operation {
+    pub(super) fn terms(
+        &self,
+        asker: Asker,
+        write: Option<WriteId>,
+        now: Now,
+    ) -> (Terms, Duration) {
         let deadline = self.config.request_deadline;
         let (deadline, relay_at) = if asker.is_client() {
             (now.mono + deadline, now.mono + self.relay_patience())
         } else {
-            let left_ms = task.write_id().and_then(|id| id.left_ms(now.wall_ms));
+            let left_ms = write.and_then(|id| id.left_ms(now.wall_ms));
             let left = left_ms.map_or(Duration::MAX, Duration::from_millis);
             (now.mono + left.min(deadline * 2 / 5), Duration::MAX)
         };
@@ -31,7 +36,7 @@ impl Gateway {
             deadline,
             is_doubtful: false,
         };
-        Operation::new(terms, task, position, relay_at)
+        (terms, relay_at)
     }
 
     /// How long a request tries to reach the owner before it is relayed.

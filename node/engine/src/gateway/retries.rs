@@ -37,24 +37,19 @@ impl Gateway {
     /// a pause, which grows with the time that the request has waited.
     pub(crate) fn take_back(
         &mut self,
-        terms: Terms,
+        mut terms: Terms,
         mut request: Request<&[u8]>,
         former_host: Option<NodeName>,
         router: &mut Router,
         now: Now,
     ) {
         let position = request.slot().position();
-        let task = Task::Request(request.into_owned());
-        let operation = if terms.asker.is_client() {
-            Operation::new(terms, task, position, Duration::MAX)
-        } else {
-            let mut operation = self.operation(terms.asker, task, position, now);
-            operation.terms.is_doubtful = terms.is_doubtful;
-            operation.terms.deadline = operation.terms.deadline.min(terms.deadline);
-            operation
-        };
-        self.own_until = self.own_until.max(operation.terms.deadline);
-        let Some(number) = self.admit(operation) else {
+        if !terms.asker.is_client() {
+            let (own, _) = self.terms(terms.asker, request.write_id(), now);
+            terms.deadline = terms.deadline.min(own.deadline);
+        }
+        self.own_until = self.own_until.max(terms.deadline);
+        let Some(number) = self.admit_request(&terms, &mut request, Duration::MAX) else {
             return;
         };
         if let Some(host) = former_host {
@@ -102,11 +97,12 @@ impl Gateway {
             }
             return None;
         }
-        let terms = operation.terms;
-        match self.remove(number)? {
-            Task::Request(request) => Some((terms, request)),
+        let taken = match &operation.task {
+            Task::Request(request) => Some((operation.terms, request.clone())),
             Task::Lookup(_) => None,
-        }
+        };
+        self.remove(number);
+        taken
     }
 
     /// The peer does not own the key: looks again, from the second time on after a pause.

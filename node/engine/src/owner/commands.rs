@@ -1,7 +1,7 @@
 //! The commands that write. Each runs at the owner against a [`Txn`], and returns its reply. It
 //! knows nothing of the log, of copies, or of waiting.
 
-use proto::message::{Action, Answer, Change, Changed, Failed, Returned, Route, Stored};
+use proto::message::{Answer, Change, Changed, Failed, Returned, Route, Stored};
 use proto::version::Version;
 
 use super::answers::expiry_ms;
@@ -9,24 +9,14 @@ use super::outcome::{self, Effect};
 use super::txn::Txn;
 use crate::values::ShortValue;
 
-type Reply = Result<Answer<ShortValue>, Failed>;
+pub(super) type Reply = Result<Answer<ShortValue>, Failed>;
 
 #[inline(always)]
-pub(super) fn execute(action: &Action<&[u8]>, txn: &mut Txn<'_>) -> Reply {
-    if let Some(version) = txn.in_progress() {
-        return Ok(stored(version));
-    }
-    match action {
-        Action::Put { ttl_s, value, .. } => {
-            txn.put(value, expiry_ms(*ttl_s, txn.wall_ms())).map(stored)
-        }
-        Action::Delete { .. } => delete(txn),
-        Action::Change(it) => change(it, txn),
-        Action::Get => unreachable!("a read is no command"),
-    }
+pub(super) fn put(value: &[u8], ttl_s: u32, txn: &mut Txn<'_>) -> Reply {
+    txn.put(value, expiry_ms(ttl_s, txn.wall_ms())).map(stored)
 }
 
-fn delete(txn: &mut Txn<'_>) -> Reply {
+pub(super) fn delete(txn: &mut Txn<'_>) -> Reply {
     // The same delete again has to reach the hosts with copies: perhaps only this one has it.
     if txn.exists() || txn.own_version().is_some() {
         return txn.delete().map(stored);
@@ -34,7 +24,8 @@ fn delete(txn: &mut Txn<'_>) -> Reply {
     Ok(Answer::Absent(Route::default()))
 }
 
-fn change(change: &Change<&[u8]>, txn: &mut Txn<'_>) -> Reply {
+#[inline(always)]
+pub(super) fn change(change: &Change<&[u8]>, txn: &mut Txn<'_>) -> Reply {
     let found = txn.get()?;
     let outcome = outcome::outcome(change, found, txn.value_max(), txn.wall_ms())?;
     let mut returned = found
@@ -63,7 +54,7 @@ fn change(change: &Change<&[u8]>, txn: &mut Txn<'_>) -> Reply {
     }))
 }
 
-fn stored(version: Version) -> Answer<ShortValue> {
+pub(super) fn stored(version: Version) -> Answer<ShortValue> {
     Answer::Stored(Stored {
         version,
         hosts: 1,

@@ -16,7 +16,7 @@ use proto::time::Now;
 
 use smallvec::SmallVec;
 
-use super::replies::{Until, Waiter, Wanted};
+use super::replies::{Until, Wanted};
 use super::{Owner, Shard};
 use super::{answers, doubt};
 use crate::mail::SharedView;
@@ -257,11 +257,11 @@ impl Owner {
             match self.replica.poll_output()? {
                 ReplicaOutput::Stored { lsn, hosts } => {
                     let hosts = u8::try_from(hosts).unwrap_or(u8::MAX);
-                    self.confirmed.push_back((lsn, hosts));
+                    self.replies.confirm(lsn, hosts);
                 }
                 ReplicaOutput::Unknown { lsn } => {
-                    while let Some(waiter) = self.replies.pop_confirmed(lsn) {
-                        self.displace(waiter);
+                    while let Some(place) = self.replies.pop_unconfirmed(lsn) {
+                        self.displace(place);
                     }
                 }
                 ReplicaOutput::Drop { slot } => self.shard.drop_step(slot),
@@ -292,7 +292,8 @@ impl Owner {
 
     /// Ends a wait because too few hosts have confirmed a write, or another host has claimed the
     /// slot.
-    fn displace(&mut self, waiter: Waiter) {
+    fn displace(&mut self, place: usize) {
+        let waiter = self.replies.get(place);
         match waiter.wanted {
             Wanted::Read(key) | Wanted::Seen(key, _) => {
                 self.displaced.push((waiter.terms, key));
@@ -300,7 +301,8 @@ impl Owner {
             // The gateway of another node repeats the write by itself. A client of this node hears
             // that the outcome is unknown: its next write of the key may be on the way already.
             Wanted::Written(_) => {
-                self.ended.push_back((waiter, Err(answers::unconfirmed())));
+                self.failed
+                    .push_back((waiter.terms, true, answers::unconfirmed()));
             }
         }
     }
@@ -343,7 +345,7 @@ impl Owner {
                 .map(ShortValue::from_slice),
         );
 
-        self.wait(until, terms, Wanted::Seen(*key, answer), 0);
+        self.wait(until, &terms, || Wanted::Seen(*key, answer), 0);
     }
 }
 

@@ -27,6 +27,7 @@ pub(super) enum Effect {
 
 /// The outcome of `change` at `wall_ms` for a key that has the value `found`. The error says why
 /// the change does not fit the value.
+#[inline(always)]
 pub(super) fn outcome(
     change: &Change<&[u8]>,
     found: Option<RecordRef<'_>>,
@@ -93,6 +94,7 @@ fn holds(change: &Change<&[u8]>, found: Option<RecordRef<'_>>, expiry_ms: u64) -
 }
 
 /// Adds two whole numbers. An absent value counts as 0.
+#[inline(always)]
 fn sum(found: Option<RecordRef<'_>>, operand: &[u8]) -> Result<ShortValue, Failed> {
     let not_whole = || invalid("value is not an integer or out of range".into());
     let present = found.map_or(Some(0), |found| whole_number(found.value));
@@ -108,13 +110,17 @@ fn sum(found: Option<RecordRef<'_>>, operand: &[u8]) -> Result<ShortValue, Faile
 /// Reads a whole number that is written in the shortest way: only such a text is a number for
 /// clients of the Redis protocol.
 pub fn whole_number(text: &[u8]) -> Option<i64> {
-    let number: i64 = std::str::from_utf8(text).ok()?.parse().ok()?;
-    let is_shortest = match text {
-        b"0" => true,
-        [b'-', rest @ ..] => !matches!(rest, [] | [b'0', ..]),
-        _ => !matches!(text, [b'0' | b'+', ..]),
+    let (sign, digits) = match text {
+        b"0" => return Some(0),
+        [b'-', b'1'..=b'9', ..] => (-1, &text[1..]),
+        [b'1'..=b'9', ..] => (1, text),
+        _ => return None,
     };
-    is_shortest.then_some(number)
+    digits.iter().try_fold(0i64, |number, digit| {
+        number
+            .checked_mul(10)?
+            .checked_add(sign * i64::from(char::from(*digit).to_digit(10)?))
+    })
 }
 
 /// Adds two numbers with a fraction. Like Redis, it writes up to 17 decimals and no exponent. The

@@ -2,20 +2,24 @@
 //! read or written: until that is committed, or until enough hosts have it.
 
 use std::collections::VecDeque;
+use std::iter;
 use std::time::Duration;
 
 use proto::key::Key;
 use proto::message::Answer;
 
 use crate::request::Terms;
-use crate::rewind::pop_and_rewind;
+
 use crate::values::ShortValue;
 use crate::wal::names::Lsn;
 
 #[derive(Debug, Default)]
 pub(super) struct Replies {
-    /// In the order of their lsns, then of their arrival. A reply that leaves early leaves a hole.
-    queue: VecDeque<(Until, Option<Waiter>)>,
+    /// In the order of their lsns, then of their arrival. A reply is read in its place, and is a hole
+    /// from then on: to move it would cost as much as to store its write.
+    queue: VecDeque<Waiter>,
+    /// The writes whose replies may leave, each with the number of hosts that have it.
+    confirmed: VecDeque<(Lsn, u8)>,
     /// No reply before this place waits only for the commit.
     passed: usize,
     len: usize,
@@ -25,10 +29,12 @@ pub(super) struct Replies {
 /// A request that waits.
 #[derive(Debug)]
 pub(super) struct Waiter {
+    pub(super) until: Until,
+    is_hole: bool,
     pub(super) terms: Terms,
     pub(super) wanted: Wanted,
     /// Bytes of its value, which the log keeps in memory until it is committed.
-    pub(super) held_bytes: usize,
+    held_bytes: u32,
 }
 
 /// The event that a request waits for.
@@ -79,98 +85,152 @@ impl Replies {
     }
 
     #[inline(always)]
-    pub(super) fn push(&mut self, until: Until, waiter: Waiter) {
+    pub(super) fn push(
+        &mut self,
+        until: Until,
+        terms: &Terms,
+        wanted: impl FnOnce() -> Wanted,
+        held_bytes: usize,
+    ) {
         self.len += 1;
-        self.held_bytes += waiter.held_bytes;
-        if self
+        self.held_bytes += held_bytes;
+        let is_last = self
             .queue
             .back()
-            .is_none_or(|(last, _)| last.lsn() <= until.lsn())
-        {
-            return self.queue.push_back((until, Some(waiter)));
+            .is_none_or(|last| last.until.lsn() <= until.lsn());
+        // Unlike `push_back`, this builds the reply in its place.
+        self.queue.extend(iter::once_with(|| Waiter {
+            until,
+            is_hole: false,
+            terms: *terms,
+            wanted: wanted(),
+            held_bytes: held_bytes as u32,
+        }));
+        if !is_last {
+            self.sort_in();
         }
-        let place = self
-            .queue
-            .partition_point(|(it, _)| it.lsn() <= until.lsn());
-        self.queue.insert(place, (until, Some(waiter)));
-        self.passed = self.passed.min(place);
     }
 
-    /// Removes the first request that waits for the commit of `upto` or of a lower lsn.
+    /// So many hosts have the record with this lsn, which is enough.
+    pub(super) fn confirm(&mut self, lsn: Lsn, hosts: u8) {
+        self.confirmed.push_back((lsn, hosts));
+    }
+
+    /// Ends the next wait that is over. Returns its place, which holds until the next change, and the
+    /// number of hosts that have its write.
     #[inline(always)]
-    pub(super) fn pop_committed(&mut self, upto: Lsn) -> Option<Waiter> {
+    pub(super) fn pop(&mut self, committed: Lsn) -> Option<(usize, u8)> {
+        self.trim();
+        while let Some(&(lsn, hosts)) = self.confirmed.front() {
+            if let Some(place) = self.pop_unconfirmed(lsn) {
+                if self
+                    .queue
+                    .get(place + 1)
+                    .is_none_or(|it| it.until.lsn() != lsn)
+                {
+                    self.confirmed.pop_front();
+                }
+                return Some((place, hosts));
+            }
+            self.confirmed.pop_front();
+        }
         loop {
-            match self
+            let next = self
                 .queue
                 .get(self.passed)
-                .filter(|(until, _)| until.lsn() <= upto)?
-            {
-                (Until::Committed(_), Some(_)) => return self.take(self.passed),
-                _ => self.passed += 1,
+                .filter(|it| it.until.lsn() <= committed)?;
+            self.passed += 1;
+            if !next.is_hole && matches!(next.until, Until::Committed(_)) {
+                return Some((self.end(self.passed - 1), 1));
             }
         }
     }
 
-    /// Removes the first request that waits until enough hosts have the record with this lsn.
+    /// Ends the first wait for other hosts to have the record with this lsn, and returns its place.
     #[inline(always)]
-    pub(super) fn pop_confirmed(&mut self, lsn: Lsn) -> Option<Waiter> {
-        let is_earlier = |(until, _): &(Until, _)| until.lsn() < lsn;
-        let first = if is_earlier(self.queue.front()?) {
+    pub(super) fn pop_unconfirmed(&mut self, lsn: Lsn) -> Option<usize> {
+        let is_earlier = |it: &Waiter| it.until.lsn() < lsn;
+        let mut place = if is_earlier(self.queue.front()?) {
             self.queue.partition_point(is_earlier)
         } else {
             0
         };
-        let mut same = self
-            .queue
-            .range(first..)
-            .take_while(|(until, _)| until.lsn() == lsn);
-        let offset = same.position(|entry| matches!(entry, (Until::Confirmed(_), Some(_))))?;
-        self.take(first + offset)
+        loop {
+            let next = self.queue.get(place).filter(|it| it.until.lsn() == lsn)?;
+            if !next.is_hole && next.until == Until::Confirmed(lsn) {
+                return Some(self.end(place));
+            }
+            place += 1;
+        }
+    }
+
+    #[inline(always)]
+    pub(super) fn get(&self, place: usize) -> &Waiter {
+        &self.queue[place]
     }
 
     /// Removes all requests that wait for `from` or a higher lsn.
-    pub(super) fn take_dropped(&mut self, from: Lsn) -> Vec<(Until, Waiter)> {
-        self.extract(|until, _| until.lsn() >= from)
+    pub(super) fn take_dropped(&mut self, from: Lsn) -> Vec<Waiter> {
+        self.extract(|it| it.until.lsn() >= from)
     }
 
     /// Removes all requests whose deadline is not after `by`.
-    pub(super) fn take_overdue(&mut self, by: Duration) -> Vec<(Until, Waiter)> {
-        self.extract(|_, waiter| waiter.terms.deadline <= by)
+    pub(super) fn take_overdue(&mut self, by: Duration) -> Vec<Waiter> {
+        self.extract(|it| it.terms.deadline <= by)
     }
 
     fn terms(&self) -> impl Iterator<Item = &Terms> {
         self.queue
             .iter()
-            .filter_map(|(_, waiter)| Some(&waiter.as_ref()?.terms))
+            .filter(|it| !it.is_hole)
+            .map(|it| &it.terms)
+    }
+
+    /// Moves the last request to its place.
+    #[inline(never)]
+    fn sort_in(&mut self) {
+        let last = self.queue.pop_back().expect("it was just added");
+        let place = self
+            .queue
+            .partition_point(|it| it.until.lsn() <= last.until.lsn());
+        self.queue.insert(place, last);
+        self.passed = self.passed.min(place);
     }
 
     #[inline(always)]
-    fn take(&mut self, place: usize) -> Option<Waiter> {
-        let waiter = self.queue[place].1.take()?;
+    fn end(&mut self, place: usize) -> usize {
+        let waiter = &mut self.queue[place];
+        waiter.is_hole = true;
         self.len -= 1;
-        self.held_bytes -= waiter.held_bytes;
-        while let Some((_, None)) = self.queue.front() {
-            pop_and_rewind(&mut self.queue);
+        self.held_bytes -= waiter.held_bytes as usize;
+        place
+    }
+
+    #[inline(always)]
+    fn trim(&mut self) {
+        if self.len == 0 {
+            self.queue.clear();
+            self.passed = 0;
+        }
+        while self.queue.front().is_some_and(|it| it.is_hole) {
+            self.queue.drain(..1);
             self.passed = self.passed.saturating_sub(1);
         }
         if self.queue.len() > 2 * self.len + HOLES_KEPT {
-            self.extract(|_, _| false);
+            self.extract(|_| false);
         }
-        Some(waiter)
     }
 
     /// Removes some requests, and all holes.
     #[cold]
-    fn extract(&mut self, is_meant: impl Fn(Until, &Waiter) -> bool) -> Vec<(Until, Waiter)> {
-        let mut taken = Vec::new();
-        self.queue.retain_mut(|(until, waiter)| {
-            if let Some(waiter) = waiter.take_if(|it| is_meant(*until, it)) {
-                self.held_bytes -= waiter.held_bytes;
-                taken.push((*until, waiter));
-            }
-            waiter.is_some()
-        });
-        (self.len, self.passed) = (self.queue.len(), 0);
+    fn extract(&mut self, is_meant: impl Fn(&Waiter) -> bool) -> Vec<Waiter> {
+        let mut all = Vec::from(std::mem::take(&mut self.queue));
+        let taken: Vec<_> = all
+            .extract_if(.., |it| it.is_hole || is_meant(it))
+            .filter(|it| !it.is_hole)
+            .collect();
+        self.held_bytes -= taken.iter().map(|it| it.held_bytes as usize).sum::<usize>();
+        (self.len, self.passed, self.queue) = (all.len(), 0, all.into());
         taken
     }
 }
@@ -179,7 +239,6 @@ const HOLES_KEPT: usize = 1_024;
 
 #[cfg(test)]
 mod tests {
-    use std::iter;
 
     use super::Until::{Committed, Confirmed};
     use super::*;
@@ -200,18 +259,21 @@ mod tests {
             };
             replies.push(
                 until,
-                Waiter {
-                    terms,
-                    wanted: Wanted::Read(Key::from_name("key")),
-                    held_bytes: number,
-                },
+                &terms,
+                || Wanted::Read(Key::from_name("key")),
+                number,
             );
         }
         replies
     }
 
-    fn numbers(pop: impl FnMut() -> Option<Waiter>) -> Vec<usize> {
-        iter::from_fn(pop).map(|it| it.held_bytes).collect()
+    fn ended(replies: &mut Replies, committed: u64) -> Vec<u32> {
+        iter::from_fn(|| {
+            replies
+                .pop(Lsn(committed))
+                .map(|(place, _)| replies.get(place).held_bytes)
+        })
+        .collect()
     }
 
     fn mixed() -> Replies {
@@ -228,10 +290,11 @@ mod tests {
     #[test]
     fn they_end_in_the_order_of_what_they_wait_for() {
         let mut replies = mixed();
-        assert_eq!(numbers(|| replies.pop_committed(Lsn(3))), [1, 3]);
-        assert_eq!(numbers(|| replies.pop_confirmed(Lsn(3))), [4]);
-        assert_eq!(numbers(|| replies.pop_confirmed(Lsn(1))), [0, 5]);
-        assert_eq!(numbers(|| replies.pop_committed(Lsn(4))), [2]);
+        assert_eq!(ended(&mut replies, 3), [1, 3]);
+        replies.confirm(Lsn(3), 2);
+        assert_eq!(ended(&mut replies, 3), [4]);
+        replies.confirm(Lsn(1), 2);
+        assert_eq!(ended(&mut replies, 4), [0, 5, 2]);
         assert_eq!(
             (replies.len(), replies.held_bytes(), replies.queue.len()),
             (0, 0, 0)
@@ -241,8 +304,7 @@ mod tests {
     #[test]
     fn a_dropped_record_or_a_deadline_ends_them_too() {
         let mut replies = mixed();
-        let taken =
-            |all: Vec<(Until, Waiter)>| all.iter().map(|(_, it)| it.held_bytes).collect::<Vec<_>>();
+        let taken = |all: Vec<Waiter>| all.iter().map(|it| it.held_bytes).collect::<Vec<_>>();
         assert_eq!(taken(replies.take_dropped(Lsn(3))), [4, 2]);
         assert_eq!(taken(replies.take_overdue(Duration::from_secs(1))), [0, 1]);
         assert_eq!(replies.next_due(), Some(Duration::from_secs(3)));
@@ -254,10 +316,7 @@ mod tests {
         let mut replies = replies(
             iter::once(Confirmed(Lsn(0))).chain((1..=9_000).map(|lsn| Committed(Lsn(lsn)))),
         );
-        assert_eq!(
-            numbers(|| replies.pop_committed(Lsn(9_000))),
-            Vec::from_iter(1..=9_000)
-        );
+        assert_eq!(ended(&mut replies, 9_000), Vec::from_iter(1..=9_000));
         assert!(replies.queue.len() <= HOLES_KEPT + 2);
     }
 }

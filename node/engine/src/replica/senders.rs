@@ -172,6 +172,18 @@ impl Senders {
         Some((sent, ack.is_stored && sender.first > ack.span.first))
     }
 
+    /// The writes that an acknowledgement concerns, if there is no gap.
+    pub(super) fn acked(&self, id: PeerId, ack: &Ack) -> impl Iterator<Item = &Sent> {
+        let sender = self.peers[id.0 as usize]
+            .streams
+            .iter()
+            .find(|it| it.stream == ack.span.stream);
+        sender
+            .into_iter()
+            .flat_map(|it| &it.sent)
+            .take(ack.span.count as usize)
+    }
+
     /// A peer has stored the write of a `Store`.
     pub(super) fn end_single(&mut self, id: PeerId, number: u64) {
         let singles = &mut self.peers[id.0 as usize].singles;

@@ -94,6 +94,11 @@ impl Replica {
     pub fn handle_ack(&mut self, from: &NodeName, ack: &Ack, copies: &mut impl Copies, now: Now) {
         self.host.reach.note_answer(from, now.mono);
         let (peer, is_back) = (self.host.senders.id(from), self.host.reach.hear(from));
+        self.host
+            .senders
+            .acked(peer, ack)
+            .filter(|it| self.slots.writing.contains(it.slot))
+            .for_each(|it| self.slots.prefetch(it.slot));
         while let Some((sent, is_stored)) = self.host.senders.pop_acked(peer, ack) {
             if is_stored {
                 self.confirm(sent.slot, peer, sent.number, copies.committed());

@@ -176,7 +176,8 @@ impl Standings {
     fn encode(&mut self) {
         let (mut changed, table) = (std::mem::take(&mut self.changed), &self.table);
         self.is_changed = None;
-        changed.sort_unstable_by_key(|slot| (table.number(*slot), slot.number()));
+        // Neighbouring slots mostly have equal standings, and this sort makes use of such runs.
+        changed.sort_by_key(|slot| (table.number(*slot), slot.number()));
         let equals = changed.chunk_by(|one, other| table.number(*one) == table.number(*other));
         let encode = |slots: &[Slot]| EncodedStanding::new(table.standing(slots[0]), slots);
         let entries: Vec<_> = equals.map(encode).collect();
@@ -192,7 +193,9 @@ impl Standings {
     fn move_from(&mut self, last: SegmentNumber) -> u64 {
         let placed = Slot::all().zip(&self.segments);
         let old = placed.filter(|(_, segment)| segment.is_some_and(|it| it <= last));
-        let numbers: BTreeSet<_> = old.filter_map(|it| self.table.number(it.0)).collect();
+        let mut numbers: Vec<_> = old.filter_map(|it| self.table.number(it.0)).collect();
+        numbers.dedup();
+        let numbers = BTreeSet::from_iter(numbers);
         for slot in Slot::all() {
             if (self.table.number(slot)).is_some_and(|it| numbers.contains(&it)) {
                 self.change(slot);

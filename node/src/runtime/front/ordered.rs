@@ -46,6 +46,10 @@ pub(crate) struct ApiQueue {
     values_waiting: usize,
     /// GETs that other cores of this node will answer at once.
     near: usize,
+    /// The number of the last pipeline, which is the requests of one receive, and of the one whose
+    /// answers begin the output.
+    pipeline: u32,
+    output_pipeline: Option<u32>,
     /// Requests that have one answer together.
     pub(super) groups: Groups,
     /// PUTs that were sent to other nodes.
@@ -96,6 +100,7 @@ impl Form {
 }
 
 struct Asked {
+    pipeline: u32,
     key: Key,
     form: Form,
     is_read: bool,
@@ -191,7 +196,12 @@ impl ApiQueue {
     pub(crate) fn answer_now(&mut self, encode: impl FnOnce(&mut Vec<u8>)) {
         match self.asked.back_mut() {
             Some(last) => self.known.add(&mut last.known, encode),
-            None => encode(&mut self.output),
+            None => {
+                if self.output.is_empty() {
+                    self.output_pipeline = Some(self.pipeline);
+                }
+                encode(&mut self.output);
+            }
         }
     }
 
@@ -213,6 +223,7 @@ impl ApiQueue {
         self.values_waiting += usize::from(form.has_value());
         self.write_bytes += held_bytes;
         self.asked.push_back(Asked {
+            pipeline: self.pipeline,
             key,
             form,
             is_read,
@@ -311,6 +322,9 @@ impl ApiQueue {
             return;
         }
         let is_first = index == 0;
+        if is_first && self.output.is_empty() {
+            self.output_pipeline = Some(asked.pipeline);
+        }
         let out = if is_first {
             &mut self.output
         } else {
@@ -424,6 +438,22 @@ impl ApiQueue {
     /// Whether there is output, and no other core is about to add to it.
     pub(crate) fn may_send(&self) -> bool {
         self.has_output() && self.near == 0
+    }
+
+    /// The next requests come from another receive.
+    pub(crate) const fn begin_pipeline(&mut self) {
+        self.pipeline = self.pipeline.wrapping_add(1);
+    }
+
+    /// Whether the output is only the start of the answers to a pipeline. The client probably waits
+    /// for all of them, and a send costs more than several requests.
+    pub(crate) fn is_partial(&self) -> bool {
+        (1..OUTPUT_BYTES_KEPT).contains(&self.output.len())
+            && self.backlog.is_empty()
+            && self
+                .asked
+                .front()
+                .is_some_and(|it| Some(it.pipeline) == self.output_pipeline)
     }
 
     /// Offers the output to `send`, if its buffer is small and no further answer is expected.

@@ -393,7 +393,7 @@ impl<'a> Turn<'a> {
         }
     }
 
-    /// A write of the key in a word. Every write of a command is built here.
+    /// A write that may store a value under the key in a word.
     #[inline(always)]
     fn write_of<'v>(
         &self,
@@ -403,7 +403,10 @@ impl<'a> Turn<'a> {
     where
         'a: 'v,
     {
-        build(self.key(index)).named(self.word(index))
+        let key = self.key(index);
+        // The request is built only once: the processor stalls when it copies what it has just stored.
+        let name = Request::put(key, 0, &[][..]).named(self.word(index)).name;
+        Request { name, ..build(key) }
     }
 
     /// A word as a key, and where that key is.
@@ -454,11 +457,13 @@ impl<'a> Turn<'a> {
             LocalRead::Pending => None,
             LocalRead::Near(slot) | LocalRead::Elsewhere(slot) => Some(slot),
         };
-        let request = Request {
-            slot,
-            ..Request::get(key)
-        };
-        self.ask(request, shape)
+        self.ask(
+            &mut Request {
+                slot,
+                ..Request::get(key)
+            },
+            shape,
+        )
     }
 
     /// Goes on to the next key of a command, unless others have their turn first.
@@ -475,14 +480,14 @@ impl<'a> Turn<'a> {
 
     /// Passes a request on a key to the core. Its answer is sent in this form.
     #[inline(always)]
-    fn ask(&mut self, mut request: Request<&[u8]>, shape: Shape) -> Done {
-        self.admit(&request)?;
+    fn ask(&mut self, request: &mut Request<&[u8]>, shape: Shape) -> Done {
+        self.admit(request)?;
         let reply = self.reply(shape);
         if request.is_write() {
-            self.write(&mut request, reply);
+            self.write(request, reply);
         } else {
             let number = self.queue.start_read(request.key, Form::Resp(reply));
-            let taker = self.pass(Number::Asked(number), request);
+            let taker = self.pass(Number::Asked(number), *request);
             self.queue.hand(taker);
         }
         Ok(())

@@ -17,7 +17,7 @@ use crate::runtime::count::bump;
 use crate::runtime::deadlines::Watchdog;
 use crate::runtime::limits::{
     BACKLOG_PAUSE, BYTES_PER_WORK, FRAME_DEADLINE, HANDSHAKE_DEADLINE, LINGER_DEADLINE,
-    OUTPUT_BYTES_KEPT, RECEIVE_BYTES_MAX, WORK_PER_LOOK, time_earned,
+    OUTPUT_BYTES_KEPT, PIPELINE_WAIT, RECEIVE_BYTES_MAX, WORK_PER_LOOK, time_earned,
 };
 use crate::runtime::listen::Acceptor;
 use crate::runtime::notify::{Gate, Notify, race};
@@ -266,6 +266,7 @@ async fn read_requests(
             }
             Err(_) => return End::Broken,
         }
+        connection.queue.borrow_mut().begin_pipeline();
         let received = buffer.unread().len();
         // The first connection of a turn may be the only one, so it does not wait for others.
         let lone_key = if is_first {
@@ -386,6 +387,14 @@ async fn write_answers(
 ) {
     let mut buffer = Vec::new();
     loop {
+        if connection.queue.borrow().is_partial() {
+            let whole = async {
+                while connection.queue.borrow().is_partial() {
+                    connection.writer.notified().await;
+                }
+            };
+            let _ = race(whole, time::sleep(PIPELINE_WAIT)).await;
+        }
         let next = connection.queue.borrow_mut().take_output(&mut buffer);
         match next {
             Next::Wait => connection.writer.notified().await,

@@ -28,24 +28,45 @@ pub(super) enum Access {
 /// Finds a command by its name, in small or capital letters.
 #[inline(always)]
 pub(super) fn find(name: &[u8]) -> Option<&'static Command> {
-    // Most commands are one of these two.
-    match <&[u8; 3]>::try_from(name) {
-        Ok(b"GET" | b"get") => Some(&GET),
-        Ok(b"SET" | b"set") => Some(&SET),
-        _ => search(name),
+    let code = (name.len() <= NAME_BYTES_MAX).then(|| code(name))?;
+    let mut at = bucket(code);
+    loop {
+        match INDEX[at]? {
+            (found, command) if found == code => return Some(command),
+            _ => at = (at + 1) % INDEX.len(),
+        }
     }
 }
 
-#[inline(never)]
-fn search(name: &[u8]) -> Option<&'static Command> {
-    let mut small = [0; NAME_BYTES_MAX];
-    let small = small.get_mut(..name.len())?;
-    small.copy_from_slice(name);
-    small.make_ascii_lowercase();
-    let small: &[u8] = small;
-    let at = COMMANDS.binary_search_by(|command| command.name.as_bytes().cmp(small));
-    at.ok().and_then(|at| COMMANDS.get(at))
+/// A number for a name, the same in small and capital letters.
+const fn code(name: &[u8]) -> u128 {
+    let (mut code, mut at) = (1, 0);
+    while at < name.len() {
+        code = code << 8 | name[at].to_ascii_lowercase() as u128;
+        at += 1;
+    }
+    code
 }
+
+const fn bucket(code: u128) -> usize {
+    ((code as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as usize
+}
+
+/// A hash table of all commands, with linear probing.
+static INDEX: [Option<(u128, &Command)>; 256] = {
+    let (mut index, mut rest) = ([None; 256], COMMANDS);
+    assert!(rest.len() < index.len());
+    while let [command, later @ ..] = rest {
+        assert!(command.name.len() <= NAME_BYTES_MAX);
+        let code = code(command.name.as_bytes());
+        let mut at = bucket(code);
+        while index[at].is_some() {
+            at = (at + 1) % index.len();
+        }
+        (index[at], rest) = (Some((code, command)), later);
+    }
+    index
+};
 
 impl Command {
     /// The indices of the keys in a command of `words` words.
@@ -92,9 +113,6 @@ const fn command(
     }
 }
 
-const GET: Command = command("get", 2, ONE_KEY, READ, keys::get);
-const SET: Command = command("set", -3, ONE_KEY, WRITE, keys::set);
-
 /// All commands, in alphabetical order.
 pub(super) const COMMANDS: &[Command] = &[
     command("append", 3, ONE_KEY, WRITE, keys::append),
@@ -117,7 +135,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("expiretime", 2, ONE_KEY, READ, keys::expiretime),
     command("flushall", -1, NO_KEY, ADMIN, server::flush),
     command("flushdb", -1, NO_KEY, ADMIN, server::flush),
-    GET,
+    command("get", 2, ONE_KEY, READ, keys::get),
     command("getdel", 2, ONE_KEY, WRITE, keys::getdel),
     command("getex", -2, ONE_KEY, WRITE, keys::getex),
     command("getset", 3, ONE_KEY, WRITE, keys::getset),
@@ -145,7 +163,7 @@ pub(super) const COMMANDS: &[Command] = &[
     command("reset", 1, NO_KEY, ANYONE, server::reset),
     command("scan", -2, NO_KEY, READ, server::scan),
     command("select", 2, NO_KEY, READ, server::select),
-    SET,
+    command("set", -3, ONE_KEY, WRITE, keys::set),
     command("setex", 4, ONE_KEY, WRITE, keys::setex),
     command("setnx", 3, ONE_KEY, WRITE, keys::setnx),
     command("strlen", 2, ONE_KEY, READ, keys::strlen),
@@ -157,7 +175,7 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 /// At least as long as the longest name.
-const NAME_BYTES_MAX: usize = 16;
+const NAME_BYTES_MAX: usize = 15;
 
 #[cfg(test)]
 mod tests {

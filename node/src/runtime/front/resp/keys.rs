@@ -52,7 +52,7 @@ pub(super) fn mget(turn: &mut Turn<'_>) -> Done {
 pub(super) fn set(turn: &mut Turn<'_>) -> Done {
     let value = turn.word(2);
     if turn.words.len() == 3 {
-        let put = turn.write_of(1, |key| Request::put(key, 0, value));
+        let put = &mut turn.write_of(1, |key| Request::put(key, 0, value));
         return turn.ask(put, Shape::Done);
     }
     let options = turn.options(3, "set")?;
@@ -78,7 +78,7 @@ fn put_or_change(turn: &mut Turn<'_>, put: Change<&[u8]>) -> Done {
     };
     match ttl_s {
         Some(ttl_s) if put.condition == Condition::Always => {
-            let put = turn.write_of(1, |key| Request::put(key, ttl_s, put.operand));
+            let put = &mut turn.write_of(1, |key| Request::put(key, ttl_s, put.operand));
             turn.ask(put, Shape::Done)
         }
         _ => change(turn, put, Shape::Done),
@@ -242,16 +242,16 @@ fn edit(turn: &mut Turn<'_>, edit: Edit, expiry: Expiry, returned: Returned, sha
 }
 
 fn change(turn: &mut Turn<'_>, change: Change<&[u8]>, shape: Shape) -> Done {
-    let request = turn.write_of(1, |key| Request::new(key, Action::Change(change)));
+    let request = &mut turn.write_of(1, |key| Request::new(key, Action::Change(change)));
     turn.ask(request, shape)
 }
 
 pub(super) fn del(turn: &mut Turn<'_>) -> Done {
     if turn.words.len() == 2 {
-        return turn.ask(turn.write_of(1, Request::delete), Shape::Count);
+        return turn.ask(&mut Request::delete(turn.key(1)), Shape::Count);
     }
     each(turn, 1, Shape::Sum, |turn, group, index| {
-        turn.ask_part(group, turn.write_of(index, Request::delete))
+        turn.ask_part(group, Request::delete(turn.key(index)))
     })
 }
 
