@@ -167,7 +167,7 @@ impl Scans {
             return;
         };
         let first = page.slots.first().map(|(slot, _)| *slot);
-        if first != Some(step.scan.from.slot()) || page.until <= step.scan.from {
+        if first != Some(step.scan.from.slot()) || page.until < step.scan.from {
             // While the owner catches up or has no room, one of the next members serves.
             let Some(last) = step.tried.last().filter(|_| step.tried.len() < MEMBERS_MAX) else {
                 return step.pause(now);
@@ -180,6 +180,10 @@ impl Scans {
                 LookupMode::Cached,
                 step.retry_at,
             ));
+        }
+        if page.until == step.scan.from {
+            (step.asked, step.progress_at, step.retry_at) = (None, now.mono, now.mono + SORT_PAUSE);
+            return;
         }
         step.add(page, now);
         if let Some(step) = self.steps.remove(&id) {
@@ -281,6 +285,8 @@ impl Step {
     }
 }
 
+/// Other requests have their turn between the steps in which a large slot is sorted.
+const SORT_PAUSE: Duration = Duration::from_micros(200);
 const RETRY_PAUSE: Duration = Duration::from_millis(25);
 /// The most members that one attempt asks about a slot.
 const MEMBERS_MAX: usize = 16;

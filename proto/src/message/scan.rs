@@ -13,6 +13,9 @@ impl Rank {
     /// The position after all keys.
     pub const END: Self = Self((SLOTS as u64) << HASH_BITS);
 
+    /// The first positions of a slot have no keys. A scan waits there while a large slot is sorted.
+    pub const RESERVED: u64 = 256;
+
     /// The first position of a slot.
     #[must_use]
     pub const fn first(slot: Slot) -> Self {
@@ -23,7 +26,7 @@ impl Rank {
     #[must_use]
     pub fn of(slot: Slot, key: &Key) -> Self {
         let hash = Id::digest(&[key.as_bytes()]).high();
-        Self(Self::first(slot).0 | hash >> (u64::BITS - HASH_BITS))
+        Self(Self::first(slot).0 | (hash >> (u64::BITS - HASH_BITS)).max(Self::RESERVED))
     }
 
     /// The slot of a position before [`Rank::END`].
@@ -50,7 +53,8 @@ pub struct Scan {
 /// The answer to a [`Scan`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Page {
-    /// The core has looked at all its keys before this position.
+    /// The core has looked at all its keys before this position. If that is `from`, it still sorts
+    /// the slot, and has to be asked again.
     pub until: Rank,
     /// The slots that it serves in that range. Empty if it does not serve the first one.
     pub slots: Vec<(Slot, Tally)>,

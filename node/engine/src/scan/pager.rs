@@ -1,10 +1,10 @@
 //! The serving side of a scan: makes a page of the keys of one core.
 //!
-//! A page has whole slots, unless a slot is large. The keys of a large slot are sorted once and kept
-//! for the next pages. That list is made anew whenever a scan enters the slot, so it has every key
-//! that is older than a scan in progress. This holds only while no other host serves the slot.
+//! A page has whole slots, unless a slot is large. The keys of a large slot are sorted in steps, and
+//! kept for the next pages. A scan that enters the slot waits for a new pass over it, so the list has
+//! every key that is older than the scan. This holds only while no other host serves the slot.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use proto::key::Key;
@@ -26,7 +26,11 @@ pub(crate) struct Pager {
 #[derive(Debug)]
 struct SortedSlot {
     slot: Slot,
-    keys: Vec<(Rank, Key)>,
+    /// The result of the last pass, and of the one in progress up to a key.
+    keys: BTreeSet<(Rank, Key)>,
+    partial: (BTreeSet<(Rank, Key)>, Option<Key>),
+    /// The number of passes that have ended.
+    passes: u64,
     kept_until: Duration,
 }
 
@@ -122,32 +126,75 @@ impl Pager {
         store: &Store,
         now: Now,
     ) -> Option<Rank> {
-        let from = draft.scan.from;
-        // A scan that has just entered the slot needs the newest keys.
         let at = self.sorted.iter().position(|sorted| sorted.slot == slot);
-        let kept = at
+        let mut sorted = at
             .and_then(|at| self.sorted.remove(at))
-            .filter(|_| from > Rank::first(slot));
-        let keys = kept.map_or_else(|| sort(slot, store, now), |kept| kept.keys);
-        let left = &keys[keys.partition_point(|(rank, _)| *rank < from)..];
-        let mut ranks = left.chunk_by(|one, other| one.0 == other.0);
-        while !draft.is_full() {
-            let records = ranks
-                .next()?
-                .iter()
-                .filter_map(|(_, key)| store.record(key));
-            records.for_each(|record| draft.add(slot, &record));
+            .unwrap_or_else(|| SortedSlot {
+                slot,
+                keys: BTreeSet::new(),
+                partial: Default::default(),
+                passes: 0,
+                kept_until: now.mono,
+            });
+        let next = sorted
+            .sort_for(draft.scan.from, store)
+            .or_else(|| sorted.list(draft, store));
+        if next.is_some() || sorted.partial.1.is_some() {
+            if self.sorted.len() == SORTED_SLOTS_MAX {
+                self.sorted.pop_front();
+            }
+            sorted.kept_until = now.mono + KEEP_TIME;
+            self.sorted.push_back(sorted);
         }
-        let next = ranks.next()?[0].0;
-        if self.sorted.len() == SORTED_SLOTS_MAX {
-            self.sorted.pop_front();
+        next
+    }
+}
+
+impl SortedSlot {
+    /// Takes a step of the pass that a scan at `from` waits for. Returns where it has to wait on: one of
+    /// the reserved positions, which names the pass.
+    fn sort_for(&mut self, mut from: Rank, store: &Store) -> Option<Rank> {
+        let first = Rank::first(self.slot);
+        let place = |pass: u64| Rank(first.0 + 1 + pass % (Rank::RESERVED - 1));
+        if from == first {
+            from = place(self.passes + 1 + u64::from(self.partial.1.is_some()));
         }
-        self.sorted.push_back(SortedSlot {
-            slot,
-            keys,
-            kept_until: now.mono + KEEP_TIME,
-        });
-        Some(next)
+        let waits =
+            |passes| passes == 0 || [1, 2].map(|ahead| place(passes + ahead)).contains(&from);
+        let mut work = 0;
+        while waits(self.passes) && work < WORK_MAX {
+            let (keys, after) = &mut self.partial;
+            *after = store.walk_from(self.slot, *after, |record| {
+                work += 1;
+                keys.extend(
+                    record
+                        .value
+                        .map(|_| (Rank::of(self.slot, &record.key), record.key)),
+                );
+            });
+            if after.is_none() {
+                (self.keys, self.passes) = (std::mem::take(keys), self.passes + 1);
+            }
+        }
+        waits(self.passes).then_some(from)
+    }
+
+    /// Fills the page. Returns the rank of the next key, if any is left.
+    fn list(&self, draft: &mut Draft<'_>, store: &Store) -> Option<Rank> {
+        let mut last = None;
+        for (rank, key) in self
+            .keys
+            .range((draft.scan.from, Key::from_bytes([0; _]))..)
+        {
+            if last.replace(rank) != Some(rank) && draft.is_full() {
+                return Some(*rank);
+            }
+            match store.record(key) {
+                Some(record) => draft.add(self.slot, &record),
+                None => draft.work += 1,
+            }
+        }
+        None
     }
 }
 
@@ -173,19 +220,6 @@ impl Draft<'_> {
             || self.bytes >= PAGE_BYTES
             || self.work >= WORK_MAX
     }
-}
-
-fn sort(slot: Slot, store: &Store, now: Now) -> Vec<(Rank, Key)> {
-    let mut keys = Vec::with_capacity(store.tally(slot).values as usize);
-    store.walk(slot, now.wall_ms, |record| {
-        keys.extend(
-            record
-                .value
-                .map(|_| (Rank::of(slot, &record.key), record.key)),
-        );
-    });
-    keys.sort_unstable_by_key(|(rank, _)| *rank);
-    keys
 }
 
 /// Fewer names are not worth a message.
@@ -230,6 +264,35 @@ mod tests {
             pattern: b"*".to_vec(),
         };
         pager.page(&scan, store, |_| true, Now::default())
+    }
+
+    #[test]
+    fn a_large_slot_is_sorted_in_steps_and_later_scans_starve_no_earlier_one() {
+        let mut store = Store::new(
+            StoreLimits {
+                memory_max: 1 << 26,
+            },
+            1,
+        );
+        (0..20_000).for_each(|n| put(&mut store, &format!("{{tag}}{n}")));
+        let (mut pager, first) = (Pager::default(), Rank::first(Slot::of_name(b"tag")));
+        assert_eq!(page(&mut pager, &store, first).names, []);
+        assert!(pager.sorted[0].partial.0.len() < 10_000);
+        // The pass in progress has gone past this key.
+        put(&mut store, "{tag}");
+        let (mut from, mut found) = (first, 0);
+        for turn in 0..1_000 {
+            let next = page(&mut pager, &store, from);
+            (from, found) = (next.until, found + next.names.len());
+            if from == Rank::END {
+                break;
+            }
+            if found == 0 {
+                page(&mut pager, &store, first);
+                assert!(turn < 10);
+            }
+        }
+        assert_eq!((from, found), (Rank::END, 20_001));
     }
 
     #[test]
