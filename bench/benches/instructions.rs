@@ -1,4 +1,4 @@
-//! Counts the instructions that a request needs inside a shard, with callgrind. The count hardly
+//! Counts the instructions that a request needs in the engine, with callgrind. The count hardly
 //! depends on the machine, and not at all on its load. If a path needs more than its bound, this
 //! program names the path and fails.
 //!
@@ -19,6 +19,8 @@ use proto::version::Version;
 
 #[path = "shared/disk.rs"]
 mod disk;
+#[path = "shared/ring.rs"]
+mod ring;
 
 use self::disk::{Disk, log_config};
 
@@ -35,7 +37,7 @@ struct Path {
     run: fn(u64),
 }
 
-const PATHS: [Path; 4] = [
+const PATHS: [Path; 6] = [
     Path {
         name: "read a command",
         bound: 152,
@@ -55,6 +57,16 @@ const PATHS: [Path; 4] = [
         name: "put with a log",
         bound: 1410,
         run: put_logged,
+    },
+    Path {
+        name: "replicated put",
+        bound: 9000,
+        run: |rounds| put_in_ring(rounds, true),
+    },
+    Path {
+        name: "forwarded put",
+        bound: 12000,
+        run: |rounds| put_in_ring(rounds, false),
     },
 ];
 
@@ -145,6 +157,19 @@ fn put_logged(rounds: u64) {
     (0..rounds).for_each(|round| write(&mut shard, &mut disk, 2 + round));
 }
 
+/// Replaces values on three nodes, through the one that serves them or through another one.
+fn put_in_ring(rounds: u64, is_local: bool) {
+    let mut ring = ring::Ring::new(SHARD);
+    let keys: Vec<_> = (0..)
+        .map(key)
+        .filter(|key| ring.is_local(key) == is_local)
+        .take(REQUESTS)
+        .collect();
+    for turn in (0..rounds).flat_map(|_| keys.chunks(TURN)) {
+        ring.write(turn, &[7; VALUE_BYTES]);
+    }
+}
+
 fn commands() -> Vec<u8> {
     let command = |number: usize| format!("*2\r\n$3\r\nGET\r\n$8\r\n{number:08}\r\n");
     (0..REQUESTS).map(command).collect::<String>().into_bytes()
@@ -152,11 +177,7 @@ fn commands() -> Vec<u8> {
 
 /// A shard that has a value of every key.
 fn filled(log: Option<LogConfig>) -> (Shard, Disk) {
-    let config = ShardConfig {
-        memory_max: 1 << 30,
-        tombstone_age_ms: 86_400_000,
-        seed: 0x5eed,
-    };
+    let config = SHARD;
     let mut disk = Disk::that_forgets();
     let mut shard = match log {
         Some(log) => Shard::with_log(config, log, &[]),
@@ -203,3 +224,8 @@ const REQUESTS: usize = 1_000;
 const TURN: usize = 20;
 
 const VALUE_BYTES: usize = 64;
+const SHARD: ShardConfig = ShardConfig {
+    memory_max: 1 << 30,
+    tombstone_age_ms: 86_400_000,
+    seed: 0x5eed,
+};
