@@ -214,7 +214,13 @@ impl Scans {
             if step.progress_at + step.patience <= now.mono {
                 self.fail(id, ScanError::Unserved(step.scan.from.slot()));
             } else if let Some(step) = self.steps.remove(&id) {
-                self.advance(step, LookupMode::Recursive, now);
+                let is_sorting = step.retry_at == step.progress_at + SORT_PAUSE;
+                let mode = if is_sorting {
+                    LookupMode::Cached
+                } else {
+                    LookupMode::Recursive
+                };
+                self.advance(step, mode, now);
             }
         }
     }

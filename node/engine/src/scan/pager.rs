@@ -26,9 +26,9 @@ pub(crate) struct Pager {
 #[derive(Debug)]
 struct SortedSlot {
     slot: Slot,
-    /// The result of the last pass, and of the one in progress up to a key.
     keys: BTreeSet<(Rank, Key)>,
-    partial: (BTreeSet<(Rank, Key)>, Option<Key>),
+    /// The key up to which the pass in progress has come.
+    after: Option<Key>,
     /// The number of passes that have ended.
     passes: u64,
     kept_until: Duration,
@@ -129,22 +129,28 @@ impl Pager {
         let at = self.sorted.iter().position(|sorted| sorted.slot == slot);
         let mut sorted = at
             .and_then(|at| self.sorted.remove(at))
+            // A pass removes no keys that are gone.
+            .filter(|it| it.keys.len() <= 2 * store.records_in(slot))
             .unwrap_or_else(|| SortedSlot {
                 slot,
                 keys: BTreeSet::new(),
-                partial: Default::default(),
+                after: None,
                 passes: 0,
                 kept_until: now.mono,
             });
         let next = sorted
             .sort_for(draft.scan.from, store)
             .or_else(|| sorted.list(draft, store));
-        if next.is_some() || sorted.partial.1.is_some() {
-            if self.sorted.len() == SORTED_SLOTS_MAX {
-                self.sorted.pop_front();
+        if next.is_some() || sorted.after.is_some() {
+            // Passes that displaced each other would never end, so the newest one has to wait.
+            if self.sorted.len() == SORTED_SLOTS_MAX
+                && let Some(at) = self.sorted.iter().position(|it| it.after.is_none())
+            {
+                self.sorted.remove(at);
             }
             sorted.kept_until = now.mono + KEEP_TIME;
             self.sorted.push_back(sorted);
+            self.sorted.truncate(SORTED_SLOTS_MAX);
         }
         next
     }
@@ -157,24 +163,21 @@ impl SortedSlot {
         let first = Rank::first(self.slot);
         let place = |pass: u64| Rank(first.0 + 1 + pass % (Rank::RESERVED - 1));
         if from == first {
-            from = place(self.passes + 1 + u64::from(self.partial.1.is_some()));
+            from = place(self.passes + 1 + u64::from(self.after.is_some()));
         }
         let waits =
             |passes| passes == 0 || [1, 2].map(|ahead| place(passes + ahead)).contains(&from);
         let mut work = 0;
         while waits(self.passes) && work < WORK_MAX {
-            let (keys, after) = &mut self.partial;
-            *after = store.walk_from(self.slot, *after, |record| {
+            self.after = store.walk_from(self.slot, self.after, |record| {
                 work += 1;
-                keys.extend(
+                self.keys.extend(
                     record
                         .value
                         .map(|_| (Rank::of(self.slot, &record.key), record.key)),
                 );
             });
-            if after.is_none() {
-                (self.keys, self.passes) = (std::mem::take(keys), self.passes + 1);
-            }
+            self.passes += u64::from(self.after.is_none());
         }
         waits(self.passes).then_some(from)
     }
@@ -277,7 +280,7 @@ mod tests {
         (0..20_000).for_each(|n| put(&mut store, &format!("{{tag}}{n}")));
         let (mut pager, first) = (Pager::default(), Rank::first(Slot::of_name(b"tag")));
         assert_eq!(page(&mut pager, &store, first).names, []);
-        assert!(pager.sorted[0].partial.0.len() < 10_000);
+        assert!(pager.sorted[0].keys.len() < 10_000);
         // The pass in progress has gone past this key.
         put(&mut store, "{tag}");
         let (mut from, mut found) = (first, 0);
@@ -293,6 +296,30 @@ mod tests {
             }
         }
         assert_eq!((from, found), (Rank::END, 20_001));
+    }
+
+    #[test]
+    fn more_scans_of_large_slots_than_are_kept_all_go_on() {
+        let mut store = Store::new(
+            StoreLimits {
+                memory_max: 1 << 26,
+            },
+            1,
+        );
+        let mut scans = Vec::new();
+        for tag in 0..=SORTED_SLOTS_MAX {
+            (0..2 * WORK_MAX).for_each(|n| put(&mut store, &format!("{{{tag}}}{n}")));
+            scans.push(Rank::first(Slot::of_name(tag.to_string().as_bytes())));
+        }
+        let mut pager = Pager::default();
+        for _ in 0..10 {
+            scans.retain_mut(|from| {
+                let page = page(&mut pager, &store, *from);
+                *from = page.until;
+                page.names.is_empty()
+            });
+        }
+        assert_eq!(scans, []);
     }
 
     #[test]
