@@ -118,10 +118,10 @@ fn build(folder: &Path) -> Result<(), BinariesError> {
     // their dependencies.
     let programs = ["--bin", "chordite", "--bin", "loadgen", "--bin", "bench"];
     // An incremental build calls small functions of other crates instead of inlining them, and
-    // takes a third more processor time.
+    // takes a third more processor time. A debug build measures nothing, and is not made twice.
     let built = build_into(folder)
         .args(programs)
-        .env("CARGO_INCREMENTAL", "0")
+        .envs((!cfg!(debug_assertions)).then_some(("CARGO_INCREMENTAL", "0")))
         .status();
     match built.map_err(BinariesError::NoCargo)? {
         status if status.success() => Ok(()),

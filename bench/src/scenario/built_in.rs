@@ -35,6 +35,7 @@ const ALL: &[(&str, &str)] = scenarios![
     "training",
     "two_shards",
     "valkey",
+    "valkey_sizes",
 ];
 
 pub(crate) fn names() -> Vec<String> {

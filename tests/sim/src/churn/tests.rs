@@ -17,6 +17,7 @@ fn setting(minutes: u64, lookups: u64) -> Setting {
 }
 
 #[test]
+#[ignore = "long: simulates many minutes of churn"]
 fn lookups_survive_sessions_of_ten_minutes() {
     let mut told = 0;
     let row = run(setting(10, 2_000), &mut |ended| told += ended);

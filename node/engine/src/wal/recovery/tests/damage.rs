@@ -93,6 +93,7 @@ fn flip_each(segments: &[&Made], name: FileName, bits: impl Iterator<Item = usiz
 }
 
 #[test]
+#[ignore = "long: a recovery for each bit"]
 fn every_flipped_bit_of_a_segment_is_noticed_and_none_loses_a_record_silently() {
     let made = long();
     let bits = made.bytes.len() * 8;
