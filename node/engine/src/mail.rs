@@ -92,6 +92,8 @@ pub enum Mail {
     },
     /// The answer to a `Request` comes later, because it has to wait for the disk.
     Later(Ticket),
+    /// The mailbox had no room for records of a stream, which belong to these slots.
+    Missed(ReplyTo, proto::message::stream::Span, Vec<Slot>),
     /// A host that catches up passes its requests on to this node.
     Ward(NodeName),
     /// A host is about to leave the ring.

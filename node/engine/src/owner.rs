@@ -96,9 +96,10 @@ pub struct Owner {
     failed: VecDeque<(Terms, bool, Failed)>,
     /// Reads that have waited in slots which another host has claimed meanwhile.
     displaced: Vec<(Terms, Key)>,
-    /// Until then the values of all pending writes are kept, not only those of changes.
-    keeps_values_until: Duration,
-    /// The last answer whose value is not in the store.
+    /// By the lowest byte of the hash of a key: until when the pending values of its puts are kept, as
+    /// those of changes always are.
+    watched: Box<[Duration; 256]>,
+    /// The last reply to a write that did not have to wait.
     seen: Option<Answer<ShortValue>>,
     /// The state of the log that the copies know: the last lsn and the last standing on the disk,
     /// and whether it is stuck.
@@ -182,7 +183,7 @@ impl Owner {
             replies: Replies::default(),
             failed: VecDeque::new(),
             displaced: Vec::new(),
-            keeps_values_until: Duration::ZERO,
+            watched: Box::new([Duration::ZERO; _]),
             seen: None,
             committed: (Lsn(0), 0, false),
             marking: Marking::new(tie, config.shard.tombstone_age_ms),
@@ -226,6 +227,7 @@ impl Owner {
     /// Applies new settings. Requests that wait keep their deadlines.
     pub fn renew(&mut self, memory_max: u64, request_deadline: Duration) {
         self.config.shard.memory_max = memory_max;
+        self.config.request_deadline = request_deadline;
         self.margin = margin(request_deadline);
         self.shard.set_memory_max(memory_max);
     }
@@ -375,13 +377,13 @@ impl Owner {
         {
             return false;
         }
-        let is_at_disk = matches!(request.action, Action::Change(_))
-            && self.shard.last_write(probe, key).is_some()
-            && self.shard.read_newest(probe, key, now).is_none();
-        if is_at_disk {
-            self.keeps_values_until = now.mono + KEEP_TIME;
+        if !matches!(request.action, Action::Change(_))
+            || self.shard.last_write(probe, key).is_none()
+        {
+            return true;
         }
-        !is_at_disk
+        self.watched[usize::from(probe.hash() as u8)] = now.mono + WATCH_TIME;
+        self.shard.read_newest(probe, key, now).is_some()
     }
 
     /// Carries out a request on a key of this core. Returns `None` if the answer has to wait for
@@ -451,11 +453,11 @@ impl Owner {
                 hosts,
                 ..changed.with(changed.value.as_deref())
             }),
-            Wanted::Written(other) => other.borrowed(),
+            Wanted::Written(other) => other.as_deref(),
             Wanted::Seen(_, answer) => {
                 self.counters
                     .count_get(matches!(**answer, Answer::Value(_)));
-                answer.borrowed()
+                answer.as_deref()
             }
             Wanted::Read(_) => unreachable!("it was answered above"),
         };
@@ -626,7 +628,7 @@ impl Owner {
         };
         let Some(until) = txn.until() else {
             self.counters.count_answer(terms, true, false, now);
-            return Some(terms.settle(self.seen.insert(reply).borrowed()));
+            return Some(terms.settle(self.seen.insert(reply).as_deref()));
         };
         let returned_bytes = match &reply {
             Answer::Changed(changed) => changed.value.as_ref().map_or(0, ShortValue::len),
@@ -710,6 +712,6 @@ fn margin(request_deadline: Duration) -> Duration {
     (SWEEP_INTERVAL * 2).min(request_deadline / 8)
 }
 
-/// The time for which all pending values are kept after a change has missed one. It is longer than
+/// The time for which a key is watched after a change has met a pending write. It is longer than
 /// the pause before the change is tried again.
-const KEEP_TIME: Duration = Duration::from_millis(500);
+const WATCH_TIME: Duration = Duration::from_millis(500);

@@ -349,11 +349,8 @@ impl Replica {
     /// The log has dropped all records from this lsn on.
     pub fn handle_dropped(&mut self, from: Lsn, copies: &mut impl Copies, now: Now) {
         let kept = Lsn(from.0.saturating_sub(1));
-        // No answer may say that a copy is live once it lacks a record.
         for slot in self.receipts.handle_dropped(kept) {
-            if self.slots.get(slot).is_some() {
-                self.slots.get_mut(slot).follower.lapse();
-            }
+            self.lapse(slot);
         }
         self.receipts
             .flush(copies.committed(), &mut self.host.outputs);
@@ -398,14 +395,7 @@ impl Replica {
             }
             silent.extend(hosts);
         }
-        // A holder that no write waits for must not fall behind without end.
-        let patience = self.host.patience();
-        let behind = self
-            .host
-            .senders
-            .waiting()
-            .filter(|(_, since)| *since + patience <= now.mono);
-        silent.extend(behind.map(|(host, _)| host.clone()));
+        silent.extend(self.check_streams(copies, now));
         for host in self.host.reach.still_silent(silent) {
             self.lose(&host, Loss::Silence, copies, now);
         }
@@ -421,7 +411,7 @@ impl Replica {
             self.host
                 .senders
                 .waiting()
-                .map(|(_, since)| since + patience)
+                .map(|(_, since)| since + self.host.patience())
                 .min(),
             self.host.reach.retry_at(),
             self.places().next_given_up(),

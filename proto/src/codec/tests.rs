@@ -3,6 +3,7 @@
 
 mod format_3;
 mod group;
+mod stream;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -303,6 +304,7 @@ fn samples() -> Vec<Message<'static>> {
     samples.extend(copies());
     samples.extend(format_3::samples());
     samples.extend(group::samples());
+    samples.extend(stream::samples());
     samples
 }
 
@@ -487,7 +489,7 @@ fn kinds_are_distinct() {
     let count = kinds.len();
     kinds.sort_unstable();
     kinds.dedup();
-    assert_eq!((count, kinds.len()), (49, 49));
+    assert_eq!((count, kinds.len()), (51, 51));
     for kind in 0..=255 {
         let known = kind::name(kind) != kind::name(0);
         assert_eq!(known, kinds.contains(&kind), "kind {kind}");

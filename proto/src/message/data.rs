@@ -298,10 +298,18 @@ impl Answer<&[u8]> {
     }
 }
 
-impl<V: std::ops::Deref<Target = [u8]>> Answer<V> {
+impl Answer<Vec<u8>> {
     /// The same answer with a borrowed value.
     #[must_use]
     pub fn borrowed(&self) -> Answer<&[u8]> {
+        self.as_deref()
+    }
+}
+
+impl<V: std::ops::Deref<Target = [u8]>> Answer<V> {
+    /// Like [`Answer::borrowed`], for any owner of bytes.
+    #[must_use]
+    pub fn as_deref(&self) -> Answer<&[u8]> {
         match self {
             Self::Stored(stored) => Answer::Stored(*stored),
             Self::Changed(changed) => Answer::Changed(changed.with(changed.value.as_deref())),

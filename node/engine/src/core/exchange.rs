@@ -13,7 +13,7 @@ use proto::message::copies::Reply;
 use proto::message::health::ClockState;
 use proto::message::level::{Level, LevelReport};
 use proto::message::scan::{Page, Scan};
-use proto::message::stream::Ack;
+
 use proto::message::{
     Action, Answer, FailureCode, LookupMode, Message, ReplyTo, Request, RequestId, Role,
 };
@@ -139,6 +139,7 @@ impl Core {
             }
             Mail::Later(ticket) => drop(self.outbox.push(Output::Later(ticket))),
             Mail::Leaving(host) => self.owner.handle_leaving(&host, self.now),
+            Mail::Missed(to, span, slots) => self.owner.handle_missed(to, span, slots),
             Mail::Ward(host) => self.owner.add_ward(host),
             Mail::Level(level) => {
                 self.owner.handle_level(level, self.now);
@@ -163,7 +164,7 @@ impl Core {
     pub fn handle_undelivered(&mut self, mut parcel: Parcel, now: Now) -> Option<Parcel> {
         self.now = now;
         let Parcel { mail, reads, .. } = &mut parcel;
-        mail.retain(|mail| match mail {
+        mail.retain_mut(|mail| match mail {
             Mail::Request { terms, .. } => {
                 let answer = Answer::Failed(failure(FailureCode::Overloaded));
                 self.pass_answer(terms.asker, terms.settle(answer));
@@ -177,20 +178,29 @@ impl Core {
             } => {
                 // The sender must not believe that this node has the record.
                 if kind::is_on_copies(header.kind) {
-                    let refused = match codec::decode(&self.config.params, header.kind, body) {
-                        Ok(Message::Append(append)) => Message::Ack(Ack {
-                            span: append.span,
-                            is_stored: false,
-                        }),
-                        _ => Message::CopiesReply(Reply::Failed),
-                    };
+                    // The refusal of a stream keeps its place among the acknowledgements.
+                    if let Ok(Message::Append(append)) =
+                        codec::decode(&self.config.params, header.kind, body)
+                    {
+                        *mail = Mail::Missed(
+                            *reply,
+                            append.span,
+                            append.records().map(|it| it.slot).collect(),
+                        );
+                        return true;
+                    }
+                    let refused = Message::CopiesReply(Reply::Failed);
                     self.outbox.reply(*reply, &refused);
                 }
                 header.kind == kind::LEVEL
             }
-            Mail::Reply { .. } | Mail::Scan(..) | Mail::Page(..) => false,
+            Mail::Reply { frames, .. } => codec::frames(frames)
+                .flatten()
+                .any(|it| it.header.kind == kind::ACK),
+            Mail::Scan(..) | Mail::Page(..) => false,
             Mail::Answer { .. }
             | Mail::Ward(_)
+            | Mail::Missed(..)
             | Mail::Later(_)
             | Mail::Leaving(_)
             | Mail::Level(_)

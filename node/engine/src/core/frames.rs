@@ -310,6 +310,7 @@ impl Core {
         match message {
             Message::Ping => self.outbox.reply(reply, &Message::Pong),
 
+            // `handle_frames` serves the valid requests of a link itself.
             Message::Request(mut request) => self.take_sent(sender, header, &mut request, None),
             Message::Lookup(lookup) if sender.role == Role::Client => {
                 self.take_lookup(Asker::Client(reply), lookup.target, lookup.mode);

@@ -39,20 +39,20 @@ impl Core {
         Ok(())
     }
 
-    /// The first pass over the keys that a turn reads or writes: see [`Owner::prepare`].
+    /// The first pass over the keys that a turn reads or writes: see [`super::Owner::prepare`].
     #[inline]
     #[must_use]
     pub fn prepare(&self, key: &Key) -> Prepared {
         self.owner.prepare(key)
     }
 
-    /// The second pass: see [`Owner::warm`].
+    /// The second pass: see [`super::Owner::warm`].
     #[inline]
     pub fn warm(&self, prepared: &mut Prepared) {
         self.owner.warm(prepared);
     }
 
-    /// The fast path of a read, after the key was prepared: see [`Owner::read_local`].
+    /// The fast path of a read, after the key was prepared: see [`super::Owner::read_local`].
     #[inline(always)]
     pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
         if matches!(prepared, Prepared::Here(_)) && self.gateway.may_hold_own(now) {

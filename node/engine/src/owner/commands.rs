@@ -36,6 +36,7 @@ pub(super) fn change(change: &Change<&[u8]>, txn: &mut Txn<'_>) -> Reply {
             .map(|it| (it.version, it.expiry_ms, it.value.len()))
             .unwrap_or_default(),
         Effect::Put(value, expiry_ms) => {
+            let value = value.as_deref().unwrap_or(change.operand);
             if change.returned == Returned::New {
                 returned = Some(ShortValue::from_slice(value));
             }

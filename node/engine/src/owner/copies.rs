@@ -8,7 +8,7 @@ use std::time::Duration;
 use proto::copy_rules::Zone;
 use proto::key::Key;
 use proto::message::copies::{Ask, Copied, Reply};
-use proto::message::stream::{Ack, Append};
+use proto::message::stream::{Ack, Append, Span};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
 use proto::slot::Slot;
@@ -126,6 +126,10 @@ impl Owner {
             span.first += batch.len() as u64;
         }
         self.look_around();
+    }
+
+    pub(crate) fn handle_missed(&mut self, to: ReplyTo, span: Span, slots: Vec<Slot>) {
+        self.replica.handle_missed(to, span, slots, &self.shard);
     }
 
     pub(crate) fn handle_ack(&mut self, from: &NodeName, ack: &Ack, now: Now) {
@@ -345,7 +349,8 @@ impl Owner {
                 .map(ShortValue::from_slice),
         );
 
-        self.wait(until, &terms, || Wanted::Seen(*key, answer), 0);
+        let bytes = found.map_or(0, |it| it.value.len());
+        self.wait(until, &terms, || Wanted::Seen(*key, answer), bytes);
     }
 }
 

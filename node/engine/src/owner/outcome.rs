@@ -19,8 +19,8 @@ pub(super) struct Outcome {
 pub(super) enum Effect {
     /// The record stays as it is.
     Nothing,
-    /// The key gets this value and this expiry.
-    Put(ShortValue, u64),
+    /// The key gets this value, or without one the operand, and this expiry.
+    Put(Option<ShortValue>, u64),
     /// The value is deleted.
     Delete,
 }
@@ -49,21 +49,22 @@ pub(super) fn outcome(
     }
     let present = found.map_or(&[][..], |found| found.value);
     let value = match change.edit {
-        Edit::Delete => None,
+        Edit::Delete | Edit::Put => None,
         Edit::Keep => Some(ShortValue::from_slice(present)),
-        Edit::Put => Some(ShortValue::from_slice(change.operand)),
+
         Edit::Append => Some([present, change.operand].concat().into()),
         Edit::Add => Some(sum(found, change.operand)?),
         Edit::AddFraction => Some(fraction_sum(found, change.operand)?.into()),
     };
-    let effect = match value {
-        Some(value) if value.len() > value_max => {
-            let bytes = value.len();
+    let bytes = value.as_deref().unwrap_or(change.operand).len();
+    let effect = match change.edit {
+        Edit::Delete => Effect::Delete,
+        _ if bytes > value_max => {
             return Err(invalid(format!(
                 "a value has at most {value_max} bytes (value_max), this one would have {bytes}"
             )));
         }
-        Some(value) if !is_expired(expiry_ms, wall_ms) => Effect::Put(value, expiry_ms),
+        _ if !is_expired(expiry_ms, wall_ms) => Effect::Put(value, expiry_ms),
         _ if found.is_some() => Effect::Delete,
         _ => Effect::Nothing,
     };
@@ -195,9 +196,10 @@ mod tests {
             .expect("it fits")
             .effect
         {
-            Effect::Put(value, expiry_ms) => {
-                Some((String::from_utf8_lossy(&value).into_owned(), expiry_ms))
-            }
+            Effect::Put(value, expiry_ms) => Some((
+                String::from_utf8_lossy(value.as_deref().unwrap_or(change.operand)).into_owned(),
+                expiry_ms,
+            )),
             Effect::Nothing | Effect::Delete => None,
         }
     }
@@ -210,7 +212,7 @@ mod tests {
                 .flatten();
             let change = change(edit, Expiry::Keep, operand.as_bytes());
             match outcome(&change, present, 100, NOW_MS).map(|outcome| outcome.effect) {
-                Ok(Effect::Put(value, _)) => String::from_utf8_lossy(&value).into_owned(),
+                Ok(Effect::Put(Some(value), _)) => String::from_utf8_lossy(&value).into_owned(),
                 Ok(other) => format!("{other:?}"),
                 Err(failed) => failed.reason,
             }

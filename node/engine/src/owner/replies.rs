@@ -22,6 +22,10 @@ pub(super) struct Replies {
     confirmed: VecDeque<(Lsn, u8)>,
     /// No reply before this place waits only for the commit.
     passed: usize,
+    /// No reply before this place waits for other hosts to have this record.
+    resume: (Lsn, usize),
+    /// Bytes of the values that holes may still have.
+    hole_bytes: usize,
     len: usize,
     held_bytes: usize,
 }
@@ -33,7 +37,7 @@ pub(super) struct Waiter {
     is_hole: bool,
     pub(super) terms: Terms,
     pub(super) wanted: Wanted,
-    /// Bytes of its value, which the log keeps in memory until it is committed.
+    /// Bytes of its value, which the log keeps in memory, and of the value in the answer.
     held_bytes: u32,
 }
 
@@ -150,7 +154,9 @@ impl Replies {
     #[inline(always)]
     pub(super) fn pop_unconfirmed(&mut self, lsn: Lsn) -> Option<usize> {
         let is_earlier = |it: &Waiter| it.until.lsn() < lsn;
-        let mut place = if is_earlier(self.queue.front()?) {
+        let mut place = if self.resume.0 == lsn && self.resume.1 > 0 {
+            self.resume.1
+        } else if is_earlier(self.queue.front()?) {
             self.queue.partition_point(is_earlier)
         } else {
             0
@@ -158,6 +164,7 @@ impl Replies {
         loop {
             let next = self.queue.get(place).filter(|it| it.until.lsn() == lsn)?;
             if !next.is_hole && next.until == Until::Confirmed(lsn) {
+                self.resume = (lsn, place);
                 return Some(self.end(place));
             }
             place += 1;
@@ -195,6 +202,7 @@ impl Replies {
             .partition_point(|it| it.until.lsn() <= last.until.lsn());
         self.queue.insert(place, last);
         self.passed = self.passed.min(place);
+        self.resume.1 = 0;
     }
 
     #[inline(always)]
@@ -203,20 +211,18 @@ impl Replies {
         waiter.is_hole = true;
         self.len -= 1;
         self.held_bytes -= waiter.held_bytes as usize;
+        self.hole_bytes += waiter.held_bytes as usize;
         place
     }
 
     #[inline(always)]
     fn trim(&mut self) {
-        if self.len == 0 {
-            self.queue.clear();
-            self.passed = 0;
-        }
-        while self.queue.front().is_some_and(|it| it.is_hole) {
+        while let Some(hole) = self.queue.front().filter(|it| it.is_hole) {
+            self.hole_bytes -= hole.held_bytes as usize;
+            (self.passed, self.resume.1) = (self.passed.saturating_sub(1), 0);
             self.queue.drain(..1);
-            self.passed = self.passed.saturating_sub(1);
         }
-        if self.queue.len() > 2 * self.len + HOLES_KEPT {
+        if self.queue.len() > 2 * self.len + HOLES_KEPT || self.hole_bytes > HOLE_BYTES_KEPT {
             self.extract(|_| false);
         }
     }
@@ -231,11 +237,13 @@ impl Replies {
             .collect();
         self.held_bytes -= taken.iter().map(|it| it.held_bytes as usize).sum::<usize>();
         (self.len, self.passed, self.queue) = (all.len(), 0, all.into());
+        (self.hole_bytes, self.resume.1) = (0, 0);
         taken
     }
 }
 
 const HOLES_KEPT: usize = 1_024;
+const HOLE_BYTES_KEPT: usize = 4 * 1024 * 1024;
 
 #[cfg(test)]
 mod tests {

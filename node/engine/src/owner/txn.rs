@@ -144,7 +144,7 @@ impl<'a> Txn<'a> {
         let mut until = None;
         if let Applied::At(lsn) = applied {
             if matches!(self.request.action, Action::Change(_))
-                || self.now.mono < owner.keeps_values_until
+                || self.now.mono < owner.watched[usize::from(self.probe.hash() as u8)]
             {
                 owner.shard.keep_value(record);
             }

@@ -171,6 +171,11 @@ impl Learners {
         self.0.iter().map(|it| it.until).min()
     }
 
+    /// Forgets the learners that have not asked again.
+    pub(super) fn expire(&mut self, now: Duration) {
+        self.0.retain(|it| it.until > now);
+    }
+
     /// Sends all learners to another host.
     pub(super) fn refer(&mut self, other: &NodeName, host: &mut Host) {
         for Unhashed(to) in self.0.drain(..).filter_map(|it| it.to) {
@@ -192,7 +197,6 @@ impl Learners {
         host: &mut Host,
         now: Duration,
     ) {
-        self.0.retain(|it| it.until > now);
         for learner in self
             .0
             .iter_mut()

@@ -116,10 +116,13 @@ impl Evidence {
         self.answers.get(host).is_some_and(|it| self.is_marked(it)) && self.is_in_group(host)
     }
 
-    pub(super) fn has_live(&self) -> bool {
-        self.answers
-            .iter()
-            .any(|(host, it)| it.is_live && self.is_keeper(host))
+    /// Whether the whole group has answered, and a live host among them.
+    pub(super) fn is_conclusive(&self) -> bool {
+        self.group().all(|it| self.answers.contains_key(it))
+            && self
+                .answers
+                .iter()
+                .any(|(host, it)| it.is_live && self.is_keeper(host))
     }
 
     pub(super) fn has_half(&self) -> bool {

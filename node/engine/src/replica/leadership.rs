@@ -392,14 +392,14 @@ impl Leadership {
         }
     }
 
-    /// Takes the next step of the claim, which goes to all successors unless a live host of the group
-    /// has answered. Returns false if it cannot go on.
+    /// Takes the next step of the claim, which goes to all successors unless the first answers are
+    /// conclusive. Returns false if it cannot go on.
     #[must_use]
     pub(super) fn advance_claim(&mut self, repair: &mut Repair, cx: &mut Context<'_>) -> bool {
         let patience = self.patience(cx);
         if let Some(evidence) = self.evidence().filter(|_| repair.is_between_sources()) {
             let mut hosts = evidence.unasked();
-            if hosts.is_empty() && cx.host.keeps_marks() && !evidence.has_live() {
+            if hosts.is_empty() && cx.host.keeps_marks() && !evidence.is_conclusive() {
                 let after = cx.host.placement.hosts_after(cx.slot);
                 hosts.extend(after.filter(|it| !evidence.was_asked(it)).cloned());
             }

@@ -36,8 +36,11 @@ pub(super) struct Reach {
 impl Reach {
     /// Whether a host is out of reach, or stores no records of this slot.
     pub(super) fn is_away(&self, slot: Slot, host: &NodeName) -> bool {
-        self.is_lost(host)
-            || !self.refusing.is_empty() && self.refusing.contains(&(slot, host.clone()))
+        self.is_lost(host) || self.is_refusing(slot, host)
+    }
+
+    pub(super) fn is_refusing(&self, slot: Slot, host: &NodeName) -> bool {
+        !self.refusing.is_empty() && self.refusing.contains(&(slot, host.clone()))
     }
 
     pub(super) fn is_lost(&self, host: &NodeName) -> bool {

@@ -201,6 +201,18 @@ impl Senders {
         }
     }
 
+    /// Removes a write that was sent to a host by this time.
+    pub(super) fn pop_overdue(&mut self, id: PeerId, by: Duration) -> Option<Sent> {
+        let peer = &mut self.peers[id.0 as usize];
+        let is_overdue = |sent: &VecDeque<Sent>| sent.front().is_some_and(|it| it.at <= by);
+        if is_overdue(&peer.singles) {
+            return peer.singles.pop_front();
+        }
+        let sender = peer.streams.iter_mut().find(|it| is_overdue(&it.sent))?;
+        sender.first += 1;
+        sender.sent.pop_front()
+    }
+
     /// Whether a host has not acknowledged a write whose number is at most `upto`.
     pub(super) fn is_lagging(&self, name: &NodeName, upto: u64) -> bool {
         self.find(name).is_some_and(|id| {

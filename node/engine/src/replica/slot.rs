@@ -163,6 +163,7 @@ impl SlotState {
     /// Lets each machine take its next step.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
         self.stream.set_route(None);
+        self.learners.expire(cx.now.mono);
         self.follower.flush(cx);
         if self.leadership.has_hope(cx) || self.lacks_majority(cx.host) {
             self.reclaim(cx);

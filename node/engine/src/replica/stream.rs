@@ -286,6 +286,7 @@ impl Stream {
     /// Does not count on a host any more. The others get their full time to answer again.
     pub(super) fn give_up(&mut self, peer: Option<PeerId>, now: Duration) {
         for write in &mut self.unanswered {
+            write.asked.retain(|it| Some(*it) != peer);
             write.confirmed.retain(|it| Some(*it) != peer);
             write.since = now;
         }

@@ -1,7 +1,6 @@
 //! The way of a write from the serving host to the holders, and of its acknowledgement back. While
 //! nothing else happens to a slot, its machines take no step for that.
 
-use proto::message::copies::Reply;
 use proto::message::stream::{Ack, Span, Streamed};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
@@ -11,7 +10,8 @@ use proto::time::Now;
 use super::context::NO_ROUND;
 use super::follower::Asker;
 use super::message::unstreamed;
-use super::senders::PeerId;
+use super::senders::{PeerId, Sent};
+use super::slot::Loss;
 use super::{Copies, Replica};
 use crate::store::record::Record;
 use crate::wal::names::Lsn;
@@ -90,6 +90,28 @@ impl Replica {
         }
     }
 
+    /// Refuses records of a stream that this core has not got. `slots` has the slot of each.
+    pub(crate) fn handle_missed(
+        &mut self,
+        to: ReplyTo,
+        span: Span,
+        slots: Vec<Slot>,
+        copies: &impl Copies,
+    ) {
+        slots.iter().for_each(|slot| self.lapse(*slot));
+        self.receipts.push(
+            to,
+            Ack {
+                span,
+                is_stored: false,
+            },
+            slots.into_iter(),
+            copies.appended(),
+        );
+        self.receipts
+            .flush(copies.committed(), &mut self.host.outputs);
+    }
+
     /// Handles a holder's answer to records of a stream.
     pub fn handle_ack(&mut self, from: &NodeName, ack: &Ack, copies: &mut impl Copies, now: Now) {
         self.host.reach.note_answer(from, now.mono);
@@ -102,12 +124,61 @@ impl Replica {
         while let Some((sent, is_stored)) = self.host.senders.pop_acked(peer, ack) {
             if is_stored {
                 self.confirm(sent.slot, peer, sent.number, copies.committed());
-            } else if sent.number > self.slots.get_mut(sent.slot).stream.closed_at() {
-                self.handle_reply(from, sent.slot, NO_ROUND, Reply::Failed, copies, now);
+            } else {
+                self.fail(from, sent, copies, now);
             }
         }
         if is_back {
             self.advance_all(copies, now);
+        }
+    }
+
+    /// No answer may say that a copy is live once it lacks a record.
+    pub(super) fn lapse(&mut self, slot: Slot) {
+        if self.slots.get(slot).is_some() {
+            self.slots.get_mut(slot).follower.lapse();
+        }
+    }
+
+    /// A holder that no write waits for must not fall behind without end. One that answers loses the
+    /// slots of its overdue writes. Returns the others.
+    pub(super) fn check_streams(&mut self, copies: &mut impl Copies, now: Now) -> Vec<NodeName> {
+        let Some(by) = now.mono.checked_sub(self.host.patience()) else {
+            return Vec::new();
+        };
+        let behind = self
+            .host
+            .senders
+            .waiting()
+            .filter(|(_, since)| *since <= by);
+        let (slow, silent): (Vec<_>, Vec<_>) = behind
+            .map(|(host, _)| host.clone())
+            .partition(|host| self.host.reach.has_answered(host, by));
+        for host in slow {
+            let peer = self.host.senders.id(&host);
+            while let Some(sent) = self.host.senders.pop_overdue(peer, by) {
+                self.fail(&host, sent, copies, now);
+            }
+        }
+        silent
+    }
+
+    /// A host has not stored a write.
+    fn fail(
+        &mut self,
+        host: &NodeName,
+        Sent { number, slot, .. }: Sent,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        if number > self.slots.get_mut(slot).stream.closed_at()
+            && !self.host.reach.is_refusing(slot, host)
+        {
+            self.host.reach.refuse(slot, host, now.mono);
+            self.expect(self.host.reach.retry_at());
+            self.step(slot, copies, now, |state, cx| {
+                state.lose(host, Loss::Refusal, cx);
+            });
         }
     }
 

@@ -75,6 +75,9 @@ impl Slice<'_> {
     ) -> Served {
         let (mut rest, mut heads) = (buffer.unread(), self.connections.heads.borrow_mut());
         let served = loop {
+            if dialect.must_pause(self) {
+                break Served::Paused;
+            }
             let gap = parse_batch(dialect, rest, &mut heads);
             let served = core.handle_batch(
                 &mut heads,

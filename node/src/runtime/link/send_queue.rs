@@ -18,7 +18,9 @@ impl SendQueue {
     /// Appends whole frames.
     pub(crate) fn push(&mut self, frames: Vec<u8>) {
         self.bytes += frames.len();
-        if self.chunks.is_empty() && frames.len() <= LINK_CHUNK_BYTES {
+        // To copy many bytes costs more than a send of their own.
+        let is_long = frames.len() >= LINK_CHUNK_BYTES / 4;
+        if (is_long || self.chunks.is_empty()) && frames.len() <= LINK_CHUNK_BYTES {
             self.chunks.push_back(frames);
         } else if frames.len() <= LINK_CHUNK_BYTES {
             self.append(&frames);

@@ -256,6 +256,7 @@ fn a_holder_counts_only_for_writes_that_were_sent_to_it_on_this_link() {
 fn a_stale_record_waits_for_the_disk_and_is_refused_with_the_one_that_beat_it() {
     for is_kept in [true, false] {
         let (mut holder, [stale, newer]) = (Holder::at(1), frames(&mut server(1)));
+        holder.replica.slots.get_mut(holder.slot).follower.enliven();
         holder.append(&newer, false);
         holder.append(&stale, false);
         assert_eq!(holder.acks(), []);
@@ -273,6 +274,7 @@ fn a_stale_record_waits_for_the_disk_and_is_refused_with_the_one_that_beat_it() 
             replica.handle_dropped(records.committed().next(), records, *now);
         }
         assert_eq!(holder.acks(), [(1, 1, is_kept), (0, 1, is_kept)]);
+        assert_eq!(holder.replica.slots.get_mut(holder.slot).is_live(), is_kept);
     }
 }
 
@@ -365,4 +367,48 @@ fn a_frame_with_bytes_too_few_or_too_many_is_malformed() {
     let is_valid = |body: &[u8]| codec::decode(&params(), codec::kind::APPEND, body).is_ok();
     assert!(is_valid(body) && !is_valid(&[body, body].concat()));
     assert!((1..=body.len()).all(|cut| !is_valid(&body[cut..])));
+}
+
+#[test]
+fn records_that_a_full_mailbox_drops_are_refused_in_their_turn_and_end_the_live_copy() {
+    let (mut holder, [first, missed]) = (Holder::at(1), frames(&mut server(1)));
+    let (slot, to) = (
+        holder.slot,
+        ReplyTo {
+            core: 0,
+            link: 0,
+            request: RequestId(0),
+        },
+    );
+    holder.replica.slots.get_mut(slot).follower.enliven();
+    holder.append(&first, false);
+    holder.replica.handle_missed(
+        to,
+        read(&missed).span,
+        vec![slot],
+        &Unsynced(&mut holder.records),
+    );
+    assert!(holder.acks().is_empty() && !holder.replica.slots.get_mut(slot).is_live());
+    Copies::apply(&mut holder.records, &record(99), slot, holder.now).expect("room");
+    holder
+        .replica
+        .handle_committed(&mut holder.records, holder.now);
+    assert_eq!(holder.acks(), [(0, 1, true), (1, 1, false)]);
+}
+
+#[test]
+fn a_claim_of_another_host_ends_the_admission_of_a_stream() {
+    let (mut holder, [first, second]) = (Holder::new(), frames(&mut server(1)));
+    holder.others.reverse();
+    holder.append(&first, true);
+    holder.ask(
+        1,
+        Ask::Claim {
+            member: 0,
+            clock: 0,
+            at_ms: 0,
+        },
+    );
+    holder.append(&second, true);
+    assert_eq!(holder.acks(), [(0, 1, true), (1, 1, false)]);
 }

@@ -1,0 +1,68 @@
+//! Samples of the messages of streams.
+
+use crate::key::Key;
+use crate::mark::Term;
+use crate::message::Message;
+use crate::message::copies::Entry;
+use crate::message::group::Mandate;
+use crate::message::stream::{Ack, Append, Span, Streamed};
+use crate::version::Version;
+
+pub(super) fn samples() -> [Message<'static>; 2] {
+    let name = b"a name that is too long to be a key itself";
+    let (key, version) = (
+        Key::from_name(name),
+        Version {
+            stamp: 1,
+            source: 2,
+        },
+    );
+    let value = Streamed {
+        slot: key.slot(),
+        member: 3,
+        mandate: Some(Mandate {
+            term: Term { counter: 4, tie: 5 },
+            clock: 6,
+            origin: Some(7),
+        }),
+        entry: Entry {
+            key,
+            version,
+            end_ms: 9,
+        },
+        expiry_ms: 8,
+        value: Some(b"value"),
+        name: Some(name),
+    };
+    let records = [
+        value,
+        Streamed {
+            mandate: None,
+            value: None,
+            name: None,
+            ..value
+        },
+    ];
+    let mut bytes = Vec::new();
+    for record in records {
+        record.encode_head(&mut bytes);
+        bytes.extend(record.value.unwrap_or_default());
+    }
+    let span = Span {
+        stream: 10,
+        first: 11,
+        count: 2,
+    };
+    let append = Append {
+        span,
+        bytes: bytes.leak(),
+    };
+    assert!(append.records().eq(records));
+    [
+        Message::Append(append),
+        Message::Ack(Ack {
+            span,
+            is_stored: true,
+        }),
+    ]
+}
