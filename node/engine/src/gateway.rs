@@ -153,7 +153,7 @@ impl Gateway {
         };
         let (number, operation) = self.operations.next_attempt(number)?;
         (operation.route.cached, operation.route.rpcs) = (true, 1);
-        operation.await_owner(
+        operation.expect_owner(
             &host.name,
             host.timeout,
             self.clocks.ahead_ms(&host.name, now),
@@ -550,7 +550,7 @@ impl Gateway {
         let Some((number, operation)) = self.operations.next_attempt(number) else {
             return;
         };
-        operation.await_owner(
+        operation.expect_owner(
             name,
             router.rtt().timeout(name),
             self.clocks.ahead_ms(name, now),

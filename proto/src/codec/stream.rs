@@ -139,7 +139,9 @@ pub(super) const fn read_span(span: &wire::ArchivedSpan) -> Span {
 pub(super) fn read_append(body: &[u8]) -> Option<Append<'_>> {
     let (bytes, span) = body.split_last_chunk::<SPAN_BYTES>()?;
     let span = read_span(access::<_, Failure>(span).ok()?);
-    span.first.checked_add(span.count.into())?;
+    span.first
+        .checked_add(span.count.into())
+        .filter(|_| span.count > 0)?;
     let mut rest = bytes;
     for _ in 0..span.count {
         let record = read_record(&mut rest)?;

@@ -148,7 +148,7 @@ impl Operation {
     /// The owner is asked now. It has the retransmission timeout `rto`, and a clock that is `ahead_ms`
     /// ahead.
     #[inline]
-    pub(super) fn await_owner(&mut self, name: &NodeName, rto: Duration, ahead_ms: u64, now: Now) {
+    pub(super) fn expect_owner(&mut self, name: &NodeName, rto: Duration, ahead_ms: u64, now: Now) {
         let patience_min = if self.is_write() {
             WRITE_PATIENCE_MIN
         } else {

@@ -27,7 +27,7 @@ pub(super) struct Stream {
     unanswered: VecDeque<Write>,
     route: Unhashed<Option<Arc<Route>>>,
     /// Whether the slot is in `Host::unsynced`.
-    awaits_disk: Unhashed<bool>,
+    is_unsynced: Unhashed<bool>,
     /// The writes up to this number were sent before this host last stopped to serve.
     closed_at: Unhashed<u64>,
     stamps: Stamps,
@@ -174,7 +174,7 @@ impl Stream {
                 return;
             };
             if lsn > committed {
-                if !mem::replace(&mut self.awaits_disk.0, true) {
+                if !mem::replace(&mut self.is_unsynced.0, true) {
                     host.unsynced.0.push(slot);
                 }
                 return;
@@ -198,7 +198,7 @@ impl Stream {
 
     /// The slot was taken out of `Host::unsynced`.
     pub(super) const fn note_commit(&mut self) {
-        self.awaits_disk.0 = false;
+        self.is_unsynced.0 = false;
     }
 
     /// This host stops to serve. The outcomes of the writes in progress are unknown.

@@ -422,3 +422,84 @@ fn a_late_answer_does_not_release_a_copy() {
     assert!(!is_released(old));
     assert!(is_released(again.1));
 }
+
+/// Regression: in a busy ring, each host that was given up made the others answer later still.
+#[test]
+fn a_host_that_answers_other_requests_gets_more_time_but_not_for_ever() {
+    let mut holder = Holder::at(0);
+    let (start, patience) = (holder.now.mono, holder.replica.host.patience());
+    let mut lost_after = |time| {
+        while holder.now.mono < start + time
+            && !holder.replica.host.reach.is_lost(&holder.others[0])
+        {
+            holder
+                .replica
+                .host
+                .reach
+                .note_answer(&holder.others[0], holder.now.mono);
+            holder.wait(holder.now.mono + LOOK_PAUSE);
+        }
+        [0, 1].map(|at| {
+            holder
+                .replica
+                .share(holder.slot)
+                .is_some_and(|it| it.repair.session(&holder.others[at]).is_none())
+        })
+    };
+    assert_eq!(lost_after(patience * 3 / 2), [false, true]);
+    assert_eq!(lost_after(patience * 5 / 2), [true, true]);
+}
+
+/// Regression, found by seed 19475: two holders sent an offer to each other without end.
+#[test]
+fn an_offer_is_not_sent_on_to_a_farther_host() {
+    let mut holder = Holder::at(1);
+    holder.store(1);
+    holder.asked();
+    holder.ask(
+        0,
+        Ask::Spare {
+            digest: 5,
+            at_ms: 0,
+            is_gone: false,
+        },
+    );
+    let output = holder.replica.poll_output();
+    assert!(
+        matches!(
+            output,
+            Some(ReplicaOutput::Reply {
+                reply: Reply::Keep {
+                    is_serving: false,
+                    ..
+                },
+                ..
+            })
+        ),
+        "{output:?}"
+    );
+}
+
+/// Regression, found by seed 13414: a claimant gave way to one that never served, and no host asked
+/// for its records.
+#[test]
+fn a_claimant_that_gives_way_offers_its_copy_soon() {
+    let mut holder = Holder::at(1);
+    holder.store(1);
+    let [nearer, farther] = [0, 1].map(|at| holder.peers[at].clone());
+    holder.see(vec![farther.clone()]);
+    holder.see(vec![farther, nearer]);
+    holder.asked();
+    holder.ask(
+        0,
+        Ask::Claim {
+            member: 0,
+            clock: 0,
+            at_ms: 0,
+        },
+    );
+    assert_eq!(
+        holder.pass(Duration::from_millis(1_100))[0].0,
+        holder.others[0]
+    );
+}

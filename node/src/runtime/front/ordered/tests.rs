@@ -277,3 +277,16 @@ fn answers_behind_a_slow_request_fill_the_queue() {
     start_read(&mut queue, 2);
     assert!(!queue.is_full());
 }
+
+#[test]
+fn answers_wait_for_the_rest_of_their_pipeline_and_not_for_the_next_one() {
+    let mut queue = ApiQueue::default();
+    queue.answer_now(|out| out.push(b'a'));
+    let b = start_read(&mut queue, 1);
+    queue.begin_pipeline();
+    start_read(&mut queue, 2);
+    assert!(queue.is_partial());
+    queue.end(b, text(b"b"));
+    assert!(!queue.is_partial());
+    assert_eq!(written(&mut queue), b"ab");
+}
