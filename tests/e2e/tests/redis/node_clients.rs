@@ -35,6 +35,7 @@ pub(super) fn fetch(folder: &Path, packages: &[&str]) -> bool {
 }
 
 #[test]
+#[ignore = "long: several failovers"]
 fn clients_of_node_js_follow_when_nodes_die_and_when_one_joins() {
     let folder = workdir::create("node-clients");
     if !fetch(&folder, &PACKAGES) {

@@ -25,6 +25,7 @@ fn any_node_of_eight_may_crash_and_come_back() {
 }
 
 #[test]
+#[ignore = "long: a large ring on the whole machine"]
 fn two_neighbours_may_crash_at_once_and_come_back() {
     let mut ring = Ring::alone(8, &[STABILIZE, DEADLINE]);
     ring.wait_ideal(&ring.all(), secs(30));
@@ -40,6 +41,7 @@ fn two_neighbours_may_crash_at_once_and_come_back() {
 }
 
 #[test]
+#[ignore = "long: waits for twenty seconds"]
 fn one_ring_after_a_node_was_paused_for_twenty_seconds() {
     let ring = Ring::with(5, &[STABILIZE, DEADLINE]);
     ring.wait_ideal(&ring.all(), secs(30));

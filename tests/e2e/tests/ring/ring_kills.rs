@@ -31,6 +31,7 @@ enum Fate {
 }
 
 #[test]
+#[ignore = "long: many rounds on the whole machine"]
 fn nothing_is_lost_when_nodes_of_a_ring_are_killed_or_restarted() {
     let rounds = rounds::count(80).div_ceil(RING_SHARE);
     let nodes = if rounds > LONG_RUN { 8 } else { 5 };

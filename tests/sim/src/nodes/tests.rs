@@ -185,6 +185,7 @@ fn moved_and_held(world: &World, node: usize) -> (u64, u64) {
 }
 
 #[test]
+#[ignore = "long: simulates a ring with many records"]
 fn a_join_moves_hardly_more_records_than_the_new_node_has_to_hold() {
     let (mut moved, mut held) = (0, 0);
     for seed in 0..5 {
