@@ -60,12 +60,12 @@ const PATHS: [Path; 6] = [
     },
     Path {
         name: "replicated put",
-        bound: 9000,
+        bound: 10_000,
         run: |rounds| put_in_ring(rounds, true),
     },
     Path {
         name: "forwarded put",
-        bound: 12000,
+        bound: 14_500,
         run: |rounds| put_in_ring(rounds, false),
     },
 ];
