@@ -46,6 +46,7 @@ impl Gateway {
 
     /// Relays an operation to a third node, if the router knows one that may reach the owner.
     pub(super) fn relay(&mut self, number: RequestId, router: &mut Router, now: Now) {
+        let patience = self.relay_patience();
         let Some(operation) = self.operations.get_mut(number) else {
             return;
         };
@@ -59,6 +60,8 @@ impl Gateway {
             _ => operation.silent.as_ref(),
         };
         let Some(name) = router.detour(&operation.position, silent, now).cloned() else {
+            // A suspicion may end before the request does.
+            operation.relay_at = now.mono + patience;
             return;
         };
         let Some((number, operation)) = self.operations.next_attempt(number) else {

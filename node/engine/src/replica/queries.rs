@@ -158,7 +158,12 @@ impl Replica {
             .slots
             .get(slot)
             .filter(|it| it.leadership.is_holder() && it.leadership.catch_up().is_none());
-        state.is_some_and(|it| it.followed().is_none_or(|host| host == next))
+        // A host that is nearer to the slot would pass the request back.
+        let own = || self.places().own_distance(slot);
+        state.is_some_and(|it| {
+            it.followed()
+                .is_none_or(|host| host == next && it.follower.nearer_than(own()).is_none())
+        })
     }
 
     /// The host that serves a slot until this one has its records.
