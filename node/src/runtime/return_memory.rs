@@ -12,7 +12,12 @@ use super::timer::Timer;
 pub(crate) async fn run(shell: Rc<Shell>) {
     let (mut timer, mut most) = (Timer::new(), 0);
     loop {
-        let pause = timer.sleep_until(Instant::now() + INTERVAL);
+        let interval = if shell.buffers.is_plentiful() {
+            INTERVAL
+        } else {
+            INTERVAL / 10
+        };
+        let pause = timer.sleep_until(Instant::now() + interval);
         let First::Left(()) = race(pause, shell.ending.opened()).await else {
             return;
         };

@@ -27,6 +27,7 @@ use crate::runtime::descriptors::accepts_per_turn;
 use crate::runtime::limits::{MEMORY_ALLOWANCE, REST_MIN};
 use crate::runtime::notify::{Gate, Notify, race};
 use crate::runtime::rate_limits::Client;
+
 use crate::runtime::shell::Shell;
 use crate::runtime::slots::Slots;
 
@@ -54,6 +55,9 @@ pub(crate) struct ApiConnections {
     pub(super) answer_bytes: Cell<usize>,
     /// The place at which the next search for an idle connection begins.
     next_look: Cell<usize>,
+    /// A search that frees no memory is not repeated before this time.
+    next_relief: Cell<Duration>,
+
     /// Notified when a connection closes.
     pub(crate) closed: Notify,
     /// Opened when the core stops to accept connections.
@@ -113,6 +117,7 @@ impl ApiConnections {
             places: RefCell::default(),
             answer_bytes: Cell::default(),
             next_look: Cell::default(),
+            next_relief: Cell::default(),
             closed: Notify::default(),
             closing: Gate::default(),
             counts: ApiCounts::default(),
@@ -210,7 +215,7 @@ impl ApiConnections {
         while self.open() > room {
             let excess = self.open() - room;
             let now = shell.now().mono;
-            let displace = |_: &usize| (0..WINDOWS_MAX).any(|_| self.displace(now, |_| true));
+            let displace = |_: &usize| self.displace(now, |_| true);
             let displaced = (0..excess).take_while(displace).count();
             let left = self.open() - displaced;
             let ended = async {
@@ -228,15 +233,27 @@ impl ApiConnections {
             return;
         }
         let now = self.shell.last_turn();
+        if now < self.next_relief.get() {
+            return;
+        }
+
         let is_large = |it: &ApiConnection| it.memory.held() > MEMORY_ALLOWANCE;
         let holds_any = |it: &ApiConnection| it.memory.held() > 0;
-        let _ = (0..RELIEFS_PER_TURN)
-            .all(|_| self.displace(now, is_large) || self.displace(now, holds_any));
+        let relieve = |_| self.displace(now, is_large) || self.displace(now, holds_any);
+        if !(0..RELIEFS_PER_TURN).all(relieve) {
+            self.next_relief.set(now + ROOM_PAUSE);
+        }
+    }
+
+    /// Closes an idle connection. Returns false if it finds none.
+    fn displace(&self, now: Duration, is_meant: fn(&ApiConnection) -> bool) -> bool {
+        let windows = self.places.borrow().span().div_ceil(LOOKS_MAX);
+        (0..windows.min(WINDOWS_MAX)).any(|_| self.displace_in_window(now, is_meant))
     }
 
     /// Looks at a few connections, and closes the one that has been idle for the longest time.
     /// Returns false if none of them is idle.
-    fn displace(&self, now: Duration, is_meant: fn(&ApiConnection) -> bool) -> bool {
+    fn displace_in_window(&self, now: Duration, is_meant: fn(&ApiConnection) -> bool) -> bool {
         let places = self.places.borrow();
         let start = self.next_look.get();
         self.next_look

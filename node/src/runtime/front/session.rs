@@ -243,6 +243,10 @@ async fn read_requests(
             if shell.memory.is_overdrawn() && overdraft.is_none() {
                 overdraft = await_memory(shell, connection).await;
             }
+            // The socket of a displaced client still has bytes, which must not take more memory.
+            if connection.has_ended() {
+                return End::Broken;
+            }
             connection.set_received(buffer.next_capacity());
         }
         let result = reader.receive(buffer).await;
