@@ -36,7 +36,7 @@ pub(crate) const API_OUTPUT_BYTES_PAUSE: usize = 64 * 1024;
 /// Memory that a connection keeps for its next answers.
 pub(crate) const OUTPUT_BYTES_KEPT: usize = 16 * 1024;
 /// The longest time that the first answers to a pipeline wait for the others.
-pub(crate) const PIPELINE_WAIT: Duration = Duration::from_millis(2);
+pub(crate) const PIPELINE_WAIT: Duration = Duration::from_millis(10);
 
 /// Requests of one API connection that may be in progress on other cores and nodes.
 pub(crate) const API_IN_FLIGHT_MAX: usize = 256;
