@@ -126,7 +126,7 @@ impl Core {
             ring: (core == 0).then(make_ring).map(Lazy::new),
             router: Router::new(config.router.clone(), router_ids, seed ^ u64::from(core)),
             gateway: Gateway::new(gateway, core, TAG_OPERATION),
-            owner: Lazy::new(Owner::new(owner, replica)),
+            owner: Lazy::new(Owner::new(owner, replica).with_members(config.virtual_nodes)),
             operators: Operators::new(RequestIds::new(core, TAG_CRAWL, 0)),
             inquiries: Inquiries::new(RequestIds::new(core, TAG_HEALTH, 0)),
             clock: RingClock::new(core == 0),
@@ -277,6 +277,10 @@ impl Core {
             self.outbox.push(Output::Admin { ticket, answer });
         }
         if let Some(ring) = &mut self.ring {
+            ring.excuse(
+                |host, since| self.owner.replica().has_heard(host, since),
+                now,
+            );
             ring.handle_timeout(now);
         }
         self.operators.handle_timeout(now);

@@ -51,10 +51,11 @@ pub(super) fn detour(
     now: Now,
 ) -> Option<Detour> {
     if !owner.takes(request) {
-        return Some(unserved(owner, *asker, request));
+        return Some(unserved(owner, *asker, request, now));
     }
     if asker.is_client() {
-        return (!is_ready(owner, request, probe, now)).then(|| unserved(owner, *asker, request));
+        return (!is_ready(owner, request, probe, now))
+            .then(|| unserved(owner, *asker, request, now));
     }
     let is_refused = is_late(request, now) || !owner.can_run(request, probe, now);
     is_refused.then_some(Detour::Refuse(FailureCode::Overloaded))
@@ -70,8 +71,13 @@ fn is_ready(owner: &mut Owner, request: &Request<&[u8]>, probe: Probe, now: Now)
 
 /// The way of a request that this core cannot serve now, mostly because another host does.
 #[cold]
-pub(super) fn unserved(owner: &Owner, asker: Asker, request: &mut Request<&[u8]>) -> Detour {
-    match owner.former_host(request.slot()) {
+pub(super) fn unserved(
+    owner: &Owner,
+    asker: Asker,
+    request: &mut Request<&[u8]>,
+    now: Now,
+) -> Detour {
+    match owner.former_host(request.slot(), now) {
         None if !asker.is_client() => Detour::Refuse(FailureCode::NotMember),
         former_host => Detour::Retry(former_host),
     }
@@ -98,7 +104,7 @@ pub(super) fn check_hand_over(
     {
         return Ok(());
     }
-    Err(owner.former_host(request.slot()))
+    Err(owner.former_host(request.slot(), now))
 }
 
 /// The refusal of a request from the gateway of host `from`; `None` if this node takes it. It does

@@ -15,6 +15,7 @@ mod doubt;
 mod marks;
 mod outcome;
 mod replies;
+mod settling;
 #[cfg(test)]
 mod tests;
 mod txn;
@@ -39,6 +40,7 @@ use self::commit_times::CommitTimes;
 use self::marks::Marking;
 pub use self::outcome::whole_number;
 use self::replies::{Replies, Until, Wanted};
+use self::settling::Settling;
 use self::txn::Txn;
 use super::counters::Counters;
 use super::mail::SharedView;
@@ -87,8 +89,9 @@ pub struct Owner {
     view: SharedView,
     /// The slots for which `view` names this node.
     named: SlotSet,
-    /// When the copies follow the view, and the latest time for that.
-    settles: Option<(Duration, Duration)>,
+    /// The number of this host's virtual nodes.
+    members: usize,
+    settling: Settling,
     /// Whether this node is the only one in the ring, and so owns every key.
     is_alone: bool,
     replies: Replies,
@@ -178,7 +181,8 @@ impl Owner {
             clock: VersionClock::new(config.id_high),
             view: SharedView::default(),
             named: SlotSet::default(),
-            settles: None,
+            members: 1,
+            settling: Settling::default(),
             is_alone: false,
             replies: Replies::default(),
             failed: VecDeque::new(),
@@ -291,9 +295,12 @@ impl Owner {
         named.is_some_and(|named| named.name() == host) || self.wards.contains(host)
     }
 
-    /// The host that probably still serves a slot, if the ring names this one for the slot and this
-    /// one has not begun to claim it: its deputy, or the next host on the ring.
-    pub(super) fn former_host(&self, slot: Slot) -> Option<NodeName> {
+    /// The host that gets the requests of a slot which this one does not serve: the next one on a
+    /// detour, or before a claim the deputy or the next host on the ring.
+    pub(super) fn former_host(&self, slot: Slot, now: Now) -> Option<NodeName> {
+        if let Some(host) = self.replica.detour(slot, now.mono) {
+            return Some(host.clone());
+        }
         let own = self.view.owner_of(&slot.position())?;
         if let Some(deputy) = self.replica.deputy(slot) {
             return Some(deputy.clone());
@@ -496,7 +503,7 @@ impl Owner {
     pub fn handle_timeout(&mut self, now: Now) {
         self.shard.handle_timeout(now);
         self.take_dropped(now);
-        if self.settles.is_some_and(|(at, _)| at <= now.mono) {
+        if self.settling.due().is_some_and(|at| at <= now.mono) {
             self.follow_view(now);
         }
         self.replica.handle_timeout(&mut self.shard, now);
@@ -515,12 +522,12 @@ impl Owner {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
         let copies = self.replica.poll_timeout();
-        let settles = self.settles.map(|(at, _)| at);
+
         let due = [
             self.shard.poll_timeout(),
             self.sweep.next(),
             copies,
-            settles,
+            self.settling.due(),
             self.marking.poll_timeout(),
         ];
         due.into_iter().flatten().min()

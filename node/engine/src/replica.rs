@@ -20,6 +20,7 @@
 
 mod catch_up;
 mod context;
+mod detours;
 mod doubt;
 mod evidence;
 mod follower;
@@ -121,32 +122,24 @@ impl Replica {
     pub fn begin_marks(&mut self, tie: u64, founds: bool, copies: &mut impl Copies, now: Now) {
         self.host.tie = Some(tie);
         let floor = copies.stamp();
-        self.step_all(
-            |_| true,
-            copies,
-            now,
-            |state, cx| state.begin_marks(founds.then_some(tie), floor, cx),
-        );
+        self.step_each(self.slots.all(), copies, now, |state, cx| {
+            state.begin_marks(founds.then_some(tie), floor, cx)
+        });
     }
 
     /// Keeps no marks any more, because the ring has given way to one with old nodes.
     pub fn end_marks(&mut self, copies: &mut impl Copies, now: Now) {
         self.host.tie = None;
-        self.step_all(|_| true, copies, now, SlotState::end_marks);
+        self.step_each(self.slots.all(), copies, now, SlotState::end_marks);
     }
 
     /// This host was off for longer than `tombstone_age`. Call this before any message.
     pub fn handle_absence(&mut self, copies: &mut impl Copies, now: Now) {
-        self.step_all(
-            |_| true,
-            copies,
-            now,
-            |_, cx| {
-                if cx.copies.has_records(cx.slot) {
-                    cx.log(|standing| standing.is_stale = true);
-                }
-            },
-        );
+        self.step_each(self.slots.all(), copies, now, |_, cx| {
+            if cx.copies.has_records(cx.slot) {
+                cx.log(|standing| standing.is_stale = true);
+            }
+        });
     }
 
     /// Makes the slots that are in doubt known, with the records of the hosts in reach.
@@ -187,8 +180,12 @@ impl Replica {
             self.tell_leaving();
         }
         let named = view.own_slots();
-        for slot in self.slots.select(|_| true) {
+        for slot in self.slots.all() {
             let is_named = !self.host.is_leaving && named.contains(slot);
+            if !is_named && !is_back && !self.slots.active.contains(slot) {
+                continue;
+            }
+            self.slots.active.set(slot, true);
             let state = self.slots.get_mut(slot);
             state.leadership.set_named(is_named, now.mono);
             if is_back {
@@ -342,7 +339,7 @@ impl Replica {
     /// begun to serve its slots. Claims these again before it answers anybody.
     pub fn handle_pause(&mut self, copies: &mut impl Copies, now: Now) {
         if self.has_partners() && !planted::is(Bug::SleeperAnswers) {
-            self.step_all(|_| true, copies, now, SlotState::handle_pause);
+            self.step_each(self.slots.all(), copies, now, SlotState::handle_pause);
         }
     }
 
@@ -378,6 +375,13 @@ impl Replica {
         self.retry_away(copies, now);
         self.probe_missing(now);
         self.replace_lost(copies, now);
+        if let Some(slot) = self.host.setting_aside.pop_first() {
+            self.step(slot, copies, now, |_, cx| {
+                if cx.standing().is_stale {
+                    cx.set_aside();
+                }
+            });
+        }
         let reach_timeout = self.host.config.reach_timeout;
         let due = self.slots.take_due(reach_timeout, now.mono);
         let (mut silent, mut excused) = (BTreeSet::new(), Vec::new());
@@ -399,7 +403,15 @@ impl Replica {
         for host in self.host.reach.still_silent(silent) {
             self.lose(&host, Loss::Silence, copies, now);
         }
-        for slot in due {
+        for (at, slot) in due.into_iter().enumerate() {
+            if at < self.slots.portion() || !self.slots.defer(slot, &self.host) {
+                self.step(slot, copies, now, SlotState::handle_timeout);
+            }
+        }
+        for _ in 0..self.slots.portion() {
+            let Some(slot) = self.slots.pop_deferred() else {
+                break;
+            };
             self.step(slot, copies, now, SlotState::handle_timeout);
         }
         for slot in excused {
@@ -417,6 +429,8 @@ impl Replica {
             self.places().next_given_up(),
             self.host.queue.next_due(now.mono),
             self.probe_at,
+            self.slots.has_backlog().then_some(now.mono),
+            self.host.setting_aside.first().map(|_| now.mono),
         ];
         self.next_look = next
             .into_iter()
@@ -500,6 +514,7 @@ impl Replica {
         self.start_queued(copies, now);
     }
 
+    /// The same for the slots that are meant, and not idle.
     fn step_all(
         &mut self,
         is_meant: impl Fn(&SlotState) -> bool,
@@ -507,8 +522,32 @@ impl Replica {
         now: Now,
         input: impl Fn(&mut SlotState, &mut Context<'_>),
     ) {
-        for slot in self.slots.select(is_meant) {
-            self.step(slot, copies, now, &input);
+        self.step_each(self.slots.select(is_meant), copies, now, input);
+    }
+
+    /// All slots get the input at once, but only a portion go on unless they must.
+    fn step_each(
+        &mut self,
+        slots: Vec<Slot>,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl Fn(&mut SlotState, &mut Context<'_>),
+    ) {
+        for (at, slot) in slots.into_iter().enumerate() {
+            input(
+                self.slots.get_mut(slot),
+                &mut Context {
+                    slot,
+                    now,
+                    host: &mut self.host,
+                    copies,
+                },
+            );
+            if at >= self.slots.portion() && self.slots.defer(slot, &self.host) {
+                self.expect(Some(now.mono + LOOK_PAUSE));
+            } else {
+                self.step(slot, copies, now, |_, _| {});
+            }
         }
     }
 
@@ -521,6 +560,12 @@ impl Replica {
             .slots
             .refile(slot, &mut self.host, copies.committed(), now.mono);
         self.expect(due);
+        self.expect(
+            self.host
+                .setting_aside
+                .first()
+                .map(|_| now.mono + LOOK_PAUSE),
+        );
         if self.probe_at.is_none() && !self.slots.doubtful.is_empty() {
             self.probe_at = Some(now.mono + PROBE_PAUSE);
             self.expect(self.probe_at);
@@ -553,6 +598,7 @@ impl Replica {
     /// Goes on without a host that is out of reach or does not do its part.
     fn lose(&mut self, host: &NodeName, loss: Loss, copies: &mut dyn Copies, now: Now) {
         self.host.senders.give_up(host);
+        self.host.detours.0.lose(host);
         let retry_at = self.host.reach.lose(host, now.mono);
         self.expect(Some(retry_at));
         self.step_all(
@@ -570,7 +616,7 @@ impl Replica {
         }
         self.was_empty = copies.committed() == copies.appended();
         self.host.queue.clear();
-        for slot in self.slots.select(|_| true) {
+        for slot in self.slots.all() {
             self.was_empty &= !copies.has_records(slot);
             self.slots
                 .get_mut(slot)
@@ -596,7 +642,7 @@ impl Replica {
     /// that is no holder any more. Nothing else would tell that such a host is gone.
     fn check_partners(&mut self, copies: &mut dyn Copies, now: Now) {
         let mut asked = BTreeMap::new();
-        for (slot, state) in self.slots.iter() {
+        for (slot, state) in self.slots.iter_active() {
             let is_former = |it: &&NodeName| {
                 state.leadership.group().is_some() && !self.places().holders(slot).contains(it)
             };
@@ -633,7 +679,11 @@ impl Replica {
             let needs_it = |(slot, state): &(Slot, &SlotState)| {
                 state.leadership.is_complete() && state.targets(*slot, &self.host).contains(&host)
             };
-            let slot = self.slots.iter().find(needs_it).map(|(slot, _)| slot);
+            let slot = self
+                .slots
+                .iter_active()
+                .find(needs_it)
+                .map(|(slot, _)| slot);
             match slot {
                 Some(slot) => self.step(slot, copies, now, |state, cx| {
                     state.repair.compare(&host, true, cx);
@@ -649,7 +699,7 @@ impl Replica {
             return;
         }
         let mut missing = BTreeMap::new();
-        for (slot, state) in self.slots.iter() {
+        for (slot, state) in self.slots.iter_active() {
             let hosts = state
                 .leadership
                 .doubtful()

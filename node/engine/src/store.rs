@@ -378,13 +378,19 @@ impl Store {
 
     /// Removes all records of a slot.
     pub(crate) fn drop_slot(&mut self, slot: Slot) {
-        self.drop_records(slot, self.records_in(slot));
+        self.take_records(slot, self.records_in(slot), |_| {});
     }
 
-    /// Removes `count` records of a slot, which must have as many.
-    pub(crate) fn drop_records(&mut self, slot: Slot, count: usize) {
+    /// Visits and removes `count` records of a slot, which must have as many.
+    pub(crate) fn take_records(
+        &mut self,
+        slot: Slot,
+        count: usize,
+        mut visit: impl FnMut(&Record<'_>),
+    ) {
         for _ in 0..count {
             let handle = self.slots.first(slot).expect("the slot has more records");
+            visit(&self.slab.slot(handle).record());
             let hash = self.hash(self.slab.slot(handle).key());
             self.unfile(hash, handle);
         }

@@ -39,6 +39,8 @@ pub(super) struct Ask {
     pub(super) purpose: Purpose,
     message: Message<'static>,
     sent: Duration,
+    /// When it was last sent.
+    repeated: Duration,
     tries: u8,
     due: Duration,
     link: Link,
@@ -86,6 +88,7 @@ impl Asks {
             purpose,
             message,
             sent: now,
+            repeated: now,
             tries: 1,
             link: Link::Any,
         };
@@ -150,10 +153,29 @@ impl Asks {
             }
             let patience = self.rtt.guess(ask.to.name()) * (1 << (ask.tries - 1));
             ask.due = now + patience.min(RTT_BOUNDS.max);
+            ask.repeated = now;
             resend.push(ask.output(*request));
         }
         let take = |request| self.open.remove(&request);
         dead.into_iter().filter_map(take).collect()
+    }
+
+    /// Gives another try to requests whose last one is over, if that says little about the receiver:
+    /// it has answered other requests meanwhile, or this host is too busy to keep its own timers.
+    pub(super) fn excuse(
+        &mut self,
+        has_answered: impl Fn(&NodeName, Duration) -> bool,
+        now: Duration,
+    ) {
+        for ask in self.open.values_mut() {
+            let is_over = ask.tries == ASK_TRIES_MAX && ask.due <= now && ask.link == Link::Any;
+            if is_over
+                && now < ask.sent + EXCUSE_MAX
+                && (now > ask.due + LATENESS_MAX || has_answered(ask.to.name(), ask.repeated))
+            {
+                ask.tries -= 1;
+            }
+        }
     }
 
     /// Removes the requests to a dead node, and returns them.
@@ -211,6 +233,11 @@ impl Ask {
         }
     }
 }
+
+/// The age up to which a request gets further tries.
+const EXCUSE_MAX: Duration = Duration::from_secs(10);
+/// A host whose timers are later than this is busy.
+const LATENESS_MAX: Duration = Duration::from_millis(50);
 
 /// Long timeouts: taking a live member for dead costs far more than waiting a little longer.
 const RTT_BOUNDS: RttBounds = RttBounds {

@@ -281,6 +281,14 @@ impl Ring {
         self.settle(now);
     }
 
+    /// Keeps busy hosts from passing for dead, which would make the ring busier still. Call this before
+    /// [`Ring::handle_timeout`]. `has_answered` tells whether a host has answered anything after a time.
+    pub fn excuse(&mut self, has_answered: impl Fn(&NodeName, Duration) -> bool, now: Now) {
+        for member in &mut self.members {
+            member.asks.excuse(&has_answered, now.mono);
+        }
+    }
+
     /// Handles all timers that are due. To be called at the time of `poll_timeout()`.
     pub fn handle_timeout(&mut self, now: Now) {
         if self.poll_timeout().is_none_or(|due| due > now.mono) {

@@ -255,7 +255,7 @@ impl Core {
 
     /// Passes on a request that this core does not serve now.
     fn turn_away(&mut self, terms: Terms, mut request: Request<&[u8]>) {
-        let detour = dispatch::unserved(&self.owner, terms.asker, &mut request);
+        let detour = dispatch::unserved(&self.owner, terms.asker, &mut request, self.now);
         self.take_detour(detour, terms, request);
     }
 
@@ -267,6 +267,7 @@ impl Core {
         terms: Terms,
         request: Request<&[u8]>,
     ) -> Taker {
+        self.owner.hasten();
         match detour {
             Detour::Retry(host) => {
                 self.tell_later(terms.asker, &request);

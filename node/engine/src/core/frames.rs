@@ -462,18 +462,20 @@ impl Core {
         }
     }
 
-    /// Handles a request of another host. One that catches up passes its clients' requests on,
-    /// and these may arrive on any core.
+    /// Handles a request of another host. One that catches up, or whose claim is refused, passes its
+    /// clients' requests on, and these may arrive on any core.
     pub(super) fn take_ask(&mut self, from: &NodeName, reply: ReplyTo, ask: Ask) {
         let slot = Slot::new(reply.request.instance());
         let is_ward = matches!(ask, Ask::Group(GroupAsk::CatchUp { is_full, .. }) if is_full || self.replica().is_serving(slot));
-        if is_ward && !self.owner.is_heir(from, slot) {
+        let is_claim = matches!(ask.bare(), Ask::Claim { .. });
+        self.owner.handle_ask(from, reply, ask, self.now);
+        let is_refused = is_claim && self.replica().detour(slot, self.now.mono).is_some();
+        if (is_ward || is_refused) && !self.owner.is_heir(from, slot) {
             self.owner.add_ward(from.clone());
             for core in (0..self.config.cores).filter(|core| *core != self.config.core) {
                 self.outbox.mail(core, Mail::Ward(from.clone()));
             }
         }
-        self.owner.handle_ask(from, reply, ask, self.now);
     }
 
     /// Tells all cores that a host is about to leave the ring.

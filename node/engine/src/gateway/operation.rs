@@ -80,6 +80,8 @@ pub(super) struct Operation {
     pub(super) asked: u16,
     /// How many attempts have failed.
     pub(super) failures: u16,
+    /// Whether it was sent to a host that the ring does not name for the key.
+    pub(super) is_diverted: bool,
 }
 
 impl Operation {
@@ -97,6 +99,7 @@ impl Operation {
             silent: None,
             asked: 0,
             failures: 0,
+            is_diverted: false,
         }
     }
 
@@ -124,7 +127,7 @@ impl Operation {
     /// Whether the gateway of another node sent the request to this one as the owner. That gateway
     /// repeats it if this node fails.
     pub(super) fn is_passed_on(&self, router: &Router) -> bool {
-        !self.terms.asker.is_client() && router.owns(&self.position)
+        !self.terms.asker.is_client() && (self.is_diverted || router.owns(&self.position))
     }
 
     /// Whether the operation is a write. Its outcome is unknown if the answer is lost.

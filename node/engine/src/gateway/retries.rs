@@ -67,6 +67,7 @@ impl Gateway {
     fn pass_on(&mut self, number: RequestId, host: &NodeName, router: &Router, now: Now) {
         if let Some(operation) = self.operations.get_mut(number) {
             operation.route.rpcs = 1;
+            operation.is_diverted = true;
         }
         self.ask_owner(number, host, router, now);
     }

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use proto::copy_rules::Zone;
 use proto::key::Key;
@@ -17,6 +16,7 @@ use proto::time::Now;
 use smallvec::SmallVec;
 
 use super::replies::{Until, Wanted};
+use super::settling::Change;
 use super::{Owner, Shard};
 use super::{answers, doubt};
 use crate::mail::SharedView;
@@ -31,34 +31,45 @@ use proto::mark::Standing;
 use proto::message::level::Level;
 
 impl Owner {
-    /// Takes over a new routing view. If no slot waits for this host, the copies follow after a
-    /// pause: while a ring forms, the neighbours of a host change again and again. A host that has
-    /// nowhere to keep its copies does not wait.
+    /// Takes over a new routing view. The copies follow when it has settled.
     pub fn handle_view(&mut self, view: &SharedView, now: Now) {
         self.marking.begin(&mut self.replica, &mut self.shard, now);
         let followed = self.replica.places().view();
-        // The first members of a joining host own long arcs for a moment, which other hosts serve.
+
         let is_joining = !followed.is_serving() && view.is_serving() && !view.hops.is_empty();
         let is_urgent = !is_joining && !view.owns_no_more(followed) || self.replica.lacks_hosts();
-        let is_followed = view.own == followed.own;
-
-        let is_new = view.own != self.view.own;
+        let change = match (is_urgent, is_joining) {
+            (true, _) => Change::Urgent,
+            (false, true) if view.own.len() < self.members => Change::Joining,
+            (false, true) => Change::Joined,
+            (false, false) => Change::Neighbours,
+        };
+        let (is_followed, is_new) = (view.own == followed.own, view.own != self.view.own);
         self.view = Arc::clone(view);
-        if is_new {
-            self.named = view.own_slots();
+        let has_moved =
+            is_new && std::mem::replace(&mut self.named, view.own_slots()) != self.named;
+        if !is_followed && (is_new || is_urgent || self.settling.due().is_none()) {
+            self.settling.handle_view(change, has_moved, now.mono);
         }
-        if is_urgent || is_followed {
+        // A host that is alone or in no ring decides about requests by the view, and not by the copies.
+        let is_apart = view.hops.is_empty() || !view.is_serving();
+        if is_followed || is_apart || self.settling.due().is_some_and(|at| at <= now.mono) {
             return self.follow_view(now);
         }
-        if is_new || self.settles.is_none() {
-            let pending = self.settles.map(|(_, latest)| latest);
-            let latest = pending.unwrap_or(now.mono + VIEW_PAUSE_MAX);
-            let pause = if is_joining { JOIN_PAUSE } else { VIEW_PAUSE };
-            // The longer the ring has been changing, the likelier is another change.
-            let waited = (now.mono + VIEW_PAUSE_MAX).saturating_sub(latest);
-            self.settles = Some((latest.min(now.mono + pause.max(waited / 2)), latest));
-        }
         self.look_around();
+    }
+
+    /// Sets the number of this host's virtual nodes.
+    pub(crate) fn with_members(self, members: u16) -> Self {
+        Self {
+            members: members.into(),
+            ..self
+        }
+    }
+
+    /// A request cannot be served now.
+    pub(crate) fn hasten(&mut self) {
+        self.settling.hasten();
     }
 
     /// Handles a request of another host about the copies of a slot.
@@ -220,7 +231,7 @@ impl Owner {
     #[must_use]
     pub fn copies_report(&self) -> CopiesReport {
         let mut report = self.replica.report(&self.shard);
-        if self.settles.is_some() {
+        if self.settling.due().is_some() {
             // The ring has changed, and other hosts may have to get copies.
             report.lacking = report.served;
             report.unserved = self.replica.count_unserved(&self.view);
@@ -282,7 +293,10 @@ impl Owner {
 impl Owner {
     /// Lets the copies follow the present view.
     pub(super) fn follow_view(&mut self, now: Now) {
-        self.settles = None;
+        self.settling.end(
+            self.view.own.len() > 1 && !self.view.hops.is_empty(),
+            now.mono,
+        );
         let shard = &mut self.shard;
         self.replica.handle_view(&self.view, shard, now);
         self.look_around();
@@ -354,13 +368,6 @@ impl Owner {
     }
 }
 
-/// The copies follow a view that has not changed for so long.
-const VIEW_PAUSE: Duration = Duration::from_millis(400);
-/// The same for a host that has just joined: the slots that the ring names it for wait.
-const JOIN_PAUSE: Duration = Duration::from_millis(150);
-/// The longest time that they wait for that.
-const VIEW_PAUSE_MAX: Duration = Duration::from_secs(3);
-
 /// The slot that a request id names.
 fn slot_of(request: RequestId) -> Slot {
     Slot::new(request.instance())
@@ -405,8 +412,8 @@ impl Copies for Shard {
         self.store().record(key).iter().for_each(visit);
     }
 
-    fn clear(&mut self, slot: Slot) {
-        self.drop_slot(slot);
+    fn take(&mut self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
+        self.take_step(slot, visit);
     }
 
     fn standing(&self, slot: Slot) -> &Standing {

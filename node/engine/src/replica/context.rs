@@ -13,6 +13,7 @@ use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 
+use super::detours::Detours;
 use super::message::copy_of;
 use super::queue::{Claims, Queue};
 use super::reach::Reach;
@@ -30,6 +31,9 @@ pub(super) struct Host {
     pub(super) tie: Option<u64>,
     pub(super) placement: Placement,
     pub(super) reach: Reach,
+    pub(super) detours: Unhashed<Detours>,
+    /// Large slots with stale records that are still to be set aside.
+    pub(super) setting_aside: BTreeSet<Slot>,
     pub(super) claims: Claims,
     pub(super) queue: Queue,
     /// Hosts that have left the ring and may still hand over records.
@@ -69,6 +73,8 @@ impl Host {
             tie: None,
             placement,
             reach: Reach::default(),
+            detours: Unhashed::default(),
+            setting_aside: BTreeSet::new(),
             claims: Claims::default(),
             queue: Queue::default(),
             left: BTreeSet::new(),
@@ -228,24 +234,32 @@ impl Context<'_> {
     }
 
     /// Removes a stale copy before it can bring back deleted values. Returns false if the log does
-    /// not allow that now.
+    /// not allow that now, or if it takes further steps.
     pub(super) fn set_aside(&mut self) -> bool {
         if self.copies.is_stuck() || self.copies.is_storing(self.slot) {
             return false;
         }
-        let mut records = Vec::new();
-        self.copies
-            .walk(self.slot, &mut |record| records.push(copy_of(record)));
         self.log(|standing| standing.is_void = true);
-        self.copies.clear(self.slot);
-        if self.copies.has_records(self.slot) {
-            return false;
+        let mut records = Vec::new();
+        if self.may_drop() {
+            self.copies
+                .take(self.slot, &mut |record| records.push(copy_of(record)));
         }
-        self.log(|standing| standing.is_stale = false);
+        let is_done = !self.copies.has_records(self.slot);
+        if is_done {
+            self.log(|standing| standing.is_stale = false);
+        } else {
+            self.host.setting_aside.insert(self.slot);
+        }
         self.host
             .outputs
             .push_back(ReplicaOutput::SetAside { records });
-        true
+        is_done
+    }
+
+    /// A large slot loses records without an entry in the log, so its void mark has to be logged first.
+    pub(super) fn may_drop(&self) -> bool {
+        self.is_logged(self.host.ticket) || self.copies.bound(self.slot, None, 1).is_none()
     }
 }
 

@@ -509,8 +509,7 @@ impl Follower {
 
     fn drop_records(&mut self, cx: &mut Context<'_>) {
         (self.is_dropping, self.offer_at) = (true, Some(cx.now.mono));
-        // A large slot loses records without an entry in the log, so its mark has to be void before.
-        if cx.is_logged(cx.host.ticket) || cx.copies.bound(cx.slot, None, 1).is_none() {
+        if cx.may_drop() {
             cx.host
                 .outputs
                 .push_back(ReplicaOutput::Drop { slot: cx.slot });

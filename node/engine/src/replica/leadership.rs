@@ -213,6 +213,11 @@ impl Leadership {
         self.refused = CLAIM_PAUSE_DOUBLINGS.min(self.refused + 1);
     }
 
+    /// Whether claims were refused for longer than it takes a holder to notice a dead host.
+    pub(super) const fn is_rejected(&self) -> bool {
+        self.refused >= REJECTED_CLAIMS
+    }
+
     pub(super) const fn set_due(&mut self, due: Option<Duration>) {
         self.due = due;
     }
@@ -538,5 +543,6 @@ fn skip_stale(
 /// The pause after a claim that was refused. It doubles with each refusal in a row.
 const CLAIM_PAUSE_MIN: Duration = Duration::from_millis(50);
 const CLAIM_PAUSE_DOUBLINGS: u32 = 4;
+const REJECTED_CLAIMS: u32 = 3;
 /// A claim first goes to one successor more than the holders, and to at least so many.
 const ASKED_FIRST_MIN: usize = 3;

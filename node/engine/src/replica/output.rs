@@ -155,8 +155,8 @@ pub trait Copies {
         });
     }
 
-    /// Removes all records of a slot, if the log allows it now.
-    fn clear(&mut self, _slot: Slot) {}
+    /// Visits and removes some thousand records of a slot, if the log allows it now.
+    fn take(&mut self, _slot: Slot, _visit: &mut dyn FnMut(&Record<'_>)) {}
 
     /// The last standing that was set for a slot.
     fn standing(&self, _slot: Slot) -> &Standing {

@@ -1,5 +1,7 @@
 //! The questions that the owner and the operators ask about the copies. They change nothing.
 
+use std::time::Duration;
+
 use proto::key::Key;
 use proto::peer::NodeName;
 use proto::slot::Slot;
@@ -157,13 +159,29 @@ impl Replica {
         let state = self
             .slots
             .get(slot)
-            .filter(|it| it.leadership.is_holder() && it.leadership.catch_up().is_none());
+            .filter(|it| it.leadership.is_holder() && it.leadership.catch_up().is_none())
+            .filter(|it| !it.leadership.is_rejected());
         // A host that is nearer to the slot would pass the request back.
         let own = || self.places().own_distance(slot);
         state.is_some_and(|it| {
             it.followed()
                 .is_none_or(|host| host == next && it.follower.nearer_than(own()).is_none())
         })
+    }
+
+    /// The next host on the way to the one that serves a slot although another one claims it.
+    pub(crate) fn detour(&self, slot: Slot, now: Duration) -> Option<&NodeName> {
+        let (host, state) = (self.host.detours.0.get(slot, now)?, self.slots.get(slot)?);
+        let is_rejected = state.leadership.is_named() && state.leadership.is_rejected();
+        state
+            .followed()
+            .map_or(is_rejected, |it| it == host)
+            .then_some(host)
+    }
+
+    /// Whether a host has answered any request about copies after this time.
+    pub(crate) fn has_heard(&self, host: &NodeName, since: Duration) -> bool {
+        self.host.reach.has_answered(host, since)
     }
 
     /// The host that serves a slot until this one has its records.
@@ -248,7 +266,7 @@ impl Replica {
         if self.is_whole() && self.slots.doubtful.is_empty() {
             return report;
         }
-        for (_, state) in self.slots.iter() {
+        for (_, state) in self.slots.iter_active() {
             if lacks_room(state) {
                 report.without_room += 1;
             } else if let Some(awaited) = state.leadership.awaited() {

@@ -132,6 +132,32 @@ impl SlotState {
             || self.follower.next_due().is_none()
     }
 
+    /// Whether this host has no part in the slot, apart from a planned offer.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.is_of_interest()
+            && self.followed().is_none()
+            && self.owed().next().is_none()
+            && self.learners.is_empty()
+    }
+
+    /// Whether the next step may wait: no client does, and the hosts that are in sync get all writes
+    /// meanwhile, because the group names them.
+    pub(super) fn may_lag(&self, host: &Host) -> bool {
+        let is_idle = |group: &Group| {
+            group.awaited().next().is_none()
+                && !group.is_logging()
+                && self
+                    .repair
+                    .in_sync()
+                    .iter()
+                    .all(|it| group.mark().names(it))
+        };
+        !self.is_urgent()
+            && !host.needs_majority()
+            && self.repair.sessions().is_empty()
+            && self.leadership.group().is_some_and(is_idle)
+    }
+
     /// Whether the loss of a host may change anything.
     pub(super) fn depends_on(&self, host: &NodeName) -> bool {
         self.followed() == Some(host)

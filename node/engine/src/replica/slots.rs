@@ -1,7 +1,7 @@
 //! The table of a core's slots, and the indexes by which the replica finds those that have
 //! something to do.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use proto::mark::Term;
@@ -39,6 +39,11 @@ pub(super) struct Slots {
     /// The slots whose writes go to other hosts even if there are no holders.
     pub(super) shared: Tally,
     claiming: Tally,
+    /// The slots that are not idle. In a large ring these are few.
+    pub(super) active: SlotSet,
+    /// The slots whose next step was put off, the oldest first, and the same as a set.
+    backlog: VecDeque<Slot>,
+    lagging: Tally,
 }
 
 /// A set of slots that knows its size.
@@ -66,6 +71,8 @@ impl Slots {
             unserved: none(),
             shared: none(),
             claiming: none(),
+            active: slots.iter().copied().collect(),
+            lagging: none(),
             writing: none(),
             admitted: Unhashed(vec![None; slots.len()]),
             states: vec![SlotState::default(); slots.len()],
@@ -95,6 +102,7 @@ impl Slots {
             .set(slot, leadership.is_named() && !is_known && !is_in_doubt);
         self.shared.set(slot, !state.is_private());
         self.claiming.set(slot, leadership.is_claiming());
+        self.active.set(slot, !state.is_idle());
         host.claims.count = self.claiming.len;
         host.queue
             .set(slot, state.repair.sessions(), state.is_urgent());
@@ -140,6 +148,35 @@ impl Slots {
             self.plans.remove(&(before, slot));
         }
         self.plan(slot, at);
+    }
+
+    /// The most steps in a turn that no client waits for.
+    pub(super) fn portion(&self) -> usize {
+        self.slots.len().div_ceil(BACKLOG_PORTIONS)
+    }
+
+    /// Leaves the next step of a slot to a later turn, if it may wait. Returns whether it does.
+    pub(super) fn defer(&mut self, slot: Slot, host: &Host) -> bool {
+        let state = self.get_mut(slot);
+        if !state.may_lag(host) {
+            return false;
+        }
+        state.stream.set_route(None);
+        if !self.lagging.contains(slot) {
+            self.lagging.set(slot, true);
+            self.backlog.push_back(slot);
+        }
+        true
+    }
+
+    pub(super) fn pop_deferred(&mut self) -> Option<Slot> {
+        self.backlog
+            .pop_front()
+            .inspect(|slot| self.lagging.set(*slot, false))
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty()
     }
 
     /// Whether all writes are answered.
@@ -210,8 +247,19 @@ impl Slots {
         self.slots.iter().copied().zip(&self.states)
     }
 
+    pub(super) fn all(&self) -> Vec<Slot> {
+        self.slots.clone()
+    }
+
+    pub(super) fn iter_active(&self) -> impl Iterator<Item = (Slot, &SlotState)> {
+        self.active
+            .iter()
+            .filter_map(|slot| Some((slot, self.get(slot)?)))
+    }
+
+    /// Chooses among the slots that are not idle.
     pub(super) fn select(&self, is_meant: impl Fn(&SlotState) -> bool) -> Vec<Slot> {
-        let meant = self.iter().filter(|(_, state)| is_meant(state));
+        let meant = self.iter_active().filter(|(_, state)| is_meant(state));
         meant.map(|(slot, _)| slot).collect()
     }
 }
@@ -244,3 +292,6 @@ pub(super) fn next_comparison(cycles: u32, cx: &Context<'_>) -> Duration {
 
 /// The number of times within an interval at which slots are compared.
 const PORTIONS: u32 = 12;
+
+/// A step of all slots takes so many looks.
+const BACKLOG_PORTIONS: usize = 64;

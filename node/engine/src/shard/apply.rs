@@ -218,6 +218,10 @@ impl Shard {
     /// Removes all records of a slot, because other hosts have them. While a write of the slot is
     /// in flight, or the log refuses writes, the records stay. That does no harm.
     pub fn drop_slot(&mut self, slot: Slot) {
+        self.take_slot(slot, |_| {});
+    }
+
+    fn take_slot(&mut self, slot: Slot, visit: impl FnMut(&Record<'_>)) {
         if !self.prepare_drop(slot) {
             return;
         }
@@ -228,16 +232,22 @@ impl Shard {
             self.in_flight.push_drop(lsn, slot);
         }
         // If the process ends before the log has the entry, the records are just there again.
-        self.store.drop_slot(slot);
+        self.store
+            .take_records(slot, self.store.records_in(slot), visit);
     }
 
     /// Like [`Shard::drop_slot`], but removes only some thousand records. The log learns of the drop
     /// in the last step, so a restart before it may bring back any of the records.
     pub fn drop_step(&mut self, slot: Slot) {
+        self.take_step(slot, |_| {});
+    }
+
+    /// The same, and visits each record that it removes.
+    pub(crate) fn take_step(&mut self, slot: Slot, visit: impl FnMut(&Record<'_>)) {
         if self.store.records_in(slot) <= DROP_RECORDS_MAX {
-            self.drop_slot(slot);
+            self.take_slot(slot, visit);
         } else if self.prepare_drop(slot) {
-            self.store.drop_records(slot, DROP_RECORDS_MAX);
+            self.store.take_records(slot, DROP_RECORDS_MAX, visit);
         }
     }
 

@@ -12,10 +12,8 @@ fn nodes_out_of_each_others_reach_serve_each_others_keys() {
     serve_each_other(&["virtual_nodes = 1"]);
 }
 
-/// Fails if a key's virtual node lies between two of the host that cannot reach it. That host takes
-/// the arc, and its claims are refused, because the holders still follow the owner.
+/// Some arcs then lie between two virtual nodes of the host that cannot reach their owner.
 #[test]
-#[ignore = "long: fails for some host names, see the faults in docs/GUARANTEES.md"]
 fn so_they_do_with_the_default_virtual_nodes() {
     serve_each_other(&[]);
 }
@@ -76,15 +74,18 @@ fn ask<'a>(
     }
 }
 
-/// One key owned by each node. In this round only node `by` writes these keys.
+/// Some keys of each node. In this round only node `by` writes these keys.
 fn keys(ring: &RingOfHosts, round: usize, by: usize) -> Vec<Key> {
     let all = ring.circle.all();
-    let of = |owner: &usize| {
-        let keys = (0..).map(|at| dht::key(&format!("{round} {by} {at}")));
-        let mut own = keys.filter(|key| ring.circle.owner(&all, key) == *owner);
-        Key::from_bytes(own.next().expect("every node owns some"))
-    };
-    all.iter().map(of).collect()
+    let mut keys = Vec::new();
+    for owner in &all {
+        let any = (0..).map(|at| dht::key(&format!("{round} {by} {at}")));
+        let own = any.filter(|key| ring.circle.owner(&all, key) == *owner);
+        keys.extend(own.take(KEYS).map(Key::from_bytes));
+    }
+    keys
 }
+
+const KEYS: usize = 6;
 
 const ROUNDS: usize = 2;

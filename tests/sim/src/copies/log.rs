@@ -150,7 +150,8 @@ impl Copies for Log {
         !self.in_flight.is_empty()
     }
 
-    fn clear(&mut self, _slot: Slot) {
+    fn take(&mut self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
+        self.walk(slot, visit);
         self.drop_all();
     }
 

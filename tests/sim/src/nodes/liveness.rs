@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::request::Ticket;
 use engine::store::record::is_expired;
-use proto::chord::{Step, StepRule};
+
 use proto::id::Id;
 use proto::message::level::Level;
 use proto::message::{Answer, FailureCode, LookupMode};
@@ -18,7 +18,7 @@ use super::marks::Mark;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
 use super::scans;
-use super::setup::Setup;
+
 use super::swarm::Profile;
 use super::world::World;
 use crate::log_oracle::Found;
@@ -271,7 +271,6 @@ impl Run {
             let has_third = || self.placement()(name(*key).slot()).len() >= 3 && !self.is_tight();
             self.owns(owner, *key)
                 && self.serves(owner, *key)
-                && !self.encloses(node, owner, *key)
                 && (!self.swarm.setup.doubt.needs_majority || has_third())
         };
         let Some(key) = keys.into_iter().find(is_meant) else {
@@ -310,23 +309,6 @@ impl Run {
         let cores = 0..self.swarm.setup.cores;
         let cores = cores.filter_map(|core| self.world.core(node, core));
         cores.map(|core| core.shard().counters().refused_full).sum()
-    }
-
-    /// Whether virtual nodes of `node` lie directly before and after the owner of this key. They
-    /// take over the key as soon as `node` considers the owner dead.
-    fn encloses(&self, node: usize, owner: usize, key: usize) -> bool {
-        let position = key_of(u16::try_from(key).expect("few keys")).position();
-        let away = Setup::name(owner);
-        let rule = StepRule {
-            len_max: usize::from(self.swarm.setup.params.successors),
-            direct: false,
-            arrived: false,
-        };
-        let ring = self.world.core(node, 0).and_then(|core| core.ring());
-        ring.is_some_and(|ring| {
-            let view = ring.view();
-            view.next_step(&position, rule, |hop| *hop.name() != away) == Step::Unconfirmed
-        })
     }
 
     /// Whether a node considers itself the owner of a key.

@@ -159,6 +159,9 @@ impl SlotState {
     ) {
         if let Some(host) = self.nearer(from, distance, cx) {
             self.follower.check(cx);
+            if self.followed() == Some(&host) {
+                cx.host.detours.0.set(cx.slot, &host, cx.now.mono);
+            }
             return cx.host.reply(to, Reply::Follows { host });
         }
         match mandate {

@@ -21,6 +21,22 @@ impl SlotState {
     ) {
         let is_current = self.is_awaited(from, round);
         if self.leadership.is_holder() {
+            if is_current
+                && self.leadership.is_named()
+                && matches!(
+                    reply,
+                    Reply::Keep {
+                        is_serving: true,
+                        ..
+                    }
+                )
+                && self
+                    .follower
+                    .nearer_than(cx.host.placement.own_distance(cx.slot))
+                    .is_some()
+            {
+                cx.host.detours.0.set(cx.slot, from, cx.now.mono);
+            }
             return match is_current {
                 true => self.follower.take_verdict(reply, cx),
                 false => self.take_progress(from, &reply, cx),
@@ -39,7 +55,12 @@ impl SlotState {
             {
                 self.resign(cx.host, cx.now.mono);
             }
-            Reply::Follows { .. } if is_current => self.retreat(cx),
+            Reply::Follows { .. } if is_current => {
+                if self.leadership.is_rejected() {
+                    cx.host.detours.0.set(cx.slot, from, cx.now.mono);
+                }
+                self.retreat(cx);
+            }
             Reply::Elsewhere { host } if host == *cx.host.name() => {}
             Reply::Elsewhere { host } if !is_claiming => {
                 self.follower.note_nearest(host);
@@ -101,6 +122,7 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) {
         cx.host.reach.note_claim_answered(from, cx.now.mono);
+        cx.host.detours.0.end(cx.slot, from);
         let evidence = self.leadership.evidence().or(self.leadership.doubtful());
         let has_answered = match evidence {
             Some(evidence) => evidence.answers().contains_key(from),

@@ -92,15 +92,22 @@ fn a_folder_is_refused_under_a_new_name_and_completes_its_ring_under_the_old_one
 fn a_host_that_is_back_after_tombstone_age_sets_deleted_values_aside() {
     let mut hosts = Hosts::ring(3, &["tombstone_age = 3s", "ttl_default = 3s"]);
     let mut stock = Stock::fill(hosts.resp(0));
-    // Half of the names are long.
-    let name = |key: usize| format!("{key:x<0$}", key % 64);
-    write(hosts.resp(0), 500, |key| {
+    // Half of the names are long. Most keys share a slot, which takes several steps.
+    let keys = 12_000;
+    let name = |key: usize| {
+        format!(
+            "{1}{key:x<0$}",
+            key % 64,
+            if key < 500 { "" } else { "{tag}" }
+        )
+    };
+    write(hosts.resp(0), keys, |key| {
         format!("SET {} old EX 3600", name(key))
     });
-    hosts.wait_page(2, "/metrics", 200, "chordite_store_records 1100.0");
+    hosts.wait_page(2, "/metrics", 200, "chordite_store_records 12600.0");
     hosts.end([2], Signal::TERM);
     hosts.wait_level();
-    expect(hosts.resp(0), 500, |key| format!("DEL {}", name(key)), "1");
+    expect(hosts.resp(0), keys, |key| format!("DEL {}", name(key)), "1");
     stock.wait_whole(hosts.resp(0));
     for host in 0..2 {
         hosts.wait_page(host, "/metrics", 200, "chordite_store_tombstones 0.0");
@@ -109,7 +116,7 @@ fn a_host_that_is_back_after_tombstone_age_sets_deleted_values_aside() {
     hosts.wait_level();
     expect(
         hosts.resp(2),
-        500,
+        keys,
         |key| format!("GET {}", name(key)),
         "nil",
     );
@@ -123,7 +130,7 @@ fn a_host_that_is_back_after_tombstone_age_sets_deleted_values_aside() {
     }
     expect(
         hosts.resp(1),
-        500,
+        keys,
         |key| format!("GET {}", name(key)),
         "old",
     );

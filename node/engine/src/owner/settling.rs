@@ -1,0 +1,127 @@
+//! When the copies follow a new routing view. That costs a pass over all slots and many messages,
+//! and views come in bursts: one for each virtual node of a host that joins or dies.
+
+use std::time::Duration;
+
+/// How a view differs from the one that the copies follow.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Change {
+    /// Slots wait for this host, or it has nowhere to keep its copies.
+    Urgent,
+    /// Some virtual nodes of this host have joined. They own long arcs for a moment.
+    Joining,
+    /// All of them have joined. Other hosts still serve their slots.
+    Joined,
+    /// Other hosts have come or gone.
+    Neighbours,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Settling {
+    wait: Option<Wait>,
+    /// The next urgent view waits until then.
+    rests_until: Duration,
+}
+
+#[derive(Debug)]
+struct Wait {
+    since: Duration,
+    /// When the view has been the same for long enough.
+    quiet_at: Duration,
+    /// When the own arcs last changed.
+    moved_at: Duration,
+    latest: Duration,
+}
+
+impl Settling {
+    /// Notes a view. `has_moved` says that it has other own arcs than the one before.
+    pub(super) fn handle_view(&mut self, change: Change, has_moved: bool, now: Duration) {
+        let wait = self.wait.get_or_insert(Wait {
+            since: now,
+            quiet_at: now,
+            moved_at: now,
+            latest: now + FORMING_MAX,
+        });
+        if has_moved {
+            wait.moved_at = now;
+        }
+        if change == Change::Urgent {
+            wait.latest = wait.latest.min(self.rests_until.max(now));
+        }
+        let pause = match change {
+            Change::Joining => WAIT_MAX / 2,
+            Change::Joined => JOIN_PAUSE,
+            Change::Urgent | Change::Neighbours => VIEW_PAUSE,
+        };
+        // The longer the ring has been changing, the likelier is another change.
+        wait.quiet_at = now + pause.max(now.saturating_sub(wait.since).min(WAIT_MAX) / 2);
+    }
+
+    /// A request cannot be served here, perhaps because of the wait.
+    pub(super) fn hasten(&mut self) {
+        if let Some(wait) = &mut self.wait {
+            wait.latest = wait.latest.min(wait.since + WAIT_MAX / 3);
+        }
+    }
+
+    /// When the copies have to follow, unless they do already.
+    pub(super) fn due(&self) -> Option<Duration> {
+        let wait = self.wait.as_ref()?;
+        Some(wait.quiet_at.min(wait.moved_at + WAIT_MAX).min(wait.latest))
+    }
+
+    /// The copies follow the view now. `expects_more` says that it may be the first of a burst.
+    pub(super) fn end(&mut self, expects_more: bool, now: Duration) {
+        if self.wait.take().is_some() && expects_more {
+            self.rests_until = now + URGENT_PAUSE;
+        }
+    }
+}
+
+const URGENT_PAUSE: Duration = Duration::from_millis(30);
+const JOIN_PAUSE: Duration = Duration::from_millis(150);
+const VIEW_PAUSE: Duration = Duration::from_millis(400);
+/// The longest wait after the last change of the own arcs.
+const WAIT_MAX: Duration = Duration::from_secs(3);
+/// The longest wait in a ring that forms. To move slots meanwhile would slow that down.
+const FORMING_MAX: Duration = Duration::from_secs(15);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// When the copies follow, if such a view comes every 100 ms.
+    fn follows_at(change: Change, has_moved: bool, has_requests: bool) -> Duration {
+        let (mut settling, mut now) = (Settling::default(), Duration::ZERO);
+        while settling.due().is_none_or(|at| at > now) {
+            settling.handle_view(change, has_moved, now);
+            if has_requests {
+                settling.hasten();
+            }
+            now += Duration::from_millis(100);
+        }
+        settling.due().expect("it waits")
+    }
+
+    #[test]
+    fn only_a_forming_ring_without_requests_waits_for_long() {
+        assert_eq!(follows_at(Change::Joined, true, false), FORMING_MAX);
+        assert_eq!(
+            follows_at(Change::Joined, true, true),
+            Duration::from_secs(1)
+        );
+        assert_eq!(follows_at(Change::Neighbours, false, false), WAIT_MAX);
+        assert_eq!(follows_at(Change::Urgent, true, false), Duration::ZERO);
+    }
+
+    #[test]
+    fn urgent_views_in_a_burst_are_followed_together() {
+        let mut settling = Settling::default();
+        settling.handle_view(Change::Urgent, true, Duration::ZERO);
+        settling.end(true, Duration::ZERO);
+        for change in [Change::Urgent, Change::Neighbours, Change::Urgent] {
+            settling.handle_view(change, true, Duration::from_millis(1));
+            assert_eq!(settling.due(), Some(URGENT_PAUSE));
+        }
+    }
+}
