@@ -104,6 +104,7 @@ pub(super) fn check_hand_over(
     {
         return Ok(());
     }
+    owner.hasten();
     Err(owner.former_host(request.slot(), now))
 }
 

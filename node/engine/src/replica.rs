@@ -123,7 +123,7 @@ impl Replica {
         self.host.tie = Some(tie);
         let floor = copies.stamp();
         self.step_each(self.slots.all(), copies, now, |state, cx| {
-            state.begin_marks(founds.then_some(tie), floor, cx)
+            state.begin_marks(founds.then_some(tie), floor, cx);
         });
     }
 
@@ -235,6 +235,21 @@ impl Replica {
         // The last writes of a dead host may arrive after the end of the link.
         if !matches!(ask.bare(), Ask::Store { .. }) {
             self.host.reach.note_request(from, now.mono);
+        }
+        // After many joins at once, the serving host is not among the successors of its other slots either.
+        if ask == Ask::Remind
+            && !self.slots.doubtful.is_empty()
+            && self.host.reminding.insert(from.clone())
+        {
+            let has_missed = |it: &SlotState| {
+                it.leadership
+                    .doubtful()
+                    .is_some_and(|it| !it.was_asked(from))
+            };
+            self.step_all(has_missed, copies, now, |state, cx| {
+                state.leadership.add_witness(from);
+                state.reclaim(cx);
+            });
         }
         let is_back = self.host.reach.hear(from);
         self.step(slot, copies, now, |state, cx| {
@@ -376,8 +391,9 @@ impl Replica {
         self.probe_missing(now);
         self.replace_lost(copies, now);
         if let Some(slot) = self.host.setting_aside.pop_first() {
-            self.step(slot, copies, now, |_, cx| {
-                if cx.standing().is_stale {
+            self.step(slot, copies, now, |state, cx| {
+                // A claim may need the copy after all, and merge other records into it.
+                if cx.standing().is_stale && state.leadership.is_holder() {
                     cx.set_aside();
                 }
             });
@@ -544,6 +560,7 @@ impl Replica {
                 },
             );
             if at >= self.slots.portion() && self.slots.defer(slot, &self.host) {
+                self.refile(slot, copies, now);
                 self.expect(Some(now.mono + LOOK_PAUSE));
             } else {
                 self.step(slot, copies, now, |_, _| {});

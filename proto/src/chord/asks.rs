@@ -245,3 +245,30 @@ const RTT_BOUNDS: RttBounds = RttBounds {
     min: Duration::from_millis(200),
     max: Duration::from_secs(4),
 };
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::chord::sample::{params, sorted_peers};
+
+    /// The seconds after which a member that leaves a request unanswered counts as dead.
+    fn dead_after(answers_others: bool, timers_late_ms: u64) -> u64 {
+        let mut asks = Asks::new(RequestIds::new(0, 1, 0));
+        let to = sorted_peers(&params(3), 1).remove(0);
+        asks.open(to, Purpose::Head, Message::Ping, Duration::ZERO);
+        loop {
+            let now = asks.due().expect("it is open") + Duration::from_millis(timers_late_ms);
+            asks.excuse(|_, _| answers_others, now);
+            if !asks.expire(now, &mut Vec::new()).is_empty() {
+                return now.as_secs();
+            }
+        }
+    }
+
+    #[test]
+    fn busy_hosts_get_more_time_but_not_for_ever() {
+        assert_eq!(dead_after(false, 0), 7);
+        assert_eq!(dead_after(true, 0), 11);
+        assert_eq!(dead_after(false, 100), 11);
+    }
+}

@@ -188,6 +188,9 @@ impl Leadership {
             // Usually the other host claims the slot by itself.
             self.due = Some(now + HAND_OVER_PAUSE);
         }
+        if self.is_named != is_named {
+            self.refused = 0;
+        }
         self.is_named = is_named;
     }
 
@@ -211,6 +214,10 @@ impl Leadership {
         let pause = CLAIM_PAUSE_MIN * (1 << self.refused);
         self.due = (!at_once || self.refused > 1).then_some(now + pause);
         self.refused = CLAIM_PAUSE_DOUBLINGS.min(self.refused + 1);
+    }
+
+    pub(super) const fn was_refused(&self) -> bool {
+        self.refused > 0
     }
 
     /// Whether claims were refused for longer than it takes a holder to notice a dead host.
@@ -406,7 +413,13 @@ impl Leadership {
             let mut hosts = evidence.unasked();
             if hosts.is_empty() && cx.host.keeps_marks() && !evidence.is_conclusive() {
                 let after = cx.host.placement.hosts_after(cx.slot);
-                hosts.extend(after.filter(|it| !evidence.was_asked(it)).cloned());
+                let others: BTreeSet<_> = after.chain(&cx.host.reminding).collect();
+                hosts.extend(
+                    others
+                        .into_iter()
+                        .filter(|it| !evidence.was_asked(it))
+                        .cloned(),
+                );
             }
             for host in hosts {
                 self.ask(&host, false, repair, cx);

@@ -160,7 +160,7 @@ impl Replica {
             .slots
             .get(slot)
             .filter(|it| it.leadership.is_holder() && it.leadership.catch_up().is_none())
-            .filter(|it| !it.leadership.is_rejected());
+            .filter(|it| !it.leadership.was_refused());
         // A host that is nearer to the slot would pass the request back.
         let own = || self.places().own_distance(slot);
         state.is_some_and(|it| {

@@ -33,7 +33,7 @@ fn a_ring_of_eight_forms() {
 }
 
 #[test]
-#[ignore = "long: 1,024 members take all of two cores, unless the build is optimised"]
+#[ignore = "long: 32 hosts that start at once need two cores to themselves"]
 fn a_ring_of_thirty_two_forms() {
     forms_and_serves(32);
 }
