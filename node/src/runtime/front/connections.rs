@@ -27,7 +27,6 @@ use crate::runtime::descriptors::accepts_per_turn;
 use crate::runtime::limits::{MEMORY_ALLOWANCE, REST_MIN};
 use crate::runtime::notify::{Gate, Notify, race};
 use crate::runtime::rate_limits::Client;
-
 use crate::runtime::shell::Shell;
 use crate::runtime::slots::Slots;
 
@@ -57,7 +56,6 @@ pub(crate) struct ApiConnections {
     next_look: Cell<usize>,
     /// A search that frees no memory is not repeated before this time.
     next_relief: Cell<Duration>,
-
     /// Notified when a connection closes.
     pub(crate) closed: Notify,
     /// Opened when the core stops to accept connections.

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use engine::request::Ticket;
 use engine::store::record::is_expired;
-
 use proto::id::Id;
 use proto::message::level::Level;
 use proto::message::{Answer, FailureCode, LookupMode};
@@ -18,7 +17,6 @@ use super::marks::Mark;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
 use super::scans;
-
 use super::swarm::Profile;
 use super::world::World;
 use crate::log_oracle::Found;
