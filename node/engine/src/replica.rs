@@ -430,6 +430,9 @@ impl Replica {
             };
             self.step(slot, copies, now, SlotState::handle_timeout);
         }
+        while let Some(slot) = self.host.claims.next(now.mono) {
+            self.step(slot, copies, now, |_, _| {});
+        }
         for slot in excused {
             self.slots.put_off(slot, now.mono + reach_timeout / 2);
         }
@@ -446,7 +449,7 @@ impl Replica {
             self.host.queue.next_due(now.mono),
             self.probe_at,
             self.slots.has_backlog().then_some(now.mono),
-            self.host.setting_aside.first().map(|_| now.mono),
+            self.host.has_backlog().then_some(now.mono),
         ];
         self.next_look = next
             .into_iter()
@@ -577,12 +580,7 @@ impl Replica {
             .slots
             .refile(slot, &mut self.host, copies.committed(), now.mono);
         self.expect(due);
-        self.expect(
-            self.host
-                .setting_aside
-                .first()
-                .map(|_| now.mono + LOOK_PAUSE),
-        );
+        self.expect(self.host.has_backlog().then(|| now.mono + LOOK_PAUSE));
         if self.probe_at.is_none() && !self.slots.doubtful.is_empty() {
             self.probe_at = Some(now.mono + PROBE_PAUSE);
             self.expect(self.probe_at);
@@ -618,12 +616,21 @@ impl Replica {
         self.host.detours.0.lose(host);
         let retry_at = self.host.reach.lose(host, now.mono);
         self.expect(Some(retry_at));
-        self.step_all(
-            |it| it.depends_on(host),
-            copies,
-            now,
-            |state, cx| state.lose(host, loss, cx),
-        );
+        // Each send to a dead host ends here, which must not cost a pass over all slots.
+        let slots = match (loss == Loss::Link)
+            .then(|| self.host.reach.take_askers(host))
+            .flatten()
+        {
+            Some(mut slots) => {
+                slots.extend(self.slots.writing.iter());
+                slots
+                    .into_iter()
+                    .filter(|it| self.share(*it).is_some_and(|it| it.depends_on(host)))
+                    .collect()
+            }
+            None => self.slots.select(|it| it.depends_on(host)),
+        };
+        self.step_each(slots, copies, now, |state, cx| state.lose(host, loss, cx));
     }
 
     /// Stops to serve, because this host is in no ring.

@@ -65,6 +65,9 @@ pub(crate) const REQUESTS_ALLOWANCE: usize = 24;
 /// Work for one connection before others have their turn. One unit is a GET of a small value.
 pub(crate) const SLICE_WORK: usize = 256;
 
+/// Waiting frames of peers get so many times as long as the last timeout took, before the next one.
+pub(crate) const TIMEOUT_REST: u32 = 4;
+
 /// Time in a turn of the event loop after which received requests wait for the next turn.
 pub(crate) const TURN_MAX: Duration = Duration::from_millis(1);
 

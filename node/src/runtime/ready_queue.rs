@@ -98,6 +98,11 @@ impl ReadyQueue {
         self.is_turn_over.get()
     }
 
+    /// Whether frames of other nodes wait for their turn.
+    pub(crate) fn has_peers(&self) -> bool {
+        self.peers.len.get() > 0
+    }
+
     /// Begins another turn, unless connections wait for theirs: they get it when the event loop has
     /// asked the kernel for new events.
     pub(crate) fn end_turn(&self, free_requests: usize, free_bytes: usize) {

@@ -23,7 +23,7 @@ use super::deadlines::Deadlines;
 use super::descriptors::ConnectionsMax;
 use super::disk::{Disk, DiskNews, Submitted};
 use super::driver::Driver;
-use super::limits::{MAILS_PER_TURN, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE};
+use super::limits::{MAILS_PER_TURN, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE, TIMEOUT_REST};
 use super::log_limit::LogLimit;
 use super::mailbox::{MailPort, Undelivered};
 use super::notify::{First, Gate, Notify, Waiters, race};
@@ -129,6 +129,8 @@ pub(crate) struct Ports {
 #[derive(Default)]
 struct Alarm {
     at: Cell<Option<Duration>>,
+    /// While frames of peers wait, it does not fire before this time.
+    rests_until: Cell<Duration>,
     changed: Notify,
 }
 
@@ -640,9 +642,12 @@ impl Shell {
         }
         let watch = is_watched.then(|| self.last_turn() + self.pause_max / 4);
         let due = [core.poll_timeout(), self.deadlines.next(), watch];
-        let Some(due) = due.into_iter().flatten().min() else {
+        let Some(mut due) = due.into_iter().flatten().min() else {
             return;
         };
+        if self.ready.has_peers() {
+            due = due.max(self.alarm.rests_until.get());
+        }
         if self.alarm.at.get().is_none_or(|at| due < at) {
             self.alarm.at.set(Some(due));
             self.alarm.changed.notify();
@@ -659,7 +664,13 @@ impl Shell {
             .poll_timeout()
             .is_some_and(|at| at <= now.mono);
         if is_due {
+            let began = self.read_clock();
             self.input(Core::handle_timeout);
+            // A turn handles few frames, and all timeouts. Without a rest, long timeouts would keep the core
+            // from the answers that they wait for.
+            let ended = self.read_clock();
+            let rest = (ended.saturating_sub(began) * TIMEOUT_REST).min(self.pause_max / 4);
+            self.alarm.rests_until.set(ended + rest);
         }
     }
 }

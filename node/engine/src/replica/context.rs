@@ -114,7 +114,13 @@ impl Host {
         self.config.reach_timeout * PATIENCE
     }
 
+    /// Whether slots wait for the next look.
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.setting_aside.is_empty() || self.claims.is_waiting()
+    }
+
     pub(super) fn ask(&mut self, to: &NodeName, slot: Slot, round: u32, ask: Ask) {
+        self.reach.note_ask(to, slot);
         let to = to.clone();
         self.send(ReplicaOutput::Ask {
             to,

@@ -17,7 +17,7 @@ use super::catch_up::CatchUp;
 use super::context::{Context, Host};
 use super::evidence::{Evidence, Patience, Verdict};
 use super::group::Group;
-use super::reach::{HAND_OVER_PAUSE, LOOK_PAUSE, RETRY};
+use super::reach::{HAND_OVER_PAUSE, RETRY};
 use super::records::take_head_start;
 use super::repair::Repair;
 
@@ -323,8 +323,7 @@ impl Leadership {
         cx: &mut Context<'_>,
     ) -> bool {
         assert!(self.is_holder(), "one claim at a time");
-        if cx.host.is_new && !cx.host.claims.may_begin(cx.now.mono) {
-            self.due = Some(cx.now.mono + LOOK_PAUSE);
+        if cx.host.is_new && !cx.host.claims.may_begin(cx.slot, cx.now.mono) {
             return false;
         }
         // With marks the head start waits until the slot is known: a host that starts alone may have a wrong clock.

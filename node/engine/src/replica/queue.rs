@@ -84,14 +84,33 @@ impl Queue {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Claims {
     pub(super) count: usize,
+    /// The slots whose claims may not begin yet.
+    waiting: BTreeSet<Slot>,
     most: usize,
     /// When `most` grows, because some host does not answer.
     grows_at: Duration,
 }
 
 impl Claims {
-    /// Whether another claim may begin.
-    pub(super) fn may_begin(&mut self, now: Duration) -> bool {
+    /// Whether the claim of a slot may begin. If not, the slot waits for [`Claims::next`].
+    pub(super) fn may_begin(&mut self, slot: Slot, now: Duration) -> bool {
+        let has_room = self.has_room(now);
+        if !has_room {
+            self.waiting.insert(slot);
+        }
+        has_room
+    }
+
+    /// The next waiting slot whose claim may begin.
+    pub(super) fn next(&mut self, now: Duration) -> Option<Slot> {
+        (self.is_waiting() && self.has_room(now)).then(|| self.waiting.pop_first())?
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    fn has_room(&mut self, now: Duration) -> bool {
         let grows_at = now + CLAIMS_PAUSE;
         if self.count < CLAIMS_MAX {
             (self.most, self.grows_at) = (CLAIMS_MAX, grows_at);

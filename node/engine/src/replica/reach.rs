@@ -12,6 +12,8 @@ use super::context::Unhashed;
 pub(super) struct Reach {
     /// Hosts that could not be reached. From time to time one slot tries again.
     away: BTreeSet<NodeName>,
+    /// For those of them without a link: the slots that have asked them since the last attempt failed.
+    askers: Unhashed<BTreeMap<NodeName, BTreeSet<Slot>>>,
     /// Grows with each change of `away`.
     epoch: Unhashed<u64>,
     /// Hosts that have refused records of a slot. They keep their other slots.
@@ -55,6 +57,17 @@ impl Reach {
         *self.retry_at.get_or_insert(now + RETRY)
     }
 
+    pub(super) fn note_ask(&mut self, host: &NodeName, slot: Slot) {
+        if let Some(slots) = self.askers.0.get_mut(host) {
+            slots.insert(slot);
+        }
+    }
+
+    /// There is no link to a host. If that is no news, returns the slots that have asked it meanwhile.
+    pub(super) fn take_askers(&mut self, host: &NodeName) -> Option<BTreeSet<Slot>> {
+        self.askers.0.insert(host.clone(), BTreeSet::new())
+    }
+
     /// A host is in reach and cannot store records. It counts as away until the next attempt.
     pub(super) fn refuse(&mut self, slot: Slot, host: &NodeName, now: Duration) {
         self.refusing.insert((slot, host.clone()));
@@ -65,6 +78,7 @@ impl Reach {
     /// A host has sent something. Returns whether it was away before.
     pub(super) fn hear(&mut self, host: &NodeName) -> bool {
         let was_away = self.away.remove(host);
+        self.askers.0.remove(host);
         self.epoch.0 += u64::from(was_away);
         was_away
     }

@@ -19,7 +19,7 @@ use super::context::{Context, Host, NO_ROUND};
 use super::follower::Follower;
 use super::group::Group;
 use super::leadership::Leadership;
-use super::reach::RETRY;
+use super::reach::{LOOK_PAUSE, RETRY};
 use super::repair::Repair;
 use super::route::Route;
 use super::session::Sending;
@@ -119,7 +119,10 @@ impl SlotState {
 
     /// Whether clients may wait for the sessions.
     pub(super) fn is_urgent(&self) -> bool {
-        !self.leadership.is_known() || !self.stream.is_empty() || !self.learners.is_empty()
+        !self.leadership.is_known()
+            || !self.stream.is_empty()
+            || self.stream.is_draining()
+            || !self.learners.is_empty()
     }
 
     /// Whether there may be something to do after a change of the ring.
@@ -181,6 +184,7 @@ impl SlotState {
             self.repair.next_due(host, now),
             self.follower.next_due(),
             self.learners.next_due(),
+            self.stream.is_draining().then(|| now + LOOK_PAUSE),
             self.compare_at,
         ];
         times.into_iter().flatten().min()
@@ -191,6 +195,9 @@ impl SlotState {
         self.stream.set_route(None);
         self.learners.expire(cx.now.mono);
         self.follower.flush(cx);
+        if self.stream.is_drained(cx.now.mono) {
+            self.stop(cx.host);
+        }
         if self.leadership.has_hope(cx) || self.lacks_majority(cx.host) {
             self.reclaim(cx);
         }
@@ -447,6 +454,9 @@ impl SlotState {
 
     /// Goes on without a host.
     pub(super) fn lose(&mut self, host: &NodeName, loss: Loss, cx: &mut Context<'_>) {
+        if self.stream.is_draining() {
+            self.stop(cx.host);
+        }
         self.repair.distrust(host);
         self.stream.give_up(cx.host.senders.find(host), cx.now.mono);
         if loss == Loss::Refusal {
@@ -529,7 +539,8 @@ impl SlotState {
         self.follower.lapse();
     }
 
-    /// The hosts that have not answered for too long.
+    /// The hosts that have not answered for too long. One that answers other requests is busy, and gets
+    /// more time. To give it up would change all its groups, and make the ring busier still.
     pub(super) fn silent(&mut self, cx: &Context<'_>) -> Vec<NodeName> {
         let (host, now) = (&*cx.host, cx.now.mono);
         let mut silent = Vec::new();
@@ -549,9 +560,12 @@ impl SlotState {
             if silent.is_empty() {
                 self.stream.extend_waits(since, now);
             }
+            let long_ago = now.saturating_sub(host.patience() / 2);
+            silent.retain(|it| {
+                !host.reach.has_answered(it, since)
+                    || self.stream.is_silent(host.senders.find(it), long_ago)
+            });
         }
-        // A host that answers other requests is busy, and gets more time unless a write waits. To give
-        // it up would change all its groups, and make the ring busier still.
         let lately = now.saturating_sub(host.config.reach_timeout);
         let late = self
             .overdue(host, now)

@@ -94,7 +94,10 @@ impl Slots {
         let state = &self.states[place];
         self.admitted.0[place] = None;
         let leadership = &state.leadership;
-        let (is_known, is_in_doubt) = (leadership.is_known(), leadership.is_in_doubt());
+        let (is_known, is_in_doubt) = (
+            leadership.is_known() && !state.stream.is_draining(),
+            leadership.is_in_doubt(),
+        );
         self.known.set(slot, is_known);
         self.in_doubt.set(slot, is_in_doubt);
         self.doubtful.set(slot, leadership.doubtful().is_some());
@@ -216,7 +219,6 @@ impl Slots {
     fn write_timeouts(&self, reach_timeout: Duration) -> impl Iterator<Item = (Duration, Slot)> {
         let since = |slot: Slot| Some((self.get(slot)?.stream.waiting_since()?, slot));
         self.writing
-            .slots
             .iter()
             .filter_map(since)
             .map(move |(since, slot)| (since + reach_timeout, slot))
@@ -273,6 +275,10 @@ impl Tally {
     #[inline]
     pub(super) const fn is_empty(&self) -> bool {
         self.len == 0
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = Slot> {
+        self.slots.iter()
     }
 
     pub(super) fn set(&mut self, slot: Slot, is_in: bool) {

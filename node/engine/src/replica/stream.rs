@@ -30,6 +30,8 @@ pub(super) struct Stream {
     is_unsynced: Unhashed<bool>,
     /// The writes up to this number were sent before this host last stopped to serve.
     closed_at: Unhashed<u64>,
+    /// No further write is taken, and those in progress have until then.
+    drains_until: Option<Duration>,
     stamps: Stamps,
 }
 
@@ -199,6 +201,23 @@ impl Stream {
     /// The slot was taken out of `Host::unsynced`.
     pub(super) const fn note_commit(&mut self) {
         self.is_unsynced.0 = false;
+    }
+
+    /// This host stops to serve when the writes in progress are answered. A host that refuses one of
+    /// them does not lower its quorum.
+    pub(super) fn drain(&mut self, host: &Host, now: Duration) {
+        self.drains_until
+            .get_or_insert(now + host.config.reach_timeout / 2);
+        self.closed_at.0 = host.number;
+    }
+
+    pub(super) const fn is_draining(&self) -> bool {
+        self.drains_until.is_some()
+    }
+
+    pub(super) fn is_drained(&self, now: Duration) -> bool {
+        self.drains_until
+            .is_some_and(|at| at <= now || self.is_empty())
     }
 
     /// This host stops to serve. The outcomes of the writes in progress are unknown.

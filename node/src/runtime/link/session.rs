@@ -62,6 +62,8 @@ pub(crate) struct PeerLink {
     sent: RefCell<SentBytes>,
     /// When the last send was finished, or when the first queued frame came, in monotonic time.
     progress: Cell<Duration>,
+    /// When frames of the peer were last handled.
+    heard_at: Cell<Duration>,
 }
 
 /// The side that has dialled.
@@ -97,6 +99,7 @@ impl PeerLink {
             ending: RefCell::default(),
             sent: RefCell::default(),
             progress: Cell::default(),
+            heard_at: Cell::default(),
         }
     }
 
@@ -140,9 +143,11 @@ impl PeerLink {
     }
 
     /// Ends the link if the network has not delivered what was sent `age` ago or before. The kernel
-    /// drops these bytes.
+    /// drops these bytes. A peer that still answers is only behind with its reading.
     pub(crate) fn end_if_stuck(&self, age: Duration, now: Duration) {
-        if let Some(watchdog) = &*self.watchdog.borrow() {
+        if self.heard_at.get() + age <= now
+            && let Some(watchdog) = &*self.watchdog.borrow()
+        {
             let unacknowledged = watchdog.closer().unacknowledged();
             if self.sent.borrow().are_stuck(unacknowledged, age, now) {
                 watchdog.closer().discard();
@@ -209,6 +214,7 @@ impl PeerLink {
         let mut machine = self.machine.borrow_mut();
         let mut taken = 0;
         let broken = shell.input(|core, now| {
+            self.heard_at.set(now.mono);
             let mut frames = machine.poll_frames().take(frames_max).peekable();
             if let Side::Accepted { number, .. } = &self.side {
                 while frames.peek().is_some() {

@@ -47,6 +47,9 @@ impl SlotState {
             Reply::Follows { .. } if is_current && planted::is(Bug::RefusalIgnored) => {
                 self.abort_session(from, false, cx);
             }
+            Reply::Follows { .. } if self.may_finish_writes(from) => {
+                self.stream.drain(cx.host, cx.now.mono)
+            }
             // The host has followed another one since it answered the claim, or before.
             Reply::Follows { .. } if !is_claiming => self.stop(cx.host),
             // The host without room has to turn to that other one.
@@ -95,6 +98,16 @@ impl SlotState {
             reply if is_current => self.continue_session(from, &reply, cx),
             _ => {}
         }
+    }
+
+    /// A host outside the group follows any claimant, also one that the group refuses. So the group may
+    /// still store the writes in progress, as it would if that host's answer came later.
+    fn may_finish_writes(&self, refuser: &NodeName) -> bool {
+        !self.stream.is_empty()
+            && self
+                .leadership
+                .group()
+                .is_some_and(|it| !it.mark().names(refuser))
     }
 
     fn take_progress(&mut self, from: &NodeName, reply: &Reply, cx: &mut Context<'_>) {
@@ -166,6 +179,9 @@ impl SlotState {
             }
             (&GroupReply::Outdated(term), _) if term > own => {
                 self.leadership.note_term(term);
+                if self.may_finish_writes(from) {
+                    return self.stream.drain(cx.host, cx.now.mono);
+                }
                 self.stop(cx.host);
                 self.leadership.postpone(true, cx.now.mono);
             }
