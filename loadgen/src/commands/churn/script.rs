@@ -29,6 +29,16 @@ pub struct Event {
     pub what: What,
 }
 
+impl Event {
+    /// The time of its last order, if the ring carries out each one at once.
+    pub(super) const fn ends_at(&self) -> Duration {
+        match self.what {
+            What::End { absence, .. } => self.at.saturating_add(absence),
+            What::Join => self.at,
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum What {
     End {

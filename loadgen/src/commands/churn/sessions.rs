@@ -13,9 +13,9 @@ use rand::seq::IndexedRandom as _;
 use rand_distr::{Distribution as _, Weibull};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout_at};
 
-use super::fleet::{Fleet, POLL};
+use super::fleet::{ANSWER_MAX, Fleet, POLL};
 use super::ledger::Ledger;
 use super::script::{self, Event, What};
 use crate::plan::owners::{Life, Owners};
@@ -140,7 +140,7 @@ impl Sessions {
         let begin = begun.await.ok()?;
         sleep(begin.duration_since(SystemTime::now()).unwrap_or_default()).await;
         let sessions = Arc::new(self);
-        let mut nodes = JoinSet::new();
+        let (mut nodes, mut strikes) = (JoinSet::new(), Vec::new());
         if let Some(ledger) = ledger {
             nodes.spawn(ledger.work(Arc::clone(&sessions.owners), sessions.seed));
         }
@@ -152,12 +152,26 @@ impl Sessions {
             }
             Course::Script(events) => {
                 for (number, event) in events.iter().enumerate() {
-                    nodes.spawn(Arc::clone(&sessions).strike(number as u64, *event));
+                    strikes.push((
+                        event.ends_at(),
+                        tokio::spawn(Arc::clone(&sessions).strike(number as u64, *event)),
+                    ));
                 }
             }
         }
         let _ = ended.await;
         nodes.shutdown().await;
+        // A slow ring must not cut off the events that the script has planned for the run.
+        let length = begin.elapsed().unwrap_or_default();
+        strikes
+            .iter()
+            .filter(|(end, _)| *end > length)
+            .for_each(|(_, task)| task.abort());
+        let deadline = (Instant::now() + ANSWER_MAX * 2).into();
+        for (_, mut task) in strikes {
+            let _ = timeout_at(deadline, &mut task).await;
+            task.abort();
+        }
         let changes = sessions
             .changes
             .lock()

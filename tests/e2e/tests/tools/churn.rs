@@ -8,6 +8,7 @@ use harness::certs::{Authority, Subject};
 use harness::deadline::secs;
 use harness::process::Process;
 use harness::serve::{Plan, Serve};
+use harness::test_slots::Permit;
 use harness::{binaries, workdir};
 use serde_json::Value;
 
@@ -148,6 +149,22 @@ const PLOTS: &str = r"
 
 #[test]
 fn a_script_ends_nodes_in_its_order() {
+    let _permit = Permit::take(6);
+    run_script();
+}
+
+#[test]
+#[ignore = "long: 24 nodes"]
+fn rings_that_compete_for_the_processors_recover() {
+    let _permit = Permit::whole_machine();
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(run_script);
+        }
+    });
+}
+
+fn run_script() {
     let out = workdir::create("script");
     let script = out.join("script.toml");
     fs::write(&script, SCRIPT).expect("the work folder is writable");
@@ -158,7 +175,7 @@ fn a_script_ends_nodes_in_its_order() {
         "--script",
         &script,
         "--duration",
-        "20s",
+        "6s",
         "--judge",
     ];
     let events = churn(&args, &out);
@@ -264,6 +281,8 @@ fn commands_end_the_nodes_of_other_hosts() {
         "--duration",
         "5s",
     ];
-    let events = churn(&args, &dir.join("out"));
-    assert_eq!(events, ["pause", "resume", "ready", "pause"]);
+    let mut events = churn(&args, &dir.join("out"));
+    // The first node may be ready before or after the second one pauses.
+    events[2..].sort();
+    assert_eq!(events, ["pause", "resume", "pause", "ready"]);
 }
