@@ -106,9 +106,7 @@ impl Hunts {
         } else {
             failure
         };
-        let is_meant =
-            |seed: &u64| !Bug::OF_LOG.contains(&bug) || Swarm::new(*seed).profile == Profile::Log;
-        let seeds = (from..).filter(is_meant);
+        let seeds = (from..).filter(|seed| may_show(bug, &Swarm::new(*seed)));
         (1..=self.seeds_max).zip(seeds).find_map(|(place, seed)| {
             planted::plant(Some(bug));
             let why = failure(seed);
@@ -116,6 +114,15 @@ impl Hunts {
             let is_found = why.is_some() && failure(seed).is_none();
             Some((place, seed, why.filter(|_| is_found)?))
         })
+    }
+}
+
+/// Whether a seed has the load and the faults that a bug needs.
+fn may_show(bug: Bug, swarm: &Swarm) -> bool {
+    match bug {
+        // Short lifetimes must be common, and tombstones must outlast them.
+        Bug::ShortLifeForgotten => swarm.load.short_one_in < 10 && swarm.profile != Profile::Log,
+        _ => !Bug::OF_LOG.contains(&bug) || swarm.profile == Profile::Log,
     }
 }
 
