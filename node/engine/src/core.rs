@@ -278,7 +278,7 @@ impl Core {
         }
         if let Some(ring) = &mut self.ring {
             ring.excuse(
-                |host, since| self.owner.replica().has_heard(host, since),
+                |host, since| self.owner.replica().has_heard(host, since, now.mono),
                 now,
             );
             ring.handle_timeout(now);

@@ -40,7 +40,9 @@ mod senders;
 mod session;
 mod slot;
 mod slots;
+mod strain;
 mod stream;
+mod window;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -384,9 +386,10 @@ impl Replica {
 
     /// Call this at the time given by [`Replica::poll_timeout`].
     pub fn handle_timeout(&mut self, copies: &mut impl Copies, now: Now) {
-        if self.next_look.take_if(|at| *at <= now.mono).is_none() {
+        let Some(due) = self.next_look.take_if(|at| *at <= now.mono) else {
             return;
-        }
+        };
+        self.host.strain.0.handle_timeout(due, now.mono);
         self.retry_away(copies, now);
         self.probe_missing(now);
         self.replace_lost(copies, now);
@@ -398,6 +401,7 @@ impl Replica {
                 }
             });
         }
+        self.open_windows(copies, now);
         let reach_timeout = self.host.config.reach_timeout;
         let due = self.slots.take_due(reach_timeout, now.mono);
         let (mut silent, mut excused) = (BTreeSet::new(), Vec::new());
@@ -409,7 +413,10 @@ impl Replica {
                 copies,
             };
             let state = self.slots.get_mut(slot);
-            let hosts = state.silent(&cx);
+            let mut hosts = state.silent(&cx);
+            hosts.retain(|it| {
+                !(self.host.may_be_unread(it, now.mono) && self.host.strain.0.spare(it, now.mono))
+            });
             if hosts.is_empty() && state.overdue(&self.host, now.mono).next().is_some() {
                 excused.push(slot);
             }
@@ -430,9 +437,7 @@ impl Replica {
             };
             self.step(slot, copies, now, SlotState::handle_timeout);
         }
-        while let Some(slot) = self.host.claims.next(now.mono) {
-            self.step(slot, copies, now, |_, _| {});
-        }
+
         for slot in excused {
             self.slots.put_off(slot, now.mono + reach_timeout / 2);
         }
@@ -579,7 +584,13 @@ impl Replica {
         let due = self
             .slots
             .refile(slot, &mut self.host, copies.committed(), now.mono);
-        self.expect(due);
+        self.expect(due.map(|at| {
+            if at < now.mono {
+                now.mono + LOOK_PAUSE
+            } else {
+                at
+            }
+        }));
         self.expect(self.host.has_backlog().then(|| now.mono + LOOK_PAUSE));
         if self.probe_at.is_none() && !self.slots.doubtful.is_empty() {
             self.probe_at = Some(now.mono + PROBE_PAUSE);
@@ -589,6 +600,20 @@ impl Replica {
 
     fn expect(&mut self, due: Option<Duration>) {
         self.next_look = self.next_look.into_iter().chain(due).min();
+    }
+
+    /// Lets waiting slots claim and offer, as far as there is room.
+    fn open_windows(&mut self, copies: &mut dyn Copies, now: Now) {
+        let is_strained = self.host.strain.0.holds(now.mono);
+        while let Some(slot) = self.host.claims.next(is_strained, now.mono) {
+            self.step(slot, copies, now, |_, _| {});
+        }
+        while let Some(slot) = self.host.offers.next(is_strained, now.mono) {
+            self.step(slot, copies, now, |state, cx| {
+                state.follower.offer_by(now.mono);
+                state.handle_timeout(cx);
+            });
+        }
     }
 
     /// Starts queued sessions as far as their limits allow.

@@ -15,11 +15,13 @@ use proto::time::Now;
 
 use super::detours::Detours;
 use super::message::copy_of;
-use super::queue::{Claims, Queue};
+use super::queue::Queue;
 use super::reach::Reach;
 use super::route::Route;
 use super::senders::Senders;
+use super::strain::Strain;
 use super::stream::Write;
+use super::window::Window;
 use super::{Copies, DoubtRules, PUSHED, Placement, ReplicaConfig, ReplicaOutput};
 
 /// This host, as one core knows it.
@@ -34,7 +36,10 @@ pub(super) struct Host {
     pub(super) detours: Unhashed<Detours>,
     /// Large slots with stale records that are still to be set aside.
     pub(super) setting_aside: BTreeSet<Slot>,
-    pub(super) claims: Claims,
+    /// The claims of a host that has just joined, and the offers.
+    pub(super) claims: Window,
+    pub(super) offers: Window,
+    pub(super) strain: Unhashed<Strain>,
     pub(super) queue: Queue,
     /// Hosts that have left the ring and may still hand over records.
     pub(super) left: BTreeSet<NodeName>,
@@ -75,7 +80,9 @@ impl Host {
             reach: Reach::default(),
             detours: Unhashed::default(),
             setting_aside: BTreeSet::new(),
-            claims: Claims::default(),
+            claims: Window::default(),
+            offers: Window::default(),
+            strain: Unhashed::default(),
             queue: Queue::default(),
             left: BTreeSet::new(),
             reminding: BTreeSet::new(),
@@ -116,7 +123,15 @@ impl Host {
 
     /// Whether slots wait for the next look.
     pub(super) fn has_backlog(&self) -> bool {
-        !self.setting_aside.is_empty() || self.claims.is_waiting()
+        !self.setting_aside.is_empty() || self.claims.has_queue() || self.offers.has_queue()
+    }
+
+    /// Whether another host has shown life lately, and this core is too busy to expect more.
+    pub(super) fn may_be_unread(&self, host: &NodeName, now: Duration) -> bool {
+        self.strain.0.holds(now)
+            && self
+                .reach
+                .has_answered(host, now.saturating_sub(self.patience()))
     }
 
     pub(super) fn ask(&mut self, to: &NodeName, slot: Slot, round: u32, ask: Ask) {
@@ -184,6 +199,10 @@ impl Context<'_> {
     /// The number of this host's virtual node that is nearest to the slot.
     pub(super) fn member(&self) -> u16 {
         self.host.placement.member_number(self.slot)
+    }
+
+    pub(super) fn is_strained(&self) -> bool {
+        self.host.strain.0.holds(self.now.mono)
     }
 
     pub(super) fn is_due(&self, at: Option<Duration>) -> bool {

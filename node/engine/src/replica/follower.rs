@@ -99,6 +99,10 @@ impl Follower {
         self.is_dropping
     }
 
+    pub(super) const fn is_offered(&self) -> bool {
+        self.is_offered
+    }
+
     pub(super) const fn is_owing(&self) -> bool {
         self.is_owing
     }
@@ -406,6 +410,10 @@ impl Follower {
             self.has_led = false;
             return;
         }
+        let is_strained = cx.is_strained();
+        if !cx.host.offers.admit(cx.slot, is_strained, cx.now.mono) {
+            return;
+        }
         if self.followed.is_none()
             && let Some(host) = self.nearest(cx)
         {
@@ -419,7 +427,10 @@ impl Follower {
 
     /// Plans the next offer, unless there is one.
     pub(super) fn plan(&mut self, cx: &Context<'_>) {
-        if self.offer_at.is_some() || !cx.host.placement.has_others() {
+        if self.offer_at.is_some()
+            || !cx.host.placement.has_others()
+            || cx.host.offers.is_waiting(cx.slot)
+        {
             return;
         }
         let has_copy = || {

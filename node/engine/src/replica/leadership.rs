@@ -315,7 +315,7 @@ impl Leadership {
 
     /// Asks the next hosts for their copies, and to follow this one. A host that has just
     /// joined the ring claims only some slots at the same time, because others still serve the
-    /// rest. Returns whether the claim has begun.
+    /// rest, and so does a strained one. Returns whether the claim has begun.
     pub(super) fn claim(
         &mut self,
         own: Holding,
@@ -323,7 +323,10 @@ impl Leadership {
         cx: &mut Context<'_>,
     ) -> bool {
         assert!(self.is_holder(), "one claim at a time");
-        if cx.host.is_new && !cx.host.claims.may_begin(cx.slot, cx.now.mono) {
+        let is_strained = cx.is_strained();
+        if (cx.host.is_new || is_strained && self.is_named)
+            && !cx.host.claims.admit(cx.slot, is_strained, cx.now.mono)
+        {
             return false;
         }
         // With marks the head start waits until the slot is known: a host that starts alone may have a wrong clock.

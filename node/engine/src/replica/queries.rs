@@ -179,9 +179,10 @@ impl Replica {
             .then_some(host)
     }
 
-    /// Whether a host has answered any request about copies after this time.
-    pub(crate) fn has_heard(&self, host: &NodeName, since: Duration) -> bool {
-        self.host.reach.has_answered(host, since)
+    /// Whether a host has answered any request about copies after this time, or its answers may
+    /// wait unread.
+    pub(crate) fn has_heard(&self, host: &NodeName, since: Duration, now: Duration) -> bool {
+        self.host.reach.has_answered(host, since) || self.host.may_be_unread(host, now)
     }
 
     /// The host that serves a slot until this one has its records.

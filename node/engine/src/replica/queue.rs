@@ -79,54 +79,6 @@ impl Queue {
     }
 }
 
-/// The slots of a core that this host claims. After it has joined the ring, it claims only some at
-/// the same time.
-#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
-pub(super) struct Claims {
-    pub(super) count: usize,
-    /// The slots whose claims may not begin yet.
-    waiting: BTreeSet<Slot>,
-    most: usize,
-    /// When `most` grows, because some host does not answer.
-    grows_at: Duration,
-}
-
-impl Claims {
-    /// Whether the claim of a slot may begin. If not, the slot waits for [`Claims::next`].
-    pub(super) fn may_begin(&mut self, slot: Slot, now: Duration) -> bool {
-        let has_room = self.has_room(now);
-        if !has_room {
-            self.waiting.insert(slot);
-        }
-        has_room
-    }
-
-    /// The next waiting slot whose claim may begin.
-    pub(super) fn next(&mut self, now: Duration) -> Option<Slot> {
-        (self.is_waiting() && self.has_room(now)).then(|| self.waiting.pop_first())?
-    }
-
-    pub(super) fn is_waiting(&self) -> bool {
-        !self.waiting.is_empty()
-    }
-
-    fn has_room(&mut self, now: Duration) -> bool {
-        let grows_at = now + CLAIMS_PAUSE;
-        if self.count < CLAIMS_MAX {
-            (self.most, self.grows_at) = (CLAIMS_MAX, grows_at);
-        } else if now >= self.grows_at {
-            (self.most, self.grows_at) = (self.count + CLAIMS_MAX, grows_at);
-        }
-        self.count < self.most
-    }
-}
-
-/// The most slots of a core that are claimed at the same time, if all hosts answer soon.
-const CLAIMS_MAX: usize = 512;
-
-/// As many further claims begin after this time, even if earlier ones have no answer.
-const CLAIMS_PAUSE: Duration = Duration::from_millis(100);
-
 /// Records may be sent ahead of the rate limit by this time, because a core looks after its slots
 /// only every 20 ms.
 const BURST: Duration = Duration::from_millis(50);

@@ -39,6 +39,7 @@ pub(super) struct Slots {
     /// The slots whose writes go to other hosts even if there are no holders.
     pub(super) shared: Tally,
     claiming: Tally,
+    offering: Tally,
     /// The slots that are not idle. In a large ring these are few.
     pub(super) active: SlotSet,
     /// The slots whose next step was put off, the oldest first, and the same as a set.
@@ -71,6 +72,7 @@ impl Slots {
             unserved: none(),
             shared: none(),
             claiming: none(),
+            offering: none(),
             active: slots.iter().copied().collect(),
             lagging: none(),
             writing: none(),
@@ -106,7 +108,8 @@ impl Slots {
         self.shared.set(slot, !state.is_private());
         self.claiming.set(slot, leadership.is_claiming());
         self.active.set(slot, !state.is_idle());
-        host.claims.count = self.claiming.len;
+        self.offering.set(slot, state.follower.is_offered());
+        (host.claims.open, host.offers.open) = (self.claiming.len, self.offering.len);
         host.queue
             .set(slot, state.repair.sessions(), state.is_urgent());
         let due = state.next_due(host, now);
