@@ -1,5 +1,5 @@
-//! How tasks of one core wait for each other: a flag with a single waiter, a list of tasks that go
-//! on together, a gate that opens once, and a race of two futures. None works across threads.
+//! How tasks of one core wait for each other: a flag with a single waiter, a gate that opens once,
+//! and a race of two futures. None works across threads.
 
 use std::cell::{Cell, RefCell};
 use std::future::{Future, poll_fn};
@@ -40,50 +40,6 @@ impl Notify {
         };
         self.waiter.set(Some(waiter));
         Poll::Pending
-    }
-}
-
-/// Tasks that go on together. Each leaves a `T` for the task that wakes them.
-pub(crate) struct Waiters<T> {
-    waiting: RefCell<Vec<(T, Waker)>>,
-    /// The number of calls of [`Waiters::wake_all`].
-    round: Cell<u64>,
-}
-
-impl<T> Waiters<T> {
-    pub(crate) const fn new() -> Self {
-        Self {
-            waiting: RefCell::new(Vec::new()),
-            round: Cell::new(0),
-        }
-    }
-
-    /// Waits for the next call of [`Waiters::wake_all`].
-    pub(crate) fn wait(&self, item: T) -> impl Future<Output = ()> {
-        let (round, mut item) = (self.round.get(), Some(item));
-        poll_fn(move |context| {
-            if self.round.get() != round {
-                return Poll::Ready(());
-            }
-            if let Some(item) = item.take() {
-                let waker = context.waker().clone();
-                self.waiting.borrow_mut().push((item, waker));
-            }
-            Poll::Pending
-        })
-    }
-
-    /// Passes the items to `each`, and schedules the tasks after all that are already scheduled.
-    /// Returns whether any was waiting.
-    pub(crate) fn wake_all(&self, mut each: impl FnMut(T)) -> bool {
-        self.round.set(self.round.get() + 1);
-        let mut waiting = self.waiting.borrow_mut();
-        let has_any = !waiting.is_empty();
-        for (item, waker) in waiting.drain(..) {
-            each(item);
-            waker.wake();
-        }
-        has_any
     }
 }
 
@@ -196,21 +152,6 @@ mod tests {
         notify.notify();
         assert!(is_ready(&notify));
         assert!(!is_ready(&notify));
-    }
-
-    #[test]
-    fn waiters_go_on_together_and_leave_their_items_in_order() {
-        let waiters = Waiters::new();
-        let mut context = Context::from_waker(Waker::noop());
-        let (mut first, mut second) = (pin!(waiters.wait(1)), pin!(waiters.wait(2)));
-        assert!(first.as_mut().poll(&mut context).is_pending());
-        assert!(second.as_mut().poll(&mut context).is_pending());
-        assert!(first.as_mut().poll(&mut context).is_pending());
-        let mut items = Vec::new();
-        assert!(waiters.wake_all(|item| items.push(item)));
-        assert!(!waiters.wake_all(|item| items.push(item)));
-        assert_eq!(items, [1, 2]);
-        assert!(first.poll(&mut context).is_ready() && second.poll(&mut context).is_ready());
     }
 
     #[test]

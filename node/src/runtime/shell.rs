@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{iter, mem};
 
-use proto::key::Key;
 use proto::message::level::Level;
 use proto::peer::NodeName;
 use proto::time::Now;
@@ -22,11 +21,10 @@ use super::clock::{self, Clock};
 use super::deadlines::Deadlines;
 use super::descriptors::ConnectionsMax;
 use super::disk::{Disk, DiskNews, Submitted};
-use super::driver::Driver;
 use super::limits::{MAILS_PER_TURN, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE, TIMEOUT_REST};
 use super::log_limit::LogLimit;
 use super::mailbox::{MailPort, Undelivered};
-use super::notify::{First, Gate, Notify, Waiters, race};
+use super::notify::{First, Gate, Notify, race};
 use super::rate_limits::RateLimits;
 use super::ready_queue::{LoopWaker, ReadyQueue};
 use super::share::{Share, requests_of_core};
@@ -38,7 +36,6 @@ use crate::data::{manifest, set_aside};
 use crate::engine::core::Core;
 use crate::engine::mail::Parcel;
 use crate::engine::output::Output;
-use crate::engine::owner::Prepared;
 use crate::engine::wal::disk::{DiskDone, DiskJob};
 use crate::engine::wal::log::AppendError;
 
@@ -46,7 +43,6 @@ use crate::engine::wal::log::AppendError;
 pub(crate) struct Shell {
     core: RefCell<Core>,
     pub(crate) number: u8,
-    pub(crate) driver: Driver,
     clock: Clock,
     /// A copy of the core's correction of the wall clock, for callers that have borrowed the core.
     correction_ms: Cell<i64>,
@@ -67,10 +63,6 @@ pub(crate) struct Shell {
     pub(crate) buffers: BufferPool,
     /// Connections that wait to be served.
     pub(crate) ready: ReadyQueue,
-    /// Connections that wait until their records are prefetched.
-    warming: Waiters<Prepared>,
-    /// Connections that wait for the end of the turn.
-    resting: Waiters<()>,
     pub(crate) first_sends: Rc<FirstSends>,
     pub(crate) connections_max: ConnectionsMax,
     /// Shared by all cores.
@@ -116,7 +108,6 @@ pub(crate) trait Transport {
 /// The parts of the node that a shell is connected to.
 pub(crate) struct Ports {
     pub(crate) number: u8,
-    pub(crate) driver: Driver,
     pub(crate) mail: MailPort,
     pub(crate) claims: Claims,
     pub(crate) rate_limits: Arc<RateLimits>,
@@ -138,7 +129,6 @@ impl Shell {
     pub(crate) fn new(mut core: Core, clock: Clock, ports: Ports, config: &Config) -> Rc<Self> {
         let Ports {
             number,
-            driver,
             mail,
             claims,
             rate_limits,
@@ -152,7 +142,6 @@ impl Shell {
             pause_max: core.copies_config().pause_max(),
             core: RefCell::new(core),
             number,
-            driver,
             disk,
             data_dir: config.data_dir.clone(),
             disk_moved: Notify::default(),
@@ -168,8 +157,6 @@ impl Shell {
             memory: Rc::clone(&buffers.share),
             buffers,
             ready: ReadyQueue::default(),
-            warming: Waiters::new(),
-            resting: Waiters::new(),
             first_sends: Rc::default(),
             connections_max,
             rate_limits,
@@ -231,11 +218,6 @@ impl Shell {
         }
     }
 
-    /// Whether a turn has begun and not ended.
-    pub(crate) fn is_in_turn(&self) -> bool {
-        self.clock.is_read()
-    }
-
     /// Reads the clock again. Other nodes limit the time in which a write may be applied, so a
     /// write must not get the time of a turn that has begun long before it came.
     pub(crate) fn renew_time(&self) {
@@ -286,36 +268,15 @@ impl Shell {
         self.carry_out_all(Core::poll_decided);
     }
 
-    /// Ends turns until the worker ends. Connections that wait in [`Shell::warm`] are served first.
+    /// Ends turns until the worker ends.
     pub(crate) async fn run_turns(self: Rc<Self>) {
         loop {
             self.turn.notified().await;
             if self.ending.is_open() {
                 return;
             }
-            let warm = |mut prepared| self.core.borrow().warm(&mut prepared);
-            if !self.warming.wake_all(warm) {
-                self.end_turn();
-            }
+            self.end_turn();
         }
-    }
-
-    /// Prefetches the record of `key` if this core has it. The caller waits until the other
-    /// connections of this turn have named their keys, so that the cache misses of all overlap.
-    pub(crate) async fn warm(&self, key: &Key) {
-        let prepared = self.core.borrow().prepare(key);
-        if matches!(prepared, Prepared::Here(_)) {
-            self.turn.notify();
-            self.warming.wait(prepared).await;
-            // The end of the turn was put off for this connection.
-            self.turn.notify();
-        }
-    }
-
-    /// Waits until this turn has ended and its answers are queued for the kernel.
-    pub(crate) fn turn_ended(&self) -> impl Future<Output = ()> {
-        self.turn.notify();
-        self.resting.wait(())
     }
 
     /// Tells the core when a timeout is due, and ends overdue connections, until the worker ends.
@@ -490,7 +451,6 @@ impl Shell {
             transport.end_turn();
         }
         self.turns.set(self.turns.get() + 1);
-        self.resting.wake_all(drop);
         self.busy.notify();
         self.turned.notify();
     }

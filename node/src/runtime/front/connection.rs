@@ -4,16 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use proto::dht_api;
-use proto::key::Key;
-
 use super::batch::Slice;
 use super::connections::ApiConnections;
 use super::dht::{self, Dht};
 use super::ordered::ApiQueue;
 use super::resp::{self, Session};
 use crate::runtime::deadlines::Watchdog;
-use crate::runtime::driver::Driver;
 use crate::runtime::limits::{KERNEL_BYTES, REST_MIN, SILENCE_MIN, time_earned};
 use crate::runtime::notify::Notify;
 use crate::runtime::rate_limits::Client;
@@ -237,21 +233,6 @@ impl ApiConnection {
         }
     }
 
-    /// The key of the first request, if `unread` is too short for a batch, so that the connection
-    /// should wait for the others of its turn.
-    pub(super) fn lone_key(&self, connections: &ApiConnections, unread: &[u8]) -> Option<Key> {
-        // Waiting connections make the event loop ask the kernel in the middle of a turn. Other
-        // drivers then take new requests, and a loop that is never idle fires no timers.
-        if unread.len() >= BATCH_BYTES_MIN || connections.shell.driver != Driver::Deferred {
-            return None;
-        }
-        let first = match self.protocol {
-            Protocol::Dht => dht_api::peek(unread),
-            Protocol::Resp(_) => resp::first_key(unread, &mut connections.words.borrow_mut()[0]),
-        };
-        first.map(|(key, _)| key)
-    }
-
     /// Serves the complete requests in `buffer`, up to a slice of work. `is_called` says that the
     /// connection has waited until fewer requests were in progress.
     pub(crate) fn serve(
@@ -362,6 +343,3 @@ impl ApiConnection {
         self.requests.set(queue.load());
     }
 }
-
-/// Fewer bytes have too few requests for their cache misses to overlap.
-const BATCH_BYTES_MIN: usize = 8 * 36;

@@ -142,15 +142,6 @@ pub(super) fn refusal() -> Vec<u8> {
 pub(super) const NEEDS_TLS: &[u8] =
     b"-ERR this port needs TLS: connect with rediss:// or redis-cli --tls\r\n";
 
-/// The first key of the command at the start of `bytes`, and the length of the command.
-#[inline(always)]
-pub(super) fn first_key(bytes: &[u8], words: &mut Words) -> Option<(Key, usize)> {
-    let Parse::Command { consumed } = resp::parse(bytes, words) else {
-        return None;
-    };
-    Some((Key::from_name(words.get(bytes, 1)), consumed))
-}
-
 /// Whether a client has sent more commands than it may always have in progress.
 pub(super) fn has_many(session: &Session, mut unread: &[u8]) -> bool {
     if session.begun.is_some() {

@@ -251,7 +251,6 @@ async fn read_requests(
         }
         let result = reader.receive(buffer).await;
         connection.is_receiving.set(false);
-        let is_first = !shell.is_in_turn();
         match result {
             Ok(0) if connection.watchdog.has_expired() => return End::Broken,
             Ok(0) => return End::Finished,
@@ -272,15 +271,6 @@ async fn read_requests(
         }
         connection.queue.borrow_mut().begin_pipeline();
         let received = buffer.unread().len();
-        // The first connection of a turn may be the only one, so it does not wait for others.
-        let lone_key = if is_first {
-            None
-        } else {
-            connection.lone_key(connections, buffer.unread())
-        };
-        if let Some(key) = &lone_key {
-            shell.warm(key).await;
-        }
         if shell.ready.is_turn_over() {
             shell.ready.turn(Want::Client, &connection.reader).await;
         }
@@ -292,11 +282,6 @@ async fn read_requests(
         }
         let unread = buffer.unread().len() + usize::from(reader.is_partial());
         watch_frame(shell, connection, unread, received);
-        if lone_key.is_some() {
-            // Most clients send the next request after this answer. A receive that starts after the
-            // sends of this turn often finds it at once, which costs less than waiting for it.
-            shell.turn_ended().await;
-        }
     }
 }
 

@@ -149,7 +149,6 @@ impl Worker {
         configure(&mut core, &self.current.config);
         let ports = Ports {
             number,
-            driver,
             mail: self.mail,
             claims: self.claims,
             rate_limits: self.rate_limits,
