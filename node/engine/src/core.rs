@@ -550,7 +550,13 @@ impl Core {
         let mut places = smallvec::SmallVec::<[_; AHEAD_MAX]>::new();
         for requests in requests.chunks_mut(AHEAD_MAX) {
             places.clear();
-            places.extend(requests.iter().map(|it| self.owner.locate(key(it))));
+            places.extend(requests.iter().map(|it| {
+                let located = self.owner.locate(key(it));
+                if let Prepared::Elsewhere(slot) = located.prepared {
+                    self.gateway.prefetch(slot);
+                }
+                located
+            }));
             let places = places.as_mut_slice();
             for (at, request) in requests.iter_mut().enumerate() {
                 to_warm(places, at)

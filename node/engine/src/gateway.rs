@@ -25,6 +25,7 @@ use proto::message::{
     RequestId, Route,
 };
 use proto::peer::{NodeName, Peer};
+use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::WriteId;
 
@@ -164,6 +165,12 @@ impl Gateway {
         }
         self.sweep.expect(operation.due());
         Some((operation.peer()?, number))
+    }
+
+    /// Begins to load the owner of a slot into the processor's cache.
+    #[inline]
+    pub(super) fn prefetch(&self, slot: Slot) {
+        self.slot_map.prefetch(slot);
     }
 
     /// Whether an earlier request of the same client on this key is in progress here, so that the

@@ -317,7 +317,7 @@ fn learn(usual: &mut [Usual; 2], lengths: [usize; 2]) {
 
 /// The most room for frames that a link gets in advance. One long message must not enlarge the
 /// buffers of a thousand other links.
-const FRAMES_ROOM_BYTES_MAX: usize = 8 * 1024;
+const FRAMES_ROOM_BYTES_MAX: usize = 16 * 1024;
 
 #[cfg(test)]
 mod tests {

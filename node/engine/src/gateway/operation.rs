@@ -14,6 +14,7 @@ use proto::version::WriteId;
 use super::order::Line;
 use super::output::Step;
 use crate::request::Terms;
+use crate::store::prefetch_whole;
 
 /// The request of an operation, owned for as long as the operation lasts.
 #[derive(Debug)]
@@ -264,6 +265,8 @@ pub(super) struct Operations {
 struct Slot {
     generation: u32,
     operation: Option<Operation>,
+    /// The slot of an operation that began soon after this one, and so probably ends soon after it.
+    later: u16,
 }
 
 impl Operations {
@@ -301,11 +304,21 @@ impl Operations {
             self.slots.push(Slot {
                 generation: self.first_generation,
                 operation: None,
+                later: 0,
             });
             u16::try_from(self.slots.len() - 1).expect("operations are bounded by 2^16")
         });
         self.held_bytes += held_bytes;
+        let later = self
+            .free
+            .iter()
+            .rev()
+            .nth(SLOTS_AHEAD)
+            .copied()
+            .unwrap_or(index);
+        prefetch_whole(&self.slots[usize::from(later)]);
         let slot = &mut self.slots[usize::from(index)];
+        slot.later = later;
         slot.operation.get_or_insert_with(build);
         let generation = slot.generation;
         self.number(index, generation)
@@ -356,6 +369,8 @@ impl Operations {
         if !planted::is(Bug::NumberReused) {
             slot.generation = slot.generation.wrapping_add(1);
         }
+        let later = usize::from(slot.later);
+        prefetch_whole(&self.slots[later]);
         self.free.push(number.instance());
         if self.len() == 0 && self.slots.len() > SLOTS_KEPT {
             self.shrink();
@@ -405,6 +420,9 @@ const OWNER_PATIENCE_RTOS: u32 = 4;
 const READ_PATIENCE_MIN: Duration = Duration::from_millis(250);
 /// The same for a write. It is longer, because asking twice is worse than waiting.
 const WRITE_PATIENCE_MIN: Duration = Duration::from_secs(1);
+/// The distance at which slots are prefetched.
+const SLOTS_AHEAD: usize = 2;
+
 /// The most slots that are kept when no operation is in progress.
 const SLOTS_KEPT: usize = 4096;
 

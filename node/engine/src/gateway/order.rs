@@ -99,6 +99,10 @@ impl Order {
             return;
         };
         let (_, requests) = entry.get_mut();
+        if self.waiting.is_empty() && requests.reads <= 1 {
+            entry.remove();
+            return;
+        }
         let mut waiting = self.waiting.remove(&line).unwrap_or_default();
         if let Some(at) = waiting.iter().position(|(it, _)| *it == number) {
             waiting.remove(at);

@@ -7,6 +7,8 @@ use proto::chord::Router;
 use proto::peer::NodeName;
 use proto::slot::{SLOTS, Slot};
 
+use crate::store::prefetch;
+
 #[derive(Default)]
 pub(super) struct SlotMap {
     /// For each slot the place of its host, and the epoch of the router in which that holds.
@@ -23,6 +25,14 @@ pub(super) struct Host {
 }
 
 impl SlotMap {
+    #[inline]
+    pub(super) fn prefetch(&self, slot: Slot) {
+        self.places
+            .get(usize::from(slot.number()))
+            .into_iter()
+            .for_each(prefetch);
+    }
+
     /// The other host that has a slot according to the arc cache.
     #[inline]
     pub(super) fn host(&mut self, slot: Slot, router: &Router, now: Duration) -> Option<&Host> {

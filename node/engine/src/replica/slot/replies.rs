@@ -48,7 +48,7 @@ impl SlotState {
                 self.abort_session(from, false, cx);
             }
             Reply::Follows { .. } if self.may_finish_writes(from) => {
-                self.stream.drain(cx.host, cx.now.mono)
+                self.stream.drain(cx.host, cx.now.mono);
             }
             // The host has followed another one since it answered the claim, or before.
             Reply::Follows { .. } if !is_claiming => self.stop(cx.host),
