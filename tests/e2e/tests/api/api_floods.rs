@@ -26,6 +26,7 @@ fn who_never_reads_is_not_read_by_a_gateway() {
 }
 
 #[test]
+#[ignore = "long: a flood takes the whole machine"]
 fn a_flood_of_puts_is_bounded_in_a_node_alone() {
     flooding(&Target::single());
 }

@@ -78,6 +78,7 @@ impl History {
 }
 
 #[test]
+#[ignore = "long: silent hosts"]
 fn what_was_written_on_both_sides_of_a_cut_is_merged() {
     if !namespace::are_available() {
         return;

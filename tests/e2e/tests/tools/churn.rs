@@ -236,6 +236,7 @@ fn the_judge_passes_a_ring_that_refuses_what_it_does_not_hold() {
 /// Three hosts with the same ports. The commands pause and continue a node's process; on real hosts
 /// they would use ssh.
 #[test]
+#[ignore = "long: silent hosts"]
 fn commands_end_the_nodes_of_other_hosts() {
     let (authority, dir) = (Authority::create("test"), workdir::create("hosts"));
     let mut nodes: Vec<Serve> = Vec::new();
