@@ -63,7 +63,7 @@ pub use self::doubt::{DoubtReport, DoubtRules};
 use self::evidence::Evidence;
 pub use self::output::{Copies, CopiesReport, ReplicaConfig, ReplicaOutput};
 pub use self::placement::{Placement, Placement as Places};
-use self::reach::LOOK_PAUSE;
+use self::reach::{LOOK_PAUSE, RETRY};
 use self::receipts::Receipts;
 use self::slot::Loss;
 pub use self::slot::{SlotState, SlotState as Share};
@@ -439,7 +439,8 @@ impl Replica {
         }
 
         for slot in excused {
-            self.slots.put_off(slot, now.mono + reach_timeout / 2);
+            self.slots
+                .put_off(slot, now.mono + RETRY.min(reach_timeout / 2));
         }
         self.start_queued(copies, now);
         let next = [

@@ -130,6 +130,15 @@ impl Repair {
         }
     }
 
+    /// Whether the claim waits, and only for hosts that are out of reach. It causes no load then.
+    pub(super) fn awaits_only_lost(&self, host: &Host) -> bool {
+        !self.is_between_sources()
+            && self
+                .sessions
+                .iter()
+                .all(|it| it.stage == Stage::Syncing || host.reach.is_lost(&it.host))
+    }
+
     /// Whether all hosts have answered the claim, and no copy is being taken.
     pub(super) fn is_between_sources(&self) -> bool {
         self.sessions.iter().all(|it| it.stage == Stage::Syncing)

@@ -454,9 +454,6 @@ impl SlotState {
 
     /// Goes on without a host.
     pub(super) fn lose(&mut self, host: &NodeName, loss: Loss, cx: &mut Context<'_>) {
-        if self.stream.is_draining() {
-            self.stop(cx.host);
-        }
         self.repair.distrust(host);
         self.stream.give_up(cx.host.senders.find(host), cx.now.mono);
         if loss == Loss::Refusal {

@@ -106,7 +106,10 @@ impl Slots {
         self.unserved
             .set(slot, leadership.is_named() && !is_known && !is_in_doubt);
         self.shared.set(slot, !state.is_private());
-        self.claiming.set(slot, leadership.is_claiming());
+        self.claiming.set(
+            slot,
+            leadership.is_claiming() && !state.repair.awaits_only_lost(host),
+        );
         self.active.set(slot, !state.is_idle());
         self.offering.set(slot, state.follower.is_offered());
         (host.claims.open, host.offers.open) = (self.claiming.len, self.offering.len);

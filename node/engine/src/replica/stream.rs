@@ -171,6 +171,11 @@ impl Stream {
     /// Answers the writes that enough hosts have, in their order.
     pub(super) fn answer(&mut self, slot: Slot, committed: Lsn, host: &mut Host) {
         let route = self.route.0.as_deref().expect("a write has a route");
+        let least = if self.is_draining() {
+            host.config.write_quorum
+        } else {
+            host.config.write_quorum_min
+        };
         while let Some(write) = self.unanswered.front() {
             let (Some(hosts), lsn) = (route.count(&write.confirmed), write.lsn) else {
                 return;
@@ -181,11 +186,10 @@ impl Stream {
                 }
                 return;
             }
-            host.outputs
-                .push_back(match hosts < host.config.write_quorum_min {
-                    true => ReplicaOutput::Unknown { lsn },
-                    false => ReplicaOutput::Stored { lsn, hosts },
-                });
+            host.outputs.push_back(match hosts < least {
+                true => ReplicaOutput::Unknown { lsn },
+                false => ReplicaOutput::Stored { lsn, hosts },
+            });
             self.stamps.confirmed = self.stamps.confirmed.max(write.bound);
             self.unanswered.pop_front();
         }
@@ -203,8 +207,8 @@ impl Stream {
         self.is_unsynced.0 = false;
     }
 
-    /// This host stops to serve when the writes in progress are answered. A host that refuses one of
-    /// them does not lower its quorum.
+    /// This host stops to serve when the writes in progress are answered. There is a rival, so they
+    /// need the whole `write_quorum`, however few hosts are in reach.
     pub(super) fn drain(&mut self, host: &Host, now: Duration) {
         self.drains_until
             .get_or_insert(now + host.config.reach_timeout / 2);
