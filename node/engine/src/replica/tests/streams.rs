@@ -187,6 +187,47 @@ fn a_peer_without_streams_gets_a_store_for_each_write() {
 }
 
 #[test]
+fn after_a_refusal_from_outside_the_group_a_write_needs_its_whole_quorum() {
+    for is_stored in [true, false] {
+        let mut server = server(1);
+        server
+            .replica
+            .begin_marks(1, false, &mut server.records, server.now);
+        let [frame] = frames(&mut server);
+        let (lsn, host) = (server.records.appended(), server.others[1].clone());
+        server.hear(NO_ROUND, Reply::Follows { host });
+        assert!(!server.replica.is_serving(server.slot));
+        if is_stored {
+            assert_eq!(server.ack(read(&frame).span), [(lsn.0, 2)]);
+        } else {
+            server
+                .replica
+                .handle_unreachable(&server.others[0], &mut server.records, server.now);
+            assert!(server.outputs().contains(&ReplicaOutput::Unknown { lsn }));
+        }
+    }
+}
+
+#[test]
+fn a_core_with_late_timers_waits_longer_for_a_holder() {
+    for is_late in [false, true] {
+        let mut server = server(1);
+        server.write(1);
+        let (start, timeout) = (server.now.mono, server.replica.host.config.reach_timeout);
+        if is_late {
+            server.now.mono += timeout * 2;
+            server
+                .replica
+                .handle_timeout(&mut server.records, server.now);
+        }
+        for (timeouts, is_answered) in [(3, !is_late), (10, true)] {
+            while server.wait(start + timeout * timeouts) {}
+            assert_eq!(server.replica.is_quiet(), is_answered);
+        }
+    }
+}
+
+#[test]
 fn an_acknowledgement_does_not_cover_a_lost_frame() {
     let (mut server, mut holder) = (server(1), Holder::at(1));
     let [first, _lost, third] = frames(&mut server);
