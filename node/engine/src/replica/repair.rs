@@ -131,7 +131,7 @@ impl Repair {
     }
 
     /// Whether the claim waits, and only for hosts that are out of reach. It causes no load then.
-    pub(super) fn awaits_only_lost(&self, host: &Host) -> bool {
+    pub(super) fn waits_only_for_lost(&self, host: &Host) -> bool {
         !self.is_between_sources()
             && self
                 .sessions

@@ -108,7 +108,7 @@ impl Slots {
         self.shared.set(slot, !state.is_private());
         self.claiming.set(
             slot,
-            leadership.is_claiming() && !state.repair.awaits_only_lost(host),
+            leadership.is_claiming() && !state.repair.waits_only_for_lost(host),
         );
         self.active.set(slot, !state.is_idle());
         self.offering.set(slot, state.follower.is_offered());
