@@ -423,11 +423,17 @@ fn start_ring(
     subject: &Subject,
     core: Option<usize>,
 ) -> Result<Ring> {
+    let mut settings = subject.settings.clone();
+    if subject.remote_share_min > 0.0 {
+        // Several virtual nodes give all hosts about the same share.
+        let places = settings.entry("virtual_nodes".to_owned());
+        places.or_insert_with(|| "1".to_owned());
+    }
     let options = RingOptions {
         nodes: subject.nodes,
         apart: subject.apart,
         shards: subject.shards,
-        settings: subject.settings.clone().into_iter().collect(),
+        settings: settings.into_iter().collect(),
         descriptors: subject.descriptors,
         core,
     };
