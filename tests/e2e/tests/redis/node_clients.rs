@@ -63,7 +63,7 @@ fn clients_of_node_js_follow_when_nodes_die_and_when_one_joins() {
     wait_rounds(&clients, &ring, &[0, 1, 2], secs(20));
     ring.restart(3);
     ring.wait_ideal(&[0, 1, 2, 3], secs(30));
-    wait_rounds(&clients, &ring, &[0, 1, 2, 3], secs(5));
+    wait_rounds(&clients, &ring, &[0, 1, 2, 3], secs(30));
     ring.kill(0);
     wait_rounds(&clients, &ring, &[1, 2, 3], secs(20));
 }

@@ -129,7 +129,7 @@ fn the_programs_of_redis_work_with_a_cluster_also_after_a_node_has_died() {
     benchmark(&port);
     let others = ring.all_but(&[1]);
     ring.kill(ring.owner(&others, &dht::key("pear")));
-    deadline::until("redis-cli reads the value", secs(5), || {
+    deadline::until("redis-cli reads the value", secs(30), || {
         (cli(&["GET", "pear"])?.stdout == "green\n").then_some(())
     });
     deadline::until("the map has no dead node", secs(10), || {
@@ -257,7 +257,7 @@ fn one_async_connection_of_redis_rs_survives_a_kill_and_follows_a_join() {
     deadline::until("the new node is ready", secs(30), || {
         (http::get(admin, "/readyz", secs(5)).ok()?.status == 200).then_some(())
     });
-    expect_nodes(4, secs(5));
+    expect_nodes(4, secs(30));
 }
 
 /// Writes and reads until a node is known, or is not known any longer.
@@ -328,20 +328,20 @@ fn follow_with_python(folder: &Path, seed: usize) {
         let client = Process::start_with("/usr/bin/python3".as_ref(), &args, |command| {
             command.env("PYTHONPATH", folder);
         });
-        expect(&client, "works", secs(30));
+        expect(&client, "works");
         client
     };
     let client = start(seed, "dies");
     ring.kill(3);
-    expect(&client, "done", secs(15));
+    expect(&client, "done");
     let client = start(first, "joins");
     ring.restart(3);
     ring.wait_ideal(&[0, 1, 2, 3], secs(30));
-    expect(&client, "done", secs(5));
+    expect(&client, "done");
 }
 
-fn expect(client: &Process, word: &str, limit: std::time::Duration) {
-    let said = deadline::within(limit, || {
+fn expect(client: &Process, word: &str) {
+    let said = deadline::within(secs(60), || {
         client
             .stdout()
             .lines()

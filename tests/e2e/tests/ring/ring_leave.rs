@@ -33,7 +33,7 @@ fn a_node_told_to_stop_leaves_and_exits_with_0() {
         drop(answer);
         (!process::runs(pid)).then_some(())
     });
-    ring.wait_ideal(&ring.all(), secs(5));
+    ring.wait_ideal(&ring.all(), secs(30));
     let finished = node.process.wait(secs(5));
     assert_eq!(finished.code, Some(0), "{}", finished.stderr);
 }

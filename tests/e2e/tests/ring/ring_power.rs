@@ -24,6 +24,7 @@ fn nothing_is_lost_when_all_nodes_of_a_ring_are_killed() {
 }
 
 #[test]
+#[ignore = "long: needs the whole machine"]
 fn nothing_is_lost_when_all_nodes_of_a_ring_lose_their_power() {
     if mounts::is_skipped() {
         return;

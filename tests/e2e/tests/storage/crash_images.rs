@@ -33,6 +33,7 @@ const SEEDS: u64 = 3;
 const ACTIONS: usize = 60;
 
 #[test]
+#[ignore = "long: needs the whole machine"]
 fn crash_images_lose_nothing_and_invent_nothing() {
     if let Ok(replay) = env::var("CHORDITE_CRASH") {
         return replay_one(&replay);

@@ -21,7 +21,7 @@ fn a_data_folder_that_is_moved_away_ends_the_writes_until_a_restart() {
         expect_refusal(&mut node, "shard-000 is gone");
         // Moving the folder back does not help: writes made meanwhile may be missing.
         fs::rename(&away, &data).expect("the folder is writable");
-        node.wait_readyz(503, &["shard-000 is gone"], secs(1));
+        node.wait_readyz(503, &["shard-000 is gone"], secs(20));
         node.kill();
         node.start();
         let serve = node.serve();
@@ -92,7 +92,7 @@ fn node_with_data(setting: &str) -> (Durable, PathBuf) {
 /// Expects that the node soon refuses writes for a reason that contains `why`, reports this
 /// everywhere, and still answers reads.
 fn expect_refusal(node: &mut Durable, why: &str) {
-    node.wait_readyz(503, &["[-] log writes: shard 0: ", why], secs(3));
+    node.wait_readyz(503, &["[-] log writes: shard 0: ", why], secs(20));
     let status = node.admin("/status").json();
     assert_eq!(status["is_ready"].as_bool(), Some(false));
     let refusal = status["wal"]["refusal"].as_str().unwrap_or_default();

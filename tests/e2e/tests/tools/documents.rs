@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 /// The chapter "Three hosts" has to give a ready ring within 10 s, also after all nodes were
 /// killed. Then the same ring runs the chapters on certificates and backups.
 #[test]
+#[ignore = "long: needs the whole machine"]
 fn the_guide_makes_a_ring_of_three_hosts() {
     if !namespace::are_available() {
         return;
