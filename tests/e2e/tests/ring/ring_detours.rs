@@ -14,7 +14,7 @@ fn nodes_out_of_each_others_reach_serve_each_others_keys() {
 
 /// Some arcs then lie between two virtual nodes of the host that cannot reach their owner.
 #[test]
-#[ignore = "long: a request can fail, see the faults in docs/GUARANTEES.md"]
+#[ignore = "long: the same on a larger ring"]
 fn so_they_do_with_the_default_virtual_nodes() {
     serve_each_other(&[]);
 }
@@ -87,6 +87,6 @@ fn keys(ring: &RingOfHosts, round: usize, by: usize) -> Vec<Key> {
     keys
 }
 
-const KEYS: usize = 6;
+const KEYS: usize = 16;
 
 const ROUNDS: usize = 2;

@@ -25,10 +25,11 @@ impl SlotState {
                 && self.leadership.is_named()
                 && matches!(
                     reply,
-                    Reply::Keep {
-                        is_serving: true,
-                        ..
-                    }
+                    Reply::Release
+                        | Reply::Keep {
+                            is_serving: true,
+                            ..
+                        }
                 )
                 && self
                     .follower
