@@ -1,4 +1,4 @@
-//! Returns memory to the operating system after connections have used much of it. The allocator
+//! Returns memory to the operating system that connections or records have freed. The allocator
 //! keeps what a thread has freed until that thread allocates again, which may be never.
 
 use std::rc::Rc;
@@ -8,9 +8,9 @@ use super::notify::{First, race};
 use super::shell::Shell;
 use super::timer::Timer;
 
-/// Watches the memory of a core's connections until the worker ends.
+/// Watches the memory of a core until the worker ends.
 pub(crate) async fn run(shell: Rc<Shell>) {
-    let (mut timer, mut most) = (Timer::new(), 0);
+    let (mut timer, mut most, mut most_stored) = (Timer::new(), 0, 0);
     loop {
         let interval = if shell.buffers.is_plentiful() {
             INTERVAL
@@ -30,11 +30,13 @@ pub(crate) async fn run(shell: Rc<Shell>) {
         }
         let held = shell.memory.taken();
         most = most.max(held);
-        // Return memory only if connections need much less than before: memory that is soon needed
+        let stored = shell.look(|core| core.shard().store().bytes_used()) as usize;
+        most_stored = most_stored.max(stored);
+        // Return memory only if the core needs much less than before: memory that is soon needed
         // again is cheaper to keep.
-        if most - held >= held.max(BYTES_MIN) {
+        if most - held >= held.max(BYTES_MIN) || most_stored - stored >= BYTES_MIN.max(stored / 8) {
             collect();
-            most = held;
+            (most, most_stored) = (held, stored);
         }
     }
 }

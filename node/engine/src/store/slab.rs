@@ -5,10 +5,14 @@
 //! class never has more than one partly filled page, memory follows the live records exactly, and
 //! there is no fragmentation. An empty page is freed, and its number joins a free list inside the
 //! table of pages: removing never allocates. A record longer than the largest class has a page of
-//! its own, of exactly its length.
+//! its own, which counts with its length; `blocks` rounds that up.
 
+mod blocks;
 mod promise;
 
+use bytes::BytesMut;
+
+use self::blocks::Stacks;
 use self::promise::Promised;
 use super::record::{HEAD_BYTES, Record, SlabSlot, write_record, write_segment};
 use super::size_class::{
@@ -48,19 +52,21 @@ pub(crate) struct Slab {
     classes: Vec<Class>,
     /// One empty page is kept. Without it, a store whose records just fill a page would allocate
     /// and free a page again and again.
-    spare: Option<Box<[u8]>>,
+    spare: Option<BytesMut>,
     page_bytes: u64,
     /// Bytes of the classes' lists of pages.
     list_bytes: u64,
     promised: Promised,
+    stacks: Stacks,
 }
 
 struct Page {
-    bytes: Box<[u8]>,
+    bytes: BytesMut,
     class: u8,
     slot_bytes: u16,
-    /// For a freed page: the next free page number.
-    next_vacant: u32,
+    /// The neighbours in its stack. For a freed page, `below` is the next free page number.
+    below: u32,
+    above: u32,
 }
 
 #[derive(Clone, Default)]
@@ -83,6 +89,7 @@ impl Slab {
             page_bytes: 0,
             list_bytes: 0,
             promised: Promised::default(),
+            stacks: Stacks::default(),
         }
     }
 
@@ -94,8 +101,8 @@ impl Slab {
 
     /// Bytes on the heap: all pages, the spare page and the tables.
     pub(crate) fn heap_bytes(&self) -> u64 {
-        let tables = self.pages.capacity() * size_of::<Page>()
-            + self.classes.capacity() * size_of::<Class>();
+        let tables =
+            self.pages.capacity() * PAGE_ENTRY_BYTES + self.classes.capacity() * size_of::<Class>();
         self.page_bytes + self.list_bytes + tables as u64
     }
 
@@ -112,11 +119,11 @@ impl Slab {
         };
         // The spare page saves one allocation, but the tables may still grow.
         let table = if self.vacant == NONE {
-            push_growth(&self.pages)
+            push_growth(&self.pages) * PAGE_ENTRY_BYTES
         } else {
             0
         };
-        let list = own.map_or(0, |own| push_growth(&own.pages));
+        let list = own.map_or(0, |own| push_growth(&own.pages) * size_of::<u32>());
         (page + table + list) as u64
     }
 
@@ -156,7 +163,7 @@ impl Slab {
         let record_bytes = HEAD_BYTES + record.body_bytes();
         let class = class_of(record_bytes);
         let handle = if class == BIG {
-            let bytes = vec![0; record_bytes].into_boxed_slice();
+            let bytes = self.stacks.allocate(record_bytes);
             Handle::new(self.add_page(bytes, class), 0)
         } else {
             self.take_slot(class)
@@ -281,7 +288,7 @@ impl Slab {
         if !own.has_room(class) {
             let spare = self.spare.take();
             self.page_bytes -= spare.as_ref().map_or(0, |bytes| bytes.len() as u64);
-            let bytes = spare.unwrap_or_else(|| vec![0; PAGE_BYTES].into_boxed_slice());
+            let bytes = spare.unwrap_or_else(|| BytesMut::zeroed(PAGE_BYTES));
             let page = self.add_page(bytes, class);
             let own = &mut self.classes[usize::from(class)];
             let before = own.pages.capacity();
@@ -311,7 +318,7 @@ impl Slab {
         Moved { from, to }
     }
 
-    fn add_page(&mut self, bytes: Box<[u8]>, class: u8) -> u32 {
+    fn add_page(&mut self, bytes: BytesMut, class: u8) -> u32 {
         self.page_bytes += bytes.len() as u64;
         let page = Page {
             bytes,
@@ -321,14 +328,16 @@ impl Slab {
             } else {
                 slot_bytes_of(class)
             },
-            next_vacant: NONE,
+            below: NONE,
+            above: NONE,
         };
         if self.vacant != NONE {
             let number = self.vacant;
             let place = &mut self.pages[number as usize];
-            self.vacant = place.next_vacant;
+            self.vacant = place.below;
             self.vacant_len -= 1;
             *place = page;
+            self.stacks.push(&mut self.pages, number);
             return number;
         }
         assert!(
@@ -336,19 +345,25 @@ impl Slab {
             "page numbers are checked first"
         );
         self.pages.push(page);
-        u32::try_from(self.pages.len() - 1).expect("page numbers have 22 bits")
+        let number = u32::try_from(self.pages.len() - 1).expect("page numbers have 22 bits");
+        self.stacks.push(&mut self.pages, number);
+        number
     }
 
     fn drop_page(&mut self, number: u32) {
+        let length = self.pages[number as usize].bytes.len();
+        let bytes = self.stacks.remove(&mut self.pages, number);
         let page = &mut self.pages[number as usize];
-        let bytes = std::mem::take(&mut page.bytes);
-        page.next_vacant = self.vacant;
+        page.below = self.vacant;
         self.vacant = number;
         self.vacant_len += 1;
         if page.class != BIG && self.spare.is_none() {
             self.spare = Some(bytes);
         } else {
-            self.page_bytes -= bytes.len() as u64;
+            self.page_bytes -= length as u64;
+            if page.class == BIG {
+                self.stacks.free(bytes);
+            }
         }
     }
 }
@@ -409,15 +424,19 @@ impl Class {
     }
 }
 
-/// The most that one push may add to the memory of a `Vec` of pages or page numbers. Its capacity
+/// The most that one push may add to the entries of a `Vec` of pages or page numbers. Its capacity
 /// starts at four and doubles.
 fn push_growth<T>(vec: &Vec<T>) -> usize {
     let room = vec.capacity();
     if vec.len() < room {
         return 0;
     }
-    room.max(4) * size_of::<T>()
+    room.max(4)
 }
+
+/// The part of a [`Page`] that counts towards the cap. It must not grow: the log of a full node has to
+/// fit into the next version.
+const PAGE_ENTRY_BYTES: usize = 24;
 
 /// No page number.
 const NONE: u32 = u32::MAX;
@@ -435,7 +454,7 @@ impl Slab {
     /// The bytes that the slab should take if these are all its records.
     pub(crate) fn recount(&self, handles: &std::collections::BTreeSet<u32>) -> u64 {
         let mut of_class = vec![0u32; usize::from(CLASSES)];
-        let mut bytes = self.spare.as_ref().map_or(0, |spare| spare.len());
+        let mut bytes = self.spare.as_ref().map_or(0, BytesMut::len);
         for &handle in handles {
             let record_bytes = HEAD_BYTES + self.slot(Handle(handle)).body_bytes();
             match of_class.get_mut(usize::from(class_of(record_bytes))) {
@@ -446,7 +465,7 @@ impl Slab {
         for (class, count) in (0..CLASSES).zip(of_class) {
             bytes += count.div_ceil(slots_of(class)) as usize * PAGE_BYTES;
         }
-        bytes += self.pages.capacity() * size_of::<Page>();
+        bytes += self.pages.capacity() * PAGE_ENTRY_BYTES;
         let lists = self.classes.iter().map(|class| class.pages.capacity() * 4);
         (bytes + lists.sum::<usize>() + self.classes.capacity() * size_of::<Class>()) as u64
     }

@@ -4,7 +4,7 @@
 //! A promise reserves no particular slot. The slab counts how many slots of each class and how many
 //! pages for long records are promised, and so always knows how much memory they need at most.
 
-use super::{BIG, Page, Slab, class_of};
+use super::{BIG, PAGE_ENTRY_BYTES, Slab, class_of};
 use crate::store::record::HEAD_BYTES;
 use crate::store::size_class::{PAGE_BYTES, slots_of};
 
@@ -107,7 +107,7 @@ impl Slab {
         while then < needed {
             then = (then * 2).max(TABLE_LEN_MIN);
         }
-        (then - room) * size_of::<Page>() as u64
+        (then - room) * PAGE_ENTRY_BYTES as u64
     }
 }
 
