@@ -15,7 +15,8 @@ use std::time::Duration;
 
 use proto::chord::LookupResult;
 use proto::id::Id;
-use proto::message::scan::{Page, Rank, Scan};
+use proto::key::Key;
+use proto::message::scan::{Listed, Page, Rank, Scan};
 use proto::message::{LookupMode, RequestId, RequestIds};
 use proto::peer::NodeName;
 use proto::slot::{Slot, SlotSet};
@@ -44,8 +45,8 @@ pub struct Listing {
     pub cursor: u64,
     /// The names that match.
     pub names: Vec<Vec<u8>>,
-    /// Keys that were left out because only the hash of their name is known.
-    pub unnamed: u64,
+    /// The keys that have only a hash of their name.
+    pub unnamed: Vec<Key>,
     /// The number of keys, if they were only counted.
     pub keys: u64,
 }
@@ -90,7 +91,7 @@ struct Step {
     /// The slots that no page has covered.
     missing: SlotSet,
     scope: u64,
-    names: Vec<(Rank, Option<Vec<u8>>)>,
+    names: Vec<(Rank, Listed)>,
     keys: u64,
     /// The node whose page is awaited.
     asked: Option<NodeName>,
@@ -276,15 +277,16 @@ impl Step {
     }
 
     fn into_listing(self) -> Listing {
-        let found = self.names.len();
-        let names: Vec<_> = self
-            .names
-            .into_iter()
-            .filter_map(|(_, name)| name)
-            .collect();
+        let (mut names, mut unnamed) = (Vec::new(), Vec::new());
+        for (_, listed) in self.names {
+            match listed {
+                Listed::Name(name) => names.push(name),
+                Listed::Unnamed(key) => unnamed.push(key),
+            }
+        }
         Listing {
             cursor: cursor::encode(self.scan.until, self.scope),
-            unnamed: (found - names.len()) as u64,
+            unnamed,
             names,
             keys: if self.scan.count == 0 { self.keys } else { 0 },
         }

@@ -1,12 +1,13 @@
 //! Encodes and decodes the pages of a scan.
 
-use crate::message::scan::{Page, Rank, Tally};
+use crate::key::{KEY_BYTES, Key};
+use crate::message::scan::{Listed, Page, Rank, Tally};
 use crate::slot::Slot;
 use crate::wire;
 
 /// The names of a page, one after the other.
 pub(super) fn names_of(page: &Page) -> Vec<u8> {
-    let names = page.names.iter().filter_map(|(_, name)| name.as_deref());
+    let names = page.names.iter().map(|(_, name)| name.bytes());
     names.collect::<Vec<_>>().concat()
 }
 
@@ -18,7 +19,10 @@ pub(super) fn page<'a>(page: &Page, names: &'a [u8]) -> wire::Page<'a> {
     });
     let heads = page.names.iter().map(|(rank, name)| wire::NameHead {
         rank: rank.0,
-        name_bytes: name.as_ref().map_or(UNKNOWN, |name| name.len() as u16),
+        name_bytes: match name {
+            Listed::Name(name) => name.len() as u16,
+            Listed::Unnamed(_) => UNKNOWN,
+        },
     });
     wire::Page {
         until: page.until.0,
@@ -37,8 +41,10 @@ pub(super) fn read_page(page: &wire::ArchivedPage<'_>) -> Option<Page> {
     let mut rest = &page.names[..];
     let names = page.heads.iter().map(|head| {
         let name = match head.name_bytes.to_native() {
-            UNKNOWN => None,
-            bytes => Some(rest.split_off(..usize::from(bytes))?.to_vec()),
+            UNKNOWN => Listed::Unnamed(Key::from_bytes(
+                rest.split_off(..KEY_BYTES)?.try_into().ok()?,
+            )),
+            bytes => Listed::Name(rest.split_off(..usize::from(bytes))?.to_vec()),
         };
         Some((Rank(head.rank.to_native()), name))
     });
@@ -50,5 +56,5 @@ pub(super) fn read_page(page: &wire::ArchivedPage<'_>) -> Option<Page> {
     })
 }
 
-/// The length of a name that is not known.
+/// The length of a name that is not known. The key stands in its place.
 const UNKNOWN: u16 = u16::MAX;

@@ -58,8 +58,28 @@ pub struct Page {
     pub until: Rank,
     /// The slots that it serves in that range. Empty if it does not serve the first one.
     pub slots: Vec<(Slot, Tally)>,
-    /// The names that match, and `None` for each key whose name is unknown.
-    pub names: Vec<(Rank, Option<Vec<u8>>)>,
+    /// The names that match, and all keys whose names are unknown.
+    pub names: Vec<(Rank, Listed)>,
+}
+
+/// A key in a [`Page`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Listed {
+    /// Its name.
+    Name(Vec<u8>),
+    /// The key has only a hash of its name.
+    Unnamed(Key),
+}
+
+impl Listed {
+    /// The bytes of the name, or else of the key.
+    #[must_use]
+    pub fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Name(name) => name,
+            Self::Unnamed(key) => key.as_bytes(),
+        }
+    }
 }
 
 /// The number of values in a slot.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use proto::key::Key;
 use proto::limits::{FRAME_BODY_BYTES_MAX, NAME_BYTES_MAX};
-use proto::message::scan::{Page, Rank, Scan};
+use proto::message::scan::{Listed, Page, Rank, Scan};
 use proto::slot::{SLOTS, Slot};
 use proto::time::Now;
 
@@ -213,8 +213,11 @@ impl Draft<'_> {
         }
         let rank = Rank::of(slot, &record.key);
         if rank >= self.scan.from {
-            self.bytes += length + ENTRY_BYTES;
-            self.page.names.push((rank, name.map(<[u8]>::to_vec)));
+            let listed = name.map_or(Listed::Unnamed(record.key), |name| {
+                Listed::Name(name.to_vec())
+            });
+            self.bytes += listed.bytes().len() + ENTRY_BYTES;
+            self.page.names.push((rank, listed));
         }
     }
 
@@ -344,7 +347,7 @@ mod tests {
             assert!(page.until > from && page.names.len() < 2 * NAMES_MIN);
             from = page.until;
             for (_, name) in page.names {
-                assert!(found.insert(String::from_utf8(name.unwrap()).unwrap()));
+                assert!(found.insert(String::from_utf8(name.bytes().to_vec()).unwrap()));
             }
         }
         assert_eq!(found, names.into_iter().collect());

@@ -59,7 +59,7 @@ pub(super) async fn get(
     };
     let keys: Vec<_> = found.names.iter().map(show).collect();
     Ok(json(
-        &json!({ "cursor": found.cursor, "keys": keys, "unnamed": found.unnamed }),
+        &json!({ "cursor": found.cursor, "keys": keys, "unnamed": found.unnamed.len() }),
     ))
 }
 
@@ -120,7 +120,8 @@ async fn collect(
         bytes += step.names.iter().map(Vec::len).sum::<usize>();
         request.count = request.count.saturating_sub(step.names.len() as u32);
         (request.cursor, all.cursor, all.keys) = (step.cursor, step.cursor, step.keys);
-        all.unnamed += step.unnamed;
+        all.unnamed
+            .extend(step.unnamed.into_iter().filter(|_| mib_max <= SOME_MIB_MAX));
         all.names.extend(step.names);
         if step.cursor == 0 || request.count == 0 || bytes >> 20 >= mib_max as usize {
             break;

@@ -3,7 +3,7 @@
 use super::*;
 use crate::message::health::{ClockReading, ClockState, Doubt};
 use crate::message::level::{Level, LevelReport};
-use crate::message::scan::{Page, Rank, Scan, Tally};
+use crate::message::scan::{Listed, Page, Rank, Scan, Tally};
 use crate::slot::Slot;
 
 const NAME: &[u8] = b"a name that is longer than 32 bytes";
@@ -58,9 +58,9 @@ pub(super) fn samples() -> Vec<Message<'static>> {
                 },
             )],
             names: vec![
-                (rank, Some(NAME.to_vec())),
-                (rank, None),
-                (rank, Some(Vec::new())),
+                (rank, Listed::Name(NAME.to_vec())),
+                (rank, Listed::Unnamed(key)),
+                (rank, Listed::Name(Vec::new())),
             ],
         }),
         Message::Request(Request::put(key, 7, &b"value"[..]).named(NAME)),

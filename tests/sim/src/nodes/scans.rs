@@ -18,7 +18,7 @@ use crate::log_script::{key_of, name_of};
 pub(super) fn check(run: &mut Run, healed: &[usize]) -> Result<(), String> {
     let node = healed[run.dice.index(healed.len())];
     let before = served(run, healed)?;
-    let (mut cursor, mut listed, mut unnamed) = (0, BTreeSet::new(), 0);
+    let (mut cursor, mut listed, mut unnamed) = (0, BTreeSet::new(), Vec::new());
     loop {
         let step = step(run, node, cursor)?;
         if !step
@@ -28,7 +28,8 @@ pub(super) fn check(run: &mut Run, healed: &[usize]) -> Result<(), String> {
         {
             return Err(format!("node {node} lists a key twice: {step:?}"));
         }
-        (cursor, unnamed) = (step.cursor, unnamed + step.unnamed as usize);
+        cursor = step.cursor;
+        unnamed.extend(step.unnamed);
         if cursor == 0 {
             break;
         }
@@ -37,12 +38,12 @@ pub(super) fn check(run: &mut Run, healed: &[usize]) -> Result<(), String> {
     let [least, most] = [&before & &after, &before | &after];
     let is_right = least
         .iter()
-        .all(|(key, has_name)| !has_name || listed.contains(key))
+        .all(|(key, has_name)| listed.contains(key) || !has_name && unnamed.contains(key))
         && listed.iter().all(|key| most.contains(&(*key, true)))
-        && (least.len()..=most.len()).contains(&(listed.len() + unnamed));
+        && (least.len()..=most.len()).contains(&(listed.len() + unnamed.len()));
     if !is_right {
         return Err(format!(
-            "node {node} lists {listed:?} and {unnamed} more of {before:?}"
+            "node {node} lists {listed:?} and {unnamed:?} of {before:?}"
         ));
     }
     let is_upgraded = |node: &usize| run.world.hosts[*node].level == Level::Upgraded;
