@@ -16,6 +16,7 @@ use proto::identity::{self, IdentityError};
 use proto::link::{LinkConfig, LinkPems};
 use proto::message::{Hello, Role};
 use proto::server_tls::ServerTls;
+use proto::tls::Revoked;
 use thiserror::Error;
 
 use crate::ca;
@@ -219,7 +220,10 @@ impl IdentityFiles {
             ca_certs: ca_certs?,
         };
         for (file, pem) in self.ca_cert.iter().zip(&pems.ca_certs) {
-            identity::inspect_pem(pem).map_err(|error| file.wrong(error))?;
+            match (identity::inspect_pem(pem), Revoked::read(pem)) {
+                (Ok(_), Ok(_)) | (Err(IdentityError::Missing { .. }), Ok(Some(_))) => {}
+                (Err(error), _) | (_, Err(error)) => return Err(file.wrong(error)),
+            }
         }
         Ok(pems)
     }

@@ -212,6 +212,14 @@ impl Link {
         self.peer.as_ref().map(|(identity, _)| identity)
     }
 
+    /// Whether the peer has shown a certificate that `config` accepts as well.
+    #[must_use]
+    pub fn is_trusted_by(&self, config: &LinkConfig) -> bool {
+        config
+            .trust()
+            .accepts(self.tls.peer_certificates().unwrap_or_default())
+    }
+
     /// The Hello of the peer; set as soon as the link is ready. It tells a client the ring's
     /// parameters.
     #[must_use]

@@ -17,19 +17,20 @@
 use std::io::{BufRead as _, Write as _};
 use std::sync::Arc;
 
-use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
 use rustls::version::TLS13;
 use rustls::{CertificateError, ServerConfig, ServerConnection};
 
 use crate::identity::{self, IdentityError};
-use crate::tls::{self, Expiry, LinkPems};
+use crate::tls::{self, Chain, Expiry, LinkPems, Trust};
 
 /// The certificate that clients see, and the CAs of their own certificates.
 #[derive(Clone, Debug)]
 pub struct ServerTls {
     config: Arc<ServerConfig>,
     expiry: Expiry,
+    trust: Option<Arc<Trust>>,
 }
 
 impl ServerTls {
@@ -42,13 +43,12 @@ impl ServerTls {
         let config = ServerConfig::builder_with_provider(Arc::clone(&provider));
         let config = config.with_protocol_versions(&[&TLS13]);
         let config = config.map_err(|error| tls::unusable(tls::CERTIFICATE, &error))?;
-        let config = if pems.ca_certs.is_empty() {
-            config.with_no_client_auth()
-        } else {
-            let roots = Arc::new(tls::roots(&tls::authorities(&pems.ca_certs)?)?);
-            let clients = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
-            let unusable = |error| tls::unusable(tls::CA_CERTIFICATE, &error);
-            config.with_client_cert_verifier(clients.map_err(unusable)?)
+        let trust = (!pems.ca_certs.is_empty())
+            .then(|| Trust::new(&pems.ca_certs, true))
+            .transpose()?;
+        let config = match trust.clone() {
+            Some(trust) => config.with_client_cert_verifier(trust),
+            None => config.with_no_client_auth(),
         };
         let mut config = config.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
         // A session that is resumed would use a client's certificate without checking it again.
@@ -57,7 +57,14 @@ impl ServerTls {
         Ok(Self {
             config: Arc::new(config),
             expiry,
+            trust,
         })
+    }
+
+    /// The certificates that clients may show, if they need one.
+    #[must_use]
+    pub fn trust(&self) -> Option<&Trust> {
+        self.trust.as_deref()
     }
 
     /// The configuration for other users of rustls.
@@ -146,6 +153,12 @@ impl Session {
     #[must_use]
     pub const fn has_ended(&self) -> bool {
         self.has_ended
+    }
+
+    /// The certificates that the client has shown.
+    #[must_use]
+    pub fn chain(&self) -> Chain {
+        self.tls.peer_certificates().unwrap_or_default().to_vec()
     }
 
     /// Whether the handshake is finished.

@@ -14,6 +14,8 @@
     )
 )]
 
+mod trust;
+
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -22,17 +24,18 @@ use rustls::crypto::ring::{cipher_suite, default_provider, kx_group};
 use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, InconsistentKeys,
-    RootCertStore, ServerConfig, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, InconsistentKeys, RootCertStore,
+    ServerConfig, SignatureScheme,
 };
 
 use crate::identity::{self, CertIdentity, IdentityError};
 use crate::message::Role;
+pub use trust::{Chain, Revoked, Trust};
 
 /// The protocol both sides name in the handshake.
 pub const ALPN: &[u8] = b"chordite/1";
@@ -44,7 +47,7 @@ pub struct LinkPems {
     pub key: Vec<u8>,
     /// The certificate, followed by intermediate ones if there are any.
     pub cert_chain: Vec<u8>,
-    /// The ring's CA certificates: one text per file, each with one or more certificates.
+    /// The ring's CA certificates: one text per file, each with certificates or revocation lists.
     pub ca_certs: Vec<Vec<u8>>,
 }
 
@@ -60,9 +63,8 @@ pub(crate) struct TlsSetup {
     pub(crate) server: Arc<ServerConfig>,
     pub(crate) own: CertIdentity,
     chain: Vec<CertificateDer<'static>>,
-    authorities: Vec<CertificateDer<'static>>,
     servers: Arc<RingServerVerifier>,
-    clients: Arc<RingClientVerifier>,
+    pub(crate) clients: Arc<Trust>,
 }
 
 impl TlsSetup {
@@ -74,16 +76,12 @@ impl TlsSetup {
         let key = Arc::new(SingleCertAndKey::from(certified_key(
             &provider, &chain, &pems.key,
         )?));
-        let authorities = authorities(&pems.ca_certs)?;
-        let roots = Arc::new(roots(&authorities)?);
+        let clients = Trust::new(&pems.ca_certs, false)?;
         let servers = Arc::new(RingServerVerifier {
-            roots: roots.clone(),
+            roots: Arc::new(roots(&clients.authorities)?),
+            revoked: clients.revoked.clone(),
             provider: provider.clone(),
         });
-        let clients = WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
-            .build()
-            .map_err(|error| unusable(CA_CERTIFICATE, &error))?;
-        let clients = Arc::new(RingClientVerifier(clients));
 
         let mut client = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&[&TLS13])
@@ -108,7 +106,6 @@ impl TlsSetup {
             server: Arc::new(server),
             own,
             chain,
-            authorities,
             servers,
             clients,
         })
@@ -136,7 +133,11 @@ impl TlsSetup {
     /// A CA may have several certificates, one for the time after the other: the last end counts.
     pub(crate) fn expiry(&self) -> Result<Expiry, IdentityError> {
         let own = Expiry::first_of(&self.chain)?;
-        let signers = self.authorities.iter().filter(|ca| self.leads_to(ca));
+        let signers = self
+            .clients
+            .authorities
+            .iter()
+            .filter(|ca| self.leads_to(ca));
         let signers = signers.map(|ca| Expiry::of(CA_CERTIFICATE, ca));
         let signers: Vec<Expiry> = signers.collect::<Result<_, _>>()?;
         let signer = signers.into_iter().max_by_key(|expiry| expiry.end_s);
@@ -195,6 +196,7 @@ pub(crate) fn is_for_host(cert: &CertificateDer<'_>, host: &ServerName<'_>) -> b
 #[derive(Debug)]
 struct RingServerVerifier {
     roots: Arc<RootCertStore>,
+    revoked: Revoked,
     provider: Arc<CryptoProvider>,
 }
 
@@ -212,7 +214,8 @@ impl RingServerVerifier {
             now,
             self.provider.signature_verification_algorithms.all,
         )
-        .map_err(stranger)
+        .map_err(stranger)?;
+        self.revoked.check(leaf, intermediates)
     }
 }
 
@@ -255,49 +258,6 @@ impl ServerCertVerifier for RingServerVerifier {
     }
 }
 
-/// Verifies clients' and dialling nodes' certificates as webpki does.
-#[derive(Debug)]
-struct RingClientVerifier(Arc<dyn ClientCertVerifier>);
-
-impl ClientCertVerifier for RingClientVerifier {
-    fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // Each peer has only one certificate, so it needs no hint for choosing one.
-        &[]
-    }
-
-    fn verify_client_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now: UnixTime,
-    ) -> Result<ClientCertVerified, rustls::Error> {
-        let verified = self.0.verify_client_cert(end_entity, intermediates, now);
-        verified.map_err(stranger)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0.verify_tls12_signature(message, cert, dss)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0.verify_tls13_signature(message, cert, dss)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
-    }
-}
-
 /// Reports a bad signature as an unknown issuer. It is the error for a certificate of another ring
 /// whose CA has the same name as ours.
 fn stranger(error: rustls::Error) -> rustls::Error {
@@ -328,16 +288,9 @@ pub(crate) fn certified_key(
     chain: &[CertificateDer<'static>],
     key_pem: &[u8],
 ) -> Result<CertifiedKey, IdentityError> {
-    use rustls::pki_types::pem::Error::NoItemsFound;
-    let key = PrivateKeyDer::from_pem_slice(key_pem).map_err(|error| match error {
-        NoItemsFound => IdentityError::Missing { what: PRIVATE_KEY },
-        error => IdentityError::Pem {
-            what: PRIVATE_KEY,
-            why: identity::pem_reason(&error),
-        },
-    })?;
-    match CertifiedKey::from_der(chain.to_vec(), key, provider) {
-        Ok(key) => Ok(key),
+    let key = CertifiedKey::new(chain.to_vec(), signing_key(provider, key_pem)?);
+    match key.keys_match() {
+        Ok(()) => Ok(key),
         Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => {
             Err(IdentityError::KeyMismatch)
         }
@@ -345,12 +298,41 @@ pub(crate) fn certified_key(
     }
 }
 
+/// The public key (DER, SubjectPublicKeyInfo) of a private key in any form that a node reads.
+pub fn public_key(key_pem: &[u8]) -> Result<Vec<u8>, IdentityError> {
+    let key = signing_key(&provider(), key_pem)?;
+    let public = key.public_key().map(|public| public.to_vec());
+    public.ok_or_else(|| unusable(PRIVATE_KEY, &UNKNOWN_KEY))
+}
+
+fn signing_key(
+    provider: &CryptoProvider,
+    pem: &[u8],
+) -> Result<Arc<dyn SigningKey>, IdentityError> {
+    use rustls::pki_types::pem::Error::NoItemsFound;
+    let key = PrivateKeyDer::from_pem_slice(pem).map_err(|error| match error {
+        _ if String::from_utf8_lossy(pem).contains("ENCRYPTED") => {
+            unusable(PRIVATE_KEY, &ENCRYPTED_KEY)
+        }
+        NoItemsFound => IdentityError::Missing { what: PRIVATE_KEY },
+        error => IdentityError::Pem {
+            what: PRIVATE_KEY,
+            why: identity::pem_reason(&error),
+        },
+    })?;
+    let key = provider.key_provider.load_private_key(key);
+    key.map_err(|_| unusable(PRIVATE_KEY, &UNKNOWN_KEY))
+}
+
 pub(crate) fn authorities(
     ca_certs: &[Vec<u8>],
 ) -> Result<Vec<CertificateDer<'static>>, IdentityError> {
     let mut all = Vec::new();
     for pem in ca_certs {
-        all.extend(identity::certificates(CA_CERTIFICATE, pem)?);
+        match identity::certificates(CA_CERTIFICATE, pem) {
+            Err(IdentityError::Missing { .. }) if Revoked::read(pem)?.is_some() => {}
+            found => all.extend(found?),
+        }
     }
     if all.is_empty() {
         return Err(IdentityError::Missing {
@@ -378,6 +360,10 @@ pub(crate) fn unusable(what: &'static str, error: &dyn std::fmt::Display) -> Ide
     }
 }
 
+const ENCRYPTED_KEY: &str =
+    "it is encrypted; `openssl pkey -in OLD -out NEW` removes the passphrase";
+const UNKNOWN_KEY: &str = "it is damaged or of a type that is not supported, such as P-521; use ECDSA \
+                           on P-256 or P-384, Ed25519, or RSA with 2,048 to 4,096 bits";
 const PRIVATE_KEY: &str = "private key";
 pub(crate) const CERTIFICATE: &str = "certificate";
 pub(crate) const CA_CERTIFICATE: &str = "CA certificate";

@@ -9,7 +9,7 @@ use crate::identity::{self, IdentityError};
 use crate::limits::VALUE_BYTES_MAX;
 use crate::message::{Hello, Role};
 use crate::peer::RingParams;
-use crate::tls::{Expiry, LinkPems, TlsSetup};
+use crate::tls::{Expiry, LinkPems, TlsSetup, Trust};
 
 /// The settings that all links of a node or client share.
 #[derive(Debug)]
@@ -67,6 +67,12 @@ impl LinkConfig {
     /// The earliest end of validity in our own certificate chain, the CA's certificate included.
     pub fn expiry(&self) -> Result<Expiry, IdentityError> {
         self.tls.expiry()
+    }
+
+    /// The certificates that peers may show.
+    #[must_use]
+    pub fn trust(&self) -> &Trust {
+        &self.tls.clients
     }
 
     /// The Hello that this side sends.

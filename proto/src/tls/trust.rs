@@ -1,0 +1,161 @@
+//! The certificates that a server accepts: those that one of its CAs has signed and not revoked.
+//!
+//! Revocation lists (CRLs) are in the same PEM texts as the CAs, and are trusted like them: their
+//! signatures and dates are not checked. The check of webpki is of no use here. It chooses a list by
+//! the issuer's name, and fails if two CAs have the same one, as while a CA is replaced.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, SignatureScheme};
+use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
+
+use super::{CA_CERTIFICATE, authorities, provider, roots, stranger, unusable};
+use crate::identity::{self, IdentityError};
+
+/// The certificates that a peer has shown, its own first.
+pub type Chain = Vec<CertificateDer<'static>>;
+
+/// CAs and their revocation lists. Two are equal if they accept the same certificates.
+#[derive(Debug)]
+pub struct Trust {
+    pub(super) authorities: Vec<CertificateDer<'static>>,
+    pub(super) revoked: Revoked,
+    verifier: Arc<dyn ClientCertVerifier>,
+    /// Whether the handshake names the CAs, so that a client can choose among its certificates.
+    has_hints: bool,
+}
+
+/// The issuers and serial numbers of revoked certificates.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Revoked(BTreeSet<(Vec<u8>, Vec<u8>)>);
+
+impl Trust {
+    pub(crate) fn new(pems: &[Vec<u8>], has_hints: bool) -> Result<Arc<Self>, IdentityError> {
+        let authorities = authorities(pems)?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(
+            Arc::new(roots(&authorities)?),
+            Arc::new(provider()),
+        );
+        Ok(Arc::new(Self {
+            verifier: verifier
+                .build()
+                .map_err(|error| unusable(CA_CERTIFICATE, &error))?,
+            revoked: Revoked::read(&pems.join(&b'\n'))?.unwrap_or_default(),
+            authorities,
+            has_hints,
+        }))
+    }
+
+    /// Whether a handshake with these certificates would succeed now.
+    #[must_use]
+    pub fn accepts(&self, chain: &[CertificateDer<'_>]) -> bool {
+        chain.split_first().is_some_and(|(leaf, rest)| {
+            self.verify_client_cert(leaf, rest, UnixTime::now()).is_ok()
+        })
+    }
+}
+
+impl PartialEq for Trust {
+    fn eq(&self, other: &Self) -> bool {
+        self.authorities == other.authorities && self.revoked == other.revoked
+    }
+}
+
+impl Revoked {
+    /// The entries of all revocation lists in a PEM text; `None` if it has no list.
+    pub fn read(pem: &[u8]) -> Result<Option<Self>, IdentityError> {
+        let mut all = None;
+        for list in CertificateRevocationListDer::pem_slice_iter(pem) {
+            let list = list.map_err(|error| IdentityError::Pem {
+                what: CA_CERTIFICATE,
+                why: identity::pem_reason(&error),
+            })?;
+            let (_, list) = CertificateRevocationList::from_der(&list)
+                .map_err(|_| unusable("revocation list", &"it is damaged"))?;
+            let entries = list
+                .iter_revoked_certificates()
+                .map(|it| (list.issuer().as_raw().to_vec(), it.serial().to_bytes_be()));
+            all.get_or_insert_with(Self::default).0.extend(entries);
+        }
+        Ok(all)
+    }
+
+    /// Whether a DER certificate is revoked. One that cannot be read counts as revoked if any is.
+    #[must_use]
+    pub fn contains(&self, cert: &[u8]) -> bool {
+        !self.0.is_empty()
+            && X509Certificate::from_der(cert).map_or(true, |(_, cert)| {
+                self.0
+                    .contains(&(cert.issuer().as_raw().to_vec(), cert.serial.to_bytes_be()))
+            })
+    }
+
+    /// Whether `other` has all of these entries.
+    #[must_use]
+    pub fn is_subset(&self, other: &Self) -> bool {
+        self.0.is_subset(&other.0)
+    }
+
+    pub(super) fn check(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> Result<(), rustls::Error> {
+        if self.contains(leaf) || intermediates.iter().any(|cert| self.contains(cert)) {
+            return Err(CertificateError::Revoked.into());
+        }
+        Ok(())
+    }
+}
+
+impl ClientCertVerifier for Trust {
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        if self.has_hints {
+            self.verifier.root_hint_subjects()
+        } else {
+            &[]
+        }
+    }
+
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        let verified = self
+            .verifier
+            .verify_client_cert(end_entity, intermediates, now)
+            .map_err(stranger)?;
+        self.revoked.check(end_entity, intermediates)?;
+        Ok(verified)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.verifier.verify_tls12_signature(message, cert, dss)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.verifier.verify_tls13_signature(message, cert, dss)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.verifier.supported_verify_schemes()
+    }
+}
