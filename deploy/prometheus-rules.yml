@@ -78,7 +78,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} will soon refuse writes: raise memory_max and reload"
       - alert: ChorditeCertificateEnds
-        expr: chordite_certificate_expiry_seconds - time() < 14 * 86400
+        expr: >-
+          chordite_certificate_expiry_seconds - time() < 14 * 86400
+          or (chordite_client_certificate_expiry_seconds > 0) - time() < 14 * 86400
         labels: {severity: warn}
         annotations:
           summary: "a certificate of {{ $labels.instance }} expires within two weeks: run chordite ca renew"

@@ -79,6 +79,11 @@ enum Command {
         /// Folder of the second result
         b: PathBuf,
     },
+    /// Print the completion script of a shell
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
     /// Write the manual pages into a folder
     Man {
         /// The folder, which must exist
@@ -251,6 +256,14 @@ fn carry_out(command: Command) -> Result<()> {
         Command::Compare { a, b } => {
             let (a, b) = (ResultFile::read(&a)?, ResultFile::read(&b)?);
             print!("{}", report::comparison(&a, &b));
+        }
+        Command::Completions { shell } => {
+            clap_complete::generate(
+                shell,
+                &mut Arguments::command(),
+                "bench",
+                &mut std::io::stdout(),
+            );
         }
         Command::Man { out } => clap_mangen::generate_to(Arguments::command(), &out)
             .with_context(|| out.display().to_string())?,

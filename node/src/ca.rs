@@ -4,20 +4,26 @@
 //! private keys, and no key is ever overwritten. `proto::identity` defines the contents of a
 //! certificate; a ring may also use certificates of any other authority with the same contents.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+mod revocation;
+
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
+use std::{fs, io};
 
+use pem::{EncodeConfig, LineEnding, Pem};
 use proto::identity;
 use proto::message::Role;
 use proto::peer::NodeName;
+use proto::tls::{self, Revoked};
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyPair, KeyUsagePurpose, SanType,
+    Issuer, KeyPair, KeyUsagePurpose, PublicKeyData as _, SanType, SubjectPublicKeyInfo,
 };
 use thiserror::Error;
+use x509_parser::prelude::{FromDer as _, X509Certificate};
+
+use crate::whole_file::{self, PRIVATE, PUBLIC};
+pub use revocation::{Keep, copy_trust, revoke};
 
 /// The authority's certificate, in its own folder and in that of every identity.
 pub const CA_CERT_FILE: &str = "ca.pem";
@@ -85,44 +91,64 @@ pub fn init(dir: &Path) -> Result<(), CaError> {
 /// Issues an identity for `subject` from the authority in `dir` and writes [`KEY_FILE`],
 /// [`CERT_FILE`] and [`CA_CERT_FILE`] into `out`.
 pub fn issue(dir: &Path, subject: &Subject, out: &Path) -> Result<(), CaError> {
+    issue_with_hosts(dir, subject, &[], out)
+}
+
+/// Like [`issue`], for a node that clients also reach under other names or addresses.
+pub fn issue_with_hosts(
+    dir: &Path,
+    subject: &Subject,
+    hosts: &[String],
+    out: &Path,
+) -> Result<(), CaError> {
     refuse_existing(out, &[KEY_FILE, CERT_FILE])?;
-    let (ca_pem, issuer) = open(dir)?;
+    let issuer = Authority::open(dir)?.issuer;
     let key = KeyPair::generate()?;
-    let cert = leaf(subject)?.signed_by(&key, &issuer)?;
+    let cert = leaf(subject, hosts)?.signed_by(&key, &issuer)?;
     create_folder(out)?;
     write_new(&out.join(KEY_FILE), &key.serialize_pem(), PRIVATE)?;
     write_new(&out.join(CERT_FILE), &cert.pem(), PUBLIC)?;
-    replace(&out.join(CA_CERT_FILE), &ca_pem)
+    copy_trust(dir, out, Keep::Revocations)
 }
 
 /// Issues a new certificate for the identity in `out`, with the same key, and replaces the old one.
 /// A running node notices the new file and uses it.
 pub fn renew(dir: &Path, out: &Path, expires: SystemTime) -> Result<Subject, CaError> {
     let (cert_file, key_file) = (out.join(CERT_FILE), out.join(KEY_FILE));
-    let unusable = |path: &Path, reason: String| CaError::Unusable {
-        path: path.into(),
-        reason,
-    };
-    let own = identity::read_pem(read(&cert_file)?.as_bytes());
-    let own = own.map_err(|error| unusable(&cert_file, error.to_string()))?;
-    let key = KeyPair::from_pem(&read(&key_file)?);
-    let key = key.map_err(|error| unusable(&key_file, format!("not a private key ({error})")))?;
+    let old = first_certificate(&cert_file)?;
+    let own = identity::read(&old).map_err(|error| unusable(&cert_file, error))?;
+    let hosts = identity::inspect(&old)
+        .map_err(|error| unusable(&cert_file, error))?
+        .hosts;
+    let key =
+        tls::public_key(read(&key_file)?.as_bytes()).map_err(|error| unusable(&key_file, error))?;
     let subject = Subject {
         name: own.name,
         role: own.role,
         ring: own.ring,
         expires,
     };
-    let (ca_pem, issuer) = open(dir)?;
-    let cert = leaf(&subject)?.signed_by(&key, &issuer)?;
-    replace(&out.join(CA_CERT_FILE), &ca_pem)?;
+    let authority = Authority::open(dir)?;
+    let cert = leaf(&subject, &hosts)?
+        .signed_by(&SubjectPublicKeyInfo::from_der(&key)?, &authority.issuer)?;
+    if authority.revoked.contains(cert.der()) || authority.revoked.contains(&old) {
+        return Err(unusable(&cert_file, "it is revoked: issue a new identity"));
+    }
+    copy_trust(dir, out, Keep::AuthoritiesAndRevocations)?;
     replace(&cert_file, &cert.pem())?;
     Ok(subject)
 }
 
 /// The contents of the certificate for `subject`.
-fn leaf(subject: &Subject) -> Result<CertificateParams, CaError> {
-    let mut params = CertificateParams::new(vec![subject.name.host().to_owned()])?;
+fn leaf(subject: &Subject, hosts: &[String]) -> Result<CertificateParams, CaError> {
+    let mut all = vec![subject.name.host().to_owned()];
+    all.extend(
+        hosts
+            .iter()
+            .filter(|host| *host != subject.name.host())
+            .cloned(),
+    );
+    let mut params = CertificateParams::new(all)?;
     params
         .distinguished_name
         .push(DnType::CommonName, subject.name.as_str());
@@ -143,22 +169,80 @@ fn leaf(subject: &Subject) -> Result<CertificateParams, CaError> {
     Ok(params)
 }
 
-/// The certificate of the authority in `dir`, and the issuer that signs with its key.
-fn open(dir: &Path) -> Result<(String, Issuer<'static, KeyPair>), CaError> {
-    let (cert_file, key_file) = (dir.join(CA_CERT_FILE), dir.join(CA_KEY_FILE));
-    let (cert, key) = (read(&cert_file)?, read(&key_file)?);
-    let unusable = |path: PathBuf, what: &'static str| {
-        move |error| CaError::Unusable {
-            path,
-            reason: format!("{what} ({error})"),
-        }
-    };
-    let key = KeyPair::from_pem(&key).map_err(unusable(key_file, "not a private key"))?;
-    let issuer = Issuer::from_ca_cert_pem(&cert, key);
-    Ok((
-        cert,
-        issuer.map_err(unusable(cert_file, "not a certificate"))?,
-    ))
+/// The files of an authority.
+struct Authority {
+    /// Its `ca.pem`, which may have other authorities as well.
+    text: String,
+    /// Its own certificate (DER).
+    cert: Vec<u8>,
+    revoked: Revoked,
+    issuer: Issuer<'static, KeyPair>,
+}
+
+impl Authority {
+    fn open(dir: &Path) -> Result<Self, CaError> {
+        let (cert_file, key_file) = (dir.join(CA_CERT_FILE), dir.join(CA_KEY_FILE));
+        let (text, key) = (read(&cert_file)?, read(&key_file)?);
+        let key = KeyPair::from_pem(&key).map_err(|_| match tls::public_key(key.as_bytes()) {
+            Ok(_) => unusable(
+                &key_file,
+                "not in the form PKCS#8: `openssl pkey -in OLD -out NEW` converts it",
+            ),
+            Err(error) => unusable(
+                &key_file,
+                format!("not a private key that can sign ({error})"),
+            ),
+        })?;
+        let has_key = |der: &Vec<u8>| {
+            certificate(&cert_file, der)
+                .is_ok_and(|it| *it.public_key().subject_public_key.data == *key.der_bytes())
+        };
+        let cert = sections(&cert_file, &text)?
+            .into_iter()
+            .map(Pem::into_contents)
+            .find(has_key);
+        let cert = cert
+            .ok_or_else(|| unusable(&cert_file, format!("not a certificate for {CA_KEY_FILE}")))?;
+        Ok(Self {
+            issuer: Issuer::from_ca_cert_der(&cert[..].into(), key)?,
+            revoked: revocation::revoked(&cert_file, &text)?.unwrap_or_default(),
+            text,
+            cert,
+        })
+    }
+}
+
+fn sections(path: &Path, text: &str) -> Result<Vec<Pem>, CaError> {
+    pem::parse_many(text).map_err(|error| unusable(path, format!("not readable PEM ({error})")))
+}
+
+fn show(sections: &[Pem]) -> String {
+    let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
+    sections
+        .iter()
+        .map(|section| pem::encode_config(section, config))
+        .collect()
+}
+
+fn first_certificate(path: &Path) -> Result<Vec<u8>, CaError> {
+    let first = sections(path, &read(path)?)?
+        .into_iter()
+        .find(|it| it.tag() == "CERTIFICATE");
+    first
+        .map(Pem::into_contents)
+        .ok_or_else(|| unusable(path, "there is no certificate in the PEM text"))
+}
+
+fn certificate<'a>(path: &Path, der: &'a [u8]) -> Result<X509Certificate<'a>, CaError> {
+    let parsed = X509Certificate::from_der(der).map(|(_, cert)| cert);
+    parsed.map_err(|_| unusable(path, "not a certificate"))
+}
+
+fn unusable(path: &Path, reason: impl std::fmt::Display) -> CaError {
+    CaError::Unusable {
+        path: path.into(),
+        reason: reason.to_string(),
+    }
 }
 
 /// Certificates are valid from one hour ago, because the clocks of a ring may differ.
@@ -189,16 +273,8 @@ fn read(path: &Path) -> Result<String, CaError> {
     })
 }
 
-/// Writes a new file. It has its mode from the start, so that others can never read a private key,
-/// not even for a moment.
 fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), CaError> {
-    let opened = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(path);
-    let written = opened.and_then(|mut file| file.write_all(text.as_bytes()));
-    written.map_err(|error| match error.kind() {
+    whole_file::create(path, text.as_bytes(), mode).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => CaError::Exists(path.into()),
         _ => CaError::File {
             path: path.into(),
@@ -207,11 +283,8 @@ fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), CaError> {
     })
 }
 
-/// Replaces a file by a rename, so that a reader sees either the old or the new one whole.
 fn replace(path: &Path, text: &str) -> Result<(), CaError> {
-    let new = path.with_extension("new");
-    let written = fs::write(&new, text).and_then(|()| fs::rename(&new, path));
-    written.map_err(|error| CaError::File {
+    whole_file::replace(path, text.as_bytes(), PUBLIC).map_err(|error| CaError::File {
         path: path.into(),
         error,
     })
@@ -220,8 +293,6 @@ fn replace(path: &Path, text: &str) -> Result<(), CaError> {
 /// Ten years: a ring's CA is replaced on purpose, not because it expires unnoticed.
 const CA_DAYS: u32 = 3_650;
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(3_600);
-const PRIVATE: u32 = 0o600;
-const PUBLIC: u32 = 0o644;
 
 #[cfg(test)]
 mod tests {

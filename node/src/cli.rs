@@ -7,6 +7,8 @@ mod access;
 mod address;
 mod admin;
 mod background;
+mod backup;
+mod bundle;
 mod ca;
 mod client;
 mod dev;
@@ -14,6 +16,8 @@ mod doctor;
 mod duration;
 mod failure;
 mod http;
+mod init;
+mod install;
 mod key;
 mod keys;
 mod leave;
@@ -23,6 +27,7 @@ mod lookup;
 mod pages;
 mod preset;
 mod print;
+mod ready;
 mod reload;
 mod ring;
 mod serve;
@@ -35,6 +40,7 @@ mod upgrade;
 mod wal;
 
 use std::process::ExitCode;
+use std::sync::LazyLock;
 
 use clap::{Parser, Subcommand};
 use node::exit::Exit;
@@ -51,7 +57,7 @@ pub(crate) fn run() -> ExitCode {
 
 /// Chordite, a distributed hash table: a node of a ring, and the tools around it.
 #[derive(Parser, Debug)]
-#[command(name = "chordite", version, max_term_width = 100, after_help = EXIT_CODES)]
+#[command(name = "chordite", version, long_version = VERSION.as_str(), max_term_width = 100, after_help = EXIT_CODES)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -61,6 +67,8 @@ struct Cli {
 enum Command {
     Serve(serve::Serve),
     Dev(dev::Dev),
+    Init(init::Init),
+    Install(install::Install),
     #[command(subcommand)]
     Ca(ca::Ca),
     Get(access::Get),
@@ -69,12 +77,15 @@ enum Command {
     Keys(keys::Keys),
     Shell(shell::Shell),
     Status(status::Status),
+    Ready(ready::Ready),
     Reload(reload::Reload),
     LogLevel(reload::LogLevelArgs),
     Leave(leave::Leave),
     Repair(leave::Repair),
     Upgrade(upgrade::Upgrade),
     AcceptLoss(accept_loss::AcceptLoss),
+    Backup(backup::Backup),
+    Restore(backup::Restore),
     Load(load::Load),
     Ring(ring::Ring),
     Top(top::Top),
@@ -105,6 +116,11 @@ impl Command {
             Self::Upgrade(upgrade) => upgrade.run(),
             Self::AcceptLoss(accept) => accept.run(),
             Self::Load(load) => load.run(),
+            Self::Backup(backup) => backup.run(),
+            Self::Restore(restore) => restore.run(),
+            Self::Init(init) => init.run(),
+            Self::Install(install) => install.run(),
+            Self::Ready(ready) => ready.run(),
             Self::Ring(ring) => ring.run(),
             Self::Top(top) => top.run(),
             Self::Lookup(lookup) => lookup.run(),
@@ -115,6 +131,17 @@ impl Command {
         }
     }
 }
+
+static VERSION: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "{} (revision {}; data formats 1 to {}, protocol {}, backup format {})",
+        env!("CARGO_PKG_VERSION"),
+        env!("REVISION"),
+        node::data::manifest::FORMAT_UPGRADED,
+        proto::frame::PROTOCOL_VERSION,
+        node::backup::FORMAT
+    )
+});
 
 const EXIT_CODES: &str = "Exit codes: 0 done, 1 absent, or a check found something, 2 usage or \
                           configuration, 3 data folder, 4 keys and certificates, 5 network, 6 \

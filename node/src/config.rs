@@ -10,6 +10,7 @@ mod error;
 mod ini;
 pub mod keys;
 mod layers;
+pub mod memory;
 mod nearest;
 mod paths;
 mod relations;
@@ -17,7 +18,7 @@ mod renewal;
 pub mod users;
 mod value;
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -51,6 +52,7 @@ pub struct Config {
     pub client_cert: Option<PathBuf>,
     pub client_ca: Option<PathBuf>,
     pub requirepass: Vec<users::User>,
+    pub trusts_local_clients: bool,
     pub p2p_address: SocketAddr,
     pub admin_address: SocketAddr,
     pub http_address: Option<SocketAddr>,
@@ -160,6 +162,20 @@ impl Config {
             .map_or("default", |setting| &setting.at)
     }
 
+    /// Why peers that dial this node's name cannot reach its port, if that is plain. It resolves the name.
+    #[must_use]
+    pub fn unreachable(&self) -> Option<String> {
+        let (name, bound) = (&self.advertise, self.p2p_address);
+        let addresses: Vec<_> = name.as_str().to_socket_addrs().ok()?.collect();
+        let is_v6 = addresses.iter().all(SocketAddr::is_ipv6);
+        // An address that the operator has chosen may be behind a proxy.
+        let is_forgotten =
+            self.settings.get("p2p_address")?.is_default() && !addresses.contains(&bound);
+        let any = if is_v6 { "[::]" } else { "0.0.0.0" };
+        (is_forgotten || is_v6 && bound.ip() == Ipv4Addr::UNSPECIFIED).then(|| format!(
+                "peers that dial {name} do not reach p2p_address = {bound} ({}): set it to {any}:{}", self.place_of("p2p_address"), name.port()))
+    }
+
     /// The address `key` as written, because parsing replaces a host name by its address.
     pub(crate) fn name_in(&self, key: &str) -> Option<NodeName> {
         NodeName::parse(&self.settings.get(key)?.text).ok()
@@ -249,6 +265,7 @@ impl Config {
             client_cert: None,
             client_ca: None,
             requirepass: Vec::new(),
+            trusts_local_clients: true,
             p2p_address: nowhere,
             admin_address: nowhere,
             http_address: None,

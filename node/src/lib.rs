@@ -1,5 +1,6 @@
 //! The Chordite node: `engine` decides and does no I/O; `runtime` carries out its decisions.
 
+pub mod backup;
 pub mod ca;
 pub mod config;
 pub mod data;
@@ -7,5 +8,6 @@ pub mod exit;
 pub mod runtime;
 pub mod trust;
 pub mod utc;
+pub mod whole_file;
 
 pub use engine;

@@ -41,7 +41,9 @@ mod timer;
 pub use admin::kv::stored_line;
 pub use admin::own_hosts::OwnHosts;
 pub use admin::page;
+pub use driver::check_io_uring;
 pub use error::ServeError;
+pub use node::aliases::nodes_behind;
 pub use node::reload::ReadConfig;
 
 use crate::config::Config;

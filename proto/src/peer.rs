@@ -28,7 +28,7 @@ use crate::limits::{NODE_NAME_BYTES_MAX, RING_NAME_BYTES_MAX, VIRTUAL_NODES_MAX}
 pub struct NodeName(Arc<str>);
 
 impl NodeName {
-    /// Parses `host:port`; the host is kept as written, in lower case.
+    /// Parses `host:port`; the host is kept as written, in lower case and without a final dot.
     pub fn parse(text: &str) -> Result<Self, NameError> {
         let bad = |why| {
             Err(NameError {
@@ -45,10 +45,13 @@ impl NodeName {
         if port.starts_with('+') || !matches!(port.parse::<u16>(), Ok(1..)) {
             return bad("the port is not a number from 1 to 65535");
         }
+        let host = host.strip_suffix('.').unwrap_or(host);
         if !is_host(host) {
             return bad("the host is no IPv4 address, [IPv6] address or DNS name");
         }
-        Ok(Self(text.to_ascii_lowercase().into()))
+        let mut name = [host, port].join(":");
+        name.make_ascii_lowercase();
+        Ok(Self(name.into()))
     }
 
     /// The name as text, `host:port`.

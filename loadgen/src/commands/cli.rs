@@ -59,6 +59,11 @@ pub enum Command {
         #[arg(required = true, value_name = "DIR")]
         runs: Vec<PathBuf>,
     },
+    /// Print the completion script of a shell
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
     /// Write the manual pages into a folder
     Man {
         /// The folder, which must exist

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 
 use super::failure::Failure;
 use super::http::{self, HttpError, Response};
-use super::{address, duration, listener};
+use super::{address, bundle, duration, listener};
 
 /// The node to ask, and the time limit.
 #[derive(Args, Clone, Debug)]
@@ -69,7 +69,17 @@ impl AdminArgs {
     ) -> Result<(SocketAddr, Response), HttpError> {
         let password = env::var("CHORDITE_PASSWORD").ok();
         let password = password.as_deref();
-        let ask = |address| http::ask(address, method, path, body, password, self.timeout);
+        let ask = |address| {
+            let answer = http::ask(address, method, path, body, password, self.timeout)?;
+            let is_asked = answer.status == 401 && password.is_none();
+            match is_asked
+                .then(|| bundle::installed_password(address))
+                .flatten()
+            {
+                Some(own) => http::ask(address, method, path, body, Some(&own), self.timeout),
+                None => Ok(answer),
+            }
+        };
         let mut addresses = addresses.into_iter();
         loop {
             let address = addresses
@@ -148,10 +158,14 @@ fn body(address: SocketAddr, response: &Response) -> Result<String, Failure> {
     if response.status == 200 {
         return Ok(response.text().into_owned());
     }
+    Err(refusal(address, response))
+}
+
+pub(crate) fn refusal(address: SocketAddr, response: &Response) -> Failure {
     let text = response.text();
     let reason = text.trim();
     let message = format!("{address} answers {}: {reason}", response.status);
-    Err(Failure::new(Exit::Network, message))
+    Failure::new(Exit::Network, message)
 }
 
 impl From<HttpError> for Failure {

@@ -48,6 +48,18 @@ pub(crate) enum Ca {
         #[arg(long)]
         json: bool,
     },
+    /// Revoke an identity: add it to the revocation list (CRL) in the authority's ca.pem
+    ///
+    /// A node that gets the new ca.pem closes its connections with that identity.
+    Revoke {
+        /// The folder of the authority
+        dir: PathBuf,
+        /// The certificate, or the folder with its cert.pem
+        identity: PathBuf,
+        /// Print a JSON object
+        #[arg(long)]
+        json: bool,
+    },
     /// Issue a new certificate for an identity, with the same key; a running node starts to use it
     Renew {
         /// The folder of the authority
@@ -109,6 +121,25 @@ impl Ca {
                 let files = format!("{0}/key.pem, {0}/cert.pem and {0}/ca.pem", out.display());
                 (written(&files, &subject), json)
             }
+            Self::Revoke {
+                dir,
+                mut identity,
+                json,
+            } => {
+                if identity.is_dir() {
+                    identity.push(ca::CERT_FILE);
+                }
+                let state = if ca::revoke(&dir, &identity)? {
+                    "is revoked"
+                } else {
+                    "was revoked before"
+                };
+                let (identity, dir) = (identity.display(), dir.display());
+                (
+                    format!("{identity} {state}: copy {dir}/ca.pem to every node"),
+                    json,
+                )
+            }
             Self::Renew {
                 dir,
                 out,
@@ -136,7 +167,7 @@ fn written(files: &str, subject: &Subject) -> String {
     format!("wrote {files}: {role} {name} of ring {ring}, valid until {end}")
 }
 
-fn parse_ring(text: &str) -> Result<String, String> {
+pub(super) fn parse_ring(text: &str) -> Result<String, String> {
     if RingParams::is_ring_name(text) {
         return Ok(text.to_owned());
     }

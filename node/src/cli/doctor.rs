@@ -68,6 +68,28 @@ impl Doctor {
     }
 }
 
+/// Prints the checks for a service. A running one holds its ports and its folder, and has to get new
+/// files even if a bootstrapper is refused.
+pub(super) fn before_install(
+    config: &node::config::Config,
+    is_running: bool,
+) -> Result<(), Failure> {
+    let mut findings = host::examine();
+    findings.extend(setup::examine(config));
+    // The unit sets its own limits.
+    findings.retain(|it| !matches!(it.subject, "open files" | "locked memory"));
+    if is_running {
+        findings.retain(|it| {
+            !it.subject.ends_with("_address") && !matches!(it.subject, "data_dir" | "bootstrapper")
+        });
+    }
+    print::text(&findings.iter().map(Finding::line).collect::<String>())?;
+    match exit(&findings) {
+        Exit::Ok => Ok(()),
+        exit => Err(Failure::new(exit, "a check has failed")),
+    }
+}
+
 /// The exit code of the first check that failed.
 fn exit(findings: &[Finding]) -> Exit {
     let failed = findings.iter().find_map(|finding| match finding.verdict {

@@ -25,6 +25,11 @@ impl Failure {
         }
     }
 
+    /// The same failure, with its effect or a remedy.
+    pub(crate) fn and(self, more: &str) -> Self {
+        Self::new(self.exit, format!("{}; {more}", self.message))
+    }
+
     /// An error in the command line that clap cannot detect.
     pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self::new(Exit::Usage, message)

@@ -29,10 +29,22 @@ pub(crate) fn ports_beside(port: u16) -> Vec<u16> {
 
 /// All ports with a listener. The keys are the names of the sockets among a process's open files.
 fn sockets() -> BTreeMap<PathBuf, u16> {
-    let tables = ["/proc/net/tcp", "/proc/net/tcp6"];
-    let tables = tables.map(|table| fs::read_to_string(table).unwrap_or_default());
-    let lines = tables.iter().flat_map(|table| table.lines());
-    lines.filter_map(socket).collect()
+    tables().lines().filter_map(socket).collect()
+}
+
+/// The ids of the users whose sockets listen on `port`.
+pub(crate) fn users_at(port: u16) -> Vec<u32> {
+    let user = |line: &str| {
+        socket(line).filter(|it| it.1 == port)?;
+        line.split_whitespace().nth(7)?.parse().ok()
+    };
+    tables().lines().filter_map(user).collect()
+}
+
+fn tables() -> String {
+    ["/proc/net/tcp", "/proc/net/tcp6"]
+        .map(|table| fs::read_to_string(table).unwrap_or_default())
+        .concat()
 }
 
 /// The socket and the port in a line of the kernel's table; `None` if the socket does not listen.

@@ -3,6 +3,9 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+
 use super::keys::{Key, Kind};
 use super::{ini, value};
 
@@ -20,6 +23,20 @@ pub(super) struct Paths<'a> {
 impl Paths<'_> {
     /// The paths, separated by commas. A choice that may surprise the operator is added to `notes`.
     pub(super) fn resolve(&self, notes: &mut Vec<String>) -> Result<String, String> {
+        let paths = self.named(notes)?;
+        let Some(moved) = self.of_service(Path::new(&paths)) else {
+            return Ok(paths);
+        };
+        if !self.key.name.ends_with("key") {
+            notes.push(format!(
+                "using `{}`, because the service cannot create `{paths}`",
+                moved.display()
+            ));
+        }
+        Ok(show(&[moved]))
+    }
+
+    fn named(&self, notes: &mut Vec<String>) -> Result<String, String> {
         let (meant, literal): (Vec<&str>, Vec<&str>) = match self.key.kind {
             Kind::Paths { .. } => (
                 ini::items(self.meant).collect(),
@@ -50,6 +67,26 @@ impl Paths<'_> {
         Ok(literal)
     }
 
+    /// Under systemd a node cannot write beside its configuration, and cannot read its key there.
+    /// The unit gives it a folder and a copy of the key instead.
+    fn of_service(&self, path: &Path) -> Option<PathBuf> {
+        let folder = |variable| env::split_paths(&env::var_os(variable)?).next();
+        match self.key.name {
+            "data_dir" | "log_file"
+                if Path::new(self.meant).is_relative() && !path.try_exists().unwrap_or(true) =>
+            {
+                let nearest = path.ancestors().find(|it| it.exists())?;
+                access(nearest, Access::WRITE_OK).err()?;
+                Some(folder("STATE_DIRECTORY")?.join(path.strip_prefix(self.folder).ok()?))
+            }
+            "hostkey" | "client_key" if access(path, Access::READ_OK) == Err(Errno::ACCESS) => {
+                Some(folder("CREDENTIALS_DIRECTORY")?.join(path.file_name()?))
+                    .filter(|it| it.exists())
+            }
+            _ => None,
+        }
+    }
+
     fn find(&self, name: &str, notes: &mut Vec<String>) -> Result<PathBuf, String> {
         if name.contains(char::REPLACEMENT_CHARACTER) {
             return Err("the encoding of a letter is unknown: save the file as UTF-8".into());
@@ -61,6 +98,7 @@ impl Paths<'_> {
             return Ok(home.join(rest.trim_start_matches('/')));
         }
         let path = self.folder.join(name);
+
         if path.exists() {
             return Ok(path);
         }

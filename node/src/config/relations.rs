@@ -10,7 +10,7 @@ use proto::peer::NodeName;
 use super::error::ConfigError;
 use super::layers::{Setting, Settings};
 use super::value::{is_none, show_duration, show_size};
-use super::{Config, Minority};
+use super::{Config, Minority, memory};
 use crate::engine::store::SLOT_TABLE_BYTES;
 use crate::engine::wal::buffer::BLOCK_BYTES;
 use crate::engine::wal::settings::SEGMENT_BYTES_MORE;
@@ -29,6 +29,13 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
             "{}: segment_bytes is raised to {}, so that a segment has room for value_max",
             setting.at, setting.text
         ));
+    }
+    if let Some(setting) = settings.get_mut("memory_max").filter(|it| it.is_default())
+        && let Some(fitting) = memory::cgroup_limit().map(memory::within)
+        && fitting < config.memory_max
+    {
+        config.memory_max = fitting.max(u64::from(config.shards) << 21);
+        setting.text = show_size(config.memory_max);
     }
     if settings["virtual_nodes"].is_auto() {
         config.virtual_nodes = config.virtual_nodes.min(config.virtual_nodes_max);
@@ -125,6 +132,14 @@ fn broken(c: &Config) -> impl Iterator<Item = Rule> {
                 "minority",
                 "data_dir",
                 c.minority == Minority::Serve || c.data_dir.is_some(),
+            )
+        },
+        Rule {
+            why: "needs a password: set requirepass".into(),
+            ..Rule::new(
+                "local_clients",
+                "requirepass",
+                c.trusts_local_clients || !c.requirepass.is_empty(),
             )
         },
         memory_rule(c),

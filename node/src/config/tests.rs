@@ -253,6 +253,10 @@ const WRONG_LINES: &[(&str, &str)] = &[
         "lookup_shortcuts = maybe: not one of these; allowed: off | on",
     ),
     (
+        "local_clients = maybe",
+        "local_clients = maybe: not one of these; allowed: trusted | password",
+    ),
+    (
         "write_quorum = two",
         "write_quorum = two: not a whole number; allowed: a whole number from 1 to 16",
     ),

@@ -24,6 +24,7 @@ use crate::engine::operators::{AdminAnswer, AdminRequest};
 use crate::runtime::node::control::Call;
 
 mod access;
+mod backup;
 mod cluster;
 mod conditions;
 mod doubt;
@@ -49,6 +50,8 @@ pub(super) fn router(node: Arc<Node>) -> Router {
         .route("/lookup/{key}", get(lookup))
         .route("/kv/{*key}", kv::methods())
         .route("/metrics", get(metrics_text))
+        .route("/backup", get(backup::list).post(backup::read))
+        .route("/restore", post(backup::restore))
         .route("/reload", post(reload))
         .route("/repair", post(repair))
         .route("/leave", post(leave))
@@ -380,8 +383,8 @@ fn json<T: Serialize>(body: &T) -> Response {
 
 async fn not_found() -> Refusal {
     no_page(
-        "/livez /readyz /status /ring /lookup/{key} /kv/{key} /keys /metrics /openapi.json, and \
-         for POST /reload /repair /leave /upgrade /accept-loss /log-level/{level}",
+        "/livez /readyz /status /ring /lookup/{key} /kv/{key} /keys /metrics /openapi.json /backup, and \
+         for POST /reload /repair /leave /upgrade /accept-loss /restore /log-level/{level}",
     )
 }
 
@@ -394,7 +397,7 @@ async fn wrong_method() -> Refusal {
     Refusal(
         StatusCode::METHOD_NOT_ALLOWED,
         "wrong method: pages take GET, /kv/{key} takes PUT, POST and DELETE as well, and /reload, \
-         /repair, /leave, /upgrade, /accept-loss and /log-level/{level} take only POST"
+         /repair, /leave, /upgrade, /restore, /accept-loss and /log-level/{level} take only POST"
             .into(),
     )
 }

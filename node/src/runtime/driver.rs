@@ -118,6 +118,11 @@ fn build_epoll(reason: String) -> Result<(WorkerRuntime, DriverChoice), DriverEr
     ))
 }
 
+/// Whether a node can use io_uring on this host. Both results say why.
+pub fn check_io_uring() -> Result<String, String> {
+    probe().map(|choice| choice.reason)
+}
+
 fn probe() -> Result<DriverChoice, String> {
     let defer_error = match retry_no_memory(|| try_ring(Driver::Deferred)) {
         Ok(()) => {

@@ -107,9 +107,12 @@ impl Links {
         }
     }
 
-    /// Uses `config` for new links. Existing links stay as they are.
-    pub(crate) fn renew(&self, config: Arc<LinkConfig>) {
-        self.config.replace(config);
+    /// Uses `config` for new links. If it trusts other certificates, ends the links that it would
+    /// refuse, and those whose peers have not shown a certificate yet.
+    pub(crate) fn renew(&self, config: &Arc<LinkConfig>) {
+        if self.config.replace(Arc::clone(config)).trust() != config.trust() {
+            self.for_each(|link| link.end_if_untrusted(config));
+        }
     }
 
     /// Sends frames to a peer over this core's own link, dialling it when there is none.
@@ -261,12 +264,16 @@ impl Links {
     /// Ends every link.
     pub(crate) fn end_all(&self) {
         self.closing.open();
+        self.for_each(PeerLink::end);
+    }
+
+    fn for_each(&self, act: impl Fn(&PeerLink)) {
         for link in self.accepted.borrow().iter() {
-            link.end();
+            act(link);
         }
         for dialled in self.dialled.borrow().values() {
             if let Dialled::Link(link) = dialled {
-                link.end();
+                act(link);
             }
         }
     }

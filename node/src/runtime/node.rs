@@ -36,6 +36,7 @@ use crate::engine::shard::ShardConfig;
 use crate::engine::wal::settings::LogConfig;
 use crate::trust::Identity;
 
+pub(crate) mod aliases;
 mod certificate_watch;
 mod connections;
 pub(crate) mod control;
@@ -53,6 +54,8 @@ mod worker;
 pub(crate) struct Node {
     /// The configuration and certificates in use.
     current: RwLock<Arc<Current>>,
+    /// Notified when `current` is replaced.
+    pub(crate) renewed: Notify,
     pub(crate) reloader: Reloader,
     /// The workers' I/O driver.
     pub(crate) choice: DriverChoice,
@@ -191,6 +194,7 @@ impl Node {
         let choice = all_ready(config, &readiness, workers.len())?;
         let node = Arc::new(Self {
             current: RwLock::new(current),
+            renewed: Notify::new(),
             reloader,
             choice,
             start,
@@ -246,6 +250,7 @@ impl Node {
     pub(super) fn set_current(&self, current: Arc<Current>) {
         let place = self.current.write();
         *place.unwrap_or_else(PoisonError::into_inner) = current;
+        self.renewed.notify_waiters();
     }
 
     /// The reports of all cores, in their order.

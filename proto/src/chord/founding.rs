@@ -135,6 +135,11 @@ impl Founding {
         self.due = Some(now + pause.unwrap_or(FOUNDING_PAUSE).min(POLL_PAUSE));
     }
 
+    /// The bootstrappers have changed. The host may start a ring after `pause`, or never.
+    pub(super) fn renew(&mut self, pause: Option<Duration>, now: Duration) {
+        self.stands_at = pause.map(|pause| self.stands_at.unwrap_or(now + pause));
+    }
+
     pub(super) const fn due(&self) -> Option<Duration> {
         self.due
     }

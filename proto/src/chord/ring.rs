@@ -379,8 +379,13 @@ impl Ring {
 
     /// Replaces the nodes through which members join and look for other rings.
     pub fn set_bootstrappers(&mut self, names: &[NodeName]) {
+        let before = self.members[0].founding_pause();
         for member in &mut self.members {
             member.set_bootstrappers(names);
+        }
+        let pause = self.members[0].founding_pause();
+        if self.is_outside() && pause != before {
+            self.founding.renew(pause, self.now);
         }
     }
 

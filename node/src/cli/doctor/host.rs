@@ -1,10 +1,8 @@
 //! Checks the host: kernel, io_uring, limits and clock. Only a clock at which no certificate is
 //! valid keeps a node from running.
 
-use std::io;
 use std::time::{Duration, SystemTime};
 
-use io_uring::IoUring;
 use node::exit::Exit;
 use node::utc;
 use rustix::process::{Resource, getrlimit};
@@ -25,44 +23,16 @@ pub(super) fn examine() -> Vec<Finding> {
 
 fn kernel() -> Finding {
     let uname = rustix::system::uname();
-    let release = uname.release().to_string_lossy().into_owned();
-    let detail = format!("Linux {release}");
-    match version(&release) {
-        Some(version) if version < KERNEL_MIN => Finding::warn(
-            "kernel",
-            detail,
-            "before 5.11 cores use epoll; a newer one is faster",
-        ),
-        Some(_) => Finding::fine("kernel", detail),
-        None => Finding::warn("kernel", detail, "its version cannot be parsed"),
-    }
+    Finding::fine(
+        "kernel",
+        format!("Linux {}", uname.release().to_string_lossy()),
+    )
 }
 
-/// Major and minor version of `6.18.44-something`.
-fn version(release: &str) -> Option<(u32, u32)> {
-    let mut parts = release.split(|c: char| !c.is_ascii_digit());
-    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
-}
-
-/// Tries io_uring with the ring size that the cores use, because a system may allow small rings and
-/// refuse larger ones.
 fn uring() -> Finding {
-    let Err(error) = IoUring::new(RING_ENTRIES) else {
-        return Finding::fine("io_uring", format!("available ({RING_ENTRIES} entries)"));
-    };
-    let why = format!("refused: {error}");
-    Finding::warn("io_uring", why, uring_advice(&error))
-}
-
-fn uring_advice(error: &io::Error) -> &'static str {
-    match error.raw_os_error() {
-        Some(EPERM) => {
-            "cores use epoll; allow it in the container's seccomp profile or in \
-             /proc/sys/kernel/io_uring_disabled"
-        }
-        Some(ENOSYS) => "cores use epoll; the kernel or the sandbox has no io_uring",
-        Some(ENOMEM) => "cores use epoll; raise the limit of locked memory (ulimit -l)",
-        _ => "cores use epoll",
+    match node::runtime::check_io_uring() {
+        Ok(how) => Finding::fine("io_uring", format!("available: {how}")),
+        Err(why) => Finding::warn("io_uring", format!("refused: {why}"), "cores use epoll"),
     }
 }
 
@@ -116,25 +86,8 @@ fn clock() -> Finding {
     Finding::fine("clock", detail)
 }
 
-const KERNEL_MIN: (u32, u32) = (5, 11);
-const RING_ENTRIES: u32 = 256;
 /// Locked memory of a ring with 256 entries, as measured: 292 of them fit into 8 MiB.
 const RING_BYTES: u64 = 8 * 1024 * 1024 / 292 + 1;
 const OPEN_FILES_MIN: u64 = 4_096;
 /// The start of 2025, when this program did not exist yet.
 const CLOCK_MIN: Duration = Duration::from_secs(1_735_689_600);
-const EPERM: i32 = 1;
-const ENOMEM: i32 = 12;
-const ENOSYS: i32 = 38;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn kernel_releases_have_a_version() {
-        assert_eq!(version("6.18.44-fc-v669"), Some((6, 18)));
-        assert_eq!(version("5.4.0"), Some((5, 4)));
-        assert_eq!(version("gnu"), None);
-    }
-}

@@ -5,8 +5,9 @@ use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::time::{Duration, SystemTime};
 
-use node::config::Config;
+use node::config::{Config, memory};
 use node::exit::Exit;
+use node::runtime::nodes_behind;
 use node::trust::{Expiry, Identity, TrustError};
 use node::utc;
 use proto::peer::NodeName;
@@ -33,6 +34,12 @@ pub(super) fn examine(config: &Config) -> Vec<Finding> {
     findings.extend(http.map(|address| port(config, "http_address", address)));
     findings.push(exposure(config));
     findings.push(name(&config.advertise));
+    findings.extend(
+        config
+            .unreachable()
+            .map(|why| Finding::fail("name", Failure::new(Exit::Network, why), "")),
+    );
+    findings.extend(memory(config));
     findings.extend(asked);
     match config.data_dir.as_deref() {
         Some(dir) => findings.extend(data::examine(config, dir)),
@@ -48,10 +55,17 @@ pub(super) fn examine(config: &Config) -> Vec<Finding> {
 /// Checks that the certificates are valid, and for how long.
 fn certificates(config: &Config, identity: Result<Identity, TrustError>) -> Vec<Finding> {
     match identity {
-        Ok(identity) => vec![
-            Finding::fine("certificates", format!("valid for {}", config.advertise)),
-            expiry(&identity.expiry),
-        ],
+        Ok(identity) => {
+            let mut findings = vec![
+                Finding::fine("certificates", format!("valid for {}", config.advertise)),
+                expiry(&identity.expiry),
+            ];
+            findings.extend(identity.clients.map(|it| Finding {
+                subject: "client_cert",
+                ..expiry(&it.expiry)
+            }));
+            findings
+        }
         Err(error) => vec![Finding::fail(
             "certificates",
             error.into(),
@@ -118,6 +132,29 @@ fn exposure(config: &Config) -> Finding {
     Finding::warn("exposure", open.join(", "), advice)
 }
 
+fn memory(config: &Config) -> Option<Finding> {
+    let (limit, needed) = (
+        memory::cgroup_limit()?,
+        memory::resident_max(config.memory_max),
+    );
+    let detail = format!(
+        "the cgroup allows {} MiB; a full node takes up to {} MiB, and its buffers",
+        limit >> 20,
+        needed >> 20
+    );
+    Some(if needed > limit {
+        Finding::warn(
+            "memory",
+            detail,
+            "raise the limit or lower memory_max, or the kernel may kill the node",
+        )
+    } else if config.buffers_max > limit {
+        Finding::warn("memory", detail, "buffers_max is above the limit: lower it")
+    } else {
+        Finding::fine("memory", detail)
+    })
+}
+
 fn name(name: &NodeName) -> Finding {
     match address::resolve(name) {
         Ok(addresses) => Finding::fine("name", format!("{name} is {}", addresses[0])),
@@ -129,11 +166,22 @@ fn name(name: &NodeName) -> Finding {
 fn bootstrappers(config: &Config, identity: &Identity) -> Vec<Finding> {
     let others = config.bootstrapper.iter();
     let others = others.filter(|name| **name != config.advertise);
-    let ask = |name| match NativeClient::dial(&identity.links, name, BOOTSTRAPPER_LIMIT) {
+    let ask = |name: &NodeName| match NativeClient::dial(&identity.links, name, BOOTSTRAPPER_LIMIT)
+    {
         Ok(_) => Finding::fine(
             "bootstrapper",
             format!("{name} answers and belongs to this ring"),
         ),
+        Err(failure)
+            if failure.exit == Exit::Certificates
+                && name.host().parse::<std::net::IpAddr>().is_err()
+                && !nodes_behind(name, &identity.links).is_empty() =>
+        {
+            Finding::fine(
+                "bootstrapper",
+                format!("{name} leads to nodes of this ring"),
+            )
+        }
         Err(failure) if failure.exit == Exit::Certificates => {
             let why = Failure::new(failure.exit, format!("{name}: {}", failure.message));
             Finding::fail("bootstrapper", why, "both nodes need the same CA and ring")

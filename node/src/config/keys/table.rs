@@ -36,7 +36,7 @@ pub const KEYS: &[Key] = &[
         Kind::Paths {
             set: |c, v| c.ca_cert = v,
         },
-        "The certificates of the ring's CA, or of several (PEM)",
+        "The certificates of the ring's CA, or of several, and their revocation lists (PEM)",
     )),
     dht(
         "ring",
@@ -79,6 +79,16 @@ pub const KEYS: &[Key] = &[
         "The password of clients of Redis and HTTP, or several users. Without one, the servers for \
          Redis and at http_address serve only clients on this host",
     )),
+    dht(
+        "local_clients",
+        Some("trusted"),
+        Kind::Word {
+            words: &["trusted", "password"],
+            set: |c, i| c.trusts_local_clients = i == 0,
+        },
+        "With `password`, clients on this host need it too at admin_address, for values and all \
+         actions but a reload. The DHT API, which has none, is closed",
+    ),
     live(dht(
         "client_cert",
         Some(""),
@@ -389,7 +399,7 @@ pub const KEYS: &[Key] = &[
         Some("1GiB"),
         size(64 << 10, 16 << 40, |c, v| c.memory_max = v),
         "Memory for records; when it is full, writes are refused. Each shard gets an equal part, \
-         which must be above 64KiB + value_max",
+         which must be above 64KiB + value_max. The default is less if the cgroup has no room for it",
     )),
     live(dht(
         "requests_max",

@@ -28,7 +28,9 @@ pub(super) fn check(service: Service, config: &Config, asked: &Asked<'_>) -> Res
         Some(password) if !users.is_empty() => Some(role_of(users, password)?),
         _ => {
             refuse_other_sites(config, asked)?;
+            // The unit of systemd reloads without the password.
             role_without_password(service, users, asked)
+                .filter(|_| config.trusts_local_clients || asked.path == "/reload")
         }
     };
     let Some(needed) = needed(asked) else {
@@ -73,6 +75,7 @@ fn needed(asked: &Asked<'_>) -> Option<Role> {
         asked.path.starts_with("/kv/") || asked.path == "/keys",
         is_read,
     ) {
+        _ if asked.path == "/backup" => Some(Role::Admin),
         (true, true) => Some(Role::Read),
         (true, false) => Some(Role::Write),
         (false, true) => None,

@@ -351,6 +351,16 @@ fn of_node(node: &Node, reports: &[CoreReport]) -> Vec<Figure<f64>> {
             seconds(),
             node.current().identity.expiry.end().as_secs_f64(),
         ),
+        figure(
+            "client_certificate_expiry",
+            "End of client_cert, since 1970; 0 without one",
+            seconds(),
+            node.current()
+                .identity
+                .clients
+                .as_ref()
+                .map_or(0.0, |it| it.expiry.end().as_secs_f64()),
+        ),
     ]
 }
 

@@ -49,6 +49,12 @@ fn of_serving(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Che
         (!node.is_stopping(), "not stopping".into()),
         (!current.identity.expiry.has_passed(now), certificate),
     ];
+    let for_clients = current
+        .identity
+        .clients
+        .as_ref()
+        .and_then(|it| it.expiry.notice(now));
+    checks.extend(for_clients.map(|notice| (true, format!("certificate: {notice}"))));
     checks.push(clock(cores));
     let unserved: u64 = cores.iter().map(|core| core.copies.unserved).sum();
     checks.push(match unserved {

@@ -19,6 +19,7 @@ use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use proto::server_tls::{self, ServerTls};
+use proto::tls::Chain;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -150,21 +151,54 @@ impl Server {
                 stream = timeout(ADMIN_PEER_DEADLINE, secure(stream, &clients.tls)) => stream??,
                 () = seat.wanted.notified() => return Ok(()),
             };
-            self.converse(stream, is_local, client, seat).await;
+            let chain = stream
+                .get_ref()
+                .1
+                .peer_certificates()
+                .unwrap_or_default()
+                .to_vec();
+            tokio::select! {
+                biased;
+                () = self.distrust(Some(clients.tls), chain) => {}
+                () = self.converse(stream, is_local, client, seat) => {}
+            }
         } else {
-            self.converse(stream, is_local, client, seat).await;
+            tokio::select! {
+                biased;
+                () = self.distrust(None, Chain::new()), if self.service == Service::Http => {}
+                () = self.converse(stream, is_local, client, seat) => {}
+            }
         }
         Ok(())
     }
 
+    /// Waits until `client_ca` refuses the certificates that were accepted with `first`.
+    async fn distrust(&self, first: Option<ServerTls>, chain: Chain) {
+        loop {
+            let renewed = self.node.renewed.notified();
+            let current = self.node.current();
+            let trust = current
+                .identity
+                .clients
+                .as_ref()
+                .and_then(|it| it.tls.trust());
+            if trust != first.as_ref().and_then(ServerTls::trust)
+                && trust.is_some_and(|it| !it.accepts(&chain))
+            {
+                return;
+            }
+            renewed.await;
+        }
+    }
+
     async fn converse(
-        self,
+        &self,
         mut stream: impl AsyncRead + AsyncWrite + Unpin,
         is_local: bool,
         client: Option<Client>,
         seat: Arc<Seat>,
     ) {
-        let (server, seat, client) = (&self, &seat, client.as_ref());
+        let (server, seat, client) = (self, &seat, client.as_ref());
         let answer = service_fn(|request| async move {
             seat.has_asked.store(true, Relaxed);
             seat.is_busy.store(true, Relaxed);

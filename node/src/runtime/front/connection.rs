@@ -23,6 +23,8 @@ pub(crate) struct ApiConnection {
     /// The number of its place in [`ApiConnections`], which its tickets contain.
     pub(crate) place: u32,
     pub(super) protocol: Protocol,
+    /// The certificates that the client has shown.
+    pub(super) chain: RefCell<proto::tls::Chain>,
     /// Keeps the answers in order.
     pub(crate) queue: RefCell<ApiQueue>,
     /// Notified when there may be something to write.
@@ -97,6 +99,7 @@ impl ApiConnection {
         Self {
             place,
             protocol,
+            chain: RefCell::default(),
             queue: RefCell::default(),
             writer: Notify::default(),
             reader: Rc::default(),

@@ -123,10 +123,19 @@ impl ApiConnections {
     }
 
     /// Applies new lifetimes to later PUTs, new users to later commands that log in, and new
-    /// certificates to later connections.
+    /// certificates to later connections. Closes clients that `client_ca` no longer trusts.
     pub(crate) fn renew(&self, config: &Config, tls: Option<ServerTls>) {
         self.lifetimes.set(config.lifetimes());
         self.users.replace(Users::of(config));
+        if let Some(trust) = tls.as_ref().and_then(ServerTls::trust)
+            && self.tls.borrow().as_ref().and_then(ServerTls::trust) != Some(trust)
+        {
+            for connection in self.places.borrow().iter() {
+                if connection.speaks_resp() && !trust.accepts(&connection.chain.borrow()) {
+                    connection.end();
+                }
+            }
+        }
         self.tls.replace(tls);
     }
 

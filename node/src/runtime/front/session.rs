@@ -198,7 +198,10 @@ async fn open(
     let tls = stream::shake_hands(&mut reader, &mut writer, &tls, resp::NEEDS_TLS, turn).await;
     watchdog.disarm();
     let (tls, refusal) = match tls {
-        Ok(tls) => (Some(tls), None),
+        Ok(tls) => {
+            connection.chain.replace(tls.chain());
+            (Some(tls), None)
+        }
         Err(Failure::Gone) => return None,
         Err(Failure::Refused(why)) => (None, Some(why)),
     };

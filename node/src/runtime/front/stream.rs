@@ -92,6 +92,10 @@ pub(super) async fn shake_hands(
 }
 
 impl Decryption {
+    pub(super) fn chain(&self) -> proto::tls::Chain {
+        self.session.borrow().chain()
+    }
+
     fn decrypt(&mut self) -> Result<(), SessionError> {
         let (received, before) = (self.received.unread(), self.plaintext.len());
         let mut session = self.session.borrow_mut();

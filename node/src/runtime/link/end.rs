@@ -22,6 +22,8 @@ pub(crate) enum LinkEnd {
     Refused(String),
     /// The peer did not finish the handshake in time.
     Stalled,
+    /// The CAs or their revocation lists have changed.
+    Untrusted,
     /// This node closed it before the handshake was finished, to make room for other links.
     Displaced,
     /// The peer does not read what is sent to it.
@@ -92,6 +94,9 @@ impl fmt::Display for LinkEnd {
             Self::Failed(error) => error.fmt(f),
             Self::Broken(error) => write!(f, "the connection broke: {error}"),
             Self::Refused(reason) => write!(f, "refused by this node: {reason}"),
+            Self::Untrusted => f.write_str(
+                "ca_cert has changed, and the peer has shown no certificate that it trusts",
+            ),
             Self::Stalled => f.write_str("the peer did not finish the handshake in time"),
             Self::Displaced => f.write_str("closed during its handshake, to make room for others"),
             Self::Stuck => f.write_str("the peer does not read what is sent to it"),

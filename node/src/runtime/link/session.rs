@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use monoio::time;
-use proto::link::{Link, LinkError};
+use proto::link::{Link, LinkConfig, LinkError};
 use proto::message::Role;
 use proto::peer::NodeName;
 
@@ -132,6 +132,13 @@ impl PeerLink {
             self.writer.notify();
             self.reader.notify();
         } else {
+            self.cut();
+        }
+    }
+
+    pub(super) fn end_if_untrusted(&self, config: &LinkConfig) {
+        if !self.machine.borrow().is_trusted_by(config) {
+            self.set_end(LinkEnd::Untrusted);
             self.cut();
         }
     }

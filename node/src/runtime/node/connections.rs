@@ -55,10 +55,10 @@ impl Connections {
         connections
     }
 
-    /// Applies new settings, and uses new certificates for new links.
+    /// Applies new settings and certificates.
     pub(crate) fn renew(&self, Current { config, identity }: &Current) {
         self.api.renew(config, client_tls(identity));
-        self.links.renew(Arc::clone(&identity.links));
+        self.links.renew(&identity.links);
         self.links.lifetimes.set(config.lifetimes());
         self.shell.renew(config);
         self.shell.input(|core, _| core.renew(&renewal(config)));

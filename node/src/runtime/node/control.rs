@@ -64,8 +64,10 @@ pub(crate) enum Call {
     Summary(oneshot::Sender<Summary>),
     /// Report the faults of the shard. This costs less than a whole report.
     Health(oneshot::Sender<Health>),
-    /// Apply new settings, and use new certificates for new links.
+    /// Apply new settings and certificates.
     Renew(Arc<Current>, oneshot::Sender<()>),
+    /// Join through these nodes.
+    Bootstrappers(Vec<proto::peer::NodeName>),
     /// Listen, and start or join the ring.
     Open(oneshot::Sender<Opened>),
     /// Refuse new requests of clients, and finish the requests in progress.
@@ -324,6 +326,11 @@ pub(crate) async fn serve(
                 connections.renew(&current);
                 let _ = reply.send(());
             }
+            Call::Bootstrappers(names) => shell.input(|core, _| {
+                if let Some(ring) = core.ring_mut() {
+                    ring.set_bootstrappers(&names);
+                }
+            }),
             Call::Open(reply) => {
                 let _ = reply.send(open(connections, listeners.take()));
             }

@@ -68,7 +68,7 @@ pub(crate) fn prepare(config: &Config) -> Result<Prepared, ServeError> {
     }
     let sockets = api.into_iter().zip(resp).zip(cluster).zip(p2p);
     let listeners = sockets.map(|(((api, resp), cluster), p2p)| Listeners {
-        api,
+        api: config.trusts_local_clients.then_some(api),
         resp,
         cluster,
         p2p,

@@ -1,5 +1,5 @@
 //! Reads the configuration, the key and the certificates again while the node runs. If one of them
-//! cannot be used, nothing changes. Links that are up keep the certificates that they began with.
+//! cannot be used, nothing changes. Links that are up stay if their peers are still trusted.
 
 use std::sync::Arc;
 

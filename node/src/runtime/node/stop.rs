@@ -21,6 +21,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
+use super::aliases;
 use super::certificate_watch;
 use super::control::Call;
 use super::prepare;
@@ -66,6 +67,7 @@ where
     let result = built.block_on(async {
         let server = tokio::spawn(serve_http(Arc::clone(&node), http));
         tokio::spawn(certificate_watch::run(Arc::clone(&node)));
+        aliases::watch(&node);
         tokio::spawn(Arc::clone(&node.rate_limits).run_sweeps());
         tokio::spawn(reload_at_hangups(Arc::clone(&node), hangups));
         let lived = live(&node, &mut startup, &mut signals, &lost).await;
@@ -91,6 +93,7 @@ where
                         tracing::warn!(signal = name, "a second signal: ending at once");
                         process::exit(SECOND_SIGNAL_EXIT);
                     }
+                    announce_stop();
                     node.retirement.cut_short.notify_one();
                 }
             }
@@ -183,7 +186,11 @@ fn announce(node: &Node) {
 
 async fn stop(node: &Node, workers: Vec<JoinHandle<()>>, end: End) {
     node.is_stopping.store(true, Ordering::Relaxed);
-    let _ = sd_notify::notify(&[NotifyState::Stopping]);
+    // Retiring takes as long as the values need. Once told that the node stops, systemd would limit that
+    // time, and would send no SIGTERM for `systemctl stop`.
+    if end != End::Retired {
+        announce_stop();
+    }
     if node.is_serving() {
         retire(node, end).await;
     }
@@ -194,6 +201,13 @@ async fn stop(node: &Node, workers: Vec<JoinHandle<()>>, end: End) {
     while workers.iter().any(|worker| !worker.is_finished()) && Instant::now() < by {
         sleep(JOIN_PAUSE).await;
     }
+}
+
+fn announce_stop() {
+    let _ = sd_notify::notify(&[
+        NotifyState::Stopping,
+        NotifyState::ExtendTimeoutUsec(STOP_US_MAX),
+    ]);
 }
 
 /// Answers clients, hands over to the other nodes if they stay, and closes the logs.
@@ -324,6 +338,9 @@ async fn reload_at_hangups(node: Arc<Node>, mut hangups: Signal) {
         let _ = node.reload().await;
     }
 }
+
+/// More than the deadlines of all steps of a stop together.
+const STOP_US_MAX: u32 = 60_000_000;
 
 const QUIT: &str = "SIGQUIT";
 

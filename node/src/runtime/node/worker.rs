@@ -73,7 +73,7 @@ pub(crate) struct Worker {
 
 /// A worker's listeners. They are bound, but listen only when the node serves.
 pub(crate) struct Listeners {
-    pub(crate) api: TcpListener,
+    pub(crate) api: Option<TcpListener>,
     pub(crate) resp: TcpListener,
     pub(crate) cluster: TcpListener,
     pub(crate) p2p: TcpListener,
@@ -179,11 +179,16 @@ impl Listeners {
             shell, api, links, ..
         } = connections;
         listen::open(&self.p2p).map_err(|error| ("p2p_address", error))?;
-        listen::open(&self.api).map_err(|error| ("api_address", error))?;
+        self.api
+            .iter()
+            .try_for_each(listen::open)
+            .map_err(|error| ("api_address", error))?;
         listen::open(&self.resp).map_err(|error| ("resp_address", error))?;
         listen::open(&self.cluster).map_err(|error| ("cluster_address", error))?;
         let door = |clients| Door::new(api, clients);
-        shell.spawn(accept(door(Clients::Dht), self.api, "DHT API clients"));
+        if let Some(listener) = self.api {
+            shell.spawn(accept(door(Clients::Dht), listener, "DHT API clients"));
+        }
         let redis = "clients of the Redis protocol";
         shell.spawn(accept(door(Clients::Redis), self.resp, redis));
         shell.spawn(accept(door(Clients::RedisCluster), self.cluster, redis));

@@ -1,0 +1,57 @@
+//! `chordite ready`: `/readyz` for scripts and containers.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use node::exit::Exit;
+
+use super::admin::AdminArgs;
+use super::failure::Failure;
+use super::http::Response;
+use super::{duration, print};
+
+/// Tell whether a node serves. Exit 1 when it does not, or does not answer
+#[derive(Args, Debug)]
+pub(crate) struct Ready {
+    /// Also demand that all copies of its values are complete
+    #[arg(long)]
+    level: bool,
+    /// Wait so long for it
+    #[arg(long, value_name = "TIME", default_value = "0", value_parser = duration::parse_or_zero)]
+    wait: Duration,
+    #[command(flatten)]
+    admin: AdminArgs,
+    /// Print a JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+impl Ready {
+    pub(crate) fn run(&self) -> Result<Exit, Failure> {
+        let (is_ready, said) = match wait(&self.admin, self.level, self.wait) {
+            Ok(answer) => (answer.status == 200, answer.text().trim_end().to_owned()),
+            Err(failure) => (false, failure.message),
+        };
+        print::done(&said, self.json, serde_json::json!({ "ready": is_ready }))?;
+        Ok(if is_ready { Exit::Ok } else { Exit::Absent })
+    }
+}
+
+/// The first answer that says "ready", or else the last one.
+pub(super) fn wait(
+    admin: &AdminArgs,
+    is_level: bool,
+    limit: Duration,
+) -> Result<Response, Failure> {
+    let start = Instant::now();
+    loop {
+        let answer = admin
+            .ask("GET", &format!("/readyz?level={is_level}"), &[])
+            .map(|(_, answer)| answer);
+        if answer.as_ref().is_ok_and(|it| it.status == 200) || start.elapsed() >= limit {
+            return answer;
+        }
+        thread::sleep(Duration::from_millis(200));
+    }
+}

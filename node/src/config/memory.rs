@@ -1,0 +1,87 @@
+//! The memory that a node may take in its cgroup.
+
+use std::fs;
+use std::path::Path;
+
+/// The resident memory of a node whose store is full, apart from the buffers of clients.
+#[must_use]
+pub const fn resident_max(memory_max: u64) -> u64 {
+    memory_max + memory_max / 4 + BASE_BYTES
+}
+
+/// The largest `memory_max` for a limit, in whole MiB. A small node needs less than
+/// [`resident_max`], so it gets a quarter of the limit.
+pub(super) fn within(limit: u64) -> u64 {
+    (limit.saturating_sub(BASE_BYTES) / 5 * 4).max(limit / 4) >> 20 << 20
+}
+
+/// The lowest memory limit of this process's cgroup and those above it.
+#[must_use]
+pub fn cgroup_limit() -> Option<u64> {
+    limit_of(
+        &fs::read_to_string("/proc/self/cgroup").ok()?,
+        Path::new("/sys/fs/cgroup"),
+    )
+}
+
+fn limit_of(groups: &str, mount: &Path) -> Option<u64> {
+    let limit = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+        let file = match controllers {
+            "" => "memory.max",
+            _ if controllers.split(',').any(|it| it == "memory") => "memory.limit_in_bytes",
+            _ => return None,
+        };
+        let read = |group: &Path| {
+            fs::read_to_string(mount.join(controllers).join(group).join(file))
+                .ok()?
+                .trim()
+                .parse()
+                .ok()
+        };
+        Path::new(group).ancestors().filter_map(read).min()
+    };
+    // Version 1 has a huge number where version 2 has `max`.
+    groups
+        .lines()
+        .filter_map(limit)
+        .min()
+        .filter(|bytes| *bytes < 1 << 60)
+}
+
+const BASE_BYTES: u64 = 128 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_limit_on_the_way_up_counts_in_both_versions() {
+        let mount = tempfile::tempdir().unwrap();
+        for (file, text) in [
+            ("a/memory.max", "700\n"),
+            ("a/b/memory.max", "max\n"),
+            ("a/b/c/memory.max", "900\n"),
+            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("memory/x/memory.limit_in_bytes", "500\n"),
+        ] {
+            let file = mount.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, text).unwrap();
+        }
+        for (groups, limit) in [
+            ("0::/a/b/c", Some(700)),
+            ("3:cpu:/a\n4:memory:/x/y\n0::/", Some(500)),
+            ("4:memory:/\n0::/", None),
+        ] {
+            assert_eq!(limit_of(groups, mount.path()), limit, "{groups}");
+        }
+    }
+
+    #[test]
+    fn a_full_node_fits_its_limit() {
+        assert_eq!(within(512 << 20), 307 << 20);
+        assert!(resident_max(307 << 20) <= 512 << 20);
+        assert_eq!(within(128 << 20), 32 << 20);
+    }
+}

@@ -1,0 +1,163 @@
+//! `/backup` and `/restore`. They scan, read and write like any client, and keep nothing between
+//! two requests, so each can be repeated.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::response::IntoResponse;
+use futures_util::future::try_join_all;
+use proto::key::Key;
+use proto::message::{Action, Answer, Change, Condition, Expiry, Request};
+use serde::Deserialize;
+use tokio::time::timeout;
+
+use super::{Refusal, bad, bad_query, keys, kv};
+use crate::backup::{BLOCK_BYTES, BLOCK_BYTES_MAX, Entry};
+use crate::engine::scan::ScanRequest;
+use crate::runtime::node::control::Call;
+use crate::runtime::node::{NoAnswer, Node, wall_clock};
+
+#[derive(Deserialize)]
+pub(super) struct ListQuery {
+    #[serde(default)]
+    cursor: u64,
+}
+
+/// `GET /backup`: the next keys of the ring, as entries without values.
+pub(super) async fn list(
+    State(node): State<Arc<Node>>,
+    query: Result<Query<ListQuery>, QueryRejection>,
+) -> Result<impl IntoResponse, Refusal> {
+    let Query(ListQuery { cursor }) = query.map_err(bad_query)?;
+    let found = keys::some(
+        &node,
+        ScanRequest {
+            cursor,
+            pattern: b"*".into(),
+            count: 4_000,
+            is_own: false,
+        },
+    )
+    .await?;
+    let named = found
+        .names
+        .iter()
+        .map(|name| (Key::from_name(name), &name[..]));
+    let mut out = Vec::new();
+    for (key, name) in named.chain(found.unnamed.iter().map(|key| (*key, &[][..]))) {
+        let name = if key.is_hashed() { name } else { &[] };
+        Entry {
+            key,
+            expiry_ms: 0,
+            name,
+            value: &[],
+        }
+        .write(&mut out);
+    }
+    Ok(([("chordite-cursor", found.cursor.to_string())], out))
+}
+
+/// `POST /backup`: the values of the first keys in the request, until a block is full.
+pub(super) async fn read(
+    State(node): State<Arc<Node>>,
+    body: Body,
+) -> Result<impl IntoResponse, Refusal> {
+    let body = receive(body).await?;
+    let wanted = entries(&body)?;
+    let (mut out, mut done) = (Vec::new(), 0);
+    while done < wanted.len() && out.len() < BLOCK_BYTES {
+        // The first values tell whether many fit.
+        let next = &wanted[done..wanted.len().min(done + done.clamp(1, READS_MAX))];
+        let answers = try_join_all(
+            next.iter()
+                .map(|entry| kv::ask(&node, Request::get(entry.key))),
+        )
+        .await?;
+        for (entry, answer) in next.iter().zip(answers) {
+            match answer {
+                _ if out.len() >= BLOCK_BYTES => break,
+                Answer::Value(found) => Entry {
+                    expiry_ms: found.expiry_ms,
+                    value: &found.value,
+                    ..*entry
+                }
+                .write(&mut out),
+                Answer::Absent(_) => {}
+                _ => return Err(NoAnswer::Late.into()),
+            }
+            done += 1;
+        }
+    }
+    Ok(([(COUNT, done.to_string())], out))
+}
+
+/// `POST /restore`: stores the entries that have not expired.
+pub(super) async fn restore(
+    State(node): State<Arc<Node>>,
+    body: Body,
+) -> Result<impl IntoResponse, Refusal> {
+    let body = receive(body).await?;
+    let mut entries = entries(&body)?;
+    let correction_ms = node.ask(0, Call::Report).await?.clock_correction_ms;
+    let now_ms = (wall_clock().as_millis() as u64).saturating_add_signed(correction_ms);
+    entries.retain(|entry| entry.expiry_ms == 0 || entry.expiry_ms > now_ms);
+    let value_max = node.current().config.value_max as usize;
+    if entries.iter().any(|entry| entry.value.len() > value_max) {
+        return Err(bad(&format!(
+            "a value has at most {value_max} bytes (`value_max`)"
+        )));
+    }
+    for some in entries.chunks(WRITES_MAX) {
+        try_join_all(some.iter().map(|entry| kv::ask(&node, write(entry)))).await?;
+    }
+    Ok(([(COUNT, entries.len().to_string())], "stored\n"))
+}
+
+fn write(entry: &Entry<'_>) -> Request<Vec<u8>> {
+    let expiry = match entry.expiry_ms {
+        0 => Expiry::Never,
+        at => Expiry::At(at),
+    };
+    let request = Request::new(
+        entry.key,
+        Action::Change(Change::put(Condition::Always, expiry, entry.value.to_vec())),
+    );
+    if entry.name.is_empty() {
+        request
+    } else {
+        request.named(entry.name.to_vec())
+    }
+}
+
+async fn receive(body: Body) -> Result<Bytes, Refusal> {
+    let late = |_| {
+        Refusal(
+            StatusCode::REQUEST_TIMEOUT,
+            "the entries arrive too slowly".into(),
+        )
+    };
+    let body = timeout(Duration::from_secs(60), to_bytes(body, BLOCK_BYTES_MAX))
+        .await
+        .map_err(late)?;
+    body.map_err(|_| {
+        bad(&format!(
+            "the body is cut off, or has more than {BLOCK_BYTES_MAX} bytes"
+        ))
+    })
+}
+
+fn entries(body: &[u8]) -> Result<Vec<Entry<'_>>, Refusal> {
+    Entry::read_all(body).ok_or_else(|| {
+        bad("the body is not a list of entries: use `chordite backup` or `chordite restore`")
+    })
+}
+
+/// The header with the number of keys that were read or stored.
+const COUNT: &str = "chordite-count";
+/// Requests in progress at a time. Each read may bring a value of 1 MiB.
+const READS_MAX: usize = 64;
+const WRITES_MAX: usize = 256;
