@@ -120,6 +120,18 @@ reference:
 released:
     CHORDITE_WRITE_RELEASED=1 cargo test --workspace --test all nothing_released_is_removed
 
+# chordite.deb and chordite.tar.gz, in target/dist
+package:
+    deploy/package
+
+# Line coverage as HTML, in target/coverage/html (needs llvm-tools)
+coverage:
+    .ci/coverage
+
+# The manual as a site, in target/site/book
+site:
+    .ci/site
+
 # Public documentation
 doc:
     cargo doc --workspace --no-deps
