@@ -4,6 +4,7 @@
 
 mod api;
 mod cli;
+mod hosts;
 mod redis;
 mod ring;
 mod security;

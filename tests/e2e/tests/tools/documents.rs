@@ -4,20 +4,19 @@
 mod reference;
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use harness::deadline::{self, secs};
-use harness::namespace::{self, Switch};
-use harness::process::{Finished, Process};
+use harness::namespace;
+use harness::process::Process;
+use harness::skip;
 use harness::test_slots::Permit;
-use harness::{binaries, skip, workdir};
 use proto::frame::PROTOCOL_VERSION;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-/// The chapter "Three hosts" has to give a ready ring within 10 s, also after all nodes were
+use crate::hosts::shells::{Hosts, blocks, document};
+
+/// The chapter "A ring by hand" has to give a ready ring, also after all nodes were
 /// killed. Then the same ring runs the chapters on certificates and backups.
 #[test]
 #[ignore = "long: needs the whole machine"]
@@ -28,7 +27,7 @@ fn the_guide_makes_a_ring_of_three_hosts() {
     let _permit = Permit::take(3);
     let hosts = Hosts::new("guide", 3);
     let guide = document("docs/OPERATING.md");
-    let [make, start, look] = &blocks(&guide, "## Three hosts")[..] else {
+    let [make, start, look] = &blocks(&guide, "## A ring by hand")[..] else {
         panic!("the chapter has three blocks of commands");
     };
     hosts.run(0, &hosts.dir, make);
@@ -55,8 +54,8 @@ fn the_guide_makes_a_ring_of_three_hosts() {
         log.contains("new certificates are in use").then_some(())
     });
 
-    let [back_up, restore] = &blocks(&guide, "### Back up and restore")[..] else {
-        panic!("the chapter has two blocks of commands");
+    let [_, back_up, restore] = &blocks(&guide, "### Back up and restore")[..] else {
+        panic!("the chapter has three blocks of commands");
     };
     for node in nodes {
         node.signal(Signal::TERM);
@@ -64,7 +63,12 @@ fn the_guide_makes_a_ring_of_three_hosts() {
     }
     for host in 0..3 {
         hosts.run(host, &hosts.home(host), back_up);
-        fs::remove_dir_all(hosts.home(host).join("chordite/data")).expect("its data");
+    }
+    let nodes = [0, 1, 2].each_ref().map(start);
+    hosts.wait_ready();
+    hosts.run(0, &hosts.home(0), "chordite del fruit");
+    drop(nodes);
+    for host in 0..3 {
         hosts.run(host, &hosts.home(host), restore);
     }
     let _nodes = [0, 1, 2].each_ref().map(start);
@@ -159,101 +163,3 @@ fn the_guide_names_the_version_of_the_protocol() {
     let sentence = format!("This program speaks version {PROTOCOL_VERSION}.");
     assert!(guide.contains(&sentence), "{sentence}");
 }
-
-/// Simulated hosts, each with a network namespace and a home folder.
-struct Hosts {
-    switch: Switch,
-    dir: PathBuf,
-    path: String,
-}
-
-impl Hosts {
-    fn new(name: &str, count: usize) -> Self {
-        let dir = workdir::create(name);
-        let programs = dir.join("programs");
-        fs::create_dir(&programs).expect("the work folder is writable");
-        // These hosts have no ssh: a script called `scp` copies between their home folders.
-        let scp = programs.join("scp");
-        fs::write(
-            &scp,
-            SCP.replace("HOSTS", &dir.join("hosts").display().to_string()),
-        )
-        .expect("a file");
-        fs::set_permissions(&scp, fs::Permissions::from_mode(0o755)).expect("a mode");
-        let chordite = binaries::chordite();
-        let chordite = chordite.parent().expect("a folder").display();
-        let rest = std::env::var("PATH").unwrap_or_default();
-        let hosts = Self {
-            switch: Switch::create(count),
-            path: format!("{}:{chordite}:{rest}", programs.display()),
-            dir,
-        };
-        for host in 0..count {
-            fs::create_dir_all(hosts.home(host)).expect("the work folder is writable");
-        }
-        hosts
-    }
-
-    fn home(&self, host: usize) -> PathBuf {
-        self.dir.join("hosts").join(self.switch.address(host))
-    }
-
-    /// Runs commands on a host and waits until they have ended. All of them have to succeed.
-    fn run(&self, host: usize, folder: &Path, commands: &str) -> Finished {
-        let ended = self.shell(host, folder, commands).wait(secs(60));
-        let Finished { stdout, stderr, .. } = &ended;
-        assert_eq!(ended.code, Some(0), "{commands}\n{stdout}{stderr}");
-        ended
-    }
-
-    /// Starts a command in a host's home folder. It runs until it is stopped.
-    fn start(&self, host: usize, commands: &str) -> Process {
-        self.shell(host, &self.home(host), &format!("exec {}", commands.trim()))
-    }
-
-    fn shell(&self, host: usize, folder: &Path, commands: &str) -> Process {
-        let name = self.switch.name(host);
-        let args = ["netns", "exec", &name, "sh", "-ec", commands];
-        Process::start_with(Path::new("ip"), &args, |command: &mut Command| {
-            command.current_dir(folder).env("PATH", &self.path);
-        })
-    }
-
-    fn wait_ready(&self) {
-        let whole = "96 members, the invariant holds, the ring is ideal";
-        deadline::until("the ring is ready", secs(10), || {
-            let check = self
-                .shell(0, &self.dir, "chordite ring --check")
-                .wait(secs(20));
-            check.stdout.contains(whole).then_some(())
-        });
-    }
-}
-
-/// The blocks of commands below a heading, up to the next heading.
-fn blocks(text: &str, heading: &str) -> Vec<String> {
-    let start = text.find(&format!("\n{heading}\n")).expect(heading);
-    let chapter = &text[start + 1 + heading.len()..];
-    let ends = ["\n## ", "\n### "].map(|next| chapter.find(next).unwrap_or(chapter.len()));
-    let chapter = &chapter[..ends[0].min(ends[1])];
-    let blocks = chapter.split("```sh\n").skip(1);
-    let blocks = blocks.map(|block| block.split("```").next().unwrap_or_default());
-    blocks.map(str::to_owned).collect()
-}
-
-fn document(path: &str) -> String {
-    let path = binaries::workspace_dir().join(path);
-    fs::read_to_string(path).expect("text")
-}
-
-/// `scp [-r] FROM… USER@HOST:TO`, with TO below the user's home.
-const SCP: &str = r#"#!/bin/sh
-set -e
-for to; do :; done
-host=${to#*@}
-to=HOSTS/${host%%:*}/${host#*:}
-while [ $# -gt 1 ]; do
-  [ "$1" = -r ] || cp -r "$1" "$to"
-  shift
-done
-"#;

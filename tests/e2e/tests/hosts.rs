@@ -1,0 +1,9 @@
+//! From empty hosts to a ring in service, and its operation.
+
+mod backups;
+mod bundles;
+mod certificates;
+mod containers;
+mod memory;
+pub(crate) mod shells;
+mod systemd;

@@ -1,0 +1,219 @@
+//! `chordite backup` and `chordite restore`.
+
+use std::fs;
+use std::path::Path;
+
+use harness::deadline::{self, secs};
+use harness::process::Process;
+use harness::ring::Ring;
+use harness::serve::Serve;
+use harness::test_slots::Permit;
+use harness::{binaries, http, usage, workdir};
+use redis::{Commands as _, Connection};
+
+#[test]
+fn a_backup_has_all_names_values_and_lifetimes_or_fails() {
+    let ring = Ring::with(3, &["replication=1", "write_quorum=1", "shards=2"]);
+    let (admin, dir) = (ring.nodes[0].admin, workdir::create("backup"));
+    let (file, mut client) = (dir.join("ring.backup"), connect(ring.nodes[1].resp));
+    fill(&mut client, 2_000);
+    let odd = [
+        (vec![], 0),
+        (vec![0, 255, 0], 1 << 20),
+        (vec![b'n'; 4_096], 1 << 20),
+        (vec![b'u'; 5_000], 3),
+    ];
+    for (name, length) in &odd {
+        let () = client.set(name, vec![7_u8; *length]).expect("stored");
+    }
+    expect("backup", &file, admin, 0, "saved 2004 keys");
+    expect("backup", &file, admin, 2, "--force");
+    let () = client.del(name(1)).expect("deleted");
+    let () = client
+        .mset(&[(name(2), "changed"), ("newer".into(), "stays")])
+        .expect("stored");
+    expect("restore", &file, admin, 0, "restored 2004 keys");
+    check(&mut client, 2_000);
+    assert_eq!(client.get("newer"), Ok("stays".to_owned()));
+
+    let (small, lone) = (
+        Serve::single("small", &["value_max = 64KiB"]),
+        Serve::single("lone", &[]),
+    );
+    expect("restore", &file, small.plan.admin(), 2, "value_max");
+    let (mut bytes, damaged) = (fs::read(&file).expect("the backup"), dir.join("damaged"));
+    *bytes.iter_mut().nth_back(100).expect("a byte") ^= 1;
+    fs::write(&damaged, bytes).expect("the work folder is writable");
+    expect(
+        "restore",
+        &damaged,
+        lone.plan.admin(),
+        6,
+        "nothing was restored",
+    );
+    for node in [&small, &lone] {
+        assert_eq!(
+            redis::cmd("DBSIZE").query(&mut connect(node.plan.resp())),
+            Ok(0)
+        );
+    }
+    expect("restore", &file, lone.plan.admin(), 0, "restored 2004 keys");
+    let mut client = connect(lone.plan.resp());
+    check(&mut client, 2_000);
+    for (name, length) in &odd {
+        assert!(client.get(name) == Ok(Some(vec![7_u8; *length])));
+    }
+    assert_eq!(client.keys("nn*"), Ok(vec!["n".repeat(4_096)]));
+    assert_eq!(
+        client.keys("*").map(|all: Vec<Vec<u8>>| all.len()),
+        Ok(2_003)
+    );
+
+    ring.kill(2);
+    expect(
+        "backup --retry=0",
+        &dir.join("partial"),
+        admin,
+        5,
+        "no host serves slot",
+    );
+    assert_eq!(fs::read_dir(&dir).expect("the folder").count(), 2);
+}
+
+#[test]
+fn only_an_admin_takes_backups_and_expired_values_replace_nothing() {
+    let hash = hex::encode(proto::id::Id::digest(&[b"secret"]).as_bytes());
+    let node = Serve::single("roles", &[&format!("requirepass = app:write:{hash}")]);
+    let admin = node.plan.admin();
+    for request in ["GET /backup", "POST /backup", "POST /restore"] {
+        assert_eq!(
+            http::send(admin, request, "Authorization: Bearer secret\r\n\r\n").status,
+            403
+        );
+    }
+    let (file, mut block) = (node.plan.dir.join("old"), Vec::new());
+    node::backup::Entry {
+        key: proto::key::Key::from_name("k"),
+        expiry_ms: 1,
+        name: b"",
+        value: b"old",
+    }
+    .write(&mut block);
+    let mut writer = fs::File::create(&file)
+        .and_then(node::backup::Writer::new)
+        .expect("a file");
+    writer
+        .add(&block)
+        .and_then(|()| writer.finish())
+        .expect("written");
+    http::send(admin, "PUT /kv/k", "Content-Length: 3\r\n\r\nnew");
+    expect("restore", &file, admin, 0, "restored 0 keys, 1 had expired");
+    assert_eq!(http::send(admin, "GET /kv/k", "\r\n").body, "new");
+}
+
+#[test]
+#[ignore = "long: a million keys"]
+fn a_million_keys_go_from_five_nodes_under_load_into_three() {
+    const KEYS: usize = 1_000_000;
+    let _permit = Permit::whole_machine();
+    let (five, file) = (
+        Ring::shared(5, &[]),
+        workdir::create("million").join("ring.backup"),
+    );
+    fill(&mut connect(five.nodes[0].resp), KEYS);
+    let target = five.nodes[1].resp.to_string();
+    let mut load = Process::start(
+        &binaries::loadgen(),
+        &[
+            "run",
+            "--protocol=resp",
+            "-t",
+            &target,
+            "--puts=0.5",
+            "--duration=1h",
+        ],
+    );
+    let saving = expect("backup", &file, five.nodes[2].admin, 0, "saved 1");
+    assert!(load.status().is_none(), "{}", load.stderr());
+    drop((load, five));
+    let three = Ring::shared(3, &[]);
+    let restoring = expect("restore", &file, three.nodes[0].admin, 0, "restored 1");
+    check(&mut connect(three.nodes[1].resp), KEYS);
+    println!("the tool took {saving} and {restoring} bytes");
+    assert!(
+        [saving, restoring]
+            .iter()
+            .all(|bytes| (1..100_000_000).contains(bytes))
+    );
+}
+
+/// Runs a command, and returns the most memory that it was seen to take.
+fn expect(command: &str, file: &Path, admin: std::net::SocketAddr, code: i32, words: &str) -> u64 {
+    let (file, admin) = (file.display().to_string(), admin.to_string());
+    let args: Vec<_> = command.split(' ').chain([&file, "-a", &admin]).collect();
+    let (mut tool, mut peak) = (Process::start(&binaries::chordite(), &args), 0);
+    deadline::until(command, secs(900), || {
+        peak = usage::peak_bytes(tool.pid()).unwrap_or(peak);
+        tool.status()
+    });
+    let ended = tool.wait(secs(10));
+    assert!(
+        ended.code == Some(code)
+            && [&ended.stdout, &ended.stderr]
+                .iter()
+                .any(|it| it.contains(words)),
+        "{ended:?}"
+    );
+    peak
+}
+
+pub(super) fn connect(resp: std::net::SocketAddr) -> Connection {
+    redis::Client::open(format!("redis://{resp}"))
+        .and_then(|it| it.get_connection())
+        .expect("a connection")
+}
+
+fn name(number: usize) -> String {
+    match number % 10 {
+        0 => format!("{{one slot}}{number}"),
+        1 => format!("a name that is longer than a key: {number}"),
+        _ => format!("saved:{number}"),
+    }
+}
+
+/// The value of a key, and its expiry as Redis tells it.
+fn record(number: usize) -> (String, i64) {
+    (
+        format!("{number:0100}"),
+        if number.is_multiple_of(3) {
+            4_000_000_000_000 + number as i64
+        } else {
+            -1
+        },
+    )
+}
+
+fn fill(client: &mut Connection, keys: usize) {
+    for first in (0..keys).step_by(1_000) {
+        let mut pipe = redis::pipe();
+        for number in first..first + 1_000 {
+            let (value, expiry) = record(number);
+            pipe.set(name(number), value)
+                .arg((expiry > 0).then_some(("PXAT", expiry)));
+        }
+        pipe.exec(client).expect("stored");
+    }
+}
+
+fn check(client: &mut Connection, keys: usize) {
+    for first in (0..keys).step_by(1_000) {
+        let mut pipe = redis::pipe();
+        for number in first..first + 1_000 {
+            pipe.get(name(number)).pexpire_time(name(number));
+        }
+        assert_eq!(
+            pipe.query(client),
+            Ok((first..first + 1_000).map(record).collect::<Vec<_>>())
+        );
+    }
+}

@@ -1,0 +1,198 @@
+//! The guide under real systemd. Each host is an empty Debian system in systemd-nspawn, and scripts
+//! stand in for `ssh` and `scp`.
+
+use std::fs;
+
+use harness::deadline::{self, secs};
+use harness::process::Process;
+use harness::test_slots::Permit;
+use harness::{binaries, namespace, skip};
+use rustix::process::Signal;
+
+use super::shells::{Hosts, blocks, document};
+
+#[test]
+#[ignore = "long: four Debian systems"]
+fn the_guide_leads_from_empty_hosts_to_a_ring_in_service() {
+    let tools = ["systemd-nspawn", "mmdebstrap", "lintian", "dpkg-shlibdeps"];
+    if !namespace::are_available()
+        || tools.map(skip::find).contains(&None)
+        || !skip::has_module("redis")
+    {
+        return;
+    }
+    let _permit = Permit::whole_machine();
+    let hosts = Hosts::new("systemd", 5);
+    let _machines = boot(&hosts);
+    let manual = document("docs/INSTALLING.md") + &document("docs/OPERATING.md");
+    let follow = |heading| hosts.sh(&blocks(&manual, heading).concat());
+
+    package(&hosts, 1_700_000_000);
+    let said = follow("## Three hosts");
+    let url = said
+        .split_whitespace()
+        .find(|it| it.starts_with("rediss://"))
+        .expect("a URL");
+    let python = |code: &str| {
+        hosts.run(4, &hosts.dir, &format!("/usr/bin/python3 -c 'import redis; url = \"{url}\"; r = redis.from_url(url); {code}'"))
+    };
+    let has_all = || python("assert r.mget(range(500)) == [b\"%d\" % i for i in range(500)]");
+    hosts
+        .sh("for host in 1 2 3; do ssh root@10.77.0.$host chordite ready --level --wait 60s; done");
+    python(
+        "c = redis.RedisCluster.from_url(url.replace(\":7301?\", \":7701?\")); assert all(c.set(i, i) for i in range(500))",
+    );
+    has_all();
+    hosts.sh(AGAIN);
+    hosts.sh(&format!(
+        "ssh root@10.77.0.2 '{}'",
+        blocks(&manual, "### Back up and restore")[0]
+    ));
+
+    let pid = || hosts.sh("ssh root@10.77.0.2 systemctl show -p MainPID chordite");
+    let before = pid();
+    package(&hosts, 1_700_000_001);
+    follow("## Update");
+    assert_ne!(pid(), before);
+    has_all();
+
+    follow("## Add a host");
+    hosts.sh(FROM_TARBALL);
+    hosts.sh(SLOW_LEAVE);
+    follow("### After a stolen key");
+    has_all();
+}
+
+const AGAIN: &str = r#"
+    on='ssh root@10.77.0.1'
+    pid=$($on systemctl show -p MainPID chordite)
+    $on chordite install 10.77.0.1
+    $on 'echo log_level = warn >> 10.77.0.1/node.ini; chordite install 10.77.0.1' | grep 'changed: log_level'
+    scp -r chordite-ring/10.77.0.2 root@10.77.0.1:
+    fails 2 'another key' $on chordite install 10.77.0.2
+    same "$($on systemctl show -p MainPID chordite)" "$pid"
+    same "$($on stat -c %U:%a /etc/chordite/key.pem /var/lib/chordite | xargs)" 'root:600 chordite:700'
+    same "$($on chordite get 7)" 7
+    fails 2 password $on setpriv --reuid 65534 chordite get 7
+"#;
+
+const FROM_TARBALL: &str = "
+    on='ssh root@10.77.0.4'
+    sed -i 's/^data_dir.*/data_dir = data/' chordite-ring/10.77.0.4/node.ini
+    scp -r chordite.tar.gz chordite-ring/10.77.0.4 root@10.77.0.4:
+    $on tar -xzf chordite.tar.gz --strip-components=1 -C /usr/local
+    $on chordite install 10.77.0.4
+    $on test -f /var/lib/chordite/data/manifest.json
+    for host in 4 1 2 3; do ssh root@10.77.0.$host chordite ready --level --wait 120s; done
+";
+
+/// The other hosts stand still for longer than the unit's limit for a stop.
+const SLOW_LEAVE: &str = r#"
+    on='ssh root@10.77.0.4'
+    others() { for host in 1 2 3; do ssh root@10.77.0.$host systemctl kill -s $1 chordite; done; }
+    others STOP
+    $on chordite leave &
+    sleep 40
+    kill -0 $!
+    others CONT
+    wait $!
+    while $on systemctl -q is-active chordite; do sleep 0.2; done
+    same "$($on systemctl show -p NRestarts,Result chordite | sort | xargs)" 'NRestarts=0 Result=success'
+    for host in 1 2 3; do ssh root@10.77.0.$host chordite ready --level --wait 120s; done
+"#;
+
+/// Packages the programs under test, with the version of this time.
+fn package(hosts: &Hosts, seconds: u64) {
+    let root = binaries::workspace_dir().display();
+    hosts.sh(&format!(
+        "SOURCE_DATE_EPOCH={seconds} {} '{root}/deploy/package' \"$(dirname \"$(command -v chordite)\")\"
+         cp '{root}'/target/dist/chordite.* .
+         lintian --allow-root --fail-on error chordite.deb",
+        online()
+    ));
+}
+
+/// Runs the command that follows in the network of the test itself, for its downloads.
+fn online() -> String {
+    format!("nsenter --net=/proc/{}/ns/net", std::process::id())
+}
+
+fn boot(hosts: &Hosts) -> [Machine; 4] {
+    for (name, script) in [("programs/ssh", SSH), ("programs/scp", SCP)] {
+        fs::write(hosts.dir.join(name), script).expect("the work folder is writable");
+    }
+    hosts.sh(&format!(
+        ". /etc/os-release; chmod +x programs/ssh
+         {} mmdebstrap --quiet --variant=essential --include=systemd $VERSION_CODENAME debian
+         for host in 1 2 3 4; do cp -a debian 10.77.0.$host.root; done",
+        online()
+    ));
+    [0, 1, 2, 3].map(|host| {
+        let (name, address) = (hosts.switch.name(host), hosts.switch.address(host));
+        let start = format!(
+            "echo $$ > {address}.pid
+             exec systemd-nspawn --boot --register=no --keep-unit --console=pipe -M {name} -D {address}.root \
+               --network-namespace-path=/run/netns/{name}"
+        );
+        let machine = Machine::start(hosts, &name, &start);
+        let ask = format!("ssh root@{address} systemctl is-active multi-user.target");
+        deadline::until("the host has booted", secs(120), || (hosts.shell(0, &hosts.dir, &ask).wait(secs(30)).code == Some(0)).then_some(()));
+        machine
+    })
+}
+
+/// A running system, in a cgroup of its own below that of the test.
+struct Machine(Process);
+
+impl Machine {
+    fn start(hosts: &Hosts, name: &str, command: &str) -> Self {
+        Self(Process::start_with(
+            "sh".as_ref(),
+            &["-ec", IN_CGROUP, name, command],
+            |sh| {
+                sh.current_dir(&hosts.dir);
+            },
+        ))
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        if self.0.status().is_none() {
+            self.0.signal(Signal::TERM);
+            deadline::within(secs(90), || self.0.status());
+        }
+    }
+}
+
+const IN_CGROUP: &str = r#"
+    own() { sed -n "s/^[0-9]*:$1://p" /proc/self/cgroup; }
+    groups=/sys/fs/cgroup$(own '')/$0
+    if [ -d /sys/fs/cgroup/systemd ]; then
+      groups=/sys/fs/cgroup/systemd$(own name=systemd)/$0
+      [ ! -d /sys/fs/cgroup/unified ] || groups="$groups /sys/fs/cgroup/unified$(own '')/$0"
+    fi
+    mkdir $groups
+    trap 'find $groups -depth -type d -delete' EXIT
+    setpriv --pdeathsig TERM sh -ec "for group in $groups; do echo 0 > \$group/cgroup.procs; done; $1" &
+    trap 'kill $!' TERM
+    wait $! || wait $!
+"#;
+
+const SSH: &str = r#"#!/bin/sh
+set -e
+nspawn=$(cat "$(dirname "$0")/../${1#*@}.pid"); shift
+init=$(tr -d ' ' < /proc/$nspawn/task/$nspawn/children)
+[ "$(cat /proc/$init/comm)" = systemd ]
+exec nsenter -a -t $init env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin sh -ec "cd /root; $*"
+"#;
+
+const SCP: &str = r#"#!/bin/sh
+set -e
+for to; do :; done
+folder=${to#*:}
+while [ $# -gt 1 ]; do
+  [ "$1" = -r ] || tar -c -C "$(dirname "$1")" "$(basename "$1")" | ssh "${to%%:*}" tar -x -C "${folder:-.}"
+  shift
+done
+"#;
