@@ -94,13 +94,20 @@ impl Init {
         let first =
             first.map_err(|error| Failure::usage(format!("{}: {error}", file.display())))?;
         let bootstrappers: Vec<_> = self.hosts.iter().take(3).map(NodeName::to_string).collect();
+        let minority = if self.hosts.len() >= 3 {
+            "refuse"
+        } else {
+            "serve"
+        };
         let mut plan = first.clone().unwrap_or_else(|| Plan {
             ring: "chordite".into(),
             bootstrappers: bootstrappers.clone(),
             san: Vec::new(),
-            settings: [].into(),
+            settings: [("minority".into(), minority.into())].into(),
         });
         plan.ring = self.ring.clone().unwrap_or(plan.ring);
+        super::ca::parse_ring(&plan.ring)
+            .map_err(|why| Failure::usage(format!("{}: {why}", file.display())))?;
         plan.settings.extend(
             serve::parse_set(&self.set)?
                 .iter()

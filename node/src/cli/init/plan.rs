@@ -89,10 +89,6 @@ impl Plan {
             ("admin_address", at(local, 7601)),
             ("bootstrapper", self.bootstrappers.join(", ")),
             ("bootstrap_expect", (founders / 2 + 1).to_string()),
-            (
-                "minority",
-                if founders >= 3 { "refuse" } else { "serve" }.into(),
-            ),
             ("data_dir", "/var/lib/chordite".into()),
         ])
     }

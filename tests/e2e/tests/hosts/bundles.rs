@@ -31,6 +31,9 @@ fn init_can_be_repeated_and_refuses_what_would_split_a_ring() {
             'bootstrapper = a:7501, b:7501, [fd00::3]:7501' "$(grep requirepass before/a/node.ini)"; do
           grep -Fx "$line" chordite-ring/d/node.ini
         done
+        sed -i 's/"b:7501",//' chordite-ring/ring.json
+        chordite init --add e
+        grep -x 'minority = refuse' chordite-ring/e/node.ini
         rm chordite-ring/password
         chordite init a
         cmp before/a/key.pem chordite-ring/a/key.pem
