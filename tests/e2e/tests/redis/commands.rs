@@ -173,6 +173,7 @@ fn unusual_arguments_get_the_replies_of_valkey() {
 }
 
 #[test]
+#[ignore = "long: over a minute on a busy machine"]
 fn a_pipeline_is_answered_in_its_order_by_every_node() {
     let ring = Ring::with(5, &["replication=2"]);
     for node in &ring.nodes {

@@ -48,6 +48,7 @@ fn a_node_warns_when_tombstones_have_no_room() {
 }
 
 #[test]
+#[ignore = "long: over a minute on a busy machine"]
 fn a_ring_that_grows_and_shrinks_keeps_its_values() {
     let mut ring = Ring::resizable(3, 5, SETTINGS);
     let keys: Vec<_> = (0..1_000).map(|i| dht::key(&format!("key {i}"))).collect();

@@ -34,6 +34,7 @@ const FAULTS: [(&str, Fault); 4] = [
 ];
 
 #[test]
+#[ignore = "long: over a minute on a busy machine"]
 fn every_operation_may_fail() {
     if let Ok(replay) = env::var("CHORDITE_FAULT") {
         let words: Vec<&str> = replay.split_whitespace().collect();

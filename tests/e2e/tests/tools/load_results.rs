@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use harness::binaries;
-use harness::deadline::secs;
+use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
 use harness::serve::Serve;
 use harness::workdir;
@@ -64,14 +64,18 @@ fn runs_against_a_node_are_compared() {
 #[test]
 fn generators_that_ran_together_become_one_result() {
     let node = Serve::single("merge", &[]);
-    let dir = workdir::create("merge");
-    std::thread::scope(|threads| {
-        for name in ["one", "two"] {
-            let (node, dir) = (&node, &dir);
-            threads.spawn(move || run(node, dir, name, 2, &["--rate", "300"]));
-        }
+    // On a busy machine one generator may start too late.
+    let (dir, merged) = deadline::until("two runs overlap", secs(90), || {
+        let dir = workdir::create("merge");
+        std::thread::scope(|threads| {
+            for name in ["one", "two"] {
+                let (node, dir) = (&node, &dir);
+                threads.spawn(move || run(node, dir, name, 2, &["--rate", "300"]));
+            }
+        });
+        let merged = results(&dir, &["merge", "both", "one", "two"]);
+        (!merged.stderr.contains("at the same time")).then_some((dir, merged))
     });
-    let merged = results(&dir, &["merge", "both", "one", "two"]);
     assert_eq!(merged.code, Some(0), "{}{}", merged.stdout, merged.stderr);
     let [one, two, both] = ["one", "two", "both"].map(|name| summary(&dir.join(name)));
     for field in ["/counts/completed", "/latency/count", "/service/count"] {
