@@ -49,6 +49,7 @@ use super::scan::pager::Pager;
 use super::scan::{ScanError, ScanRequest, Scans};
 use super::shard::Shard;
 use super::store::{Probe, to_warm};
+use super::wal::cipher::Encryption;
 use super::wal::disk::DiskDone;
 use super::wal::recovery::FoundFile;
 
@@ -153,8 +154,13 @@ impl Core {
     /// Begins to read the log, if there is one. `files` are the files in the folder of this core's
     /// shard. Call [`Core::start`] once [`Core::is_recovered`] is true.
     pub fn recover(&mut self, files: &[FoundFile], now: Now) {
+        self.recover_with(files, None, now);
+    }
+
+    /// The same for a log that may be encrypted.
+    pub fn recover_with(&mut self, files: &[FoundFile], encryption: Option<Encryption>, now: Now) {
         self.now = now;
-        self.owner.recover(files);
+        self.owner.recover_with(files, encryption);
         self.owner
             .keep_expired(self.clock.state() == ClockState::Comparing);
     }

@@ -15,6 +15,8 @@ use thiserror::Error;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Levels {
     own: Level,
+    /// In an open ring, no peer may switch the format.
+    pub(crate) is_open: bool,
     peers: BTreeMap<NodeName, PeerLevel>,
     outputs: VecDeque<LevelOutput>,
 }
@@ -130,7 +132,7 @@ impl Levels {
         is_dialled: bool,
     ) -> Result<(), TooOld> {
         let is_old = features & FEATURE_FORMAT_3 == 0;
-        if is_old && self.own.refuses_old() {
+        if is_old && (self.own.refuses_old() || self.is_open) {
             return Err(TooOld(host.clone()));
         }
         // Only a dialled link surely leads to the node: `chordite doctor` dials with its name too.
@@ -148,6 +150,11 @@ impl Levels {
 
     /// A peer has told its level.
     pub(crate) fn handle_level(&mut self, level: Level) {
+        let level = if self.is_open {
+            level.min(Level::New)
+        } else {
+            level
+        };
         self.raise(self.own.meet(level));
     }
 
@@ -203,6 +210,19 @@ mod tests {
 
     fn host(port: u16) -> NodeName {
         NodeName::parse(&format!("host:{port}")).unwrap()
+    }
+
+    #[test]
+    fn no_member_switches_the_format_of_an_open_ring() {
+        let mut levels = Levels {
+            is_open: true,
+            ..Levels::default()
+        };
+        assert!(levels.handle_hello(&host(1), 0, false).is_err());
+        for level in [Compatible, Upgraded] {
+            levels.handle_level(level);
+            assert_eq!(levels.own(), New);
+        }
     }
 
     #[test]

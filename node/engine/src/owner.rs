@@ -51,6 +51,7 @@ use super::store::Probe;
 use super::values::ShortValue;
 
 use super::sweep::{SWEEP_INTERVAL, Sweep};
+use super::wal::cipher::Encryption;
 use super::wal::disk::{DiskDone, DiskJob};
 use super::wal::names::Lsn;
 use super::wal::recovery::FoundFile;
@@ -205,11 +206,16 @@ impl Owner {
     /// Begins to read the log, if the configuration asks for one. `files` are the files in the
     /// folder of this core's shard.
     pub fn recover(&mut self, files: &[FoundFile]) {
+        self.recover_with(files, None);
+    }
+
+    /// The same for a log that may be encrypted.
+    pub fn recover_with(&mut self, files: &[FoundFile], encryption: Option<Encryption>) {
         if let Some(log) = self.config.log {
             if files.is_empty() {
                 self.marking.handle_empty_log();
             }
-            self.shard = Shard::with_log(self.config.shard, log, files);
+            self.shard = Shard::with_encrypted_log(self.config.shard, log, encryption, files);
         }
     }
 

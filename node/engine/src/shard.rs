@@ -26,6 +26,7 @@ pub(super) use self::in_flight::Last;
 use self::standings::Standings;
 use super::store::record::RecordRef;
 use super::store::{Probe, PutError, Segments, Store, StoreLimits, Swept};
+use super::wal::cipher::Encryption;
 use super::wal::disk::{DiskDone, DiskJob};
 use super::wal::log::{AppendError, Dropped, Log, LogReport};
 use super::wal::names::Lsn;
@@ -77,6 +78,7 @@ enum Backing {
 struct Recovering {
     recovery: Recovery,
     config: LogConfig,
+    encryption: Option<Encryption>,
     memory_max: u64,
     /// Why the records exceed the cap, if they do. Only a log with marks may open then.
     excess: Option<String>,
@@ -186,11 +188,22 @@ impl Shard {
     /// self`, look at [`Shard::committed`], [`Shard::poll_dropped`] and [`Shard::poll_timeout`].
     #[must_use]
     pub fn with_log(config: ShardConfig, log: LogConfig, files: &[FoundFile]) -> Self {
+        Self::with_encrypted_log(config, log, None, files)
+    }
+
+    pub(crate) fn with_encrypted_log(
+        config: ShardConfig,
+        log: LogConfig,
+        encryption: Option<Encryption>,
+        files: &[FoundFile],
+    ) -> Self {
         let mut shard = Self::new(config);
         let memory_max = config.memory_max;
         shard.store.set_memory_max(extended(memory_max));
         shard.backing = Backing::Recovering(Box::new(Recovering {
-            recovery: Recovery::new(log.recovery(), files),
+            recovery: Recovery::new(log.recovery(), files)
+                .with_key(encryption.as_ref().map(|it| it.key)),
+            encryption,
             config: log,
             memory_max,
             excess: None,

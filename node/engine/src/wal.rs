@@ -9,6 +9,7 @@
 
 pub mod batch;
 pub mod buffer;
+pub mod cipher;
 mod compaction;
 pub mod disk;
 pub mod entry;

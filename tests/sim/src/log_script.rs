@@ -7,6 +7,7 @@ use std::str::FromStr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use engine::wal::cipher::MasterKey;
 use engine::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 use harness::random::Dice;
 use proto::key::Key;
@@ -101,6 +102,12 @@ impl Script {
             space_percent: 200,
             seed: self.seed,
         }
+    }
+
+    /// Every third seed encrypts its log.
+    #[must_use]
+    pub fn key(&self) -> Option<MasterKey> {
+        (self.seed % 3 == 2).then_some(MasterKey::new([7; 32]))
     }
 
     /// The steps of the script: `count` random ones, and then a rest.

@@ -9,6 +9,7 @@ mod subject;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use engine::wal::cipher::{Encryption, MasterKey};
 use engine::wal::log::{AppendError, LogReport};
 use engine::wal::settings::{LogConfig, SyncPolicy};
 use proto::key::Key;
@@ -25,6 +26,7 @@ pub struct SimShard {
     pub disk: SimDisk,
     pub oracle: Oracle,
     pub now: Now,
+    pub key: Option<MasterKey>,
     config: LogConfig,
     subject: Subject,
     dice: Dice,
@@ -53,13 +55,14 @@ impl SimShard {
     #[must_use]
     pub fn start(config: LogConfig, disk: SimDisk, oracle: Oracle, now: Now, seed: u64) -> Self {
         let mut dice = Dice::new(seed);
-        let subject = Subject::open(seeded(config, &mut dice), &disk.files());
+        let subject = Subject::open(seeded(config, &mut dice), None, &disk.files());
         Self {
             disk,
             oracle,
             now,
             config,
             subject,
+            key: None,
             dice,
             latest_ms: now.wall_ms,
             asked: BTreeMap::new(),
@@ -68,6 +71,28 @@ impl SimShard {
             steps: 0,
             trace: Vec::new(),
         }
+    }
+
+    /// Lets a shard that has just been started encrypt its log.
+    #[must_use]
+    pub fn with_key(mut self, key: Option<MasterKey>) -> Self {
+        self.key = key;
+        if key.is_some() {
+            self.open();
+        }
+        self
+    }
+
+    fn open(&mut self) {
+        let encryption = self.key.map(|key| Encryption {
+            key,
+            entropy: std::array::from_fn(|_| self.dice.roll() as u8),
+        });
+        self.subject = Subject::open(
+            seeded(self.config, &mut self.dice),
+            encryption,
+            &self.disk.files(),
+        );
     }
 
     /// Runs the recovery. Fails when the shard refuses the files.
@@ -149,8 +174,7 @@ impl SimShard {
     /// Starts the shard again on the same disk, without closing the log first.
     pub fn reopen(&mut self, look: Look<'_>) -> Result<(), String> {
         self.disk.forget_doomed();
-        let config = seeded(self.config, &mut self.dice);
-        self.subject = Subject::open(config, &self.disk.files());
+        self.open();
         self.asked.clear();
         self.recover(look)?;
         let records = self.records();

@@ -64,6 +64,11 @@ impl Sender<'_> {
 }
 
 impl Core {
+    /// Any host can be a peer. Call this after [`Core::restore_level`], and before any input.
+    pub const fn set_open(&mut self, is_open: bool) {
+        self.levels.is_open = is_open;
+    }
+
     /// A link to a node with these features is up. After an error, the shell refuses the link.
     pub fn handle_hello(
         &mut self,

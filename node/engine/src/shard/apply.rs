@@ -382,7 +382,9 @@ impl Shard {
                     false => self.stamp.max(start.stamp),
                 };
                 self.committed = Lsn(start.next_lsn.0.saturating_sub(1));
-                Backing::Open(Box::new(Log::new(reading.config, start, now)))
+                Backing::Open(Box::new(
+                    Log::new(reading.config, start, now).with_encryption(reading.encryption.take()),
+                ))
             }
             Err(error) => Backing::Failed(error),
         };

@@ -33,6 +33,7 @@ pub struct Batch {
     pub(super) moved_bytes: u64,
     /// Most bytes that the batch may have at its place.
     room_bytes: usize,
+    commit_bytes: usize,
 }
 
 impl Place {
@@ -48,12 +49,13 @@ impl Batch {
     pub(super) fn open(
         place: Place,
         first: Lsn,
+        commit_bytes: usize,
         room_bytes: usize,
         (mut buffer, mut starts): (Buffer, Vec<u32>),
     ) -> Self {
         buffer.clear();
         let buffer_bytes = buffer.room();
-        buffer.extend(&[0; COMMIT_BYTES]);
+        buffer.resize(commit_bytes);
         starts.clear();
         Self {
             place,
@@ -62,6 +64,7 @@ impl Batch {
             buffer,
             starts,
             moved_bytes: 0,
+            commit_bytes,
             room_bytes: room_bytes.min(buffer_bytes),
         }
     }
@@ -96,7 +99,7 @@ impl Batch {
             batch_bytes,
         };
         let bytes = self.buffer.as_mut_bytes();
-        bytes[..COMMIT_BYTES].copy_from_slice(&commit.unsealed(self.first));
+        bytes[..COMMIT_BYTES].copy_from_slice(&commit.unsealed(self.first, self.commit_bytes));
         seal_all(bytes, self.place.salt);
     }
 

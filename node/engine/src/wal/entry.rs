@@ -32,8 +32,7 @@ use crate::store::record::Record;
 /// ```
 ///
 /// Format 3 adds the label and kind 5 to format 2. It also reserves kind 4 for a group of records
-/// that are applied together or not at all. A segment of encrypted batches gets another version in
-/// its header.
+/// that are applied together or not at all. [`super::cipher`] describes encrypted batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Entry<'a> {
     /// The head of a batch; starts a block.
@@ -127,11 +126,13 @@ impl<'a> Entry<'a> {
         }
         let body = bytes.get(HEAD_BYTES..length)?;
         let entry = match bytes.get(12..16)? {
-            [KIND_COMMIT, 0, 0, 0] if length == COMMIT_BYTES => Self::Commit(Commit {
-                durable: Lsn(u64_at(body, 0)?),
-                stamp: u64_at(body, 8)?,
-                batch_bytes: u32::from_le_bytes(*body.get(16..)?.first_chunk()?),
-            }),
+            [KIND_COMMIT, 0, 0, 0] if matches!(length, COMMIT_BYTES | LONG_COMMIT_BYTES) => {
+                Self::Commit(Commit {
+                    durable: Lsn(u64_at(body, 0)?),
+                    stamp: u64_at(body, 8)?,
+                    batch_bytes: u32::from_le_bytes(*body.get(16..)?.first_chunk()?),
+                })
+            }
             [KIND_RECORD, flags @ 0..=FLAGS_MAX, 0, 0] => Self::Record(record_at(*flags, body)?),
             [KIND_DROPPED_SLOT, 0, 0, 0] if length == DROPPED_SLOT_BYTES => {
                 let number = u16::from_le_bytes(*body.first_chunk()?);
@@ -161,7 +162,7 @@ impl<'a> Entry<'a> {
     #[inline(always)]
     pub(super) fn encode_unsealed(&self, lsn: Lsn, out: &mut Buffer) {
         let record = match self {
-            Self::Commit(commit) => return out.extend(&commit.unsealed(lsn)),
+            Self::Commit(commit) => return out.extend(&commit.unsealed(lsn, COMMIT_BYTES)),
             Self::DroppedSlot(slot) => {
                 let mut entry = [0; DROPPED_SLOT_BYTES];
                 let head = entry_head([KIND_DROPPED_SLOT, 0], DROPPED_SLOT_BYTES, lsn);
@@ -230,9 +231,9 @@ impl<'a> Entry<'a> {
 
 impl Commit {
     /// The record's bytes without the checksum. They need no padding.
-    pub(super) fn unsealed(&self, lsn: Lsn) -> [u8; COMMIT_BYTES] {
+    pub(super) fn unsealed(&self, lsn: Lsn, length: usize) -> [u8; COMMIT_BYTES] {
         let mut record = [0; COMMIT_BYTES];
-        let head = entry_head([KIND_COMMIT, 0], COMMIT_BYTES, lsn);
+        let head = entry_head([KIND_COMMIT, 0], length, lsn);
         record[..HEAD_BYTES].copy_from_slice(&head);
         record[24..32].copy_from_slice(&self.durable.0.to_le_bytes());
         record[32..40].copy_from_slice(&self.stamp.to_le_bytes());
@@ -364,6 +365,9 @@ pub const RECORD_BYTES: usize = HEAD_BYTES + 24 + KEY_BYTES;
 
 /// Bytes of a commit record.
 pub const COMMIT_BYTES: usize = HEAD_BYTES + 24;
+
+/// Bytes of a commit record in an encrypted segment.
+pub(super) const LONG_COMMIT_BYTES: usize = COMMIT_BYTES + 40;
 
 /// Bytes of the largest entry.
 pub const ENTRY_BYTES_MAX: usize =

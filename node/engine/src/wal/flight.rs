@@ -7,6 +7,7 @@ use proto::planted::{self, Bug};
 
 use super::batch::Batch;
 use super::buffer::Buffer;
+use super::cipher::Encryptor;
 use super::disk::{DiskError, DiskErrorKind, DiskOp, JobId};
 use super::names::Lsn;
 
@@ -20,6 +21,7 @@ const ATTEMPTS_MAX: u8 = 3;
 #[derive(Debug, Default)]
 pub(super) struct Flight {
     items: VecDeque<Item>,
+    pub(super) encryptor: Option<Box<Encryptor>>,
 }
 
 #[derive(Debug)]
@@ -70,7 +72,10 @@ impl Flight {
         Some(DiskOp::Write {
             file: item.batch.place.file(),
             offset: item.batch.place.offset,
-            buffer: std::mem::replace(&mut item.batch.buffer, Buffer::none()),
+            buffer: match &mut self.encryptor {
+                Some(encryptor) => encryptor.encrypt(item.batch.place, &item.batch.buffer),
+                None => std::mem::replace(&mut item.batch.buffer, Buffer::none()),
+            },
             is_durable,
         })
     }
@@ -86,7 +91,10 @@ impl Flight {
         let item = self.items.iter_mut().find(|item| item.job == Some(id))?;
         item.job = None;
         if let Some(buffer) = buffer {
-            item.batch.buffer = buffer;
+            match &mut self.encryptor {
+                Some(encryptor) => encryptor.recycle(buffer),
+                None => item.batch.buffer = buffer,
+            }
         }
         let failure = match result {
             Ok(bytes) if *bytes == item.bytes || planted::is(Bug::ShortWriteIgnored) => {

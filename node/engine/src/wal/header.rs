@@ -28,7 +28,7 @@ use super::names::{Lsn, SegmentNumber};
 ///     72         zeros up to 2048, then the second copy, then zeros again
 /// ```
 ///
-/// Integers are little-endian.
+/// Integers are little-endian. An encrypted segment has version 4, and a [`KeyInfo`] after each copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SegmentHeader {
     /// The high bits of the node's id.
@@ -47,6 +47,35 @@ pub struct SegmentHeader {
     pub segment_bytes: u32,
     /// Whether the file was an earlier segment before.
     pub is_recycled: bool,
+}
+
+/// The rest of an encrypted segment's header: these two fields, then their XXH3.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct KeyInfo {
+    /// The salt from which the segment's key is derived.
+    pub random: [u8; 32],
+    /// Derived from the key and the header, so that a wrong key does not look like a torn tail.
+    pub check: [u8; 32],
+}
+
+impl KeyInfo {
+    /// Reads it from the first block of a file; `None` unless that is an encrypted segment.
+    #[must_use]
+    pub fn decode(block: &[u8]) -> Option<Self> {
+        COPIES
+            .iter()
+            .find_map(|place| decode_copy(block.get(*place..)).ok())?
+            .1
+    }
+
+    fn of(bytes: &[u8]) -> Option<Self> {
+        let (fields, checksum) = bytes.split_first_chunk::<64>()?;
+        let info = Self {
+            random: *fields.first_chunk()?,
+            check: *fields.last_chunk()?,
+        };
+        (xxh3_64(fields) == u64_at(checksum, 0)).then_some(info)
+    }
 }
 
 /// The result of reading a header.
@@ -77,15 +106,35 @@ pub enum HeaderError {
 
 /// The format version that is written. Format 1 has the same header, and is read too.
 pub const FORMAT: u32 = 2;
+const FORMAT_ENCRYPTED: u32 = 4;
 
 impl SegmentHeader {
     /// The block that contains the header.
     #[must_use]
     pub fn encode(&self) -> Buffer {
-        self.encode_as(FORMAT)
+        self.encode_with(None)
     }
 
-    fn encode_as(&self, format: u32) -> Buffer {
+    pub(super) fn encode_with(&self, info: Option<KeyInfo>) -> Buffer {
+        let Some(info) = info else {
+            return block_of(&self.fields(FORMAT));
+        };
+        let info = [info.random, info.check].concat();
+        block_of(
+            &[
+                &self.encrypted_fields()[..],
+                &info,
+                &xxh3_64(&info).to_le_bytes(),
+            ]
+            .concat(),
+        )
+    }
+
+    pub(super) fn encrypted_fields(&self) -> [u8; COPY_BYTES] {
+        self.fields(FORMAT_ENCRYPTED)
+    }
+
+    fn fields(&self, format: u32) -> [u8; COPY_BYTES] {
         let mut copy = [0; COPY_BYTES];
         copy[0..8].copy_from_slice(MAGIC);
         copy[8..12].copy_from_slice(&format.to_le_bytes());
@@ -99,42 +148,47 @@ impl SegmentHeader {
         copy[56..60].copy_from_slice(&self.segment_bytes.to_le_bytes());
         let checksum = xxh3_64(&copy[..CHECKED_BYTES]);
         copy[CHECKED_BYTES..].copy_from_slice(&checksum.to_le_bytes());
-        let mut block = Buffer::zeroed(BLOCK_BYTES);
-        for place in COPIES {
-            block.as_mut_bytes()[place..place + COPY_BYTES].copy_from_slice(&copy);
-        }
-        block
+        copy
     }
 
     /// Reads a header from the first block of a file.
     pub fn decode(block: &[u8]) -> Result<HeaderRead, HeaderError> {
-        let copies = COPIES.map(|place| decode_copy(block.get(place..place + COPY_BYTES)));
+        let copies = COPIES.map(|place| decode_copy(block.get(place..)));
         let [first, second] = copies;
-        let header = match (first, second) {
+        let (header, info) = match (first, second) {
             (Ok(header), _) | (Err(_), Ok(header)) => header,
             (Err(error @ HeaderError::OtherFormat { .. }), _) | (_, Err(error)) => {
                 return Err(error);
             }
         };
-        let is_in = |format| block.get(..BLOCK_BYTES) == Some(header.encode_as(format).as_bytes());
-        let is_whole = (1..=FORMAT).rev().any(is_in);
+        let is = |encoded: Buffer| block.starts_with(encoded.as_bytes());
+        let is_whole = is(header.encode_with(info)) || is(block_of(&header.fields(1)));
         Ok(HeaderRead { header, is_whole })
     }
 }
 
-fn decode_copy(copy: Option<&[u8]>) -> Result<SegmentHeader, HeaderError> {
-    let copy: &[u8; COPY_BYTES] = copy
-        .and_then(|copy| copy.try_into().ok())
+fn block_of(copy: &[u8]) -> Buffer {
+    let mut block = Buffer::zeroed(BLOCK_BYTES);
+    for place in COPIES {
+        block.as_mut_bytes()[place..place + copy.len()].copy_from_slice(copy);
+    }
+    block
+}
+
+fn decode_copy(bytes: Option<&[u8]>) -> Result<(SegmentHeader, Option<KeyInfo>), HeaderError> {
+    let (copy, rest) = bytes
+        .and_then(<[u8]>::split_first_chunk::<COPY_BYTES>)
         .ok_or(HeaderError::Damaged)?;
     let checksum = xxh3_64(copy.get(..CHECKED_BYTES).unwrap_or(&[]));
     if copy.get(..8) != Some(MAGIC) || u64_at(copy, CHECKED_BYTES) != checksum {
         return Err(HeaderError::Damaged);
     }
-    let found = u32_at(copy, 8);
-    if !(1..=FORMAT).contains(&found) {
-        return Err(HeaderError::OtherFormat { found });
-    }
-    Ok(SegmentHeader {
+    let info = match u32_at(copy, 8) {
+        1..=FORMAT => None,
+        FORMAT_ENCRYPTED => Some(KeyInfo::of(rest).ok_or(HeaderError::Damaged)?),
+        found => return Err(HeaderError::OtherFormat { found }),
+    };
+    let header = SegmentHeader {
         shard: u16::from_le_bytes([copy[12], copy[13]]),
         is_recycled: copy[14] != 0,
         node: u64_at(copy, 16),
@@ -143,7 +197,8 @@ fn decode_copy(copy: Option<&[u8]>) -> Result<SegmentHeader, HeaderError> {
         least_lsn: Lsn(u64_at(copy, 40)),
         stamp_floor: u64_at(copy, 48),
         segment_bytes: u32_at(copy, 56),
-    })
+    };
+    Ok((header, info))
 }
 
 /// The integer at offset `at`, or 0 if `bytes` ends before.

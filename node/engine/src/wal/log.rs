@@ -15,12 +15,12 @@ use proto::time::Now;
 
 use self::results::Round;
 pub(crate) use self::write::Demands;
-use self::write::batch_bytes;
 use super::batch::{BATCH_BYTES_MAX, Batch, Place};
 use super::buffer::{BLOCK_BYTES, Buffer};
+use super::cipher::{Encryption, Encryptor};
 use super::compaction::{Compaction, Move};
 use super::disk::{DiskDone, DiskJob, JobId};
-use super::entry::{ALIGN_BYTES, Entry, RECORD_BYTES};
+use super::entry::{ALIGN_BYTES, COMMIT_BYTES, Entry, LONG_COMMIT_BYTES, RECORD_BYTES};
 use super::flight::Flight;
 use super::maker::{Maker, Plan};
 use super::names::{FileName, Lsn, SegmentNumber};
@@ -53,6 +53,7 @@ pub struct Log {
     open: Option<Batch>,
     closed: VecDeque<Batch>,
     flight: Flight,
+    commit_bytes: usize,
     committed: VecDeque<Batch>,
     dropped: Option<Dropped>,
     /// Memory of finished batches, for reuse.
@@ -230,6 +231,7 @@ impl Log {
             open: None,
             closed: VecDeque::new(),
             flight: Flight::default(),
+            commit_bytes: COMMIT_BYTES,
             committed: VecDeque::new(),
             dropped: None,
             pool: Vec::new(),
@@ -256,6 +258,17 @@ impl Log {
         log
     }
 
+    /// Lets a new log encrypt all that it writes.
+    #[must_use]
+    pub fn with_encryption(mut self, encryption: Option<Encryption>) -> Self {
+        assert!(self.jobs.next == 0 && !self.has_batches(), "the log is new");
+        if let Some(encryption) = encryption {
+            self.flight.encryptor = Some(Box::new(Encryptor::new(encryption)));
+            self.commit_bytes = LONG_COMMIT_BYTES;
+        }
+        self
+    }
+
     /// Whether all recovered records would survive a power cut. Until then the log writes nothing,
     /// and the node must not serve records, because it promised that they are durable.
     #[must_use]
@@ -280,7 +293,7 @@ impl Log {
     #[inline(always)]
     pub fn append(&mut self, entry: &Entry<'_>, stamp: u64) -> Result<Lsn, AppendError> {
         let (bytes, segment_bytes) = (entry.padded_bytes(), self.config.segment_bytes);
-        let is_too_long = batch_bytes(bytes) + BLOCK_BYTES as u64 > u64::from(segment_bytes);
+        let is_too_long = self.batch_bytes(bytes) + BLOCK_BYTES as u64 > u64::from(segment_bytes);
         if is_too_long || !matches!(self.state, State::Open) || self.stall.is_some() {
             let too_long = AppendError::TooLong {
                 bytes,

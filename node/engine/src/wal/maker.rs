@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use proto::planted::{self, Bug};
 
-use super::buffer::BLOCK_BYTES;
+use super::buffer::{BLOCK_BYTES, Buffer};
 use super::disk::{DiskError, DiskErrorKind, DiskOp};
-use super::header::SegmentHeader;
 use super::names::{FileName, SegmentNumber};
 
 /// Bytes zeroed by one job.
@@ -84,7 +83,7 @@ pub(super) enum Made {
 }
 
 /// Creates the header of a segment when it is written.
-pub(super) type HeaderOf<'a> = &'a dyn Fn(Plan, bool) -> SegmentHeader;
+pub(super) type HeaderOf<'a> = &'a dyn Fn(Plan, bool) -> Buffer;
 
 impl Maker {
     /// A maker that also removes the files in `rubbish`, when it has time.
@@ -204,7 +203,7 @@ impl Maker {
             Step::Heading(plan, is_recycled) => DiskOp::Write {
                 file: fresh(plan),
                 offset: 0,
-                buffer: header(plan, is_recycled).encode(),
+                buffer: header(plan, is_recycled),
                 is_durable: false,
             },
             Step::Syncing(plan) => DiskOp::Sync { file: fresh(plan) },

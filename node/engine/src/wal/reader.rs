@@ -9,8 +9,8 @@ use proto::planted::{self, Bug};
 use super::buffer::BLOCK_BYTES;
 use super::entry::{
     ALIGN_BYTES, COMMIT_BYTES, Checksums, DROPPED_SLOT_BYTES, ENTRY_BYTES_MAX, Entry, FLAGS_MAX,
-    FORMAT_1_DELETE_BYTES, KIND_COMMIT, KIND_DROPPED_SLOT, KIND_RECORD, KIND_STANDING, Placed,
-    RECORD_BYTES,
+    FORMAT_1_DELETE_BYTES, KIND_COMMIT, KIND_DROPPED_SLOT, KIND_RECORD, KIND_STANDING,
+    LONG_COMMIT_BYTES, Placed, RECORD_BYTES,
 };
 use super::names::Lsn;
 
@@ -213,7 +213,9 @@ impl<'a> Reader<'a> {
         let is_flagged = kind == KIND_RECORD && flags <= FLAGS_MAX || flags == 0;
         let fits = match kind {
             _ if zeros != [0; 2] || !is_flagged => false,
-            KIND_COMMIT => length == COMMIT_BYTES && at.is_multiple_of(BLOCK_BYTES),
+            KIND_COMMIT => {
+                matches!(length, COMMIT_BYTES | LONG_COMMIT_BYTES) && at.is_multiple_of(BLOCK_BYTES)
+            }
             KIND_RECORD => (RECORD_BYTES..=ENTRY_BYTES_MAX).contains(&length),
             KIND_DROPPED_SLOT => matches!(length, DROPPED_SLOT_BYTES | FORMAT_1_DELETE_BYTES),
             KIND_STANDING => (COMMIT_BYTES..=ENTRY_BYTES_MAX).contains(&length),
@@ -275,7 +277,7 @@ fn claims_commit(bytes: &[u8]) -> bool {
 
 /// Whether all bytes are zero. The inner loop has no early exit, so that the compiler can use
 /// vector instructions.
-fn is_zero(bytes: &[u8]) -> bool {
+pub(super) fn is_zero(bytes: &[u8]) -> bool {
     bytes
         .chunks(256)
         .all(|chunk| chunk.iter().fold(0, |sum, byte| sum | byte) == 0)

@@ -21,6 +21,7 @@ use self::head::Head;
 use self::intake::Intake;
 use self::walk::{Sink, Walk};
 use super::buffer::{BLOCK_BYTES, Buffer};
+use super::cipher::MasterKey;
 use super::disk::{DiskDone, DiskError, DiskJob};
 use super::entry::{Entry, RECORD_BYTES};
 use super::log::LogStart;
@@ -35,6 +36,7 @@ use super::names::{FileName, Lsn, SegmentNumber};
 #[derive(Debug)]
 pub struct Recovery {
     config: RecoveryConfig,
+    key: Option<MasterKey>,
     /// The segment files, in the order of their numbers.
     files: Vec<FoundFile>,
     /// Files of unfinished segments, which never hold a record that counts.
@@ -180,6 +182,7 @@ impl Recovery {
             walk: Walk::new(config.is_salvage),
             config,
             files: segments,
+            key: None,
             fresh,
             next_segment: greatest.unwrap_or_default().next(),
             stage: Stage::Heads,
@@ -195,6 +198,12 @@ impl Recovery {
         // Without any file, no job would end and continue the recovery.
         recovery.advance(&mut |_, _: &[Entry<'_>]| Ok(()));
         recovery
+    }
+
+    /// Lets a new recovery read an encrypted log. It then refuses plain segments.
+    #[must_use]
+    pub fn with_key(self, key: Option<MasterKey>) -> Self {
+        Self { key, ..self }
     }
 
     /// The next job, which is always a read.
@@ -317,6 +326,9 @@ impl Recovery {
                 }
             }
             self.next += 1;
+            if let Some(key) = &self.key {
+                key.decrypt(bytes.as_mut_bytes());
+            }
             let result = self.take(index, is_read, bytes.as_bytes(), sink);
             self.intake.recycle(bytes);
             if let Err(error) = result {
@@ -337,7 +349,7 @@ impl Recovery {
             (Stage::Heads, _) => {
                 if let Some(file) = self.files.get(index) {
                     let warnings = &mut self.walk.report.warnings;
-                    let head = Head::read(&self.config, *file, bytes, warnings)?;
+                    let head = Head::read(&self.config, self.key, *file, bytes, warnings)?;
                     self.walk.add(head);
                 }
                 Ok(())

@@ -7,6 +7,7 @@ use engine::owner::{Owner, OwnerConfig};
 use engine::replica::{Replica, ReplicaConfig};
 use engine::request::{Asker, Terms, Ticket};
 use engine::shard::{Phase, ShardConfig};
+use engine::wal::cipher::Encryption;
 use engine::wal::disk::{DiskDone, DiskJob};
 use engine::wal::log::LogReport;
 use engine::wal::recovery::FoundFile;
@@ -44,7 +45,7 @@ pub enum Answer {
 impl Subject {
     /// Starts an owner whose shard recovers from these files.
     #[must_use]
-    pub fn open(config: LogConfig, files: &[FoundFile]) -> Self {
+    pub fn open(config: LogConfig, encryption: Option<Encryption>, files: &[FoundFile]) -> Self {
         let owner = OwnerConfig {
             core: 0,
             cores: 1,
@@ -78,7 +79,7 @@ impl Subject {
         };
         let name = NodeName::parse("127.0.0.1:1").expect("an address and a port");
         let mut owner = Owner::new(owner, Replica::new(copies, &params, &name, Vec::new()));
-        owner.recover(files);
+        owner.recover_with(files, encryption);
         let answers = Vec::new();
         Self { owner, answers }
     }

@@ -8,7 +8,7 @@ use super::{Log, SEAL_PAUSE, Seal, SealedSegment, Spare, Stall, Tail};
 use crate::wal::batch::{BATCH_BYTES_MAX, Batch};
 use crate::wal::buffer::{BLOCK_BYTES, Buffer};
 use crate::wal::disk::{DiskOp, JobId};
-use crate::wal::entry::{ALIGN_BYTES, COMMIT_BYTES, Entry, RECORD_BYTES};
+use crate::wal::entry::{ALIGN_BYTES, Entry, RECORD_BYTES};
 use crate::wal::header::SegmentHeader;
 use crate::wal::maker::Plan;
 use crate::wal::names::{Lsn, SegmentNumber};
@@ -75,7 +75,7 @@ impl Log {
     /// The greatest offset at which the current segment would end with an entry of `bytes` more.
     pub(super) fn end_after(&self, bytes: usize) -> u64 {
         let open = self.open.as_ref().map_or(0, Batch::padded_bytes);
-        self.tail.offset + open + batch_bytes(bytes)
+        self.tail.offset + open + self.batch_bytes(bytes)
     }
 
     /// Whether compaction may append `bytes`. It never uses a segment that is not ready yet, and on
@@ -104,7 +104,7 @@ impl Log {
 
     /// Opens a batch with room for `bytes` at the end of the log.
     pub(super) fn open_batch(&mut self, bytes: usize) -> Result<(), AppendError> {
-        let needed = batch_bytes(bytes);
+        let needed = self.batch_bytes(bytes);
         let segment_bytes = u64::from(self.config.segment_bytes);
         assert!(
             needed + BLOCK_BYTES as u64 <= segment_bytes,
@@ -129,7 +129,13 @@ impl Log {
             (buffer, Vec::new())
         });
         let first = self.appended.next();
-        self.open = Some(Batch::open(self.tail.place(), first, room, memory));
+        self.open = Some(Batch::open(
+            self.tail.place(),
+            first,
+            self.commit_bytes,
+            room,
+            memory,
+        ));
         self.appended = first;
         self.seal = Seal::At(self.now + SEAL_PAUSE);
         Ok(())
@@ -224,7 +230,7 @@ impl Log {
         let fits_tail = self.end_after(bytes) <= segment_bytes
             || self.open.as_ref().is_some_and(|open| open.has_room(bytes));
         let has_room = !self.is_full() || self.tail.is_made && (fits_tail || self.has_spare());
-        let fits_any = batch_bytes(bytes) + BLOCK_BYTES as u64 <= segment_bytes;
+        let fits_any = self.batch_bytes(bytes) + BLOCK_BYTES as u64 <= segment_bytes;
         has_room && fits_any && !self.is_poisoned() && self.stall.is_none()
     }
 
@@ -258,11 +264,11 @@ impl Log {
     pub(crate) const fn last_durable(&self) -> Lsn {
         self.durable
     }
-}
 
-/// Bytes of a batch with one entry that has `bytes`.
-pub(super) const fn batch_bytes(bytes: usize) -> u64 {
-    (COMMIT_BYTES + bytes).next_multiple_of(BLOCK_BYTES) as u64
+    /// Bytes of a batch with one entry that has `bytes`.
+    pub(super) const fn batch_bytes(&self, bytes: usize) -> u64 {
+        (self.commit_bytes + bytes).next_multiple_of(BLOCK_BYTES) as u64
+    }
 }
 
 /// SplitMix64: without the secret seed, the salts cannot be guessed.
@@ -356,7 +362,16 @@ impl Log {
             is_recycled,
         };
         let segment_bytes = u64::from(config.segment_bytes);
-        let op = self.maker.poll_op(segment_bytes, &header, self.now)?;
+        let block = |plan, is_recycled| {
+            let header = header(plan, is_recycled);
+            header.encode_with(
+                self.flight
+                    .encryptor
+                    .as_ref()
+                    .map(|it| it.key_info(&header)),
+            )
+        };
+        let op = self.maker.poll_op(segment_bytes, &block, self.now)?;
         self.jobs.maker = Some(id);
         Some(op)
     }

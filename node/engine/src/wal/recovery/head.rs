@@ -3,8 +3,9 @@
 
 use super::{DamagedRange, FoundFile, RecoveryConfig, RecoveryError};
 use crate::wal::buffer::BLOCK_BYTES;
+use crate::wal::cipher::MasterKey;
 use crate::wal::entry::Entry;
-use crate::wal::header::{HeaderError, SegmentHeader};
+use crate::wal::header::{HeaderError, KeyInfo, SegmentHeader};
 use crate::wal::names::{FileName, Lsn, SegmentNumber};
 use crate::wal::reader::batch_end;
 
@@ -29,6 +30,7 @@ impl Head {
     /// Reads the first two blocks of `file`.
     pub(super) fn read(
         config: &RecoveryConfig,
+        key: Option<MasterKey>,
         file: FoundFile,
         bytes: &[u8],
         warnings: &mut Vec<String>,
@@ -54,6 +56,15 @@ impl Head {
         if let Some(reason) = mismatch(config, file.name, &header) {
             return Err(foreign(reason));
         }
+        match (key, KeyInfo::decode(bytes)) {
+            (None, Some(_)) => Err("the segment is encrypted, and its key is missing"),
+            (Some(_), None) => Err("the segment is not encrypted, unlike its folder"),
+            (Some(key), Some(info)) if !key.opens(&header, &info) => {
+                Err("wrong key: the segment is encrypted with another one")
+            }
+            _ => Ok(()),
+        }
+        .map_err(|reason| foreign(reason.into()))?;
         if !read.is_whole {
             warnings.push(format!("{}: one copy of the header is damaged", file.name));
         }

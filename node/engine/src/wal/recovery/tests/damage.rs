@@ -55,7 +55,13 @@ fn walk_all(
             bytes: bytes.len() as u64,
         };
         let blocks = &bytes[..2 * BLOCK];
-        let head = Head::read(&config(false), file, blocks, &mut walk.report.warnings)?;
+        let head = Head::read(
+            &config(false),
+            None,
+            file,
+            blocks,
+            &mut walk.report.warnings,
+        )?;
         walk.add(head);
     }
     walk.set_limits();
