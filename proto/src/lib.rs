@@ -31,3 +31,4 @@ pub mod time;
 pub mod tls;
 pub mod version;
 mod wire;
+pub mod work;

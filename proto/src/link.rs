@@ -212,6 +212,12 @@ impl Link {
         self.peer.as_ref().map(|(identity, _)| identity)
     }
 
+    /// The public key of the peer, as a SubjectPublicKeyInfo.
+    #[must_use]
+    pub fn peer_key(&self) -> Option<&[u8]> {
+        crate::work::public_key(self.tls.peer_certificates()?.first()?)
+    }
+
     /// Whether the peer has shown a certificate that `config` accepts as well.
     #[must_use]
     pub fn is_trusted_by(&self, config: &LinkConfig) -> bool {

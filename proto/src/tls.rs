@@ -35,6 +35,7 @@ use rustls::{
 
 use crate::identity::{self, CertIdentity, IdentityError};
 use crate::message::Role;
+use crate::work::{self, Proof};
 pub use trust::{Chain, Revoked, Trust};
 
 /// The protocol both sides name in the handshake.
@@ -76,10 +77,10 @@ impl TlsSetup {
         let key = Arc::new(SingleCertAndKey::from(certified_key(
             &provider, &chain, &pems.key,
         )?));
-        let clients = Trust::new(&pems.ca_certs, false)?;
+        let clients = Trust::of(&pems.ca_certs, false, chain.first())?;
         let servers = Arc::new(RingServerVerifier {
             roots: Arc::new(roots(&clients.authorities)?),
-            revoked: clients.revoked.clone(),
+            trust: clients.clone(),
             provider: provider.clone(),
         });
 
@@ -119,6 +120,11 @@ impl TlsSetup {
         let Some((leaf, intermediates)) = self.chain.split_first() else {
             return Err(IdentityError::Missing { what: CERTIFICATE });
         };
+        if let Some(difficulty) = self.clients.difficulty {
+            return work::check(leaf, difficulty).map_err(|error| IdentityError::Untrusted {
+                why: error.to_string(),
+            });
+        }
         let now = UnixTime::now();
         let clients = self.clients.verify_client_cert(leaf, intermediates, now);
         clients.map_err(refused)?;
@@ -196,7 +202,7 @@ pub(crate) fn is_for_host(cert: &CertificateDer<'_>, host: &ServerName<'_>) -> b
 #[derive(Debug)]
 struct RingServerVerifier {
     roots: Arc<RootCertStore>,
-    revoked: Revoked,
+    trust: Arc<Trust>,
     provider: Arc<CryptoProvider>,
 }
 
@@ -207,6 +213,9 @@ impl RingServerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), rustls::Error> {
+        if self.trust.difficulty.is_some() {
+            return Ok(());
+        }
         verify_server_cert_signed_by_trust_anchor(
             &ParsedCertificate::try_from(leaf)?,
             &self.roots,
@@ -214,8 +223,8 @@ impl RingServerVerifier {
             now,
             self.provider.signature_verification_algorithms.all,
         )
-        .map_err(stranger)?;
-        self.revoked.check(leaf, intermediates)
+        .map_err(|error| stranger(leaf, error))?;
+        self.trust.revoked.check(leaf, intermediates)
     }
 }
 
@@ -260,8 +269,10 @@ impl ServerCertVerifier for RingServerVerifier {
 
 /// Reports a bad signature as an unknown issuer. It is the error for a certificate of another ring
 /// whose CA has the same name as ours.
-fn stranger(error: rustls::Error) -> rustls::Error {
+/// A certificate of an open ring gets an error and an alert of its own.
+fn stranger(leaf: &[u8], error: rustls::Error) -> rustls::Error {
     match error {
+        _ if Proof::of(leaf).is_some() => CertificateError::ApplicationVerificationFailure.into(),
         rustls::Error::InvalidCertificate(CertificateError::BadSignature) => {
             CertificateError::UnknownIssuer.into()
         }

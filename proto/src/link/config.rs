@@ -75,6 +75,12 @@ impl LinkConfig {
         &self.tls.clients
     }
 
+    /// The work that peers have to show, if the ring is open.
+    #[must_use]
+    pub fn difficulty(&self) -> Option<u8> {
+        self.tls.clients.difficulty
+    }
+
     /// The Hello that this side sends.
     #[must_use]
     pub const fn hello(&self) -> &Hello {

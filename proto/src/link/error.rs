@@ -10,6 +10,7 @@ use crate::identity::IdentityError;
 use crate::limits::HANDSHAKE_BYTES_MAX;
 use crate::message::Role;
 use crate::peer::NodeName;
+use crate::work::WorkError;
 
 /// Why a link failed. The text says whose fault it is. After an error the link reads no more bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
@@ -38,6 +39,9 @@ pub enum LinkError {
     /// The peer's certificate verifies, but has no valid identity in it.
     #[error("the peer's certificate is refused: {0}")]
     Identity(IdentityError),
+    /// The peer's certificate does not admit it to an open ring.
+    #[error("the peer's certificate is refused: {0}")]
+    Work(#[from] WorkError),
     /// Another node answered than the one we dialled.
     #[error("the peer's certificate is for {got}, but {dialled} was dialled")]
     WrongNode {
@@ -150,6 +154,7 @@ impl LinkError {
             | Self::BrokenOff
             | Self::Undiallable { .. } => return None,
             Self::Identity(error) => format!("your certificate is refused: {error}"),
+            Self::Work(error) => format!("your certificate is refused: {error}"),
             Self::WrongNode { dialled, got } => {
                 format!("{dialled} was dialled, but your certificate is for {got}")
             }
@@ -231,7 +236,7 @@ fn alert_reason(alert: AlertDescription) -> String {
         Alert::BadCertificate => "our certificate is not acceptable to it",
         Alert::UnsupportedCertificate => "our certificate is not for this purpose (key usage)",
         Alert::CertificateUnknown => "it could not accept our certificate",
-        Alert::AccessDenied => "our certificate gives us no access",
+        Alert::AccessDenied => "it has admission = authority, and takes no proof of work",
         Alert::DecryptError => "the signature of our certificate or handshake does not verify",
         Alert::NoApplicationProtocol => "it does not speak the protocol chordite/1 on this port",
         Alert::ProtocolVersion => "it does not speak TLS 1.3",
@@ -256,6 +261,9 @@ fn certificate_reason(error: &CertificateError) -> String {
             return format!("it becomes valid only in {wait}: check the clocks");
         }
         CertificateError::UnknownIssuer => "it is not signed by a CA of this ring",
+        CertificateError::ApplicationVerificationFailure => {
+            "it is for admission = work, but admission = authority is demanded"
+        }
         CertificateError::Revoked => "it is revoked",
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             "its extended key usage does not allow this side of a connection"

@@ -15,6 +15,7 @@ pub(super) fn certified(
     tls: &Connection,
     side: &Side,
     ours: &Hello,
+    difficulty: Option<u8>,
 ) -> Result<CertIdentity, LinkError> {
     if tls.alpn_protocol() != Some(ALPN) {
         return Err(LinkError::OtherProtocol);
@@ -25,6 +26,7 @@ pub(super) fn certified(
     if *theirs.ring != *ours.params.ring {
         return Err(other_ring(ours, &theirs.ring));
     }
+    difficulty.map_or(Ok(()), |it| crate::work::check(leaf, it))?;
     let Side::Dialled(dialled) = side else {
         return Ok(theirs);
     };

@@ -71,7 +71,12 @@ impl Link {
     /// TLS has verified the peer's certificate: checks the identity in it. A dialler then sends its
     /// Hello, because it speaks first.
     fn handshake_done(&mut self) -> Result<(), LinkError> {
-        let certified = hello::certified(&self.tls, &self.side, &self.config.hello)?;
+        let certified = hello::certified(
+            &self.tls,
+            &self.side,
+            &self.config.hello,
+            self.config.difficulty(),
+        )?;
         self.certified = Some(certified);
         self.stage = Stage::AwaitHello;
         if let Side::Dialled(_) = self.side {
@@ -152,6 +157,11 @@ impl Link {
                 Err(LinkError::Frame(FrameError::TooLong { got, max }))
             }
             kind::REFUSE => Ok(()),
+            kind::ACCEPT_LOSS if self.config.difficulty().is_some() => {
+                Err(LinkError::RefusedByUs {
+                    reason: "a member of an open ring cannot give operators' commands".into(),
+                })
+            }
             kind::HELLO if matches!(self.stage, Stage::AwaitHello) => Ok(()),
             kind::HELLO => Err(LinkError::Unexpected { kind }),
             _ => match (&self.peer, &self.side) {

@@ -3,6 +3,7 @@
 pub(crate) mod authority;
 mod flow;
 mod old_clients;
+mod open_ring;
 mod refusals;
 
 use std::sync::Arc;

@@ -17,6 +17,7 @@ use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certific
 
 use super::{CA_CERTIFICATE, authorities, provider, roots, stranger, unusable};
 use crate::identity::{self, IdentityError};
+use crate::work::Proof;
 
 /// The certificates that a peer has shown, its own first.
 pub type Chain = Vec<CertificateDer<'static>>;
@@ -29,6 +30,8 @@ pub struct Trust {
     verifier: Arc<dyn ClientCertVerifier>,
     /// Whether the handshake names the CAs, so that a client can choose among its certificates.
     has_hints: bool,
+    /// Set in an open ring. TLS then only proves that a peer has its key; `link` checks the work.
+    pub(crate) difficulty: Option<u8>,
 }
 
 /// The issuers and serial numbers of revoked certificates.
@@ -37,6 +40,15 @@ pub struct Revoked(BTreeSet<(Vec<u8>, Vec<u8>)>);
 
 impl Trust {
     pub(crate) fn new(pems: &[Vec<u8>], has_hints: bool) -> Result<Arc<Self>, IdentityError> {
+        Self::of(pems, has_hints, None)
+    }
+
+    /// A ring is open if our own certificate has a proof of work and is the only authority.
+    pub(super) fn of(
+        pems: &[Vec<u8>],
+        has_hints: bool,
+        own: Option<&CertificateDer<'_>>,
+    ) -> Result<Arc<Self>, IdentityError> {
         let authorities = authorities(pems)?;
         let verifier = WebPkiClientVerifier::builder_with_provider(
             Arc::new(roots(&authorities)?),
@@ -47,6 +59,10 @@ impl Trust {
                 .build()
                 .map_err(|error| unusable(CA_CERTIFICATE, &error))?,
             revoked: Revoked::read(&pems.join(&b'\n'))?.unwrap_or_default(),
+            difficulty: own
+                .filter(|own| authorities.iter().eq([*own]))
+                .and_then(|own| Proof::of(own))
+                .map(|it| it.difficulty),
             authorities,
             has_hints,
         }))
@@ -80,7 +96,7 @@ impl Revoked {
                 .map_err(|_| unusable("revocation list", &"it is damaged"))?;
             let entries = list
                 .iter_revoked_certificates()
-                .map(|it| (list.issuer().as_raw().to_vec(), it.serial().to_bytes_be()));
+                .map(|it| entry(list.issuer().as_raw(), it.serial().to_bytes_be()));
             all.get_or_insert_with(Self::default).0.extend(entries);
         }
         Ok(all)
@@ -92,7 +108,7 @@ impl Revoked {
         !self.0.is_empty()
             && X509Certificate::from_der(cert).map_or(true, |(_, cert)| {
                 self.0
-                    .contains(&(cert.issuer().as_raw().to_vec(), cert.serial.to_bytes_be()))
+                    .contains(&entry(cert.issuer().as_raw(), cert.serial.to_bytes_be()))
             })
     }
 
@@ -114,6 +130,19 @@ impl Revoked {
     }
 }
 
+/// A long serial number is unique without its issuer. Ours follow from the key, so a revocation also
+/// covers the certificates that other authorities of the ring have made for that key.
+fn entry(issuer: &[u8], serial: Vec<u8>) -> (Vec<u8>, Vec<u8>) {
+    (
+        if serial.len() < 16 {
+            issuer.to_vec()
+        } else {
+            Vec::new()
+        },
+        serial,
+    )
+}
+
 impl ClientCertVerifier for Trust {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         if self.has_hints {
@@ -129,10 +158,13 @@ impl ClientCertVerifier for Trust {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
+        if self.difficulty.is_some() {
+            return Ok(ClientCertVerified::assertion());
+        }
         let verified = self
             .verifier
             .verify_client_cert(end_entity, intermediates, now)
-            .map_err(stranger)?;
+            .map_err(|error| stranger(end_entity, error))?;
         self.revoked.check(end_entity, intermediates)?;
         Ok(verified)
     }
