@@ -88,7 +88,13 @@ fn compare(arguments: &CompareArgs) -> ExitCode {
 /// The command line with the plain program name, not its path on this machine.
 fn command_line() -> Vec<String> {
     let name = std::iter::once("loadgen".to_owned());
-    name.chain(std::env::args().skip(1)).collect()
+    // `--set` may have a key, and reports are published.
+    let without_key = |word: String| match word.to_ascii_lowercase().find("encryption") {
+        Some(at) if word[at..].contains('=') => format!("{}encryption…", &word[..at]),
+        _ => word,
+    };
+    name.chain(std::env::args().skip(1).map(without_key))
+        .collect()
 }
 
 /// Executes a measurement, which a signal can end early, and shows its result.

@@ -118,6 +118,8 @@ impl<W: Write> Writer<W> {
 pub enum ReadError {
     #[error("it is not a file of `chordite backup`; if it is compressed, unpack it first")]
     Foreign,
+    #[error("it is encrypted: give its key with --decrypt-with")]
+    Encrypted,
     #[error(
         "its first line does not name format {FORMAT}: it is damaged, or needs a newer version"
     )]
@@ -158,6 +160,11 @@ impl<R: Read> Reader<R> {
                 bytes,
             }),
             Some(_) => Err(ReadError::Format),
+            None if bytes.starts_with(b"age-encryption")
+                || bytes.starts_with(b"-----BEGIN AGE") =>
+            {
+                Err(ReadError::Encrypted)
+            }
             None => Err(ReadError::Foreign),
         }
     }
@@ -170,6 +177,7 @@ impl<R: Read> Reader<R> {
                 .read_exact(bytes)
                 .map_err(|error| match error.kind() {
                     io::ErrorKind::UnexpectedEof => ReadError::Short(at),
+                    io::ErrorKind::InvalidData => ReadError::Damaged(at),
                     _ => error.into(),
                 })
         };

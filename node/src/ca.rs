@@ -5,12 +5,14 @@
 //! certificate; a ring may also use certificates of any other authority with the same contents.
 
 mod revocation;
+mod work;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use pem::{EncodeConfig, LineEnding, Pem};
+use proto::id::Id;
 use proto::identity;
 use proto::message::Role;
 use proto::peer::NodeName;
@@ -24,6 +26,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::whole_file::{self, PRIVATE, PUBLIC};
 pub use revocation::{Keep, copy_trust, revoke};
+pub use work::{WORK_DAYS, Work, work};
 
 /// The authority's certificate, in its own folder and in that of every identity.
 pub const CA_CERT_FILE: &str = "ca.pem";
@@ -72,13 +75,7 @@ pub enum CaError {
 pub fn init(dir: &Path) -> Result<(), CaError> {
     refuse_existing(dir, &[CA_CERT_FILE, CA_KEY_FILE])?;
     create_folder(dir)?;
-    let mut params = CertificateParams::default();
-    params
-        .distinguished_name
-        .push(DnType::CommonName, "Chordite ring CA");
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    set_validity(&mut params, in_days(CA_DAYS));
+    let params = authority("Chordite ring CA", 1, in_days(CA_DAYS));
     let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;
     write_new(
         &dir.join(CA_KEY_FILE),
@@ -86,6 +83,39 @@ pub fn init(dir: &Path) -> Result<(), CaError> {
         PRIVATE,
     )?;
     write_new(&dir.join(CA_CERT_FILE), &issuer.pem(), PUBLIC)
+}
+
+/// Makes an intermediate authority in `out`: [`CA_KEY_FILE`], its own [`CERT_FILE`], and the root's
+/// [`CA_CERT_FILE`]. Its identities have both certificates, so nodes need to know only the root.
+pub fn delegate(dir: &Path, out: &Path, expires: SystemTime) -> Result<(), CaError> {
+    refuse_existing(out, &[CA_KEY_FILE, CERT_FILE])?;
+    let root = Authority::open(dir)?;
+    let cert = certificate(dir, &root.cert)?;
+    if matches!(cert.basic_constraints(), Ok(Some(it)) if it.value.path_len_constraint == Some(0)) {
+        return Err(unusable(
+            dir,
+            "this authority cannot delegate: use the root",
+        ));
+    }
+    let key = KeyPair::generate()?;
+    // Revocation lists tell issuers apart by their names.
+    let id = hex::encode(&Id::digest(&[key.der_bytes()]).as_bytes()[..8]);
+    let mut params = authority(&format!("Chordite intermediate CA {id}"), 0, expires);
+    params.use_authority_key_identifier_extension = true;
+    let chain = params.signed_by(&key, &root.issuer)?.pem() + &root.chain;
+    create_folder(out)?;
+    write_new(&out.join(CA_KEY_FILE), &key.serialize_pem(), PRIVATE)?;
+    write_new(&out.join(CERT_FILE), &chain, PUBLIC)?;
+    copy_trust(dir, out, Keep::Revocations)
+}
+
+fn authority(name: &str, levels_below: u8, expires: SystemTime) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(levels_below));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    set_validity(&mut params, expires);
+    params
 }
 
 /// Issues an identity for `subject` from the authority in `dir` and writes [`KEY_FILE`],
@@ -102,12 +132,12 @@ pub fn issue_with_hosts(
     out: &Path,
 ) -> Result<(), CaError> {
     refuse_existing(out, &[KEY_FILE, CERT_FILE])?;
-    let issuer = Authority::open(dir)?.issuer;
+    let Authority { issuer, chain, .. } = Authority::open(dir)?;
     let key = KeyPair::generate()?;
     let cert = leaf(subject, hosts)?.signed_by(&key, &issuer)?;
     create_folder(out)?;
     write_new(&out.join(KEY_FILE), &key.serialize_pem(), PRIVATE)?;
-    write_new(&out.join(CERT_FILE), &cert.pem(), PUBLIC)?;
+    write_new(&out.join(CERT_FILE), &(cert.pem() + &chain), PUBLIC)?;
     copy_trust(dir, out, Keep::Revocations)
 }
 
@@ -135,7 +165,7 @@ pub fn renew(dir: &Path, out: &Path, expires: SystemTime) -> Result<Subject, CaE
         return Err(unusable(&cert_file, "it is revoked: issue a new identity"));
     }
     copy_trust(dir, out, Keep::AuthoritiesAndRevocations)?;
-    replace(&cert_file, &cert.pem())?;
+    replace(&cert_file, &(cert.pem() + &authority.chain))?;
     Ok(subject)
 }
 
@@ -175,6 +205,8 @@ struct Authority {
     text: String,
     /// Its own certificate (DER).
     cert: Vec<u8>,
+    /// The certificates that lead to the root (PEM); empty for the root itself.
+    chain: String,
     revoked: Revoked,
     issuer: Issuer<'static, KeyPair>,
 }
@@ -182,17 +214,8 @@ struct Authority {
 impl Authority {
     fn open(dir: &Path) -> Result<Self, CaError> {
         let (cert_file, key_file) = (dir.join(CA_CERT_FILE), dir.join(CA_KEY_FILE));
-        let (text, key) = (read(&cert_file)?, read(&key_file)?);
-        let key = KeyPair::from_pem(&key).map_err(|_| match tls::public_key(key.as_bytes()) {
-            Ok(_) => unusable(
-                &key_file,
-                "not in the form PKCS#8: `openssl pkey -in OLD -out NEW` converts it",
-            ),
-            Err(error) => unusable(
-                &key_file,
-                format!("not a private key that can sign ({error})"),
-            ),
-        })?;
+        let (text, key) = (read(&cert_file)?, signing_key(&key_file)?);
+
         let has_key = |der: &Vec<u8>| {
             certificate(&cert_file, der)
                 .is_ok_and(|it| *it.public_key().subject_public_key.data == *key.der_bytes())
@@ -201,15 +224,44 @@ impl Authority {
             .into_iter()
             .map(Pem::into_contents)
             .find(has_key);
+        let own_file = dir.join(CERT_FILE);
+        let (cert, chain) = match cert {
+            None if own_file.exists() => (
+                Some(first_certificate(&own_file)?).filter(has_key),
+                read(&own_file)?,
+            ),
+            cert => (cert, String::new()),
+        };
         let cert = cert
             .ok_or_else(|| unusable(&cert_file, format!("not a certificate for {CA_KEY_FILE}")))?;
+        let revoked = revocation::revoked(&cert_file, &text)?.unwrap_or_default();
+        if !chain.is_empty()
+            && (revoked.contains(&cert) || !certificate(&own_file, &cert)?.validity().is_valid())
+        {
+            return Err(unusable(
+                &own_file,
+                "this authority is revoked or has expired: delegate a new one",
+            ));
+        }
         Ok(Self {
             issuer: Issuer::from_ca_cert_der(&cert[..].into(), key)?,
-            revoked: revocation::revoked(&cert_file, &text)?.unwrap_or_default(),
+            revoked,
             text,
             cert,
+            chain,
         })
     }
+}
+
+fn signing_key(file: &Path) -> Result<KeyPair, CaError> {
+    let key = read(file)?;
+    KeyPair::from_pem(&key).map_err(|_| match tls::public_key(key.as_bytes()) {
+        Ok(_) => unusable(
+            file,
+            "not in the form PKCS#8: `openssl pkey -in OLD -out NEW` converts it",
+        ),
+        Err(error) => unusable(file, format!("not a private key that can sign ({error})")),
+    })
 }
 
 fn sections(path: &Path, text: &str) -> Result<Vec<Pem>, CaError> {

@@ -19,6 +19,7 @@ mod http;
 mod init;
 mod install;
 mod key;
+mod keygen;
 mod keys;
 mod leave;
 mod listener;
@@ -27,12 +28,14 @@ mod lookup;
 mod pages;
 mod preset;
 mod print;
+mod private;
 mod ready;
 mod reload;
 mod ring;
 mod serve;
 mod shell;
 mod signals;
+mod signing;
 mod status;
 mod table;
 mod top;
@@ -75,6 +78,7 @@ enum Command {
     Put(access::Put),
     Del(access::Del),
     Keys(keys::Keys),
+    Keygen(keygen::Keygen),
     Shell(shell::Shell),
     Status(status::Status),
     Ready(ready::Ready),
@@ -107,6 +111,7 @@ impl Command {
             Self::Put(put) => put.run(),
             Self::Del(del) => del.run(),
             Self::Keys(keys) => keys.run(),
+            Self::Keygen(keygen) => keygen.run(),
             Self::Shell(shell) => shell.run(),
             Self::Status(status) => status.run(),
             Self::Reload(reload) => reload.run(),
@@ -145,4 +150,5 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
 
 const EXIT_CODES: &str = "Exit codes: 0 done, 1 absent, or a check found something, 2 usage or \
                           configuration, 3 data folder, 4 keys and certificates, 5 network, 6 \
-                          storage, 7 a bug, or the system refused something that every node needs.";
+                          storage, 7 a bug, or the system refused something that every node needs, \
+                          8 a changed, moved or replayed value.";

@@ -31,13 +31,16 @@ use proto::message::stream::feature_streams;
 use proto::peer::{NodeName, RingParams};
 
 use crate::engine::replica::DoubtRules;
+use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::settings::SyncPolicy;
 
 pub use error::ConfigError;
 pub use layers::{ENVIRONMENT_PREFIX, Flag, Setting, Settings};
 pub(crate) use renewal::Renewal;
-pub(crate) use value::show_sync;
-pub use value::{IoDriver, LogFormat, LogLevel, Minority, parse_duration, whole_seconds};
+pub use value::{
+    Admission, IoDriver, LogFormat, LogLevel, Minority, parse_duration, whole_seconds,
+};
+pub(crate) use value::{parse_key, show_sync};
 
 /// All settings of a node; [`keys::KEYS`] documents each with its unit, default and range.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -62,7 +65,13 @@ pub struct Config {
     pub bootstrap_expect: usize,
     pub hostcert: PathBuf,
     pub ca_cert: Vec<PathBuf>,
+    pub admission: Admission,
+    pub difficulty: u8,
     pub data_dir: Option<PathBuf>,
+    pub encryption_key: Option<MasterKey>,
+    pub encryption_key_file: Option<PathBuf>,
+    pub encryption_previous_key: Option<MasterKey>,
+    pub encryption_previous_key_file: Option<PathBuf>,
     pub ring: String,
     pub shards: u8,
     pub replication: u8,
@@ -127,6 +136,7 @@ impl Config {
             notes,
             ..Self::blank()
         };
+        errors.extend(relations::name_own_files(file, &mut settings).err());
         let mut is_complete = true;
         for key in keys::KEYS {
             let applied = match settings.get(key.name) {
@@ -179,6 +189,12 @@ impl Config {
     /// The address `key` as written, because parsing replaces a host name by its address.
     pub(crate) fn name_in(&self, key: &str) -> Option<NodeName> {
         NodeName::parse(&self.settings.get(key)?.text).ok()
+    }
+
+    /// The difficulty of an open ring; `None` if the ring has an authority.
+    #[must_use]
+    pub fn work(&self) -> Option<u8> {
+        (self.admission == Admission::Work).then_some(self.difficulty)
     }
 
     /// The parameters that every member of the ring must have in common.
@@ -274,7 +290,13 @@ impl Config {
             bootstrapper: Vec::new(),
             hostcert: PathBuf::new(),
             ca_cert: Vec::new(),
+            admission: Admission::Authority,
+            difficulty: 0,
             data_dir: None,
+            encryption_key: None,
+            encryption_key_file: None,
+            encryption_previous_key: None,
+            encryption_previous_key_file: None,
             ring: String::new(),
             shards: 0,
             replication: 0,

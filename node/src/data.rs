@@ -2,6 +2,7 @@
 
 pub(crate) mod files;
 pub mod folder;
+pub mod keys;
 pub mod manifest;
 pub mod rewrite;
 pub mod segments;

@@ -21,6 +21,8 @@ pub enum Exit {
     Storage = 6,
     /// A bug in Chordite, or the system refused something that every node needs.
     Bug = 7,
+    /// A value is not as its signer has stored it, or its ciphertext is damaged.
+    Forged = 8,
 }
 
 impl Exit {
@@ -33,6 +35,7 @@ impl Exit {
         Self::Network,
         Self::Storage,
         Self::Bug,
+        Self::Forged,
     ];
 
     #[must_use]

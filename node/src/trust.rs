@@ -119,6 +119,18 @@ impl Identity {
         let stamps = Stamps::of(config);
         let files = IdentityFiles::of_node(config);
         let links = files.node_links(hello)?;
+        if links.difficulty() != config.work() {
+            let show = |work: Option<u8>| {
+                work.map_or("authority".into(), |it| {
+                    format!("work with difficulty {it}")
+                })
+            };
+            return Err(files.fault(IdentityError::NotAsConfigured {
+                what: "admission =",
+                certified: show(links.difficulty()),
+                configured: show(config.work()),
+            }));
+        }
         let first = links.expiry().map_err(|error| files.fault(error))?;
         Ok(Self {
             links,

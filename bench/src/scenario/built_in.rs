@@ -14,6 +14,7 @@ const ALL: &[(&str, &str)] = scenarios![
     "default",
     "durable",
     "durable_batches",
+    "encryption",
     "floor",
     "forecast32",
     "gateway",

@@ -12,12 +12,17 @@ pub const STORED_BYTES_MAX: u64 = 1 << 30;
 
 /// Reads text from a file or a pipe. The result has no byte order marks, and its lines end in LF.
 pub fn text(path: &Path) -> io::Result<String> {
+    bytes(path).map(|bytes| decode(&bytes))
+}
+
+/// Reads a file that may be text, without decoding it.
+pub fn bytes(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut source = File::open(path)?.take(TEXT_BYTES_MAX + 1);
     if source.read_to_end(&mut bytes)? as u64 > TEXT_BYTES_MAX {
         return Err(too_long(TEXT_BYTES_MAX));
     }
-    Ok(decode(&bytes))
+    Ok(bytes)
 }
 
 /// Reads a file that one of the programs has written. Its length is checked before it takes memory.
@@ -37,7 +42,8 @@ pub fn stored(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// Decodes UTF-8 or UTF-16. Letters of other encodings become U+FFFD, which a comment may have.
-fn decode(bytes: &[u8]) -> String {
+#[must_use]
+pub fn decode(bytes: &[u8]) -> String {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks();
         let units: Vec<u16> = pairs.iter().copied().map(unit).collect();

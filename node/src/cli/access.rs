@@ -1,5 +1,5 @@
 //! `chordite get`, `put` and `del`. A value is read from an argument, a file or standard input, and
-//! printed, without any change to its bytes.
+//! printed, without any change to its bytes. A private value is encrypted first and signed then.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -9,11 +9,15 @@ use std::{fs::File, io::IsTerminal as _};
 use clap::Args;
 use node::config::whole_seconds;
 use node::exit::Exit;
+use node::signed;
+use proto::id::Id;
 use proto::limits::VALUE_BYTES_MAX;
 
 use super::client::{ClientArgs, NewValue, Written};
 use super::failure::Failure;
 use super::key::KeyArgs;
+use super::private::{self, DecryptArgs, EncryptArgs};
+use super::signing::{SignArgs, VerifyArgs};
 use super::{duration, print};
 
 /// Read a value and print it unchanged. Exit 1 when it is absent
@@ -21,6 +25,10 @@ use super::{duration, print};
 pub(crate) struct Get {
     #[command(flatten)]
     key: KeyArgs,
+    #[command(flatten)]
+    decrypt: DecryptArgs,
+    #[command(flatten)]
+    verify: VerifyArgs,
     /// Print a JSON object, with the value as text and in hexadecimal digits
     #[arg(long)]
     json: bool,
@@ -45,6 +53,13 @@ pub(crate) struct Put {
     file: Option<PathBuf>,
     #[command(flatten)]
     hints: HintArgs,
+    #[command(flatten)]
+    encrypt: EncryptArgs,
+    #[command(flatten)]
+    sign: SignArgs,
+    /// Also print the SHA-256 of the stored bytes
+    #[arg(long)]
+    sha256: bool,
     /// Print a JSON object
     #[arg(long)]
     json: bool,
@@ -78,9 +93,25 @@ pub(crate) struct Del {
 impl Get {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
         let key = self.key.key()?;
-        let Some(got) = self.client.connect()?.get(&key)? else {
+        let (signer, identities) = (self.verify.key()?, self.decrypt.identities()?);
+        let mut client = self.client.connect()?;
+        let Some(mut got) = client.get(&key)? else {
             return absent(self.json);
         };
+        let sequence = signer
+            .map(|it| {
+                self.verify
+                    .verify(&it, &client, self.key.signed_name(&key), &mut got.value)
+            })
+            .transpose()?;
+        if let Some(identities) = identities {
+            if signer.is_none() && got.value.starts_with(signed::MAGIC) {
+                return Err(Failure::usage(
+                    "the value is signed: give --signed-by as well",
+                ));
+            }
+            got.value = identities.decrypt(&got.value)?;
+        }
         if self.json {
             print::text(&print::json(&serde_json::json!({
                 "schema": print::SCHEMA,
@@ -89,6 +120,7 @@ impl Get {
                 "value_hex": hex::encode(&got.value),
                 "version": got.version,
                 "expires": got.expires,
+                "sequence": sequence,
             }))?)?;
             return Ok(Exit::Ok);
         }
@@ -96,7 +128,7 @@ impl Get {
         if io::stdout().is_terminal() {
             print::text("\n")?;
         }
-        eprintln!("{}", got.about());
+        eprintln!("{}{}", got.about(), mention("sequence", sequence));
         Ok(Exit::Ok)
     }
 }
@@ -104,7 +136,8 @@ impl Get {
 impl Put {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
         let key = self.key.key()?;
-        let value = match (&self.value, &self.file) {
+        let (signer, encryptor) = (self.sign.key()?, self.encrypt.encryptor()?);
+        let mut value = match (&self.value, &self.file) {
             (Some(value), _) if value != "-" => value.clone().into_bytes(),
             (_, Some(file)) => read_file(file)?,
             _ => read_value(io::stdin().lock(), "standard input")?,
@@ -115,13 +148,40 @@ impl Put {
         }
         let ttl_s = self.hints.ttl.map_or(Some(0), whole_seconds);
         let ttl_s = ttl_s.ok_or_else(|| Failure::usage("--ttl is too long"))?;
+        let (mut client, plain_bytes) = (self.client.connect()?, value.len());
+        if let Some(encryptor) = encryptor {
+            value = private::encrypt(encryptor, &value);
+        }
+        let sequence = signer
+            .map(|it| {
+                self.sign
+                    .sign(&it, &client, self.key.signed_name(&key), &mut value)
+            })
+            .transpose()?;
+        if value.len() > plain_bytes {
+            check_length(value.len()).map_err(|it| {
+                it.and(&format!(
+                    "its envelope takes {} of them",
+                    value.len() - plain_bytes
+                ))
+            })?;
+        }
+        let sha256 = self.sha256.then(|| Id::digest(&[&value]).to_string());
         let new = NewValue {
+            sha256: sha256.as_deref(),
             key: &key,
             ttl_s,
             value: &value,
         };
-        let stored = self.client.connect()?.put(&new)?;
-        tell(&stored, self.json)
+        let Written { said, version } = client.put(&new)?;
+
+        let more =
+            serde_json::json!({ "version": version, "sequence": sequence, "sha256": sha256 });
+        print::done(
+            &(said + &mention("sequence", sequence) + &mention("sha256", sha256)),
+            self.json,
+            more,
+        )
     }
 }
 
@@ -133,6 +193,10 @@ impl Del {
             None => absent(self.json),
         }
     }
+}
+
+fn mention(what: &str, value: Option<impl std::fmt::Display>) -> String {
+    value.map(|it| format!(", {what} {it}")).unwrap_or_default()
 }
 
 fn tell(written: &Written, is_json: bool) -> Result<Exit, Failure> {

@@ -1,7 +1,7 @@
 //! `chordite backup` and `chordite restore`, which move one block at a time between a file and a node.
 
 use std::fs::File;
-use std::io::{self, IsTerminal as _, Seek as _, Write};
+use std::io::{self, IsTerminal as _, Read, Seek as _, Write};
 use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -17,6 +17,7 @@ use serde_json::json;
 use super::admin::{self, AdminArgs};
 use super::failure::Failure;
 use super::http::Response;
+use super::private::{DecryptArgs, EncryptArgs, Identities};
 use super::{duration, print};
 
 /// Write all values of a running ring into a file, with their names and lifetimes
@@ -30,6 +31,8 @@ pub(crate) struct Backup {
     /// Replace the file if it exists, once the backup is complete
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    encrypt: EncryptArgs,
     #[command(flatten)]
     ring: RingArgs,
 }
@@ -45,6 +48,8 @@ pub(crate) struct Restore {
     /// Only check the file
     #[arg(long)]
     check: bool,
+    #[command(flatten)]
+    decrypt: DecryptArgs,
     #[command(flatten)]
     ring: RingArgs,
 }
@@ -69,7 +74,7 @@ impl Backup {
                     "`-` needs a pipe or a file as standard output, and no --json",
                 ));
             }
-            eprintln!("saved {}", self.copy(io::stdout().lock())?.amount());
+            eprintln!("saved {}", self.save(io::stdout().lock())?.amount());
             return Ok(Exit::Ok);
         }
         let name = self.file.display();
@@ -89,7 +94,7 @@ impl Backup {
         let draft = whole_file::draft(&self.file, whole_file::PRIVATE)
             .map_err(|error| self.unwritable(&error))?;
         let saved = self
-            .copy(draft.as_file())
+            .save(draft.as_file())
             .map_err(|it| it.and("no backup was written"))?;
         whole_file::finish(draft, &self.file, self.force)
             .map_err(|error| self.unwritable(&error))?;
@@ -98,6 +103,20 @@ impl Backup {
             self.ring.json,
             json!({ "keys": saved.keys }),
         )
+    }
+
+    fn save(&self, out: impl Write) -> Result<Progress, Failure> {
+        let Some(encryptor) = self.encrypt.encryptor()? else {
+            return self.copy(out);
+        };
+        let mut out = encryptor
+            .wrap_output(out)
+            .map_err(|error| self.unwritable(&error))?;
+        let saved = self.copy(&mut out)?;
+        out.finish()
+            .and_then(|mut out| out.flush())
+            .map_err(|error| self.unwritable(&error))?;
+        Ok(saved)
     }
 
     fn copy(&self, out: impl Write) -> Result<Progress, Failure> {
@@ -153,8 +172,9 @@ impl Restore {
         }
         let file = File::open(&self.file)
             .map_err(|error| Failure::usage(format!("cannot read {name}: {error}")))?;
+        let identities = self.decrypt.identities()?;
         let (mut all, mut longest) = (Progress::new("checked", None), 0);
-        let checked = self.each_block(&file, |block| {
+        let checked = self.each_block(&file, identities.as_ref(), |block| {
             longest = block
                 .entries
                 .iter()
@@ -176,7 +196,7 @@ impl Restore {
             .map_err(|it| it.and("nothing was restored"))?;
 
         let (mut progress, mut stored) = (Progress::new("restored", Some(all.keys)), 0);
-        let sent = self.each_block(&file, |block| {
+        let sent = self.each_block(&file, identities.as_ref(), |block| {
             stored += number(
                 &self.ring.ask("POST", "/restore", block.bytes)?,
                 "chordite-count",
@@ -204,13 +224,18 @@ impl Restore {
     fn each_block(
         &self,
         mut file: &File,
+        identities: Option<&Identities>,
         mut take: impl FnMut(Block<'_>) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         let failed = |error: ReadError| {
             Failure::new(Exit::Storage, format!("{}: {error}", self.file.display()))
         };
         file.rewind().map_err(|error| failed(error.into()))?;
-        let mut reader = Reader::new(file).map_err(failed)?;
+        let input: Box<dyn Read> = match identities {
+            Some(keys) => Box::new(keys.open(file, &self.file.to_string_lossy(), Exit::Storage)?),
+            None => Box::new(file),
+        };
+        let mut reader = Reader::new(input).map_err(failed)?;
         while let Some(block) = reader.block().map_err(failed)? {
             take(block)?;
         }

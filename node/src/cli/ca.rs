@@ -1,14 +1,17 @@
 //! `chordite ca`: the arguments of the commands; `node::ca` does the work.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use clap::{Subcommand, ValueEnum};
 use node::ca::{self, Subject};
+use node::config::Config;
 use node::exit::Exit;
 use node::utc;
 use proto::message::Role;
 use proto::peer::{NodeName, RingParams};
+use proto::work::DIFFICULTY_MAX;
+use sd_notify::NotifyState;
 
 use super::failure::Failure;
 use super::{address, print};
@@ -48,7 +51,36 @@ pub(crate) enum Ca {
         #[arg(long)]
         json: bool,
     },
-    /// Revoke an identity: add it to the revocation list (CRL) in the authority's ca.pem
+    /// Make an intermediate authority, which issues identities while the root is offline
+    Delegate {
+        /// The folder of the root authority
+        dir: PathBuf,
+        /// The folder of the new authority
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+        /// Days until it expires, and with it all its identities
+        #[arg(long, default_value_t = 3_650, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+        days: u32,
+        /// Print a JSON object
+        #[arg(long)]
+        json: bool,
+    },
+    /// Make a client's identity for an open ring (admission = work): key.pem, cert.pem and ca.pem
+    Work {
+        /// The ring it belongs to
+        #[arg(long, default_value = "chordite", value_parser = parse_ring)]
+        ring: String,
+        /// The ring's difficulty
+        #[arg(long, default_value_t = Config::defaults().difficulty, value_parser = clap::value_parser!(u8).range(1..=i64::from(DIFFICULTY_MAX)))]
+        difficulty: u8,
+        /// The folder the identity is written to
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+        /// Print a JSON object
+        #[arg(long)]
+        json: bool,
+    },
+    /// Revoke an identity or an intermediate authority: add it to the revocation list (CRL) in the authority's ca.pem
     ///
     /// A node that gets the new ca.pem closes its connections with that identity.
     Revoke {
@@ -121,6 +153,36 @@ impl Ca {
                 let files = format!("{0}/key.pem, {0}/cert.pem and {0}/ca.pem", out.display());
                 (written(&files, &subject), json)
             }
+            Self::Delegate {
+                dir,
+                out,
+                days,
+                json,
+            } => {
+                ca::delegate(&dir, &out, ca::in_days(days))?;
+                (
+                    format!(
+                        "wrote the authority {0}; keep a copy of {0}/cert.pem with the root, to revoke it",
+                        out.display()
+                    ),
+                    json,
+                )
+            }
+            Self::Work {
+                ring,
+                difficulty,
+                out,
+                json,
+            } => {
+                work_for_client(&ring, difficulty, &out)?;
+                (
+                    format!(
+                        "{} has a client's identity for the open ring {ring}",
+                        out.display()
+                    ),
+                    json,
+                )
+            }
             Self::Revoke {
                 dir,
                 mut identity,
@@ -136,7 +198,9 @@ impl Ca {
                 };
                 let (identity, dir) = (identity.display(), dir.display());
                 (
-                    format!("{identity} {state}: copy {dir}/ca.pem to every node"),
+                    format!(
+                        "{identity} {state}: copy {dir}/ca.pem to every node, joined with those of other authorities of the ring"
+                    ),
                     json,
                 )
             }
@@ -173,3 +237,27 @@ pub(super) fn parse_ring(text: &str) -> Result<String, String> {
     }
     Err("a ring's name is 1 to 64 letters, digits, `-`, `_` and `.`".into())
 }
+
+pub(super) fn work_for_client(ring: &str, difficulty: u8, out: &Path) -> Result<(), Failure> {
+    let name = NodeName::parse(CLIENT_NAME).expect("the client's name is one");
+    let subject = Subject {
+        name,
+        role: Role::Client,
+        ring: ring.into(),
+        expires: ca::in_days(ca::WORK_DAYS),
+    };
+    Ok(ca::work(subject, difficulty, out, tell_progress)?)
+}
+
+/// Makes the identity of a node in an open ring, unless it has one.
+pub(super) fn work_for_node(config: &Config) -> Result<(), Failure> {
+    Ok(ca::Work::due(config)?.map_or(Ok(()), |work| work.carry_out(tell_progress))?)
+}
+
+fn tell_progress(line: &str) {
+    eprintln!("{line}");
+    // Without systemd this does nothing.
+    let _ = sd_notify::notify(&[NotifyState::ExtendTimeoutUsec(30_000_000)]);
+}
+
+pub(super) const CLIENT_NAME: &str = "client:1";

@@ -61,6 +61,8 @@ pub(crate) struct NewValue<'a> {
     pub(crate) ttl_s: u32,
     /// 1 to 1,048,576 bytes.
     pub(crate) value: &'a [u8],
+    /// The hash that the answer has to carry, if the protocol has one.
+    pub(crate) sha256: Option<&'a str>,
 }
 
 /// A value that was read.
@@ -143,6 +145,18 @@ impl ClientArgs {
 }
 
 impl Client {
+    /// The name of the node's ring.
+    pub(crate) fn ring(&self) -> Result<String, Failure> {
+        let ring = match self {
+            Self::Kv(kv) => kv.ring(),
+            Self::Dht(_) => None,
+            Self::Native(native) => native.ring(),
+        };
+        ring.ok_or_else(|| {
+            Failure::usage("this address does not tell the name of its ring: give --ring")
+        })
+    }
+
     /// Reads the newest value of a name; `None` when it is absent.
     pub(crate) fn get(&mut self, keys: &Keys) -> Result<Option<Got>, Failure> {
         // In this order, a value that another client's `put` moves meanwhile is still found.

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use node::ca::CaError;
 use node::config::ConfigError;
+use node::data::keys::KeyError;
 use node::exit::Exit;
 use node::trust::TrustError;
 
@@ -74,6 +75,12 @@ impl From<CaError> for Failure {
 
 impl From<TrustError> for Failure {
     fn from(error: TrustError) -> Self {
+        Self::new(Exit::Certificates, error.to_string())
+    }
+}
+
+impl From<KeyError> for Failure {
+    fn from(error: KeyError) -> Self {
         Self::new(Exit::Certificates, error.to_string())
     }
 }

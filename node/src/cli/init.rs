@@ -2,8 +2,7 @@
 
 mod plan;
 
-use std::fs::{self, DirBuilder, File};
-use std::io::Read as _;
+use std::fs::{self, DirBuilder};
 use std::net::{IpAddr, Ipv6Addr};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{self, Path, PathBuf};
@@ -161,11 +160,7 @@ impl Init {
                     "chordite: the password is new, and only the named bundles get it: name all hosts"
                 );
             }
-            let mut bytes = [0; 24];
-            let read = File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes));
-            read.map_err(|error| {
-                Failure::new(Exit::Bug, format!("reading random bytes: {error}"))
-            })?;
+            let bytes: [u8; 24] = super::keygen::random()?;
             bundle::write(&password_file, &(hex::encode(bytes) + "\n"), PRIVATE)?;
         }
         bundle::password(&self.dir)

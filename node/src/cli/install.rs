@@ -84,11 +84,17 @@ impl Install {
         let config = bundle::config(&self.bundle)?;
         bundle::password(&self.bundle)?;
         Identity::of_node(&config)?;
-        let named = [&config.client_key, &config.client_cert, &config.client_ca]
-            .into_iter()
-            .flatten()
-            .chain([&config.hostkey, &config.hostcert])
-            .chain(&config.ca_cert);
+        let named = [
+            &config.client_key,
+            &config.client_cert,
+            &config.client_ca,
+            &config.encryption_key_file,
+            &config.encryption_previous_key_file,
+        ]
+        .into_iter()
+        .flatten()
+        .chain([&config.hostkey, &config.hostcert])
+        .chain(&config.ca_cert);
         if let Some(file) = named
             .filter_map(|path| path.strip_prefix(&self.bundle).ok())
             .find(|it| !FILES.map(Path::new).contains(it))

@@ -30,6 +30,14 @@ pub(crate) struct Keys {
 }
 
 impl KeyArgs {
+    /// The name in a signature. With `--hex` it is the name that the key contains, or else the key.
+    pub(crate) fn signed_name<'a>(&'a self, keys: &'a Keys) -> &'a [u8] {
+        match self.hex {
+            true => keys.current.name().unwrap_or(keys.current.as_bytes()),
+            false => self.text.as_bytes(),
+        }
+    }
+
     pub(crate) fn key(&self) -> Result<Keys, Failure> {
         if self.hex {
             parse_hex(&self.text)

@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
-use node::data::set_aside::{Bytes, Line};
+use node::data::keys;
+use node::data::set_aside::{self, Bytes, Line};
+use node::engine::wal::cipher::MasterKey;
 use node::exit::Exit;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 use proto::limits::VALUE_BYTES_MAX;
@@ -25,6 +27,12 @@ use super::print;
 pub(crate) struct Load {
     /// A file set-aside-NNN.jsonl of a data folder, or some of its lines
     file: PathBuf,
+    /// The key of the data folder, if that is encrypted
+    #[arg(long, value_name = "FILE")]
+    encryption_key_file: Option<PathBuf>,
+    /// Only print the lines, decrypted, in order to choose among them
+    #[arg(long, conflicts_with = "json")]
+    print: bool,
     #[command(flatten)]
     admin: AdminArgs,
     /// Print a JSON object
@@ -37,9 +45,20 @@ impl Load {
         let name = self.file.display();
         let unreadable = |error| Failure::usage(format!("cannot read {name}: {error}"));
         let mut file = BufReader::new(File::open(&self.file).map_err(unreadable)?);
+        let key = self
+            .encryption_key_file
+            .as_ref()
+            .map(|path| keys::read("--encryption-key-file", path))
+            .transpose()?;
+        if self.print {
+            for (_, line) in lines(&mut file, key) {
+                print::bytes(&[&line.map_err(unreadable)?[..], b"\n"].concat())?;
+            }
+            return Ok(Exit::Ok);
+        }
         // A key that was set aside more than once has its newest value in the last line.
         let mut last_lines = HashMap::new();
-        for (number, line) in lines(&mut file) {
+        for (number, line) in lines(&mut file, key) {
             let Ok(line) = serde_json::from_slice::<Line>(&line.map_err(unreadable)?) else {
                 break;
             };
@@ -53,7 +72,7 @@ impl Load {
         file.rewind().map_err(unreadable)?;
         let (mut stored, mut present, mut expired) = (0_u64, 0_u64, 0_u64);
         for (number, line) in
-            lines(&mut file).filter(|(number, _)| *number > checked || newest.contains(number))
+            lines(&mut file, key).filter(|(number, _)| *number > checked || newest.contains(number))
         {
             let line = line.map_err(unreadable)?;
             let failed = |exit, why| {
@@ -84,7 +103,10 @@ impl Load {
 }
 
 /// The lines that are not blank, with their numbers, and without the byte order mark of an editor.
-fn lines(file: &mut BufReader<File>) -> impl Iterator<Item = (u64, io::Result<Vec<u8>>)> {
+fn lines(
+    file: &mut BufReader<File>,
+    key: Option<MasterKey>,
+) -> impl Iterator<Item = (u64, io::Result<Vec<u8>>)> {
     let lines = std::iter::from_fn(|| {
         let mut line = Vec::new();
         match file
@@ -104,6 +126,20 @@ fn lines(file: &mut BufReader<File>) -> impl Iterator<Item = (u64, io::Result<Ve
     (1..)
         .zip(lines)
         .filter(|(_, line)| !line.as_ref().is_ok_and(Vec::is_empty))
+        .map(move |(number, line)| (number, line.and_then(|line| decrypted(number, line, key))))
+}
+
+fn decrypted(number: u64, line: Vec<u8>, key: Option<MasterKey>) -> io::Result<Vec<u8>> {
+    if !line
+        .get(..64)
+        .is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit))
+    {
+        return Ok(line);
+    }
+    let key = key.ok_or("is encrypted: give --encryption-key-file");
+    let text =
+        key.and_then(|key| set_aside::decrypt(key, &line).ok_or("has another key, or is damaged"));
+    text.map_err(|why| io::Error::other(format!("line {number} {why}")))
 }
 
 /// The path and the body that store the value of a line; `None` if it has expired.
@@ -131,5 +167,5 @@ fn request(line: &[u8]) -> Result<Option<(String, Vec<u8>)>, String> {
     Ok(Some((path, decode(line.value)?)))
 }
 
-/// JSON takes up to six bytes for one.
-const LINE_BYTES_MAX: u64 = 8 * VALUE_BYTES_MAX as u64;
+/// JSON takes up to six bytes for one, and encryption doubles them.
+const LINE_BYTES_MAX: u64 = 16 * VALUE_BYTES_MAX as u64;

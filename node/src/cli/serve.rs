@@ -5,7 +5,10 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::Args;
+use node::ca::Work;
 use node::config::{Config, ENVIRONMENT_PREFIX, Flag, keys};
+use node::data::folder;
+use node::data::keys::Keys;
 use node::exit::Exit;
 use node::runtime::ReadConfig;
 use node::trust::Identity;
@@ -87,9 +90,26 @@ impl Serve {
             for note in &config.notes {
                 eprintln!("chordite: {note}");
             }
-            Identity::of_node(&config)?;
+            Keys::of(&config)?;
+            if Work::due(&config)?.is_none() {
+                Identity::of_node(&config)?;
+            }
             return Ok(Exit::Ok);
         }
+        // The identity of an open ring lies in the data folder, which may be that of another node.
+        if let Some(dir) = config
+            .data_dir
+            .as_ref()
+            .filter(|dir| config.work().is_some() && dir.exists())
+        {
+            folder::examine_for(dir, &config).map_err(|error| {
+                Failure::new(
+                    error.exit(),
+                    format!("data folder {}: {error}", dir.display()),
+                )
+            })?;
+        }
+        super::ca::work_for_node(&config)?;
         serve(&config, Box::new(read))
     }
 }

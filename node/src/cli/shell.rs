@@ -161,6 +161,7 @@ impl Session<'_> {
     fn put(&mut self, key: &Keys, value: &str) -> Result<String, Failure> {
         check_length(value.len())?;
         let new = NewValue {
+            sha256: None,
             key,
             ttl_s: 0,
             value: value.as_bytes(),

@@ -14,14 +14,9 @@ pub(super) fn section(name: &str, at: &str) -> Result<Option<Section>, ConfigErr
     if OTHER_MODULES.contains(&name) {
         return Ok(None);
     }
-    let hint = if LATER_SECTIONS.contains(&name) {
-        "; this version does not support it".to_owned()
-    } else {
-        let known = LATER_SECTIONS.iter().chain(OTHER_MODULES).copied();
-        match nearest(name, names.chain(known)) {
-            Some(near) => format!("; did you mean [{near}]?"),
-            None => "; this node has [dht] and [rate_limiter]".to_owned(),
-        }
+    let hint = match nearest(name, names.chain(OTHER_MODULES.iter().copied())) {
+        Some(near) => format!("; did you mean [{near}]?"),
+        None => "; this node has [dht] and [rate_limiter]".to_owned(),
     };
     Err(ConfigError::UnknownSection {
         at: at.into(),
@@ -52,6 +47,7 @@ const OTHER_NAMES: &[(&str, Section)] = &[
     ("global", Section::Global),
     ("default", Section::Global),
     ("node", Section::Dht),
+    ("security", Section::Dht),
     ("bootstrap", Section::Dht),
 ];
 
@@ -68,7 +64,3 @@ const OTHER_MODULES: &[&str] = &[
     "ui",
     "voidphone",
 ];
-
-/// Sections that a later version will have. They are refused, so that an operator does not rely on
-/// settings without effect.
-const LATER_SECTIONS: &[&str] = &["security"];

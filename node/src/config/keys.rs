@@ -18,6 +18,7 @@ use super::layers::{ENVIRONMENT_PREFIX, Setting};
 use super::users::User;
 use super::value;
 use super::{AUTO, Config};
+use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::settings::SyncPolicy;
 
 pub use table::KEYS;
@@ -142,6 +143,10 @@ pub(super) enum Kind {
     Users {
         set: fn(&mut Config, Vec<User>),
     },
+    /// A key for encryption; blank means none.
+    Secret {
+        set: fn(&mut Config, Option<MasterKey>),
+    },
 }
 
 #[must_use]
@@ -256,6 +261,7 @@ impl Key {
             Kind::Hosts { .. } => {
                 "names of hosts without a port, several separated by commas, or blank".into()
             }
+            Kind::Secret { .. } => "32 bytes or 64 hexadecimal digits, or blank".into(),
             Kind::Path { .. } => "the path of a file".into(),
             Kind::OptionalPath { .. } => "a path, or blank for none".into(),
             Kind::Paths { .. } => "the path of a file, several separated by commas".into(),
@@ -278,7 +284,7 @@ impl Key {
             at: setting.at.clone(),
             key: self.name,
             value: match self.kind {
-                Kind::Users { .. } => "(not shown)".into(),
+                Kind::Users { .. } | Kind::Secret { .. } => "(not shown)".into(),
                 _ => setting.text.clone(),
             },
             why,
@@ -346,6 +352,12 @@ impl Key {
             Kind::OptionalAddress { .. } | Kind::Name { .. } if value::is_none(text) => {}
             Kind::Names { set } if value::is_none(text) => set(config, Vec::new()),
             Kind::OptionalAddress { set } => set(config, Some(value::parse_address(text)?)),
+            Kind::Secret { set } if value::is_none(text) => set(config, None),
+            Kind::Secret { set } => {
+                let key = value::parse_key(text.as_bytes())
+                    .ok_or_else(|| format!("not a key ({} bytes)", text.len()))?;
+                set(config, Some(key));
+            }
             Kind::Name { set } => set(config, parse_name(text)?),
             Kind::Names { set } => set(
                 config,

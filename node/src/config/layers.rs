@@ -237,6 +237,13 @@ impl Merged {
 fn meant<'a>(key: &Key, value: Value<'a>) -> &'a str {
     let are_users = |text| ini::items(text).all(|user| User::parse(user).is_ok());
     match key.kind {
+        // A key may have the letters of comments and quotes. It must never become blank.
+        Kind::Secret { .. }
+            if value::parse_key(value.single().as_bytes()).is_none()
+                && (value.literal().len() == 32 || value.literal().starts_with([';', '#'])) =>
+        {
+            up_to_comment(value.literal())
+        }
         // `#secret` may be a password. As a comment it would leave the node without one.
         Kind::Users { .. }
             if value.list().is_empty() && value.literal().starts_with([';', '#']) =>

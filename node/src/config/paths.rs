@@ -27,7 +27,7 @@ impl Paths<'_> {
         let Some(moved) = self.of_service(Path::new(&paths)) else {
             return Ok(paths);
         };
-        if !self.key.name.ends_with("key") {
+        if !self.key.name.contains("key") {
             notes.push(format!(
                 "using `{}`, because the service cannot create `{paths}`",
                 moved.display()
@@ -71,6 +71,9 @@ impl Paths<'_> {
     /// The unit gives it a folder and a copy of the key instead.
     fn of_service(&self, path: &Path) -> Option<PathBuf> {
         let folder = |variable| env::split_paths(&env::var_os(variable)?).next();
+        let credential = || {
+            Some(folder("CREDENTIALS_DIRECTORY")?.join(path.file_name()?)).filter(|it| it.exists())
+        };
         match self.key.name {
             "data_dir" | "log_file"
                 if Path::new(self.meant).is_relative() && !path.try_exists().unwrap_or(true) =>
@@ -80,8 +83,12 @@ impl Paths<'_> {
                 Some(folder("STATE_DIRECTORY")?.join(path.strip_prefix(self.folder).ok()?))
             }
             "hostkey" | "client_key" if access(path, Access::READ_OK) == Err(Errno::ACCESS) => {
-                Some(folder("CREDENTIALS_DIRECTORY")?.join(path.file_name()?))
-                    .filter(|it| it.exists())
+                credential()
+            }
+            "encryption_key_file" | "encryption_previous_key_file"
+                if access(path, Access::READ_OK).is_err() =>
+            {
+                credential()
             }
             _ => None,
         }

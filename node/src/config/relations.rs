@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
+use std::path::Path;
 
 use proto::dht_api;
 use proto::peer::NodeName;
@@ -14,6 +15,47 @@ use super::{Config, Minority, memory};
 use crate::engine::store::SLOT_TABLE_BYTES;
 use crate::engine::wal::buffer::BLOCK_BYTES;
 use crate::engine::wal::settings::SEGMENT_BYTES_MORE;
+
+/// Names the files that a node of an open ring makes itself, unless the operator has.
+pub(super) fn name_own_files(
+    file: Option<&Path>,
+    settings: &mut Settings,
+) -> Result<(), ConfigError> {
+    let Setting { text, at, .. } = settings["admission"].clone();
+    if !text.eq_ignore_ascii_case("work") {
+        return Ok(());
+    }
+    let (data_dir, port) = (
+        &settings["data_dir"].text,
+        settings["p2p_address"]
+            .text
+            .rsplit(':')
+            .next()
+            .unwrap_or_default(),
+    );
+    // Several nodes may have their configurations in one folder.
+    let stem = match data_dir.is_empty() {
+        true => file
+            .and_then(Path::parent)
+            .unwrap_or(Path::new(""))
+            .join(format!("node-{port}")),
+        false => Path::new(data_dir).join("node"),
+    };
+    for (key, what) in [("hostkey", "key"), ("hostcert", "cert")] {
+        settings
+            .entry(key)
+            .or_insert_with(|| Setting::new(&format!("{}-{what}.pem", stem.display()), at.clone()));
+    }
+    match settings.insert("ca_cert", settings["hostcert"].clone()) {
+        Some(set) if !is_none(&set.text) => Err(ConfigError::Relation {
+            at: set.at,
+            key: "ca_cert",
+            value: set.text,
+            why: format!("keeps no host out with admission = work ({at}): remove one of them"),
+        }),
+        _ => Ok(()),
+    }
+}
 
 /// Sets the fields whose default depends on another setting.
 pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(), ConfigError> {
@@ -142,6 +184,16 @@ fn broken(c: &Config) -> impl Iterator<Item = Rule> {
                 c.trusts_local_clients || !c.requirepass.is_empty(),
             )
         },
+        Rule::either(
+            "encryption_key_file",
+            "encryption_key",
+            c.encryption_key_file.is_none() || c.encryption_key.is_none(),
+        ),
+        Rule::either(
+            "encryption_previous_key_file",
+            "encryption_previous_key",
+            c.encryption_previous_key_file.is_none() || c.encryption_previous_key.is_none(),
+        ),
         memory_rule(c),
         segment_rule(c),
     ];
@@ -264,6 +316,13 @@ impl Rule {
             other,
             holds,
             why: String::new(),
+        }
+    }
+
+    fn either(key: &'static str, other: &'static str, holds: bool) -> Self {
+        Self {
+            why: format!("cannot be set together with {other}"),
+            ..Self::new(key, other, holds)
         }
     }
 

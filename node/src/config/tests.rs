@@ -172,8 +172,8 @@ const WRONG_LINES: &[(&str, &str)] = &[
         "unknown section [colours]; this node has [dht] and [rate_limiter]",
     ),
     (
-        "[security]",
-        "unknown section [security]; this version does not support it",
+        "[securty]",
+        "unknown section [securty]; did you mean [security]?",
     ),
     (
         "requests_per_second = 5",
@@ -251,6 +251,22 @@ const WRONG_LINES: &[(&str, &str)] = &[
     (
         "lookup_shortcuts = maybe ; or not",
         "lookup_shortcuts = maybe: not one of these; allowed: off | on",
+    ),
+    (
+        "admission = all",
+        "admission = all: not one of these; allowed: authority | work",
+    ),
+    (
+        "difficulty = 11",
+        "difficulty = 11: too large; allowed: a whole number from 1 to 10",
+    ),
+    (
+        "encryption_key = #short",
+        "encryption_key = (not shown): not a key (6 bytes); allowed: 32 bytes or 64 hexadecimal digits, or blank",
+    ),
+    (
+        "encryption_previous_key = short",
+        "encryption_previous_key = (not shown): not a key (5 bytes); allowed: 32 bytes or 64 hexadecimal digits, or blank",
     ),
     (
         "local_clients = maybe",
@@ -591,5 +607,26 @@ fn the_largest_value_of_every_range_fits_its_field() {
         let setting = layers::Setting::new(value, String::new());
         let key = keys::find(key).unwrap();
         assert_eq!(key.apply(&mut Config::blank(), &setting), Ok(()));
+    }
+}
+
+#[test]
+fn a_key_is_read_in_every_form() {
+    let key = "#bcdefghij ;mnopqrstuvwxyz01234=";
+    for text in [
+        key.to_owned(),
+        format!("'{key}' ; ours"),
+        hex::encode_upper(key) + " # ours",
+    ] {
+        let config = load(
+            &format!("{MINIMAL}[security]\nencryption_key = {text}"),
+            &[],
+            &[],
+        )
+        .unwrap();
+        assert_eq!(
+            config.encryption_key,
+            Some(MasterKey::new(key.as_bytes().try_into().unwrap()))
+        );
     }
 }

@@ -5,6 +5,7 @@ use std::fmt;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::Duration;
 
+use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::settings::SyncPolicy;
 
 macro_rules! words {
@@ -60,6 +61,14 @@ words! {
     Minority {
         Serve = "serve",
         Refuse = "refuse",
+    }
+}
+
+words! {
+    /// How a host becomes a member (`admission`).
+    Admission {
+        Authority = "authority",
+        Work = "work",
     }
 }
 
@@ -198,6 +207,14 @@ pub(super) fn sync_allowed() -> String {
     let (min, max) = (SYNC_INTERVAL_MS_MIN, SYNC_INTERVAL_MS_MAX);
     let ms = SYNC_INTERVAL.as_millis();
     format!("always | interval | interval(MS), MS from {min} to {max}, default {ms} | never")
+}
+
+/// 32 bytes, or their hexadecimal digits.
+pub(crate) fn parse_key(text: &[u8]) -> Option<MasterKey> {
+    text.try_into()
+        .or_else(|_| hex::FromHex::from_hex(text))
+        .ok()
+        .map(MasterKey::new)
 }
 
 /// Digits only: no sign, no space, no separator.

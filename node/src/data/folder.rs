@@ -11,6 +11,7 @@ use proto::message::level::Level;
 use thiserror::Error;
 
 use super::files::{make_folder, private_file};
+use super::keys::{self, KeyError, Keys};
 use super::manifest::{
     FILE, Manifest, ManifestError, generation_path, generations, put_away, shard_path,
 };
@@ -24,6 +25,7 @@ pub struct DataFolder {
     path: PathBuf,
     manifest: Manifest,
     is_new: bool,
+    keys: Keys,
     /// Holds the lock until it is closed, at the latest by the end of the process.
     _lock: File,
 }
@@ -105,26 +107,41 @@ pub enum DataFolderError {
          `chordite upgrade` first"
     )]
     NotUpgraded,
+    /// A member of an open ring could give the command to upgrade.
+    #[error("admission = work needs an upgraded ring: run `chordite upgrade` first")]
+    OpenBeforeUpgrade,
+    #[error(transparent)]
+    Key(#[from] KeyError),
 }
 
 impl DataFolderError {
     /// The exit code of the process.
     #[must_use]
     pub const fn exit(&self) -> Exit {
-        Exit::Data
+        match self {
+            Self::Key(
+                KeyError::File { .. } | KeyError::Missing | KeyError::Same | KeyError::Wrong,
+            ) => Exit::Certificates,
+            _ => Exit::Data,
+        }
     }
 }
 
 impl DataFolder {
     /// Locks the folder at `path` for `owner`, and creates it if it is missing.
     pub fn open(path: &Path, owner: &Owner) -> Result<Self, DataFolderError> {
-        Self::open_with(path, owner, None)
+        Self::open_with(path, owner, None, Keys::default())
     }
 
     /// The same for a node with these settings. A new folder remembers the node's places.
     pub fn open_for(path: &Path, config: &Config) -> Result<Self, DataFolderError> {
         let places = NonZeroU16::new(config.virtual_nodes);
-        let folder = Self::open_with(path, &Owner::of(config), places)?;
+        let (owner, keys) = (Owner::of(config), Keys::of(config)?);
+        // Taking the lock writes a file, and a wrong key changes none.
+        if let Ok(Some(manifest)) = read_manifest(path, &owner) {
+            keys.fit(path, &manifest)?;
+        }
+        let folder = Self::open_with(path, &owner, places, keys)?;
         check_level(&folder.manifest, config)?;
         Ok(folder)
     }
@@ -133,6 +150,7 @@ impl DataFolder {
         path: &Path,
         owner: &Owner,
         places: Option<NonZeroU16>,
+        keys: Keys,
     ) -> Result<Self, DataFolderError> {
         make_folder(path).map_err(failed("create it"))?;
         let lock = lock(path)?;
@@ -140,7 +158,7 @@ impl DataFolder {
         let is_new = found.is_none();
         let manifest = match found {
             Some(manifest) => manifest,
-            None => first_manifest(path, owner, places)?,
+            None => first_manifest(path, owner, places, keys)?,
         };
         for shard in 0..u16::from(manifest.shards) {
             let path = manifest.shard_path(path, shard);
@@ -152,6 +170,7 @@ impl DataFolder {
             path: path.to_path_buf(),
             manifest,
             is_new,
+            keys,
             _lock: lock,
         })
     }
@@ -175,6 +194,7 @@ impl DataFolder {
             path: path.to_path_buf(),
             manifest: read()?,
             is_new: false,
+            keys: Keys::default(),
         })
     }
 
@@ -192,6 +212,10 @@ impl DataFolder {
     #[must_use]
     pub const fn manifest(&self) -> &Manifest {
         &self.manifest
+    }
+
+    pub(crate) const fn keys(&self) -> Keys {
+        self.keys
     }
 
     /// Reads the manifest again after it was replaced.
@@ -236,13 +260,19 @@ pub fn examine(path: &Path, owner: &Owner) -> Result<Option<Manifest>, DataFolde
 /// The same for a node with these settings.
 pub fn examine_for(path: &Path, config: &Config) -> Result<Option<Manifest>, DataFolderError> {
     let manifest = examine(path, &Owner::of(config))?;
-    manifest.iter().try_for_each(|it| check_level(it, config))?;
+    if let Some(manifest) = &manifest {
+        check_level(manifest, config)?;
+        Keys::of(config)?.fit(path, manifest)?;
+    }
     Ok(manifest)
 }
 
 fn check_level(manifest: &Manifest, config: &Config) -> Result<(), DataFolderError> {
     if config.minority == Minority::Refuse && manifest.level == Level::Compatible {
         return Err(DataFolderError::NotUpgraded);
+    }
+    if config.work().is_some() && manifest.level == Level::Compatible {
+        return Err(DataFolderError::OpenBeforeUpgrade);
     }
     Ok(())
 }
@@ -329,9 +359,11 @@ fn first_manifest(
     path: &Path,
     owner: &Owner,
     virtual_nodes: Option<NonZeroU16>,
+    keys: Keys,
 ) -> Result<Manifest, DataFolderError> {
     let manifest = Manifest {
         virtual_nodes,
+        key_check: keys::check(keys.current),
         ..Manifest::first(&owner.node, &owner.ring, owner.shards)
     };
     for shard in 0..u16::from(manifest.shards) {

@@ -42,6 +42,9 @@ pub struct Manifest {
     /// The places on the ring with which the folder was created. Without it, there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub virtual_nodes: Option<NonZeroU16>,
+    /// Identifies the key of an encrypted generation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_check: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -100,6 +103,7 @@ impl Manifest {
             level: Level::Joining,
             founder: false,
             virtual_nodes: None,
+            key_check: None,
         }
     }
 

@@ -1,5 +1,5 @@
-//! Rewrites the logs of a data folder as a new generation: for another number of shards, to migrate
-//! it from format 1, or to salvage the readable part of a damaged log.
+//! Rewrites the logs of a data folder as a new generation: for another key or number of shards, to
+//! migrate it from format 1, or to salvage the readable part of a damaged log.
 //!
 //! The steps are: read the whole old generation; write, sync and read back the new one; switch the
 //! manifest, which is one rename; only then remove or rename the old generation. After a crash at
@@ -30,6 +30,7 @@ use self::reading::ShardRead;
 use self::survivors::Survivors;
 use self::watch::{Phase, Watch};
 use super::manifest::{FORMAT, Manifest, ManifestError};
+use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::log::AppendError;
 use crate::engine::wal::recovery::{RecoveryConfig, RecoveryError};
 use crate::engine::wal::settings::{LogConfig, SyncPolicy};
@@ -153,10 +154,21 @@ pub fn reshard(
     layout: &Layout,
     watch: &mut Watch<'_>,
 ) -> Result<Rewritten, RewriteError> {
+    rewrite(dir, manifest, layout, [None, None], watch)
+}
+
+/// The same for a folder that has the first of two keys, and gets the second one.
+pub fn rewrite(
+    dir: &Path,
+    manifest: &Manifest,
+    layout: &Layout,
+    [old_key, key]: [Option<MasterKey>; 2],
+    watch: &mut Watch<'_>,
+) -> Result<Rewritten, RewriteError> {
     generation::clear_strays(dir, manifest.generation)?;
-    let old = Generation::in_use(dir, manifest);
+    let old = Generation::in_use(dir, manifest).with_key(old_key);
     let (survivors, shards) = gather(&old, manifest, layout, false, watch)?;
-    let new = write(dir, manifest.generation + 1, &survivors, layout, watch)?;
+    let new = write(dir, manifest.generation + 1, key, &survivors, layout, watch)?;
     switch(dir, manifest, &new, watch)?;
     watch.step()?;
     old.remove()?;
@@ -189,7 +201,7 @@ fn gather(
     let mut shards = Vec::new();
     for (shard, path) in old.shards() {
         let config = layout.recovery(shard, is_salvage);
-        let read = reading::read_shard(&path, config, watch, |entry| {
+        let read = reading::read_with_key(&path, config, old.key, watch, |entry| {
             if manifest.needs_migration() {
                 survivors.migrate(entry, layout.tombstone_age)
             } else {
@@ -213,11 +225,12 @@ fn gather(
 fn write(
     dir: &Path,
     number: u64,
+    key: Option<MasterKey>,
     survivors: &Survivors,
     layout: &Layout,
     watch: &mut Watch<'_>,
 ) -> Result<Generation, RewriteError> {
-    let new = Generation::new(dir, number, layout.shards);
+    let new = Generation::new(dir, number, layout.shards).with_key(key);
     match fill(&new, survivors, layout, watch) {
         Ok(()) => Ok(new),
         Err(error @ RewriteError::Stopped(_)) => Err(error),
@@ -244,7 +257,8 @@ fn fill(
         let config = layout.log(shard);
         let state = (survivors.stamp(), survivors.now());
         let standings = survivors.standings(shard);
-        let entries = writing::write_shard(store, &standings, &path, config, state, watch)?;
+        let entries =
+            writing::write_shard(store, &standings, &path, config, new.key, state, watch)?;
         written.push(entries);
     }
     check(new, &written, layout, watch)
@@ -261,7 +275,7 @@ fn check(
     for ((shard, path), &written) in new.shards().zip(written) {
         let config = layout.recovery(shard, false);
         let mut read = 0;
-        let found = reading::read_shard(&path, config, watch, |_| {
+        let found = reading::read_with_key(&path, config, new.key, watch, |_| {
             read += 1;
             Ok(())
         })?;
@@ -293,6 +307,7 @@ fn switch(
         format: manifest.format.max(FORMAT),
         generation: new.number(),
         shards: new.shard_count(),
+        key_check: super::keys::check(new.key),
         ..manifest.clone()
     };
     next.write(dir).map_err(|error| RewriteError::Manifest {

@@ -1,14 +1,20 @@
 //! The files with the values that a host has dropped after a long absence. Each line is a JSON
 //! object, so that an operator can choose among them before `chordite load`.
+//!
+//! In an encrypted folder a line has hexadecimal digits instead: 32 random bytes from which its key is
+//! derived, then the object in AES-256-GCM with a nonce of zeros.
 
 use std::io::{self, BufWriter, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use proto::message::copies::Copied;
+use ring::aead::{Aad, Nonce};
 use serde::{Deserialize, Serialize};
 
 use super::files::{patient, private_file, sync_folder};
+use crate::engine::wal::cipher::MasterKey;
+use crate::random;
 
 #[derive(PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Line {
@@ -70,7 +76,11 @@ pub(crate) fn path(dir: &Path, shard: u8) -> PathBuf {
 }
 
 /// Appends the values among the records durably, and returns their number.
-pub(crate) fn append(path: &Path, records: impl Iterator<Item = Copied>) -> io::Result<u64> {
+pub(crate) fn append(
+    path: &Path,
+    key: Option<MasterKey>,
+    records: impl Iterator<Item = Copied>,
+) -> io::Result<u64> {
     let mut lines = records.filter_map(Line::of).peekable();
     if lines.peek().is_none() {
         return Ok(0);
@@ -85,7 +95,11 @@ pub(crate) fn append(path: &Path, records: impl Iterator<Item = Copied>) -> io::
     file.seek(SeekFrom::Start(end))?;
     let (mut out, mut count) = (BufWriter::new(&file), 0);
     for line in lines {
-        serde_json::to_writer(&mut out, &line)?;
+        let text = serde_json::to_vec(&line)?;
+        out.write_all(&match key {
+            Some(key) => encrypt(key, text)?,
+            None => text,
+        })?;
         out.write_all(b"\n")?;
         count += 1;
     }
@@ -94,6 +108,33 @@ pub(crate) fn append(path: &Path, records: impl Iterator<Item = Copied>) -> io::
     path.parent().map_or(Ok(()), sync_folder)?;
     Ok(count)
 }
+
+/// The line with which an encrypted folder stores `text`.
+pub fn encrypt(key: MasterKey, mut text: Vec<u8>) -> io::Result<Vec<u8>> {
+    let random = random::bytes()?;
+    let sealed = key.derive(&random, PURPOSE).seal_in_place_append_tag(
+        Nonce::assume_unique_for_key([0; 12]),
+        Aad::empty(),
+        &mut text,
+    );
+    sealed.expect("values are small");
+    Ok((hex::encode(random) + &hex::encode(text)).into_bytes())
+}
+
+/// `None` if the line is damaged or has another key.
+#[must_use]
+pub fn decrypt(key: MasterKey, line: &[u8]) -> Option<Vec<u8>> {
+    let mut bytes = hex::decode(line).ok()?;
+    let (random, text) = bytes.split_first_chunk_mut()?;
+    let opened = key.derive(random, PURPOSE).open_in_place(
+        Nonce::assume_unique_for_key([0; 12]),
+        Aad::empty(),
+        text,
+    );
+    opened.ok().map(|text| text.to_vec())
+}
+
+const PURPOSE: &[u8] = b"chordite set aside";
 
 #[cfg(test)]
 mod tests {
@@ -123,7 +164,7 @@ mod tests {
             let before = fs::read_to_string(&path).unwrap_or_default();
             fs::write(&path, before + "{\"torn").unwrap();
             assert_eq!(
-                append(&path, [record(None), record(Some(value))].into_iter()).unwrap(),
+                append(&path, None, [record(None), record(Some(value))].into_iter()).unwrap(),
                 1
             );
         }
@@ -139,5 +180,9 @@ mod tests {
             text.lines().map(value).collect::<Vec<_>>(),
             [b"a\nb", b"\xff\0b"]
         );
+        let key = MasterKey::new([1; 32]);
+        append(&path, Some(key), [record(Some(b"apple"))].into_iter()).unwrap();
+        let line = decrypt(key, fs::read(&path).unwrap()[text.len()..].trim_ascii()).unwrap();
+        assert_eq!(value(str::from_utf8(&line).unwrap()), b"apple");
     }
 }

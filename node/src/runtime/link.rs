@@ -29,6 +29,7 @@ use super::slots::Slots;
 use super::socket::{self, Purpose};
 
 mod dial;
+mod dial_back;
 mod end;
 mod send_queue;
 mod sent_bytes;
@@ -154,6 +155,18 @@ impl Links {
         bump(&self.counts.dialled, 1);
         dialled.insert(to.clone(), Dialled::Link(Rc::clone(&link)));
         shell.spawn(dial::live(Rc::clone(self), to, link, pause));
+    }
+
+    /// This core's own link to a peer, which is dialled now if there is none.
+    fn own_link(self: &Rc<Self>, to: &NodeName) -> Option<Rc<PeerLink>> {
+        if let Some(Dialled::Down { until, .. }) = self.dialled.borrow_mut().get_mut(to) {
+            *until = Duration::ZERO;
+        }
+        self.send(to.clone(), Vec::new());
+        match self.dialled.borrow().get(to)? {
+            Dialled::Link(link) => Some(Rc::clone(link)),
+            Dialled::Down { .. } => None,
+        }
     }
 
     /// Ends this core's own link to a peer if the network does not deliver what was sent. The peer

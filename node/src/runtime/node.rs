@@ -414,11 +414,9 @@ fn router_config(config: &Config) -> RouterConfig {
 /// A random seed, which has to differ from other nodes' seeds and stay secret: it is used for hash
 /// tables, lookups and retries.
 pub(super) fn seed() -> Result<u64, ServeError> {
-    use std::io::Read;
-    let mut bytes = [0; 8];
-    let source = fs::File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes));
-    source.map_err(|error| system("reading random bytes", error))?;
-    Ok(u64::from_ne_bytes(bytes))
+    crate::random::bytes()
+        .map(u64::from_ne_bytes)
+        .map_err(|error| system("reading random bytes", error))
 }
 
 /// Waits until every worker has its event loop. Returns epoll if any worker had to fall back to it.

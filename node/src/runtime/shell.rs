@@ -36,6 +36,7 @@ use crate::data::{manifest, set_aside};
 use crate::engine::core::Core;
 use crate::engine::mail::Parcel;
 use crate::engine::output::Output;
+use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::disk::{DiskDone, DiskJob};
 use crate::engine::wal::log::AppendError;
 
@@ -78,6 +79,7 @@ pub(crate) struct Shell {
     /// The disk of the core's log; `None` without a log.
     pub(crate) disk: Option<Disk>,
     data_dir: Option<PathBuf>,
+    key: Option<MasterKey>,
     /// Notified when a job of the disk has ended.
     pub(crate) disk_moved: Notify,
     /// The last logged reason why the log refuses writes.
@@ -107,6 +109,8 @@ pub(crate) trait Transport {
 
 /// The parts of the node that a shell is connected to.
 pub(crate) struct Ports {
+    /// The key of the data folder.
+    pub(crate) key: Option<MasterKey>,
     pub(crate) number: u8,
     pub(crate) mail: MailPort,
     pub(crate) claims: Claims,
@@ -128,6 +132,7 @@ struct Alarm {
 impl Shell {
     pub(crate) fn new(mut core: Core, clock: Clock, ports: Ports, config: &Config) -> Rc<Self> {
         let Ports {
+            key,
             number,
             mail,
             claims,
@@ -144,6 +149,7 @@ impl Shell {
             number,
             disk,
             data_dir: config.data_dir.clone(),
+            key,
             disk_moved: Notify::default(),
             refusal: RefCell::default(),
             clock,
@@ -512,7 +518,10 @@ impl Shell {
             return true;
         };
         let path = set_aside::path(dir, self.number);
-        let (saved, path) = (set_aside::append(&path, batches.flatten()), path.display());
+        let (saved, path) = (
+            set_aside::append(&path, self.key, batches.flatten()),
+            path.display(),
+        );
         match &saved {
             Ok(0) => {}
             Ok(_) => self.warn("set aside", |_| {

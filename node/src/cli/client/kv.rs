@@ -24,6 +24,12 @@ impl KvClient {
         Self(node)
     }
 
+    pub(super) fn ring(&self) -> Option<String> {
+        let status: serde_json::Value =
+            serde_json::from_slice(&self.ask("GET", "/status", &[]).ok()??.body).ok()?;
+        status["ring"].as_str().map(str::to_owned)
+    }
+
     pub(super) fn get(&self, key: &Key) -> Result<Option<Got>, Failure> {
         let answer = self.ask("GET", &path_of(key), &[])?;
         Ok(answer.map(|answer| Got {
@@ -43,11 +49,21 @@ impl KvClient {
             Some(name) => format!("/kv/{}?hex=0", utf8_percent_encode(name, NON_ALPHANUMERIC)),
             None => path_of(&new.key.current),
         };
-        let stored = self.ask("PUT", &(path + &ttl), new.value)?;
+        let stored = self.ask(
+            "PUT",
+            &(path + &ttl + new.sha256.map_or("", |_| "&sha256=1")),
+            new.value,
+        )?;
         let stored = stored.ok_or_else(|| {
             let why = "the node has no page for values: it runs an earlier version";
             Failure::new(Exit::Network, why)
         })?;
+        if stored.header("chordite-sha256") != new.sha256 {
+            return Err(Failure::new(
+                Exit::Forged,
+                "the node has stored a value, but does not confirm its SHA-256",
+            ));
+        }
         Ok(written(&stored))
     }
 
@@ -102,7 +118,7 @@ fn failure(node: SocketAddr, status: u16, why: &str) -> Failure {
 
 fn written(answer: &Response) -> Written {
     Written {
-        said: answer.text().trim_end().to_owned(),
+        said: answer.text().trim_end().split(", sha256").take(1).collect(),
         version: version(answer),
     }
 }

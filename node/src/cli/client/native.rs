@@ -52,6 +52,10 @@ impl NativeClient {
         Ok(client)
     }
 
+    pub(super) fn ring(&self) -> Option<String> {
+        self.link.peer_hello().map(|it| it.params.ring.to_string())
+    }
+
     pub(super) fn get(&mut self, key: &Key) -> Result<Option<Got>, Failure> {
         self.ask(Request::get(*key), |answer| match answer {
             Answer::Value(got) => Some(Some(Got {
@@ -66,7 +70,9 @@ impl NativeClient {
     }
 
     pub(super) fn put(&mut self, new: &NewValue<'_>) -> Result<Stored, Failure> {
-        let NewValue { key, ttl_s, value } = *new;
+        let NewValue {
+            key, ttl_s, value, ..
+        } = *new;
         let mut put = Request::put(key.current, ttl_s, value);
         if self
             .link

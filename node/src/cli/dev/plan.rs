@@ -20,6 +20,7 @@ use proto::peer::NodeName;
 
 use super::folder::cannot_use;
 use super::ports::Ports;
+use crate::cli::ca::{CLIENT_NAME, work_for_client, work_for_node};
 use crate::cli::failure::Failure;
 
 /// The nodes of a local ring, ready to be started.
@@ -49,7 +50,8 @@ impl Plan {
         shards: &str,
         flags: &[Flag],
     ) -> Result<Self, Failure> {
-        let (own, settings) = (settings(shards, &[]), settings(shards, flags));
+        let admission = Vec::from_iter(flags.iter().filter(|it| it.key() == "admission").cloned());
+        let (own, settings) = (settings(shards, &admission), settings(shards, flags));
         let all: Vec<_> = ports.iter().map(|ports| address(ports[1])).collect();
         let (first, all) = (&all[0], all.join(", "));
         let must_meet = flags.iter().any(|flag| flag.key() == "bootstrap_expect");
@@ -108,6 +110,13 @@ impl Plan {
     }
 
     fn write_identities(&self) -> Result<(), Failure> {
+        let config = &self.nodes[0].config;
+        if let Some(difficulty) = config.work() {
+            self.nodes
+                .iter()
+                .try_for_each(|node| self.write_identity(node))?;
+            return work_for_client(&config.ring, difficulty, &self.dir.join("client"));
+        }
         let ca_dir = self.dir.join("ca");
         if !ca_dir.join(ca::CA_CERT_FILE).exists() {
             ca::init(&ca_dir)?;
@@ -128,6 +137,9 @@ impl Plan {
 
     fn write_identity(&self, node: &PlannedNode) -> Result<(), Failure> {
         let (ca_dir, config) = (self.dir.join("ca"), &node.config);
+        if config.work().is_some() {
+            return work_for_node(config);
+        }
         let folder = node.ini.parent().expect("the file lies in a folder");
         issue(&ca_dir, &config.ring, &config.advertise, Role::Node, folder)
     }
@@ -161,6 +173,13 @@ impl PlannedNode {
             ("data_dir", "data"),
             ("segment_bytes", SEGMENT_BYTES),
         ];
+        if settings
+            .iter()
+            .any(|(key, value)| key == "admission" && value.eq_ignore_ascii_case("work"))
+        {
+            own.retain(|(key, _)| *key != "ca_cert");
+            own.push(("difficulty", DIFFICULTY));
+        }
         own.retain(|(key, _)| settings.iter().all(|(set, _)| set != key));
         let given = settings
             .iter()
@@ -228,9 +247,10 @@ fn address(port: u16) -> String {
 }
 
 const RING: &str = "dev";
-const CLIENT_NAME: &str = "client:1";
 const IDENTITY_DAYS: u32 = 365;
 
+/// Little work, because one host does it for all nodes.
+const DIFFICULTY: &str = "4";
 /// Small segments, because many nodes share one disk and few of them hold much data.
 const SEGMENT_BYTES: &str = "4MiB";
 

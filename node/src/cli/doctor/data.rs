@@ -6,6 +6,7 @@ use std::{fs, io};
 
 use node::config::Config;
 use node::data::folder::{self, DataFolderError};
+use node::data::keys::Keys;
 use node::exit::Exit;
 
 use super::Finding;
@@ -29,6 +30,10 @@ fn folder(config: &Config, dir: &Path, nearest: &Path) -> Finding {
     if let Err(error) = writable(nearest) {
         return failed(config, dir, &error.to_string(), "create it for this user");
     }
+    let keys = match Keys::of(config) {
+        Ok(keys) => keys,
+        Err(error) => return Finding::fail("encryption", error.into(), ""),
+    };
     if is_missing(dir) {
         return Finding::fine(SUBJECT, format!("{shown} will be created"));
     }
@@ -47,6 +52,16 @@ fn folder(config: &Config, dir: &Path, nearest: &Path) -> Finding {
                 "the next start rewrites it, which takes time",
             )
         }
+        Ok(Some(manifest)) if keys.differ_from(&manifest) => Finding::warn(
+            "encryption",
+            format!("that of {shown} differs from the configuration"),
+            "the next start rewrites it, which takes time",
+        ),
+        Err(DataFolderError::Key(error)) => Finding::fail(
+            "encryption",
+            Failure::new(Exit::Certificates, format!("{shown}: {error}")),
+            "",
+        ),
         Ok(Some(_)) => Finding::fine(SUBJECT, format!("{shown} is this node's")),
         Ok(None) => Finding::fine(SUBJECT, format!("{shown} can be written")),
         Err(error) => {

@@ -22,7 +22,14 @@ pub(super) fn examine(config: &Config) -> Vec<Finding> {
     let asked = identity.as_ref().map(|it| bootstrappers(config, it));
     // Without an identity no other node would answer.
     let asked = asked.unwrap_or_default();
-    let mut findings = certificates(config, identity);
+    let mut findings = match node::ca::Work::due(config) {
+        Ok(None) => certificates(config, identity),
+        Ok(Some(_)) => vec![Finding::fine(
+            "certificates",
+            "the next start searches for a proof of work",
+        )],
+        Err(error) => vec![Finding::fail("certificates", error.into(), "")],
+    };
     findings.extend([
         port(config, "api_address", config.api_address),
         port(config, "resp_address", config.resp_address),

@@ -3,11 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use node::config::Config;
 use node::data::folder::{DataFolder, Owner};
+use node::data::keys::{self, KeyError, Keys};
 use node::data::manifest::Manifest;
 use node::data::rewrite::generation::Generation;
+use node::engine::wal::cipher::MasterKey;
+use node::exit::Exit;
 use proto::peer::{NodeName, Peer, RingParams};
 use serde::Serialize;
 
@@ -16,7 +19,7 @@ use crate::cli::serve;
 
 /// The data folder, given by the node's configuration or by its path.
 #[derive(Args, Debug)]
-#[group(required = true, multiple = false)]
+#[command(group = ArgGroup::new("folder").required(true).args(["config", "dir"]))]
 pub(super) struct FolderArgs {
     /// The configuration of the node: its `data_dir`, which must belong to this node
     #[arg(short = 'c', long = "config", value_name = "FILE")]
@@ -24,12 +27,16 @@ pub(super) struct FolderArgs {
     /// The data folder itself, of any node
     #[arg(long, value_name = "DATA_DIR")]
     dir: Option<PathBuf>,
+    /// The key of an encrypted folder, instead of that in the configuration
+    #[arg(long, value_name = "FILE")]
+    encryption_key_file: Option<PathBuf>,
 }
 
 /// A data folder that no other process uses.
 pub(super) struct LockedFolder {
     folder: DataFolder,
     node: u64,
+    pub(super) key: Option<MasterKey>,
     config: Option<Config>,
 }
 
@@ -55,6 +62,32 @@ impl FolderArgs {
         let failed = |reason: String, exit| {
             Failure::new(exit, format!("data folder {}: {reason}", path.display()))
         };
+        let keys = match (&self.encryption_key_file, &config) {
+            (Some(file), _) => Keys {
+                current: Some(keys::read("--encryption-key-file", file)?),
+                previous: None,
+            },
+            (None, Some(config)) => Keys::of(config)?,
+            (None, None) => Keys::default(),
+        };
+        // Taking the lock writes a file, and a wrong key changes none.
+        let key = Manifest::read(&path)
+            .ok()
+            .flatten()
+            .map_or(Ok(None), |it| keys.stored(&it))
+            .map_err(|error| {
+                let what = if matches!(error, KeyError::Missing) {
+                    "the key is missing"
+                } else {
+                    "wrong key"
+                };
+                failed(
+                    format!(
+                        "{what}: give the one that it is encrypted with in --encryption-key-file"
+                    ),
+                    Exit::Certificates,
+                )
+            })?;
         let folder = DataFolder::take(&path, owner.as_ref())
             .map_err(|error| failed(error.to_string(), error.exit()))?;
         let node = node_of(folder.manifest())?;
@@ -62,6 +95,7 @@ impl FolderArgs {
             folder,
             node,
             config,
+            key,
         })
     }
 }
@@ -142,7 +176,7 @@ fn owner(config: &Config) -> Owner {
 /// The high bits of the id of the node that `manifest` names.
 fn node_of(manifest: &Manifest) -> Result<u64, Failure> {
     let bad = || {
-        let exit = node::exit::Exit::Data;
+        let exit = Exit::Data;
         Failure::new(exit, "the node in manifest.json is not HOST:PORT")
     };
     let name = NodeName::parse(&manifest.node).map_err(|_| bad())?;

@@ -108,7 +108,10 @@ impl Inspect {
         };
         let mut read = |shard, path: &Path, file: FileName| -> Result<SegmentReport, Failure> {
             let path = path.join(file.to_string());
-            let bytes = input::stored(&path).map_err(|error| cannot_read(&path, &error))?;
+            let mut bytes = input::stored(&path).map_err(|error| cannot_read(&path, &error))?;
+            if let Some(key) = folder.key {
+                key.decrypt(&mut bytes);
+            }
             let report = SegmentReport::read(file, &bytes, |place, placed| {
                 lines.tell(shard, place, placed)
             })?;

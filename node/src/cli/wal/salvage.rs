@@ -101,7 +101,7 @@ impl Salvage {
     fn salvage(&self, folder: &LockedFolder, watch: &mut Watch<'_>) -> Result<Report, Failure> {
         let (dir, manifest) = (folder.path(), folder.manifest());
         let layout = layout(folder)?;
-        let reading = Reading::examine(dir, manifest, &layout, watch)?;
+        let reading = Reading::examine_with_key(dir, manifest, &layout, folder.key, watch)?;
         let mut report = Report::of(folder, &reading);
         if self.dry_run || report.outcome == Outcome::NothingToDo {
             return Ok(report);
@@ -195,21 +195,12 @@ fn layout(folder: &LockedFolder) -> Result<Layout, Failure> {
         // No limit here: the node checks at its next start whether all records fit into its memory.
         memory_max: u64::MAX,
         tombstone_age: configured_age.unwrap_or_else(|| Config::defaults().tombstone_age),
-        seed: seed()?,
+        seed: u64::from_ne_bytes(crate::cli::keygen::random()?),
         now: Now {
             mono: Duration::ZERO,
             wall_ms: u64::try_from(wall_ms).unwrap_or(u64::MAX),
         },
     })
-}
-
-fn seed() -> Result<u64, Failure> {
-    use std::io::Read as _;
-    let mut bytes = [0; 8];
-    let random = std::fs::File::open("/dev/urandom");
-    let read = random.and_then(|mut file| file.read_exact(&mut bytes));
-    read.map_err(|error| Failure::new(Exit::Bug, format!("reading random bytes: {error}")))?;
-    Ok(u64::from_ne_bytes(bytes))
 }
 
 impl From<RewriteError> for Failure {

@@ -4,7 +4,7 @@
 use std::io;
 
 use clap::Args;
-use node::data::rewrite::reading::{ShardRead, list, read_shard};
+use node::data::rewrite::reading::{ShardRead, list, read_with_key};
 use node::data::rewrite::recovery_exit;
 use node::data::rewrite::watch::{Phase, Watch};
 use node::data::segments::Listing;
@@ -115,7 +115,7 @@ impl Report {
                     shard,
                     is_salvage,
                 };
-                read_shard(&path, config, &mut watch, |_| Ok(()))
+                read_with_key(&path, config, folder.key, &mut watch, |_| Ok(()))
             };
             let found = read(false)?;
             // A recovery stops at the first damage; a salvage reads on and finds all of it.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use proto::limits;
 
-use super::super::value::{IoDriver, LogFormat, LogLevel, Minority};
+use super::super::value::{Admission, IoDriver, LogFormat, LogLevel, Minority};
 use super::super::{AUTO, Config, DEFAULT_P2P_ADDRESS};
 use super::{Key, Kind, Section};
 use crate::engine::replica::DoubtRules;
@@ -38,6 +38,61 @@ pub const KEYS: &[Key] = &[
         },
         "The certificates of the ring's CA, or of several, and their revocation lists (PEM)",
     )),
+    dht(
+        "admission",
+        Some("authority"),
+        Kind::Word {
+            words: Admission::WORDS,
+            set: |c, i| c.admission = Admission::ALL[i],
+        },
+        "With `work`, the ring is open and has no ca_cert. The node makes hostkey and hostcert itself, \
+         by default in data_dir or else beside the configuration",
+    ),
+    dht(
+        "difficulty",
+        Some("6"),
+        Kind::Count {
+            min: 1,
+            max: proto::work::DIFFICULTY_MAX as u64,
+            word: None,
+            set: |c, v| c.difficulty = v as u8,
+        },
+        "The zero digits that a proof of work needs in an open ring; each takes 16 times as long",
+    ),
+    dht(
+        "encryption_key_file",
+        Some(""),
+        Kind::OptionalPath {
+            set: |c, v| c.encryption_key_file = v,
+        },
+        "The file or systemd credential with the key that encrypts data_dir: 32 bytes or 64 \
+         hexadecimal digits",
+    ),
+    dht(
+        "encryption_key",
+        Some(""),
+        Kind::Secret {
+            set: |c, v| c.encryption_key = v,
+        },
+        "The key itself, instead of encryption_key_file",
+    ),
+    dht(
+        "encryption_previous_key_file",
+        Some(""),
+        Kind::OptionalPath {
+            set: |c, v| c.encryption_previous_key_file = v,
+        },
+        "The file with the key that data_dir may still have. A start rewrites such a folder with \
+         the new key, or without any",
+    ),
+    dht(
+        "encryption_previous_key",
+        Some(""),
+        Kind::Secret {
+            set: |c, v| c.encryption_previous_key = v,
+        },
+        "The key itself, instead of encryption_previous_key_file",
+    ),
     dht(
         "ring",
         Some("chordite"),

@@ -12,6 +12,7 @@ use crate::data::manifest::{
     Manifest, NOTE, generation_path, generations, put_away, set_aside, shard_path,
 };
 use crate::engine::wal::buffer::BLOCK_BYTES;
+use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::settings::{SEGMENT_BYTES_LEAST, SEGMENT_BYTES_MOST};
 
 /// A generation of logs. It may not exist yet.
@@ -20,6 +21,7 @@ pub struct Generation {
     dir: PathBuf,
     number: u64,
     shards: u8,
+    pub(super) key: Option<MasterKey>,
 }
 
 impl Generation {
@@ -35,7 +37,12 @@ impl Generation {
             dir: dir.to_path_buf(),
             number,
             shards,
+            key: None,
         }
+    }
+
+    pub(super) fn with_key(self, key: Option<MasterKey>) -> Self {
+        Self { key, ..self }
     }
 
     #[must_use]

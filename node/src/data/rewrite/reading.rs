@@ -6,6 +6,7 @@ use std::path::Path;
 use super::RewriteError;
 use super::watch::Watch;
 use crate::data::segments::{Access, DiskFolder, Listing};
+use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::entry::Entry;
 use crate::engine::wal::log::LogStart;
 use crate::engine::wal::recovery::{Recovery, RecoveryConfig, RecoveryError, RecoveryReport};
@@ -29,11 +30,22 @@ pub fn read_shard(
     path: &Path,
     config: RecoveryConfig,
     watch: &mut Watch<'_>,
+    sink: impl FnMut(&Entry<'_>) -> Result<(), String>,
+) -> Result<ShardRead, RewriteError> {
+    read_with_key(path, config, None, watch, sink)
+}
+
+/// The same for a log that may be encrypted.
+pub fn read_with_key(
+    path: &Path,
+    config: RecoveryConfig,
+    key: Option<MasterKey>,
+    watch: &mut Watch<'_>,
     mut sink: impl FnMut(&Entry<'_>) -> Result<(), String>,
 ) -> Result<ShardRead, RewriteError> {
     let files = list(path)?.files;
     let mut disk = DiskFolder::new(path.to_path_buf(), Access::Read);
-    let mut recovery = Recovery::new(config, &files);
+    let mut recovery = Recovery::new(config, &files).with_key(key);
     loop {
         while let Some(job) = recovery.poll_job() {
             watch.step()?;

@@ -14,6 +14,7 @@ use super::survivors::Survivors;
 use super::watch::Watch;
 use super::{Layout, RewriteError, Rewritten};
 use crate::data::manifest::Manifest;
+use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::names::{FileName, Lsn};
 use crate::engine::wal::recovery::{DamagedRange, RecoveryError};
 
@@ -49,7 +50,18 @@ impl Salvage {
         layout: &Layout,
         watch: &mut Watch<'_>,
     ) -> Result<Self, RewriteError> {
-        let old = Generation::in_use(dir, manifest);
+        Self::examine_with_key(dir, manifest, layout, None, watch)
+    }
+
+    /// The same for a folder that may be encrypted. The new generation gets the same key.
+    pub fn examine_with_key(
+        dir: &Path,
+        manifest: &Manifest,
+        layout: &Layout,
+        key: Option<MasterKey>,
+        watch: &mut Watch<'_>,
+    ) -> Result<Self, RewriteError> {
+        let old = Generation::in_use(dir, manifest).with_key(key);
         let (survivors, shards) = super::gather(&old, manifest, layout, true, watch)?;
         let mut losses = Vec::new();
         for ((shard, path), read) in old.shards().zip(&shards) {
@@ -58,7 +70,7 @@ impl Salvage {
             losses.extend(found.map(|range| Loss { shard, range }));
             // A starting node decides whether there is damage at all.
             let config = layout.recovery(shard, false);
-            let outcome = reading::read_shard(&path, config, watch, |_| Ok(()))?.outcome;
+            let outcome = reading::read_with_key(&path, config, key, watch, |_| Ok(()))?.outcome;
             match outcome {
                 Ok(_) => losses.truncate(known),
                 Err(RecoveryError::Damaged(range)) if losses.len() == known => {
@@ -104,7 +116,7 @@ impl Salvage {
     ) -> Result<Salvaged, RewriteError> {
         generation::clear_strays(dir, manifest.generation)?;
         let next = manifest.generation + 1;
-        let new = super::write(dir, next, &self.survivors, layout, watch)?;
+        let new = super::write(dir, next, self.old.key, &self.survivors, layout, watch)?;
         watch.step()?;
         // Mark the old generation before the switch: after a crash it would otherwise be removed as
         // a leftover.
@@ -135,7 +147,7 @@ impl Salvage {
             return Err(RewriteError::folder("writing to", out, error));
         }
         let next = manifest.generation + 1;
-        let new = super::write(out, next, &self.survivors, layout, watch)?;
+        let new = super::write(out, next, self.old.key, &self.survivors, layout, watch)?;
         super::switch(out, manifest, &new, watch)?;
         Ok(Salvaged {
             rewritten: Rewritten::of(&new, &self.survivors, &self.shards),

@@ -21,8 +21,10 @@ use super::watch::{Progress, Watch};
 use super::writing::Writer;
 use super::{Layout, RewriteError, reading, reshard};
 use crate::data::folder::{DataFolder, Owner};
+use crate::data::keys::Keys;
 use crate::data::manifest::{Manifest, generation_path};
 use crate::engine::store::record::Record;
+use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::entry::Entry;
 use crate::engine::wal::recovery::{RecoveryConfig, RecoveryError};
 use crate::engine::wal::standing::EncodedStanding;
@@ -33,6 +35,10 @@ const NOW_MS: u64 = 1_000_000_000;
 /// The end of all tombstones.
 const END_MS: u64 = NOW_MS + 60_000;
 const NODE: u64 = 77;
+const KEYS: Keys = Keys {
+    current: Some(MasterKey::new([1; 32])),
+    previous: Some(MasterKey::new([2; 32])),
+};
 
 /// The values that a client of the node would see, with version and expiry.
 type Seen = BTreeMap<Key, (Version, u64, Vec<u8>)>;
@@ -153,27 +159,33 @@ fn read_all(dir: &Path) -> Result<(Seen, Buried), RecoveryError> {
             shard,
             is_salvage: false,
         };
-        let found = reading::read_shard(&path, config, &mut watch, |entry| {
-            match entry {
-                Entry::Record(record) => {
-                    assert_eq!(shard_of(&record.key, manifest.shards), shard);
-                    seen.remove(&record.key);
-                    buried.remove(&record.key);
-                    if let Some(found) = record.shown(NOW_MS) {
-                        let value = found.value.to_vec();
-                        seen.insert(record.key, (found.version, found.expiry_ms, value));
-                    } else if record.end_ms > NOW_MS {
-                        buried.insert(record.key, (record.version, record.end_ms));
+        let found = reading::read_with_key(
+            &path,
+            config,
+            KEYS.stored(&manifest).unwrap(),
+            &mut watch,
+            |entry| {
+                match entry {
+                    Entry::Record(record) => {
+                        assert_eq!(shard_of(&record.key, manifest.shards), shard);
+                        seen.remove(&record.key);
+                        buried.remove(&record.key);
+                        if let Some(found) = record.shown(NOW_MS) {
+                            let value = found.value.to_vec();
+                            seen.insert(record.key, (found.version, found.expiry_ms, value));
+                        } else if record.end_ms > NOW_MS {
+                            buried.insert(record.key, (record.version, record.end_ms));
+                        }
                     }
+                    Entry::DroppedSlot(slot) => {
+                        seen.retain(|key, _| key.slot() != *slot);
+                        buried.retain(|key, _| key.slot() != *slot);
+                    }
+                    Entry::Commit(_) | Entry::Standing(_) => {}
                 }
-                Entry::DroppedSlot(slot) => {
-                    seen.retain(|key, _| key.slot() != *slot);
-                    buried.retain(|key, _| key.slot() != *slot);
-                }
-                Entry::Commit(_) | Entry::Standing(_) => {}
-            }
-            Ok(())
-        });
+                Ok(())
+            },
+        );
         let start = found.unwrap().outcome?;
         assert!(start.stamp >= 2_000_000, "stamp {}", start.stamp);
     }
@@ -496,4 +508,44 @@ fn the_last_standings_survive_other_shards_and_a_bad_byte() {
         read.unwrap().outcome.unwrap();
     }
     assert!(found == wanted);
+}
+
+#[test]
+fn encryption_is_switched_on_changed_and_off_whenever_the_rewrite_is_cut_short() {
+    let (mut base, seen) = folder(1, 60);
+    let stored = |dir: &Path| KEYS.stored(&Manifest::read(dir).unwrap().unwrap()).unwrap();
+    for key in [KEYS.previous, KEYS.current, None] {
+        let run = |dir: &Path, limit| {
+            cut_short(limit, |watch| {
+                super::rewrite(
+                    dir,
+                    &Manifest::read(dir).unwrap().unwrap(),
+                    &layout(1),
+                    [stored(dir), key],
+                    watch,
+                )
+                .map(drop)
+            })
+        };
+        for limit in 1.. {
+            let dir = tempfile::tempdir().unwrap();
+            copy(base.path(), dir.path());
+            let is_done = run(dir.path(), limit);
+            assert!(run(dir.path(), u64::MAX));
+            assert_eq!(
+                (
+                    &read(dir.path()).unwrap(),
+                    stored(dir.path()),
+                    names(dir.path()).len()
+                ),
+                (&seen, key, 3),
+                "operation {limit}"
+            );
+            if is_done {
+                assert!(limit > 10);
+                base = dir;
+                break;
+            }
+        }
+    }
 }

@@ -8,8 +8,10 @@ use proto::time::Now;
 
 use super::RewriteError;
 use super::watch::Watch;
+use crate::data::keys;
 use crate::data::segments::{Access, DiskFolder};
 use crate::engine::store::{ScanCursor, Store};
+use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::entry::Entry;
 use crate::engine::wal::log::{AppendError, Log, LogStart};
 use crate::engine::wal::names::{Lsn, SegmentNumber};
@@ -23,10 +25,14 @@ pub(super) fn write_shard(
     standings: &[EncodedStanding],
     path: &Path,
     config: LogConfig,
+    key: Option<MasterKey>,
     (stamp, now): (u64, Now),
     watch: &mut Watch<'_>,
 ) -> Result<u64, RewriteError> {
     let mut writer = Writer::new(path, config, stamp, watch);
+    let encryption =
+        keys::encryption(key).map_err(|error| RewriteError::folder("encrypting", path, error))?;
+    writer.log = writer.log.with_encryption(encryption);
     let mut cursor = Some(ScanCursor::default());
     while let Some(at) = cursor {
         let mut written = Ok(());

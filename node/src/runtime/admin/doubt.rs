@@ -38,8 +38,15 @@ pub(super) async fn accept_loss(State(node): State<Arc<Node>>) -> Result<String,
         let why = "this node is not a member of a ring, so nothing was given up: see its log";
         return Err(Refusal(StatusCode::SERVICE_UNAVAILABLE, why.into()));
     }
-    let members = members(&node, AdminRequest::Ring).await?;
-    let hosts: BTreeSet<_> = members.into_iter().map(|it| it.node).collect();
+    let config = &node.current().config;
+    let hosts: BTreeSet<_> = match config.work() {
+        Some(_) => [config.advertise.to_string()].into(),
+        None => members(&node, AdminRequest::Ring)
+            .await?
+            .into_iter()
+            .map(|it| it.node)
+            .collect(),
+    };
     let answers = join_all(hosts.iter().map(|host| ask_host(&node, host, true))).await;
     let line = |(host, answer): (&String, &Option<Doubt>)| match answer {
         None => Some(format!(
@@ -53,6 +60,13 @@ pub(super) async fn accept_loss(State(node): State<Arc<Node>>) -> Result<String,
     let lines: Vec<_> = hosts.iter().zip(&answers).filter_map(line).collect();
     if answers.contains(&None) {
         Err(Refusal(StatusCode::GATEWAY_TIMEOUT, lines.join("\n")))
+    } else if config.work().is_some() {
+        let own = lines
+            .first()
+            .map_or("no slot of this host is in doubt", |it| it);
+        Ok(format!(
+            "{own}; in an open ring, each host decides for itself\n"
+        ))
     } else if lines.is_empty() {
         Ok("no slot is in doubt: nothing was given up\n".into())
     } else {

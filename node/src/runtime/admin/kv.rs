@@ -11,6 +11,7 @@ use axum::middleware::map_request;
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{self, MethodRouter};
 use http_body_util::BodyExt as _;
+use proto::id::Id;
 use proto::key::Key;
 use proto::limits::VALUE_BYTES_MAX;
 use proto::message::{Action, Answer, Change, Condition, Edit, Expiry, Request, Stored};
@@ -55,6 +56,7 @@ struct KeyQuery {
     hex: Option<String>,
     ttl: Option<String>,
     watch: Option<String>,
+    sha256: Option<String>,
 }
 
 type KeyQueryResult = Result<Query<KeyQuery>, QueryRejection>;
@@ -117,6 +119,7 @@ async fn write(
         conditions = conditions.and_absent();
     }
     let length = value.len();
+    let sha256 = is_on(query.sha256.as_deref()).then(|| Id::digest(&[&value]).to_string());
     let named = |request: Request<_>| match is_on(query.hex.as_deref()) {
         true => request,
         false => request.named(name_in(uri.path())),
@@ -133,7 +136,13 @@ async fn write(
         )
         .await?
     };
-    Ok(written(&stored_line(length, &stored, ttl_s), &stored))
+    let mut said = stored_line(length, &stored, ttl_s);
+    said.extend(sha256.iter().map(|it| format!(", sha256 {it}")));
+    Ok((
+        sha256.map(|it| [("chordite-sha256", it)]),
+        written(&said, &stored),
+    )
+        .into_response())
 }
 
 /// Waits for the value in a request, as long as it keeps arriving.

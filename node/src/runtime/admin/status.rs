@@ -16,6 +16,10 @@ pub(super) struct NodeStatus {
     ring: String,
     /// `None` if the node has no zone.
     zone: Option<String>,
+    admission: String,
+    /// `None` unless the ring is open.
+    difficulty: Option<u8>,
+    is_encrypted: bool,
     successors: u8,
     finger_bits: u8,
     lookup_shortcuts: bool,
@@ -131,6 +135,10 @@ impl NodeStatus {
             name: config.advertise.to_string(),
             ring: config.ring.clone(),
             zone: (!config.zone.is_blank()).then(|| config.zone.as_str().to_owned()),
+            admission: config.admission.to_string(),
+            difficulty: config.work(),
+            is_encrypted: config.data_dir.is_some()
+                && (config.encryption_key.is_some() || config.encryption_key_file.is_some()),
             successors: config.successors,
             finger_bits: config.finger_bits,
             lookup_shortcuts: config.lookup_shortcuts,

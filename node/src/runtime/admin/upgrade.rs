@@ -37,6 +37,12 @@ pub(super) async fn post(
         .map(NodeName::parse)
         .collect();
     let mut excused = excused.map_err(|error| bad(&format!("without: {error}")))?;
+    if node.current().config.work().is_some() {
+        return Ok((
+            StatusCode::OK,
+            "an open ring always writes format 3\n".into(),
+        ));
+    }
     let own = node.current().config.advertise.clone();
     let members = level_hosts(&node).await?;
     let names = members

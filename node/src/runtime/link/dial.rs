@@ -27,6 +27,7 @@ pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>, p
         Ok(stream) => session(&links, &link, stream).await,
         Err(error) => LinkEnd::Unreachable(error.to_string()),
     };
+    link.settled.open();
     let was_up = link.is_up();
     links.down(&name, was_up, pause, shell.now().mono);
     report(&links, &link, &end);

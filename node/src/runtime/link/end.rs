@@ -45,6 +45,7 @@ impl LinkEnd {
             Self::Failed(
                 LinkError::Refused { .. }
                     | LinkError::Certificate { .. }
+                    | LinkError::Work(_)
                     | LinkError::OtherParams { .. }
                     | LinkError::OtherMinority { .. }
                     | LinkError::Frame(FrameError::Version { .. })

@@ -17,6 +17,9 @@ pub(crate) struct SendQueue {
 impl SendQueue {
     /// Appends whole frames.
     pub(crate) fn push(&mut self, frames: Vec<u8>) {
+        if frames.is_empty() {
+            return;
+        }
         self.bytes += frames.len();
         // To copy many bytes costs more than a send of their own.
         let is_long = frames.len() >= LINK_CHUNK_BYTES / 4;

@@ -15,10 +15,10 @@ use proto::message::Role;
 use proto::peer::NodeName;
 
 use self::sending::write_frames;
-use super::Links;
 use super::end::{LinkEnd, report};
 use super::send_queue::SendQueue;
 use super::sent_bytes::SentBytes;
+use super::{Links, dial_back};
 use crate::engine::request::AHEAD_MAX;
 use crate::runtime::count::bump;
 use crate::runtime::deadlines::Watchdog;
@@ -26,7 +26,7 @@ use crate::runtime::limits::{
     BYTES_PER_WORK, LINK_FRAMES_PER_BATCH, LINK_OUTPUT_BYTES_PAUSE, REQUESTS_ALLOWANCE,
     WORK_PER_LOOK,
 };
-use crate::runtime::notify::{Notify, race};
+use crate::runtime::notify::{Gate, Notify, race};
 use crate::runtime::rate_limits::{Client, Refused, Service};
 use crate::runtime::ready_queue::Want;
 use crate::runtime::receive_buffer::ReceiveBuffer;
@@ -39,6 +39,8 @@ pub(crate) struct PeerLink {
     side: Side,
     machine: RefCell<Link>,
     peer: OnceCell<(NodeName, Role)>,
+    /// Opens when the link is up, or when dialling it has failed.
+    pub(super) settled: Gate,
     queue: RefCell<SendQueue>,
     writer: Notify,
     reader: Rc<Notify>,
@@ -89,6 +91,7 @@ impl PeerLink {
             side,
             machine: RefCell::new(machine),
             peer: OnceCell::new(),
+            settled: Gate::default(),
             queue: RefCell::default(),
             writer: Notify::default(),
             reader: Rc::default(),
@@ -106,6 +109,13 @@ impl PeerLink {
     /// Whether the handshake is finished, so that the peer is known.
     pub(crate) fn is_up(&self) -> bool {
         self.peer.get().is_some()
+    }
+
+    pub(super) fn has_key_of(&self, other: &Self) -> bool {
+        self.machine
+            .borrow()
+            .peer_key()
+            .is_some_and(|key| other.machine.borrow().peer_key() == Some(key))
     }
 
     /// Whether the peer is a native client.
@@ -200,6 +210,7 @@ impl PeerLink {
         if self.peer.get().is_none() {
             if let Some(peer) = machine.peer() {
                 let _ = self.peer.set((peer.name.clone(), peer.role));
+                self.settled.open();
                 let watchdog = self.watchdog.borrow();
                 watchdog.iter().for_each(|watchdog| watchdog.disarm());
             }
@@ -414,7 +425,7 @@ pub(super) async fn live(
 }
 
 async fn read_frames(
-    links: &Links,
+    links: &Rc<Links>,
     link: &PeerLink,
     reader: &mut Reader,
     buffer: &mut ReceiveBuffer,
@@ -454,6 +465,14 @@ async fn read_frames(
         // Small requests can have large answers: send them between batches, and stop reading if the
         // peer does not read them.
         if !was_up && link.is_up() {
+            if let (Side::Accepted { .. }, Some((name, Role::Node))) = (&link.side, link.peer.get())
+                && links.config.borrow().difficulty().is_some()
+            {
+                dial_back::verify(links, link, name).await;
+                if link.is_ending() {
+                    return LinkEnd::Closed;
+                }
+            }
             link.meet(links);
         }
         let mut is_called = false;

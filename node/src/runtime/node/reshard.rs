@@ -1,5 +1,5 @@
-//! Rewrites a log of format 1 or with another number of shards, before any core reads it. The work
-//! blocks, so a separate thread does it and holds the folder's lock meanwhile. If the start is
+//! Rewrites a log of format 1, or with another key or number of shards, before any core reads it.
+//! The work blocks, so a separate thread does it and holds the folder's lock meanwhile. If the start is
 //! given up, the folder stays locked until that thread notices it, at its next disk operation.
 
 use std::io;
@@ -16,7 +16,8 @@ use super::{Node, Phase, seed, wall_clock};
 use crate::config::Config;
 use crate::data::folder::DataFolder;
 use crate::data::rewrite::watch::{Progress, Watch};
-use crate::data::rewrite::{Layout, RewriteError, Rewritten, reshard};
+use crate::data::rewrite::{self, Layout, RewriteError, Rewritten};
+use crate::engine::wal::cipher::MasterKey;
 use crate::runtime::error::ServeError;
 
 /// Rewrites the log in `data` unless the node can use it as it is. May be dropped at any moment.
@@ -32,14 +33,21 @@ pub(super) async fn fit(node: &Node, mut data: DataFolder) -> Result<DataFolder,
             "the log has another number of shards: rewriting it"
         );
         format!("re-sharding from {from} to {to}")
+    } else if data.keys().differ_from(data.manifest()) {
+        tracing::warn!("the encryption of the log changes: rewriting it");
+        "changing the encryption".to_owned()
     } else {
         return Ok(data);
     };
+    let stored = data
+        .keys()
+        .stored(data.manifest())
+        .map_err(|error| ServeError::data(&node.current().config, error.into()))?;
     let failed = |error| ServeError::reshard(&node.current().config, error);
     let layout = layout(&node.current().config)?;
     let (sender, progress) = flume::bounded(1);
     let mut work = task::spawn_blocking(move || {
-        let rewritten = rewrite(&data, &layout, &sender);
+        let rewritten = rewrite(&data, stored, &layout, &sender);
         (data, rewritten)
     });
     let mut ticks = interval(TELL_INTERVAL);
@@ -69,6 +77,7 @@ pub(super) async fn fit(node: &Node, mut data: DataFolder) -> Result<DataFolder,
 /// Rewrites the log, and stops early if the start was given up.
 fn rewrite(
     data: &DataFolder,
+    stored: Option<MasterKey>,
     layout: &Layout,
     sender: &flume::Sender<Progress>,
 ) -> Result<Rewritten, RewriteError> {
@@ -76,10 +85,11 @@ fn rewrite(
         Ok(()) | Err(flume::TrySendError::Full(_)) => Ok(()),
         Err(flume::TrySendError::Disconnected(_)) => Err(io::ErrorKind::Interrupted.into()),
     };
-    reshard(
+    rewrite::rewrite(
         data.path(),
         data.manifest(),
         layout,
+        [stored, data.keys().current],
         &mut Watch::new(&mut tell),
     )
 }

@@ -14,6 +14,7 @@ use super::reshard;
 use super::worker::{Go, Recovered};
 use super::{Node, Phase};
 use crate::data::folder::DataFolder;
+use crate::data::keys;
 use crate::engine::wal::recovery::RecoveryReport;
 use crate::runtime::error::ServeError;
 
@@ -44,7 +45,13 @@ impl Startup {
             .is_some_and(|it| it.manifest().is_founder());
         for (shard, worker) in (0..).zip(self.go.drain(..)) {
             let folder = self.data.as_ref().map(|data| data.shard_path(shard));
-            let _ = worker.send(Go { folder, is_founder });
+            let encryption = keys::encryption(self.data.as_ref().and_then(|it| it.keys().current))
+                .map_err(|error| super::system("reading random bytes", error))?;
+            let _ = worker.send(Go {
+                folder,
+                encryption,
+                is_founder,
+            });
         }
         let reports = self.recover(node, since).await?;
         let recovery = since.elapsed();

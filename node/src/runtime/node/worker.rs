@@ -20,6 +20,7 @@ use crate::config::Config;
 use crate::data::segments::{Access, Listing, is_in_user_space};
 use crate::engine::core::{Core, CoreConfig};
 use crate::engine::shard::Phase;
+use crate::engine::wal::cipher::Encryption;
 use crate::engine::wal::recovery::{FoundFile, RecoveryError, RecoveryReport};
 use crate::engine::wal::settings::SyncPolicy;
 use crate::runtime::buffer_pool::Claims;
@@ -83,6 +84,7 @@ pub(crate) struct Listeners {
 pub(crate) struct Go {
     /// The folder of its log, if the node has a data folder.
     pub(crate) folder: Option<PathBuf>,
+    pub(crate) encryption: Option<Encryption>,
     /// Whether an earlier process has founded the ring.
     pub(crate) is_founder: bool,
 }
@@ -126,7 +128,15 @@ impl Worker {
 
     /// Reads the log, then serves until told to finish. Returns whether every task has ended by
     /// then.
-    async fn live(self, Go { folder, is_founder }: Go, driver: Driver) -> bool {
+    async fn live(
+        self,
+        Go {
+            folder,
+            encryption,
+            is_founder,
+        }: Go,
+        driver: Driver,
+    ) -> bool {
         let (number, is_uring) = (self.core.core, driver.is_uring());
         let access = access(self.current.config.fsync);
         let (disk, files) = match folder.map(|path| open_disk(path, access, number, is_uring)) {
@@ -148,6 +158,7 @@ impl Worker {
         }
         configure(&mut core, &self.current.config);
         let ports = Ports {
+            key: encryption.as_ref().map(|it| it.key),
             number,
             mail: self.mail,
             claims: self.claims,
@@ -166,7 +177,12 @@ impl Worker {
         if is_uring && !self.busy_poll.is_zero() {
             shell.spawn_loop(busy_poll::run(Rc::clone(&shell), self.busy_poll));
         }
-        shell.spawn_loop(recover(Rc::clone(&shell), files, self.recovered));
+        shell.spawn_loop(recover(
+            Rc::clone(&shell),
+            files,
+            encryption,
+            self.recovered,
+        ));
         control::serve(&connections, self.calls, self.listeners).await;
         finish(&connections).await
     }
@@ -199,6 +215,7 @@ impl Listeners {
 
 /// Gives a core the settings that are no part of its `CoreConfig`.
 fn configure(core: &mut Core, config: &Config) {
+    core.set_open(config.work().is_some());
     core.set_doubt_rules(config.doubt_rules());
     let is_blank = core.levels().own() == Level::Joining;
     if let Some(ring) = core.ring_mut() {
@@ -242,8 +259,13 @@ fn open_disk(
 }
 
 /// Lets the core read its log, and reports the result.
-async fn recover(shell: Rc<Shell>, files: Vec<FoundFile>, recovered: flume::Sender<Recovered>) {
-    shell.input(|core, now| core.recover(&files, now));
+async fn recover(
+    shell: Rc<Shell>,
+    files: Vec<FoundFile>,
+    encryption: Option<Encryption>,
+    recovered: flume::Sender<Recovered>,
+) {
+    shell.input(|core, now| core.recover_with(&files, encryption, now));
     let outcome = loop {
         if let Some(outcome) = shell.look(outcome) {
             break outcome.map_err(ShardError::from);
