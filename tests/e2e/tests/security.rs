@@ -1,6 +1,8 @@
 //! Certificates, access rights, limits and hostile input.
 
 mod admin_door;
+mod admission;
+mod at_rest;
 mod certificate_end;
 mod client_tls;
 mod fuzz_corpus;
@@ -9,4 +11,5 @@ mod links_attack;
 mod links_between;
 mod links_refused;
 mod lookup_floods;
+mod private_values;
 mod rate_limits;

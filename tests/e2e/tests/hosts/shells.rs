@@ -63,6 +63,13 @@ impl Hosts {
             .stdout
     }
 
+    /// Runs commands again and again until they succeed.
+    pub(crate) fn until(&self, commands: &str) {
+        deadline::until(commands, secs(60), || {
+            (self.shell(0, &self.dir, commands).wait(secs(60)).code == Some(0)).then_some(())
+        });
+    }
+
     /// Starts the node of a bundle, with its data in the host's home folder.
     pub(crate) fn serve(&self, host: usize, bundle: &str) -> Process {
         self.start(host, &format!("chordite serve --shards 1 --set data_dir=data -c ../../chordite-ring/{bundle}/node.ini"))

@@ -13,6 +13,7 @@ use std::time::Instant;
 use harness::rounds;
 use harness::test_slots::Permit;
 use node::engine::wal::buffer::BLOCK_BYTES;
+use node::engine::wal::cipher::MasterKey;
 use node::engine::wal::disk::{DiskDone, DiskOp};
 use node::engine::wal::entry::Entry;
 use node::engine::wal::header::SegmentHeader;
@@ -31,7 +32,17 @@ use sim::shard::SimShard;
 
 #[test]
 fn every_flipped_bit_is_noticed() {
-    let log = Written::by_a_shard();
+    flip_bits(None);
+}
+
+#[test]
+#[ignore = "long: needs the whole machine"]
+fn every_flipped_bit_of_an_encrypted_log_is_noticed() {
+    flip_bits(Some(MasterKey::new([7; 32])));
+}
+
+fn flip_bits(key: Option<MasterKey>) {
+    let log = Written::by_a_shard(key);
     assert_eq!(log.files[0].1.len() * 8, 524_288);
     let bits = log.bits(rounds::count(1));
     assert!(bits.len() > 65_536, "{} bits", bits.len());
@@ -76,6 +87,7 @@ fn every_flipped_bit_is_noticed() {
 /// A log of two segments. The first is full, and a record in the second attests that all of it is
 /// durable.
 struct Written {
+    key: Option<MasterKey>,
     files: Vec<(FileName, Vec<u8>)>,
     /// The records that a recovery returns, in its order.
     records: Vec<Handed>,
@@ -103,7 +115,7 @@ struct Outcome {
 }
 
 impl Written {
-    fn by_a_shard() -> Self {
+    fn by_a_shard(key: Option<MasterKey>) -> Self {
         let config = LogConfig {
             node: 7,
             shard: 3,
@@ -113,7 +125,8 @@ impl Written {
             seed: 5,
         };
         let now = Now::at_ms(1_000_000_000);
-        let mut shard = SimShard::start(config, SimDisk::new(1), Oracle::new(true), now, 1);
+        let mut shard =
+            SimShard::start(config, SimDisk::new(1), Oracle::new(true), now, 1).with_key(key);
         shard.recover(&mut |_| Ok(())).expect("an empty folder");
         let act = |shard: &mut SimShard, action| {
             shard.act(&action, &mut |_| Ok(())).expect("nothing fails");
@@ -144,6 +157,7 @@ impl Written {
         let files = files.map(|name| (name, image.content(name)));
         let mut log = Self {
             files: files.into(),
+            key,
             records: Vec::new(),
             placed: Vec::new(),
             report: RecoveryReport::default(),
@@ -158,7 +172,11 @@ impl Written {
         let header = SegmentHeader::decode(&first[..BLOCK_BYTES])
             .expect("a header")
             .header;
-        self.placed = Reader::new(first, header.salt)
+        let mut plain = first.clone();
+        if let Some(key) = self.key {
+            key.decrypt(&mut plain);
+        }
+        self.placed = Reader::new(&plain, header.salt)
             .filter_map(|piece| match piece {
                 Piece::Entry { offset, placed } => {
                     Some((offset..offset + placed.bytes as u64, placed.lsn))
@@ -285,7 +303,7 @@ impl Written {
             bytes: bytes.len() as u64,
         };
         let files: Vec<FoundFile> = self.files.iter().map(found).collect();
-        let mut recovery = Recovery::new(config, &files);
+        let mut recovery = Recovery::new(config, &files).with_key(self.key);
         let mut records = std::mem::take(memory);
         let mut count = 0;
         loop {

@@ -197,6 +197,7 @@ fn fresh(script: &Script) -> SimShard {
     let oracle = Oracle::new(SimShard::is_strict(script.sync));
     let now = Now::at_ms(1_000_000_000);
     SimShard::start(config, SimDisk::new(script.seed), oracle, now, script.seed)
+        .with_key(script.key())
 }
 
 /// Recovers an image and checks the records. Some images are recovered twice, some are crashed
@@ -251,7 +252,8 @@ fn recovered(
 ) -> Result<SimShard, String> {
     let disk = SimDisk::from_image(image, dice.roll());
     let oracle = Oracle::new(SimShard::is_strict(shard.config().sync));
-    let mut after = SimShard::start(shard.config(), disk, oracle, shard.now, dice.roll());
+    let mut after =
+        SimShard::start(shard.config(), disk, oracle, shard.now, dice.roll()).with_key(shard.key);
     after.set_wall(wall_ms);
     after.recover(&mut |_| Ok(()))?;
     Ok(after)
@@ -297,7 +299,8 @@ fn kill_then_cut(shard: &SimShard, dice: &mut Dice, count: &mut u64) -> Result<(
     let (_, choice) = CrashChoice::any(disk.flying_effects(), dice);
     disk.kill(&choice);
     let (oracle, config) = (shard.oracle.clone(), shard.config());
-    let mut after = SimShard::start(config, disk, oracle, shard.now, dice.roll());
+    let mut after =
+        SimShard::start(config, disk, oracle, shard.now, dice.roll()).with_key(shard.key);
     let killed = |why: String| format!("killed with {choice}, then: {why}");
     let mut inner = dice.clone();
     let look = &mut |shard: &SimShard| cut_now(shard, &mut inner, count);

@@ -189,6 +189,7 @@ fn fresh(script: &Script) -> SimShard {
         now,
         script.seed,
     )
+    .with_key(script.key())
 }
 
 fn play(shard: &mut SimShard, script: &Script) -> Result<(), String> {
@@ -294,7 +295,8 @@ impl Case {
     fn recover(&self, shard: &SimShard, disk: SimDisk, dice: &mut Dice) -> Result<(), String> {
         let oracle = shard.oracle.clone();
         let config = self.script.config();
-        let mut after = SimShard::start(config, disk, oracle, shard.now, dice.roll());
+        let mut after =
+            SimShard::start(config, disk, oracle, shard.now, dice.roll()).with_key(shard.key);
         let done = go_on_after_restart(&mut after);
         done.map_err(|why| format!("{why}\n  {}\n  before:", after.trace().join("\n  ")))
     }

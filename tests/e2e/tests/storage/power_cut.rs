@@ -215,6 +215,10 @@ fn writers(seed: u64) -> Vec<Writer> {
 const VARIANTS: &[&[&str]] = &[
     &["shards = 1", "io_driver = io_uring"],
     &["shards = 2", "io_driver = epoll"],
+    &[
+        "shards = 1",
+        "encryption_key = thirty-two-bytes-of-a-test-key-1",
+    ],
 ];
 /// Small segments: power cuts also hit the moments when one begins or ends, and each start finds
 /// room for a new one on the small disk.

@@ -287,3 +287,15 @@ fn commands_end_the_nodes_of_other_hosts() {
     events[2..].sort();
     assert_eq!(events, ["pause", "resume", "pause", "ready"]);
 }
+
+#[test]
+#[ignore = "long: half a minute of churn"]
+fn an_open_ring_with_encrypted_logs_goes_through_churn() {
+    let _permit = Permit::whole_machine();
+    let args = "--dev 5 --set admission=work --set encryption_key=thirty-two-bytes-of-a-test-key-1 --session 15s --duration 30s --rate 300 --judge";
+    let events = churn(
+        &Vec::from_iter(args.split(' ')),
+        &workdir::create("open-churn"),
+    );
+    assert!(events.len() >= 4, "{events:?}");
+}
