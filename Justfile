@@ -48,7 +48,7 @@ small-rings *options:
 papers *options:
     cargo run --release -p chordite-sim --bin sim -- papers {{options}}
 
-# Lookups under churn beyond the papers, beside a Kademlia model (--only, --seed, --out)
+# Lookups under churn beyond the papers, with Chord and Kademlia (--only, --seed, --out)
 churn *options:
     cargo run --release -p chordite-sim --bin sim -- churn {{options}}
 

@@ -38,7 +38,7 @@ enum Command {
     },
     /// Run a scenario in alternating rounds and write a result
     Run {
-        /// Name of a built-in scenario, or path of a .toml file
+        /// Name of a built-in scenario, `overlays`, or path of a .toml file
         #[arg(default_value = "default")]
         scenario: String,
         /// Folder in which the result folder is created [default: results, or target/bench if the
@@ -229,6 +229,9 @@ fn carry_out(command: Command) -> Result<()> {
                 beside,
                 command: own_command(),
             };
+            if scenario == run::overlays::NAME {
+                return run::overlays::run(&options);
+            }
             let (result, folder) = run::scenario(&scenario, &options)?;
             print!("{}", report::full_page(&result, &folder)?);
             let (missed, judged) = (result.misses(), result.judged());

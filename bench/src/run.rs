@@ -6,6 +6,7 @@
 
 pub mod forecast;
 pub mod log_watch;
+pub mod overlays;
 pub mod smoke;
 pub mod stall;
 pub mod steps;
@@ -52,6 +53,18 @@ pub struct RunOptions {
     pub command: String,
 }
 
+impl RunOptions {
+    fn parent(&self, binaries: &Binaries) -> PathBuf {
+        match &self.out {
+            Some(parent) => parent.clone(),
+            None if binaries.revision().modified || binaries.target().is_none() => {
+                binaries.results()
+            }
+            None => workspace_dir().join("results"),
+        }
+    }
+}
+
 /// Runs the scenario `name`, or the one in the file of that name. Returns the result and the folder
 /// that holds it. Fails if a process fails or an answer is wrong.
 pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf)> {
@@ -67,11 +80,7 @@ pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf
     let binaries = Binaries::ready()?;
     let revision = binaries.revision();
     let started = UtcDateTime::now().truncate_to_second();
-    let parent = match &options.out {
-        Some(parent) => parent.clone(),
-        None if revision.modified || binaries.target().is_none() => binaries.results(),
-        None => workspace_dir().join("results"),
-    };
+    let parent = options.parent(&binaries);
     // The work folder holds private keys and logs, which do not belong in a result.
     let work = work_folder(&binaries, &parent, "run-")?;
     let files = work.path().join("runs");

@@ -375,6 +375,26 @@ pub struct RingSettings {
     pub stabilize_interval_ms: u64,
     /// The start of its first node in milliseconds since 1970.
     pub started_unix_ms: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kademlia: Option<KademliaSettings>,
+    /// The emulated delays of each target, if there are any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub delays: Vec<Delays>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KademliaSettings {
+    pub k: usize,
+    pub alpha: usize,
+    pub refresh_ms: u64,
+}
+
+/// The settings `delay`, `delay_jitter` and `round_trips` of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delays {
+    pub one_way_ms: u64,
+    pub jitter_ms: u64,
+    pub round_trips_ms: Vec<(String, u64)>,
 }
 
 /// A node ended, came back or joined the ring for the first time.

@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::copy_rules::{CopyRules, Zone};
+use proto::kademlia::{FEATURE_KADEMLIA, KademliaConfig};
 use proto::lifetimes::Lifetimes;
 use proto::message::level::{FEATURE_FORMAT_3, FEATURE_MAJORITY};
 use proto::message::stream::feature_streams;
@@ -38,7 +39,7 @@ pub use error::ConfigError;
 pub use layers::{ENVIRONMENT_PREFIX, Flag, Setting, Settings};
 pub(crate) use renewal::Renewal;
 pub use value::{
-    Admission, IoDriver, LogFormat, LogLevel, Minority, parse_duration, whole_seconds,
+    Admission, IoDriver, LogFormat, LogLevel, Minority, Routing, parse_duration, whole_seconds,
 };
 pub(crate) use value::{parse_key, show_sync};
 
@@ -86,6 +87,12 @@ pub struct Config {
     pub successors: u8,
     pub virtual_nodes: u16,
     pub virtual_nodes_max: u16,
+    pub routing: Routing,
+    pub kademlia: KademliaConfig,
+    pub kademlia_links: usize,
+    pub delay: Duration,
+    pub delay_jitter: Duration,
+    pub round_trips: Vec<(NodeName, Duration)>,
     pub finger_bits: u8,
     pub lookup_shortcuts: bool,
     pub stabilize_interval: Duration,
@@ -243,7 +250,11 @@ impl Config {
             Minority::Serve => 0,
             Minority::Refuse => FEATURE_MAJORITY,
         };
-        FEATURE_FORMAT_3 | feature_streams(self.shards) | majority
+        let routing = match self.routing {
+            Routing::Chord => 0,
+            Routing::Kademlia => FEATURE_KADEMLIA,
+        };
+        FEATURE_FORMAT_3 | feature_streams(self.shards) | majority | routing
     }
 
     /// Whether the node chooses the value of `key`.
@@ -310,6 +321,12 @@ impl Config {
             successors: 0,
             virtual_nodes: 0,
             virtual_nodes_max: 0,
+            routing: Routing::Chord,
+            kademlia: KademliaConfig::default(),
+            kademlia_links: 0,
+            delay: Duration::ZERO,
+            delay_jitter: Duration::ZERO,
+            round_trips: Vec::new(),
             finger_bits: 0,
             lookup_shortcuts: false,
             stabilize_interval: Duration::ZERO,
@@ -342,6 +359,9 @@ impl Config {
         }
     }
 }
+
+/// The longest round trip that can be emulated: a handshake has to end in time.
+pub const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 /// The value of a setting that the node chooses.
 const AUTO: &str = "auto";

@@ -102,6 +102,12 @@ impl Id {
         Self::from_halves(high, low)
     }
 
+    /// The distance of Kademlia.
+    #[must_use]
+    pub fn xor(&self, other: &Self) -> Self {
+        Self::from_halves(self.top() ^ other.top(), self.low() ^ other.low())
+    }
+
     /// Whether `self` lies strictly between `after` and `before`, clockwise. If `after == before`,
     /// every other id lies between them (docs/DESIGN.md; Zave 2017).
     #[must_use]

@@ -15,6 +15,7 @@ pub mod dht_api;
 pub mod frame;
 pub mod id;
 pub mod identity;
+pub mod kademlia;
 pub mod key;
 pub mod label;
 pub mod lifetimes;

@@ -151,6 +151,10 @@ pub enum Message<'a> {
     NextHop(NextHop),
     /// Answer to `NextHop`.
     NextHopAnswer(NextHopAnswer),
+    /// Node to node: the contacts closest to a position by XOR. Answered by `Nodes`.
+    FindNode(Id),
+    /// Answer to `FindNode`, the closest first.
+    Nodes(Vec<Peer>),
     /// Node to node: predecessor and successor list of a virtual node. Answered by `Neighbours`, or
     /// by `Answer` with a failure if the node has no such member in the ring.
     GetNeighbours(GetNeighbours),

@@ -87,6 +87,16 @@ pub(crate) struct LookupFailed {
 }
 
 #[derive(Archive, Serialize)]
+pub(crate) struct FindNode {
+    pub(crate) target: [u8; 32],
+}
+
+#[derive(Archive, Serialize)]
+pub(crate) struct Nodes<'a> {
+    pub(crate) nodes: Vec<Peer<'a>>,
+}
+
+#[derive(Archive, Serialize)]
 pub(crate) struct NextHop<'a> {
     pub(crate) target: [u8; 32],
     pub(crate) avoid: Vec<Peer<'a>>,

@@ -45,7 +45,11 @@ pub(crate) fn path(summary: &Summary, churn: &Churn) -> Option<f64> {
 /// The ring's settings, if it has fingers at powers of 2 and no shortcuts.
 fn plain_ring(churn: &Churn) -> Option<&RingSettings> {
     let ring = churn.ring.as_ref()?;
-    (ring.finger_bits == 1 && ring.without_shortcuts && ring.virtual_nodes <= 1).then_some(ring)
+    (ring.kademlia.is_none()
+        && ring.finger_bits == 1
+        && ring.without_shortcuts
+        && ring.virtual_nodes <= 1)
+        .then_some(ring)
 }
 
 /// The hops of a run with churn as text.

@@ -17,6 +17,7 @@ use proto::chord::{Ring, Router};
 use proto::copy_rules::Zone;
 
 use proto::id::Id;
+use proto::kademlia::KademliaConfig;
 use proto::key::Key;
 use proto::message::copies::Copied;
 use proto::message::health::ClockState;
@@ -145,6 +146,15 @@ impl Core {
         }
     }
 
+    /// Routes by buckets instead of fingers. Call this before any input.
+    pub fn use_kademlia(&mut self, config: KademliaConfig) {
+        self.router
+            .use_kademlia(config, !self.config.seed ^ u64::from(self.config.core));
+        if let Some(ring) = &mut self.ring {
+            ring.drop_fingers();
+        }
+    }
+
     /// Sets the level that an earlier process has stored. Call this before any input.
     pub fn restore_level(&mut self, level: Level) {
         self.levels = Levels::stored(level);
@@ -195,7 +205,7 @@ impl Core {
     /// Handles an operator's request. Only core 0 knows the ring.
     pub fn handle_admin(&mut self, ticket: Ticket, request: AdminRequest, now: Now) {
         self.now = now;
-        let (ring, router) = (self.ring.as_deref_mut(), &self.router);
+        let (ring, router) = (self.ring.as_deref_mut(), &mut self.router);
         self.operators
             .handle_request(ticket, request, ring, router, now);
     }

@@ -5,10 +5,13 @@ mod crawl;
 pub mod inquiries;
 pub mod member;
 mod summaries;
+pub mod traces;
 
 use std::time::Duration;
 
 use proto::chord::{MemberSnapshot, Ring, Router};
+use proto::id::Id;
+use proto::kademlia::Goal;
 use proto::message::health::Doubt;
 use proto::message::{Message, Neighbours, RequestId, RequestIds};
 use proto::peer::NodeName;
@@ -16,6 +19,7 @@ use proto::time::Now;
 
 use self::crawl::{Crawl, named};
 use self::member::{MemberName, PeerStatus, RingMember, RingStatus};
+use self::traces::{Trace, Traces};
 use super::request::Ticket;
 use super::scan::{Listing, ScanError};
 
@@ -30,6 +34,8 @@ pub enum AdminRequest {
     Hosts,
     /// Leave the ring: answered when every virtual node has left.
     Leave,
+    /// The rounds of a lookup with Kademlia.
+    Trace(Id, Goal),
 }
 
 /// The answer to an [`AdminRequest`].
@@ -39,6 +45,8 @@ pub enum AdminAnswer {
     Status(Box<RingStatus>),
     /// To `Ring` and `Hosts`.
     Ring(Vec<RingMember>),
+    /// To `Trace`.
+    Trace(Box<Trace>),
     /// To `Leave`.
     Left,
     /// To `Core::handle_scan`.
@@ -50,6 +58,7 @@ pub enum AdminAnswer {
 /// Operators' requests under way.
 pub(super) struct Operators {
     crawl: Option<Crawl>,
+    pub(crate) traces: Traces,
     crawl_ids: RequestIds,
     /// The requests that wait for the members of the ring, those that also wait for the state of
     /// its hosts, and those that wait until the node has left.
@@ -70,9 +79,10 @@ pub(super) enum OperatorsOutput {
 
 impl Operators {
     /// No requests. `crawl_ids` will give the numbers of the requests to peers.
-    pub(super) const fn new(crawl_ids: RequestIds) -> Self {
+    pub(super) fn new(crawl_ids: RequestIds) -> Self {
         Self {
             crawl: None,
+            traces: Traces::default(),
             crawl_ids,
             ring_tickets: Vec::new(),
             hosts_tickets: Vec::new(),
@@ -87,7 +97,7 @@ impl Operators {
         ticket: Ticket,
         request: AdminRequest,
         ring: Option<&mut Ring>,
-        router: &Router,
+        router: &mut Router,
         now: Now,
     ) {
         match request {
@@ -107,6 +117,9 @@ impl Operators {
                 } else {
                     self.ring_tickets.push(ticket);
                 }
+            }
+            AdminRequest::Trace(target, goal) => {
+                self.traces.begin(ticket, target, goal, router, now);
             }
             AdminRequest::Leave => {
                 self.leave_tickets.push(ticket);
@@ -171,6 +184,10 @@ impl Operators {
             let tickets = self.leave_tickets.drain(..);
             self.answers
                 .extend(tickets.map(|it| (it, AdminAnswer::Left)));
+        }
+        if let Some((ticket, trace)) = self.traces.poll_ended() {
+            self.answers
+                .push((ticket, AdminAnswer::Trace(Box::new(trace))));
         }
         let (ticket, answer) = self.answers.pop()?;
         Some(OperatorsOutput::Answer(ticket, answer))

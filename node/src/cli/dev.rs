@@ -12,6 +12,7 @@ mod page;
 mod plan;
 mod ports;
 mod readiness;
+mod round_trips;
 
 use std::fs;
 use std::path::PathBuf;
@@ -20,6 +21,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
+use node::config::{Flag, parse_duration};
 use node::exit::Exit;
 
 use fleet::{Event, Fleet};
@@ -27,6 +29,7 @@ use folder::{Folder, cannot_use};
 use orders::LocalRing;
 use plan::Plan;
 use readiness::Readiness;
+use round_trips::RoundTrips;
 
 use super::failure::Failure;
 use super::preset::Preset;
@@ -68,6 +71,12 @@ pub(crate) struct Dev {
     /// Start from a named set of settings; --set overrides them
     #[arg(long, value_enum, value_name = "NAME")]
     preset: Option<Preset>,
+    /// Delay each direction between nodes (40ms), or a CSV with their round trips in milliseconds
+    #[arg(long, value_name = "TIME|FILE")]
+    delay: Option<String>,
+    /// Make each delay up to so much shorter or longer
+    #[arg(long, alias = "delay-jitter", value_name = "TIME")]
+    jitter: Option<String>,
     /// Give up if the ring is not ready after this time
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = duration::parse)]
     timeout: Duration,
@@ -83,6 +92,7 @@ impl Dev {
         if let Some(preset) = self.preset {
             preset.complete(&mut flags);
         }
+        let round_trips = self.delays(&mut flags)?;
         let first = [
             self.api_port,
             self.p2p_port,
@@ -97,7 +107,7 @@ impl Dev {
         // With a hundred nodes, one of them has the default port of the page.
         let is_taken = ports.iter().flatten().any(|port| *port == self.page_port);
         let page = ports::listen(if is_taken { 0 } else { self.page_port })?;
-        let mut plan = Plan::write(folder.path(), &ports, &self.shards, &flags)?;
+        let mut plan = Plan::write(folder.path(), &ports, &self.shards, &flags, &round_trips)?;
 
         let (sender, events) = mpsc::channel();
         let told = sender.clone();
@@ -122,6 +132,42 @@ impl Dev {
         });
         let stopped = fleet.stop(&events);
         outcome.and(stopped)
+    }
+
+    /// Adds the settings for delays. Nodes that join later get the mean of a table.
+    fn delays(&self, flags: &mut Vec<Flag>) -> Result<RoundTrips, Failure> {
+        flags.extend(
+            self.jitter
+                .iter()
+                .map(|time| Flag::named("delay_jitter", time)),
+        );
+        let Some(file) = self
+            .delay
+            .as_ref()
+            .filter(|it| parse_duration(it).is_none())
+        else {
+            flags.extend(self.delay.iter().map(|time| Flag::named("delay", time)));
+            return Ok(RoundTrips::default());
+        };
+        let wrong = |why: String| {
+            Failure::usage(format!(
+                "--delay {file}: {why}; give a time such as 40ms, or a table with a row and a column for each node"
+            ))
+        };
+        let text = input::text(file.as_ref()).map_err(|error| wrong(error.to_string()))?;
+        let table = RoundTrips::parse(&text).map_err(wrong)?;
+        if table.0.len() < self.nodes.into() {
+            return Err(wrong(format!(
+                "it has {} rows for {} nodes",
+                table.0.len(),
+                self.nodes
+            )));
+        }
+        flags.push(Flag::named(
+            "delay",
+            &format!("{}ms", table.mean().as_millis() / 2),
+        ));
+        Ok(table)
     }
 }
 

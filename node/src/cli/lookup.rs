@@ -12,7 +12,7 @@ use super::admin::{self, AdminArgs};
 use super::failure::Failure;
 use super::key::KeyArgs;
 use super::print::count;
-use super::{print, ring};
+use super::{print, ring, table};
 
 /// Find the owner of a key
 #[derive(Args, Debug)]
@@ -21,9 +21,12 @@ pub(crate) struct Lookup {
     key: KeyArgs,
     #[command(flatten)]
     admin: AdminArgs,
-    /// Show every member on the way; the lookup then uses fingers instead of the arc cache
+    /// Show every member on the way; the lookup then does not use the arc cache
     #[arg(long)]
     trace: bool,
+    /// With routing = kademlia: also show the k nodes closest to the key by XOR
+    #[arg(long)]
+    closest: bool,
     /// Print a JSON object
     #[arg(long)]
     json: bool,
@@ -41,16 +44,31 @@ struct Answer {
     #[serde(default)]
     path: Vec<MemberName>,
     elapsed_us: u64,
+    rounds: Option<u8>,
+    #[serde(default)]
+    queries: Vec<Query>,
+    #[serde(default)]
+    closest: Vec<MemberName>,
+}
+
+#[derive(Deserialize, Debug)]
+struct Query {
+    round: u8,
+    node: String,
+    bucket: u8,
+    outcome: String,
 }
 
 impl Lookup {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
         let key = self.key.key()?.current;
-        let answer = ask(&self.admin, &key, self.trace)?;
+        let answer = ask(&self.admin, &key, self.trace, self.closest)?;
         if self.json {
             print::node_json(admin::parse(&answer)?, "lookup")?;
         } else {
-            print::text(&render(&key, &admin::parse(&answer)?))?;
+            let mut answer: Answer = admin::parse(&answer)?;
+            answer.queries.retain(|_| self.trace);
+            print::text(&render(&key, &answer))?;
         }
         Ok(Exit::Ok)
     }
@@ -58,13 +76,14 @@ impl Lookup {
 
 /// The owner of `key` and the way to it, as text for people.
 pub(crate) fn trace(admin: &AdminArgs, key: &Key) -> Result<String, Failure> {
-    Ok(render(key, &admin::parse(&ask(admin, key, true)?)?))
+    Ok(render(key, &admin::parse(&ask(admin, key, true, false)?)?))
 }
 
 /// The node's response as JSON. The key is sent as 64 hexadecimal digits, which need no escaping.
-fn ask(admin: &AdminArgs, key: &Key, trace: bool) -> Result<String, Failure> {
+fn ask(admin: &AdminArgs, key: &Key, trace: bool, closest: bool) -> Result<String, Failure> {
     let trace = if trace { "&trace=1" } else { "" };
-    admin.get(&format!("/lookup/{key}?hex=1{trace}"))
+    let closest = if closest { "&closest=1" } else { "" };
+    admin.get(&format!("/lookup/{key}?hex=1{trace}{closest}"))
 }
 
 fn render(key: &Key, answer: &Answer) -> String {
@@ -97,6 +116,9 @@ fn render(key: &Key, answer: &Answer) -> String {
         count(answer.timeouts, "timeout"),
     );
     let _ = writeln!(text, "time         {} us", answer.elapsed_us);
+    if let Some(rounds) = answer.rounds {
+        let _ = writeln!(text, "rounds       {rounds}");
+    }
     for (hop, member) in answer.path.iter().enumerate() {
         let _ = writeln!(
             text,
@@ -104,6 +126,35 @@ fn render(key: &Key, answer: &Answer) -> String {
             hop + 1,
             ring::short(&member.id),
             ring::shown(member)
+        );
+    }
+    if !answer.queries.is_empty() {
+        let rows = answer.queries.iter().map(|it| {
+            [
+                it.round.to_string(),
+                it.node.clone(),
+                it.bucket.to_string(),
+                it.outcome.clone(),
+            ]
+        });
+        let _ = write!(
+            text,
+            "\n{}",
+            table::render(
+                ["ROUND", "ASKED", "BUCKET", "OUTCOME"],
+                &Vec::from_iter(rows)
+            )
+        );
+    }
+    if !answer.closest.is_empty() {
+        let rows = answer
+            .closest
+            .iter()
+            .map(|it| [it.node.clone(), it.id.clone()]);
+        let _ = write!(
+            text,
+            "\n{}",
+            table::render(["CLOSEST", "ID"], &Vec::from_iter(rows))
         );
     }
     text

@@ -40,6 +40,16 @@ pub(crate) fn render(answer: &str) -> Result<String, Failure> {
     let mut text = facts(&all);
     text.push('\n');
     text.push_str(&ring::render_places(&status.members));
+    if let Some(buckets) = all.get("kademlia").and_then(|it| it["buckets"].as_array()) {
+        let rows = buckets
+            .iter()
+            .map(|it| ["bucket", "contacts", "replacements"].map(|field| it[field].to_string()));
+        text.push('\n');
+        text.push_str(&table::render(
+            ["BUCKET", "CONTACTS", "REPLACEMENTS"],
+            &Vec::from_iter(rows),
+        ));
+    }
     if !status.peers.is_empty() {
         let rows = status.peers.iter().map(|peer| {
             [

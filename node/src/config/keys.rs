@@ -120,6 +120,9 @@ pub(super) enum Kind {
     Names {
         set: fn(&mut Config, Vec<NodeName>),
     },
+    RoundTrips {
+        set: fn(&mut Config, Vec<(NodeName, Duration)>),
+    },
     /// Host names without a port.
     Hosts {
         set: fn(&mut Config, Vec<String>),
@@ -262,6 +265,9 @@ impl Key {
                 "names of hosts without a port, several separated by commas, or blank".into()
             }
             Kind::Secret { .. } => "32 bytes or 64 hexadecimal digits, or blank".into(),
+            Kind::RoundTrips { .. } => {
+                "HOST:PORT=TIME up to 1s, several separated by commas, or blank".into()
+            }
             Kind::Path { .. } => "the path of a file".into(),
             Kind::OptionalPath { .. } => "a path, or blank for none".into(),
             Kind::Paths { .. } => "the path of a file, several separated by commas".into(),
@@ -358,6 +364,12 @@ impl Key {
                     .ok_or_else(|| format!("not a key ({} bytes)", text.len()))?;
                 set(config, Some(key));
             }
+            Kind::RoundTrips { set } => set(
+                config,
+                items(text)
+                    .map(parse_round_trip)
+                    .collect::<Result<_, _>>()?,
+            ),
             Kind::Name { set } => set(config, parse_name(text)?),
             Kind::Names { set } => set(
                 config,
@@ -405,6 +417,15 @@ fn within<T: PartialOrd + Copy>(value: T, min: T, max: T) -> Result<T, String> {
         return Err("too large".into());
     }
     Ok(value)
+}
+
+fn parse_round_trip(text: &str) -> Result<(NodeName, Duration), String> {
+    let (name, time) = text.split_once('=').ok_or("a name has no time")?;
+    let time = value::parse_duration(time.trim()).ok_or("not a duration")?;
+    Ok((
+        parse_name(name.trim())?,
+        within(time, Duration::ZERO, super::ROUND_TRIP_MAX)?,
+    ))
 }
 
 fn parse_name(text: &str) -> Result<NodeName, String> {

@@ -269,6 +269,35 @@ const WRONG_LINES: &[(&str, &str)] = &[
         "encryption_previous_key = (not shown): not a key (5 bytes); allowed: 32 bytes or 64 hexadecimal digits, or blank",
     ),
     (
+        "routing = pastry",
+        "routing = pastry: not one of these; allowed: chord | kademlia",
+    ),
+    (
+        "kademlia_k = 0",
+        "kademlia_k = 0: too small; allowed: a whole number from 1 to 64",
+    ),
+    (
+        "kademlia_alpha = 0",
+        "kademlia_alpha = 0: too small; allowed: a whole number from 1 to 16",
+    ),
+    (
+        "kademlia_links = 0",
+        "kademlia_links = 0: too small; allowed: a whole number from 1 to 4096",
+    ),
+    (
+        "kademlia_refresh = 0",
+        "kademlia_refresh = 0: too small; allowed: a duration from 1s to 1d",
+    ),
+    (
+        "delay = 40",
+        "delay = 40: too large; allowed: a duration from 0s to 500ms",
+    ),
+    (
+        "delay_jitter = 1",
+        "delay_jitter = 1: too large; allowed: a duration from 0s to 250ms",
+    ),
+    ("round_trips = a:1", "round_trips = a:1: a name has no time"),
+    (
         "local_clients = maybe",
         "local_clients = maybe: not one of these; allowed: trusted | password",
     ),

@@ -73,6 +73,14 @@ words! {
 }
 
 words! {
+    /// How lookups get near their targets (`routing`).
+    Routing {
+        Chord = "chord",
+        Kademlia = "kademlia",
+    }
+}
+
+words! {
     LogFormat {
         Text = "text",
         Json = "json",

@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use percent_encoding::percent_decode_str;
 use proto::id::Id;
+use proto::kademlia::Goal;
 use proto::key::{KEY_BYTES, Key};
 use proto::message::{Answer, Failed, FailureCode, LookupAnswer, LookupMode, Summary};
 use proto::peer::Peer;
@@ -18,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use self::status::NodeStatus;
 use super::node::{NoAnswer, Node};
-use crate::config::LogLevel;
+use crate::config::{LogLevel, Routing};
 use crate::engine::operators::member::{HostStatus, MemberName, RingMember};
 use crate::engine::operators::{AdminAnswer, AdminRequest};
 use crate::runtime::node::control::Call;
@@ -35,6 +36,7 @@ mod metrics;
 pub(crate) mod own_hosts;
 mod questions;
 mod readiness;
+mod routing;
 pub(crate) mod server;
 mod status;
 mod upgrade;
@@ -212,6 +214,7 @@ async fn members(node: &Node, request: AdminRequest) -> Result<Vec<RingMember>, 
         AdminAnswer::Ring(members) => Ok(members),
         AdminAnswer::Status(_)
         | AdminAnswer::Left
+        | AdminAnswer::Trace(_)
         | AdminAnswer::Keys(_)
         | AdminAnswer::Doubt(_) => Err(NoAnswer::Late),
     }
@@ -220,6 +223,7 @@ async fn members(node: &Node, request: AdminRequest) -> Result<Vec<RingMember>, 
 #[derive(Deserialize)]
 struct LookupQuery {
     trace: Option<String>,
+    closest: Option<String>,
     hex: Option<String>,
     mode: Option<String>,
 }
@@ -237,6 +241,8 @@ struct LookupReport {
     cached: bool,
     path: Vec<MemberName>,
     elapsed_us: u64,
+    #[serde(flatten)]
+    rounds: Option<routing::Rounds>,
 }
 
 async fn lookup(
@@ -248,6 +254,20 @@ async fn lookup(
     let key = parse_key(&name_in(uri.path()), is_on(query.hex.as_deref()))?;
     let mode = parse_mode(query.mode.as_deref(), is_on(query.trace.as_deref()))?;
     let target: Id = key.position();
+    let goal = if is_on(query.closest.as_deref()) {
+        Goal::Closest
+    } else {
+        Goal::Nearest
+    };
+    if goal == Goal::Closest
+        || mode == LookupMode::Traced && node.current().config.routing == Routing::Kademlia
+    {
+        let (answer, rounds) = routing::trace(&node, target, goal).await?;
+        return Ok(json(&LookupReport {
+            rounds: Some(rounds),
+            ..lookup_report(&key, &target, LookupMode::Traced, &answer)
+        }));
+    }
     match node
         .ask(0, |reply| Call::Lookup(target, mode, reply))
         .await?
@@ -275,6 +295,7 @@ fn lookup_report(key: &Key, target: &Id, mode: LookupMode, answer: &LookupAnswer
         cached: answer.route.cached,
         path: answer.path.iter().map(MemberName::from).collect(),
         elapsed_us: answer.elapsed_us,
+        rounds: None,
     }
 }
 

@@ -2,7 +2,7 @@
 //! Besides, the core has one link of its own to each peer, dialled when there is something to send.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::net::{SocketAddr, TcpStream};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -13,6 +13,7 @@ use proto::lifetimes::Lifetimes;
 use proto::link::{Link, LinkConfig};
 use proto::peer::NodeName;
 
+use self::delay::Delays;
 use self::session::{PeerLink, Side};
 use super::count::bump;
 use super::deadlines::Watchdog;
@@ -22,12 +23,14 @@ use super::limits::{
     LINK_STUCK_AGES, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN,
 };
 use super::listen::Acceptor;
-use super::notify::{Gate, Notify};
+use super::notify::{First, Gate, Notify, race};
 use super::ready_queue::Want;
 use super::shell::Shell;
 use super::slots::Slots;
 use super::socket::{self, Purpose};
+use crate::config::{Config, Routing};
 
+mod delay;
 mod dial;
 mod dial_back;
 mod end;
@@ -50,6 +53,9 @@ pub(crate) struct Links {
     filled: RefCell<Vec<Rc<PeerLink>>>,
     /// Notified when an accepted link has ended.
     gone: Notify,
+    delays: Delays,
+    /// With Kademlia, which dials ever new nodes: the links beyond which idle ones are closed.
+    kept_max: Option<usize>,
     unreachable: RefCell<Vec<NodeName>>,
     /// Opens when no further link is accepted or dialled.
     pub(crate) closing: Gate,
@@ -92,9 +98,15 @@ enum Dialled {
 }
 
 impl Links {
-    pub(crate) fn new(shell: Rc<Shell>, config: Arc<LinkConfig>, lifetimes: Lifetimes) -> Self {
+    pub(crate) fn new(shell: Rc<Shell>, config: Arc<LinkConfig>, settings: &Config) -> Self {
         Self {
-            lifetimes: Cell::new(lifetimes),
+            lifetimes: Cell::new(settings.lifetimes()),
+            delays: Delays::of(settings),
+            kept_max: (settings.routing == Routing::Kademlia).then(|| {
+                settings
+                    .kademlia_links
+                    .min(shell.connections_max.dialled / 2)
+            }),
             shell,
             config: RefCell::new(config),
             accepted: RefCell::default(),
@@ -105,6 +117,20 @@ impl Links {
             unreachable: RefCell::default(),
             closing: Gate::default(),
             counts: LinkCounts::default(),
+        }
+    }
+
+    /// Keeps the number of links down, until the node stops.
+    pub(crate) async fn run_closer(self: Rc<Self>) {
+        while let Some(kept_max) = self.kept_max
+            && let First::Left(()) =
+                race(time::sleep(Duration::from_secs(1)), self.closing.opened()).await
+        {
+            close_idle(
+                &mut self.dialled.borrow_mut(),
+                kept_max,
+                self.shell.read_clock(),
+            );
         }
     }
 
@@ -377,6 +403,26 @@ impl Acceptor for Links {
             reader,
             writer,
         ));
+    }
+}
+
+/// Closes links beyond `kept_max`, as far as they are idle, the oldest first.
+fn close_idle(dialled: &mut HashMap<NodeName, Dialled>, kept_max: usize, now: Duration) {
+    if dialled.len() <= kept_max {
+        return;
+    }
+    dialled.retain(|_, it| it.is_needed(now));
+    let idle = dialled.iter().filter_map(|(name, it)| match it {
+        Dialled::Link(link) => Some((link.idle_since(now)?, name.clone())),
+        Dialled::Down { .. } => None,
+    });
+    for (_, name) in BTreeSet::from_iter(idle) {
+        if dialled.len() > kept_max
+            && let Some(Dialled::Link(link)) = dialled.remove(&name)
+        {
+            link.set_end(end::LinkEnd::Idle);
+            link.end();
+        }
     }
 }
 

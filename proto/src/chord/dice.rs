@@ -5,14 +5,14 @@ use std::time::Duration;
 
 /// A seeded source of random numbers.
 #[derive(Clone, Debug)]
-pub(super) struct Dice(u64);
+pub(crate) struct Dice(u64);
 
 impl Dice {
-    pub(super) const fn new(seed: u64) -> Self {
+    pub(crate) const fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    pub(super) const fn roll(&mut self) -> u64 {
+    pub(crate) const fn roll(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -21,7 +21,7 @@ impl Dice {
     }
 
     /// A number below `end`; zero when `end` is zero.
-    pub(super) const fn below(&mut self, end: usize) -> usize {
+    pub(crate) const fn below(&mut self, end: usize) -> usize {
         if end == 0 {
             return 0;
         }
@@ -30,13 +30,13 @@ impl Dice {
     }
 
     /// A random duration within an eighth of `middle`, so that members do not all act at once.
-    pub(super) fn around(&mut self, middle: Duration) -> Duration {
+    pub(crate) fn around(&mut self, middle: Duration) -> Duration {
         let share = u32::try_from(self.below(257)).unwrap_or(0);
         middle * 7 / 8 + middle * share / 1024
     }
 
     /// A random duration from 0.5 to 1.5 times `middle`.
-    pub(super) fn papers_pause(&mut self, middle: Duration) -> Duration {
+    pub(crate) fn papers_pause(&mut self, middle: Duration) -> Duration {
         let share = u32::try_from(self.below(1025)).unwrap_or(0);
         middle / 2 + middle * share / 1024
     }

@@ -21,6 +21,7 @@ pub struct FingerTable {
     bits: u8,
     owners: BTreeMap<u16, Peer>,
     refresh: Refresh,
+    is_off: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -54,6 +55,7 @@ impl FingerTable {
             bits,
             owners: BTreeMap::new(),
             refresh,
+            is_off: false,
         }
     }
 
@@ -87,6 +89,14 @@ impl FingerTable {
         let end = self.end(me, sibling);
         self.retain(|index, _| index < end);
         self
+    }
+
+    /// A table that stays empty.
+    pub(super) fn off() -> Self {
+        Self {
+            is_off: true,
+            ..Self::default()
+        }
     }
 
     /// The distinct owners, nearest first.
@@ -155,6 +165,9 @@ impl FingerTable {
 
 impl Chord {
     pub(super) fn first_finger(&mut self, now: Duration) {
+        if self.fingers.is_off {
+            return;
+        }
         let interval = self.config.stabilize_interval;
         let refresh = &mut self.fingers.refresh;
         refresh.next = now + self.dice.around(interval);

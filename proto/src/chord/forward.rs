@@ -85,9 +85,13 @@ impl Router {
         // ignore suspicions.
         let is_lost = find.hops > self.hop_limit / 2 && !planted::is(Bug::HopLoop);
         let trusted = |hop: &Peer| untried(hop) && (is_lost || !self.is_suspect(hop.name(), now));
-        let mut step = self.view.next_step(&find.target, rule, trusted);
+        let mut step = self
+            .overlay
+            .next_step(&self.view, &find.target, rule, trusted);
         if !matches!(step, Step::Hop(_)) && !self.suspects.is_empty() {
-            step = self.view.next_step(&find.target, rule, untried);
+            step = self
+                .overlay
+                .next_step(&self.view, &find.target, rule, untried);
         }
         let Step::Hop(next) = step else {
             return self.give_up(&find, LookupFailure::NoRoute, now);
@@ -197,7 +201,7 @@ impl Router {
         clippy::too_many_arguments,
         reason = "the parts of one hop, named once"
     )]
-    fn send_hop(
+    pub(super) fn send_hop(
         &mut self,
         find: FindSuccessor,
         to: NodeName,

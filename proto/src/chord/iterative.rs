@@ -30,6 +30,12 @@ pub(super) struct Trail {
     steps: Vec<RequestId>,
 }
 
+impl Trail {
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.steps.is_empty()
+    }
+}
+
 /// A step that has no answer yet.
 #[derive(Clone, Debug)]
 pub(super) struct Walk {
@@ -56,7 +62,7 @@ impl Router {
         self.push(RouterOutput::Answer { reply, message });
     }
 
-    pub(super) fn first_step(&mut self, lookup: RequestId, now: Duration) {
+    pub(super) fn first_step(&mut self, lookup: RequestId, first: Option<Peer>, now: Duration) {
         let Some(search) = self.searches.get(&lookup) else {
             return;
         };
@@ -69,6 +75,7 @@ impl Router {
             None => self.closer(&target, &dead, false),
         };
         frontier.reverse();
+        frontier.extend(first);
         if let Some(search) = self.searches.get_mut(&lookup) {
             search.trail.path.clear();
             search.trail.frontier = frontier;
@@ -202,6 +209,8 @@ impl Router {
         };
         let trail = &mut search.trail;
         if trail.path.len() > limit && limit > 0 {
+            // The owner may only have been slow.
+            trail.dead.clear();
             return self.search_failed(lookup, LookupFailure::HopLimit, now);
         }
         let next = loop {
@@ -293,7 +302,8 @@ impl Router {
             let rule = self.rule(arrived);
             while closer.len() < len_max {
                 let usable = |hop: &Peer| !avoid.contains(hop) && !closer.contains(hop);
-                let Step::Hop(next) = self.view.next_step(target, rule, usable) else {
+                let Step::Hop(next) = self.overlay.next_step(&self.view, target, rule, usable)
+                else {
                     break;
                 };
                 closer.push(next.clone());

@@ -116,6 +116,13 @@ impl Ring {
         }
     }
 
+    /// Keeps no fingers, because the routers have buckets. Call this before any input.
+    pub fn drop_fingers(&mut self) {
+        for member in &mut self.members {
+            member.fingers = super::FingerTable::off();
+        }
+    }
+
     /// Notes the hosts of the ring that this one was in. It joins them if one is a member. Call this
     /// before [`Ring::start`].
     pub fn remember_hosts(&mut self, hosts: &[NodeName], now: Now) {

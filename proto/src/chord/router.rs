@@ -9,8 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::id::Id;
+use crate::kademlia::{Converged, Kademlia, KademliaConfig};
 use crate::message::{
-    Found, LookupFailed, LookupFailure, LookupMode, Message, ReplyTo, RequestId, RequestIds, Route,
+    FailureCode, Found, LookupFailed, LookupFailure, LookupMode, Message, ReplyTo, RequestId,
+    RequestIds, Route,
 };
 use crate::peer::{NodeName, Peer, RingParams};
 use crate::time::Now;
@@ -20,6 +22,7 @@ use super::bounds::{ARCS_MAX, SEARCHES_MAX, SUSPECTS_MAX, SUSPICION};
 use super::forward::Hop;
 use super::iterative::Walk;
 use super::misbehaviour::Misbehaviour;
+use super::overlay::{Overlay, Waiter};
 use super::rtt::{RttBounds, RttTable};
 use super::search::Search;
 use super::view::StepRule;
@@ -101,6 +104,7 @@ pub struct Router {
     pub(super) origin: Peer,
     pub(super) view: Arc<RoutingView>,
     pub(super) hop_limit: u16,
+    pub(super) overlay: Overlay,
     pub(super) ids: RequestIds,
     pub(super) arcs: ArcCache,
     pub(super) rtt: RttTable,
@@ -128,6 +132,7 @@ impl Router {
             origin: origin.expect("a ring allows at least one virtual node"),
             view: Arc::default(),
             hop_limit: 0,
+            overlay: Overlay::Chord,
             ids,
             arcs: ArcCache::new(config.arcs_max, seed),
             rtt: RttTable::new(RTT_BOUNDS),
@@ -143,9 +148,61 @@ impl Router {
         }
     }
 
+    /// Lets lookups converge by XOR. Call this before any input, and [`super::Ring::drop_fingers`].
+    pub fn use_kademlia(&mut self, config: KademliaConfig, seed: u64) {
+        let own = self.ids.issue();
+        let ids = RequestIds::new(own.core(), own.tag(), own.instance() + 1);
+        self.overlay = Overlay::of(Kademlia::new(config, self.origin.clone(), ids, seed));
+    }
+
+    /// The buckets, unless the routing is Chord's.
+    #[must_use]
+    pub fn kademlia(&self) -> Option<&Kademlia> {
+        self.overlay.kademlia()
+    }
+
+    /// Looks up the k closest nodes, for [`Router::poll_converged`]. Returns false with Chord, and
+    /// outside of a ring.
+    pub fn find_closest(&mut self, ticket: u64, target: Id, now: Now) -> bool {
+        let has_begun = self.view.is_serving()
+            && self
+                .overlay
+                .converge(Waiter::Ticket(ticket), target, now.mono)
+                .is_some();
+        self.drain_overlay(now.mono);
+        has_begun
+    }
+
+    /// The next result of [`Router::find_closest`], or the rounds of a traced lookup, with its ticket.
+    /// Call this before [`Router::poll_output`], until it returns `None`.
+    pub fn poll_converged(&mut self) -> Option<(u64, Converged)> {
+        self.overlay.reports()?.pop_front()
+    }
+
+    /// Answers a `FindNode`.
+    pub fn handle_find_node(&mut self, reply: ReplyTo, from: &NodeName, target: &Id, now: Now) {
+        let sender = Peer::derive(&self.config.params, from, 0).filter(|_| self.view.is_serving());
+        let Some((kademlia, sender)) = self.overlay.kademlia_mut().zip(sender) else {
+            return self.refuse(
+                reply,
+                FailureCode::NotMember,
+                "is not a member with buckets",
+            );
+        };
+        let message = Message::Nodes(kademlia.handle_find(sender, target, now.mono));
+        self.push(RouterOutput::Answer { reply, message });
+        self.drain_overlay(now.mono);
+    }
+
+    pub(super) fn drain_overlay(&mut self, now: Duration) {
+        while let Some((lookup, converged)) = self.overlay.poll(&mut self.outputs) {
+            self.search_converged(lookup, converged, now);
+        }
+    }
+
     /// Replaces the routing view.
     pub fn set_view(&mut self, view: Arc<RoutingView>) {
-        self.hop_limit = view.hop_limit(usize::from(self.config.params.successors));
+        self.hop_limit = self.overlay.set_view(&view, &self.config);
         // A node that is new in the view may have restarted, so stop suspecting it. If it is dead,
         // it will soon be suspected again.
         let names = |view: &RoutingView, node: &NodeName| {
@@ -249,6 +306,13 @@ impl Router {
         } else {
             // A late answer still shows that the node is alive.
             self.trust(from);
+            if self
+                .overlay
+                .kademlia_mut()
+                .is_some_and(|it| it.handle_answer(request, from, message, now.mono))
+            {
+                self.drain_overlay(now.mono);
+            }
             Ok(())
         }
     }
@@ -271,6 +335,12 @@ impl Router {
             self.arcs.forget_node(node);
         }
         self.suspect(node, now.mono);
+        if let Some(kademlia) = self.overlay.kademlia_mut()
+            && let Some(contact) = Peer::derive(&self.config.params, node, 0)
+        {
+            kademlia.handle_unreachable(&contact, now.mono);
+            self.drain_overlay(now.mono);
+        }
         for request in self.owed_by(node).collect::<Vec<_>>() {
             self.hop_dead(request, now.mono);
             self.step_dead(request, now.mono);
@@ -279,6 +349,10 @@ impl Router {
 
     /// Handles all timers that are due. To be called at the time of `poll_timeout()`.
     pub fn handle_timeout(&mut self, now: Now) {
+        if let Some(kademlia) = self.overlay.kademlia_mut() {
+            kademlia.handle_timeout(now.mono);
+            self.drain_overlay(now.mono);
+        }
         while let Some((due, request)) = self.timers.first().copied() {
             if due > now.mono {
                 return;
@@ -301,7 +375,10 @@ impl Router {
     /// The monotonic time at which `handle_timeout` is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
-        self.timers.first().map(|(due, _)| *due)
+        let own = self.timers.first().map(|(due, _)| *due);
+        own.into_iter()
+            .chain(self.kademlia().and_then(Kademlia::poll_timeout))
+            .min()
     }
 
     /// The next action for the caller; call it until it returns `None`.

@@ -4,12 +4,14 @@
 use std::time::Duration;
 
 use crate::id::Id;
+use crate::kademlia::Converged;
 use crate::message::{FindSuccessor, Found, LookupFailure, LookupMode, RequestId, Route};
 use crate::peer::{NodeName, Peer};
 
 use super::LookupFound;
 use super::bounds::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
 use super::iterative::Trail;
+use super::overlay::{Waiter, last_step};
 use super::router::{Router, RouterOutput};
 
 /// A lookup that this router has started.
@@ -26,6 +28,10 @@ pub(super) struct Search {
     failure: Option<LookupFailure>,
     /// The progress of an iterative lookup.
     pub(super) trail: Trail,
+    /// The lookup by XOR that it waits for.
+    converging: Option<RequestId>,
+    /// A node for each round of the last such lookup, and the number of nodes that did not answer.
+    rounds: (Vec<Peer>, usize),
 }
 
 impl Search {
@@ -47,6 +53,8 @@ impl Search {
             attempts: 0,
             failure: None,
             trail: Trail::default(),
+            converging: None,
+            rounds: Default::default(),
         }
     }
 
@@ -77,16 +85,20 @@ impl Router {
             let after = found.predecessor.as_ref().unwrap_or(&found.owner).id();
             self.arcs.insert(after, found.owner.clone());
         }
-        let short = |count: u16| u8::try_from(count).unwrap_or(u8::MAX);
+        let (rounds, silent) = search.rounds;
+        let short = |count: usize| u8::try_from(count).unwrap_or(u8::MAX);
         let result = Ok(LookupFound {
             owner: found.owner,
             predecessor: found.predecessor,
             route: Route {
-                rpcs: short(found.hops),
-                timeouts: short(found.timeouts),
+                rpcs: short(usize::from(found.hops) + rounds.len()),
+                timeouts: short(usize::from(found.timeouts) + silent),
                 cached: false,
             },
-            path: found.path.unwrap_or_default(),
+            path: found
+                .path
+                .map(|path| [rounds, path].concat())
+                .unwrap_or_default(),
         });
         let ticket = search.ticket;
         self.push(RouterOutput::Done { ticket, result });
@@ -127,11 +139,76 @@ impl Router {
     }
 
     fn attempt(&mut self, lookup: RequestId, now: Duration) {
+        let Some(search) = self.searches.get_mut(&lookup) else {
+            return;
+        };
+        // These have timeouts of their own, and a new attempt would lose their count of hops.
+        if search.converging.is_some() || search.trail.is_waiting() {
+            return;
+        }
+        if search.via.is_none()
+            && self.view.is_serving()
+            && self.view.owner_of(&search.target).is_none()
+        {
+            search.converging = self
+                .overlay
+                .converge(Waiter::Search(lookup), search.target, now);
+        }
+        match search.converging {
+            Some(_) => self.drain_overlay(now),
+            None => self.seek_owner(lookup, None, now),
+        }
+    }
+
+    pub(super) fn search_converged(
+        &mut self,
+        lookup: RequestId,
+        converged: Converged,
+        now: Duration,
+    ) {
+        let Some(search) = self.searches.get_mut(&lookup) else {
+            return;
+        };
+        let silent = converged
+            .queries
+            .iter()
+            .filter(|it| it.has_answered == Some(false))
+            .count();
+        (search.converging, search.rounds) = (None, (converged.path.clone(), silent));
+        let Search {
+            ticket,
+            target,
+            mode,
+            attempts,
+            ..
+        } = *search;
+        let usable = converged
+            .closest
+            .iter()
+            .filter(|it| !self.is_suspect(it.name(), now));
+        let first = last_step(&self.view, &target, usable)
+            .filter(|it| **it != self.origin)
+            .cloned();
+        if let Some(reports) = self
+            .overlay
+            .reports()
+            .filter(|_| mode == LookupMode::Traced)
+        {
+            reports.push_back((ticket, converged));
+        }
+        if self.config.retry {
+            self.set_search_timer(lookup, now + FIRST_PATIENCE * (1 << attempts.min(4)));
+        }
+        self.seek_owner(lookup, first, now);
+    }
+
+    /// Follows the ring to the owner, beginning with `first` if that is known to be near.
+    fn seek_owner(&mut self, lookup: RequestId, first: Option<Peer>, now: Duration) {
         let Some(search) = self.searches.get(&lookup) else {
             return;
         };
         if search.mode == LookupMode::Iterative {
-            return self.first_step(lookup, now);
+            return self.first_step(lookup, first, now);
         }
         let is_traced = search.mode == LookupMode::Traced;
         let find = FindSuccessor {
@@ -154,7 +231,18 @@ impl Router {
             let found = own_found(lookup, &own.me, own.predecessor.as_ref(), is_traced);
             return self.search_found(found);
         }
-        self.forward(find, Vec::new(), false, now);
+        match first {
+            Some(hop) => self.send_hop(
+                find,
+                hop.name().clone(),
+                Some(hop),
+                Vec::new(),
+                false,
+                false,
+                now,
+            ),
+            None => self.forward(find, Vec::new(), false, now),
+        }
     }
 
     fn set_search_timer(&mut self, lookup: RequestId, at: Duration) {
@@ -176,6 +264,7 @@ impl Router {
         let search = self.searches.remove(&lookup)?;
         self.timers.remove(&(search.due, lookup));
         self.drop_steps(&search.trail);
+        self.overlay.cancel(search.converging);
         Some(search)
     }
 }

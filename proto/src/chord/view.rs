@@ -238,6 +238,14 @@ impl RoutingView {
         !known.chain(first).any(between)
     }
 
+    /// Whether the way to `target` over successor lists alone takes more than about three hops.
+    pub(super) fn is_far(&self, target: &Id, len_max: usize) -> bool {
+        self.own_behind(target).is_some_and(|own| {
+            own.horizon(len_max)
+                .is_some_and(|it| own.me.id().distance_to(target).high() / 3 > it.high())
+        })
+    }
+
     /// Most hops a lookup may take: 2·log2 N + s, with N estimated from the neighbours.
     #[must_use]
     pub fn hop_limit(&self, len_max: usize) -> u16 {

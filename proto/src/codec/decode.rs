@@ -67,6 +67,8 @@ pub fn decode<'a>(
         kind::FIND_SUCCESSOR => body.find_successor(),
         kind::FOUND => body.found(),
         kind::LOOKUP_FAILED => body.lookup_failed(),
+        kind::FIND_NODE => body.find_node(),
+        kind::NODES => body.nodes(),
         kind::NEXT_HOP => body.next_hop(),
         kind::NEXT_HOP_ANSWER => body.next_hop_answer(),
         kind::GET_NEIGHBOURS => body.neighbours_wanted(),

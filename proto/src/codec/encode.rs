@@ -119,6 +119,13 @@ fn append_body(out: &mut Vec<u8>, message: &Message<'_>) {
             let (lookup, reason) = (failed.lookup.0, failed.reason.to_byte());
             append(out, &wire::LookupFailed { lookup, reason });
         }
+        Message::FindNode(target) => append(
+            out,
+            &wire::FindNode {
+                target: *target.as_bytes(),
+            },
+        ),
+        Message::Nodes(nodes) => append(out, &wire::Nodes { nodes: many(nodes) }),
         Message::NextHop(next) => {
             let (target, avoid) = (*next.target.as_bytes(), many(&next.avoid));
             append(out, &wire::NextHop { target, avoid });

@@ -22,6 +22,9 @@
 //!
 //! Only for peers that take streams:
 //!  96  Append          97  Ack
+//!
+//! Only with `routing = kademlia`:
+//! 100  FindNode       101  Nodes
 //! ```
 //!
 //! Within one version of the protocol a number never gets another layout: a changed message gets a
@@ -132,6 +135,10 @@ pub const DOUBT: u8 = 94;
 pub const APPEND: u8 = 96;
 /// `Ack`.
 pub const ACK: u8 = 97;
+/// `FindNode`.
+pub const FIND_NODE: u8 = 100;
+/// `Nodes`.
+pub const NODES: u8 = 101;
 
 /// The kind of a message.
 #[inline]
@@ -208,6 +215,8 @@ pub(super) const fn unlabelled(message: &Message<'_>) -> u8 {
         Message::Doubt(_) => DOUBT,
         Message::Append(_) => APPEND,
         Message::Ack(_) => ACK,
+        Message::FindNode(_) => FIND_NODE,
+        Message::Nodes(_) => NODES,
     }
 }
 
@@ -262,6 +271,8 @@ pub const fn name(kind: u8) -> &'static str {
         ACCEPT_LOSS => "AcceptLoss",
         DOUBT => "Doubt",
         APPEND => "Append",
+        FIND_NODE => "FindNode",
+        NODES => "Nodes",
         ACK => "Ack",
         LABELLED_REQUEST => "LabelledRequest",
         LABELLED_ASK => "LabelledAsk",

@@ -305,6 +305,14 @@ fn samples() -> Vec<Message<'static>> {
     samples.extend(format_3::samples());
     samples.extend(group::samples());
     samples.extend(stream::samples());
+    samples.extend([
+        Message::FindNode(Id::from_bytes([0xa5; 32])),
+        Message::Nodes(
+            Peer::derive(&params(), &NodeName::parse("a:1").unwrap(), 0)
+                .into_iter()
+                .collect(),
+        ),
+    ]);
     samples
 }
 
@@ -489,7 +497,7 @@ fn kinds_are_distinct() {
     let count = kinds.len();
     kinds.sort_unstable();
     kinds.dedup();
-    assert_eq!((count, kinds.len()), (51, 51));
+    assert_eq!((count, kinds.len()), (53, 53));
     for kind in 0..=255 {
         let known = kind::name(kind) != kind::name(0);
         assert_eq!(known, kinds.contains(&kind), "kind {kind}");

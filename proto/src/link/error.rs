@@ -82,6 +82,14 @@ pub enum LinkError {
         /// The peer's value.
         theirs: &'static str,
     },
+    /// The peer has another value of the setting `routing`.
+    #[error("the peer has routing = {theirs}, this node has {ours}: all nodes need the same")]
+    OtherRouting {
+        /// Our value.
+        ours: &'static str,
+        /// The peer's value.
+        theirs: &'static str,
+    },
     /// The Hello contradicts the certificate.
     #[error("the peer says it is {said}, but its certificate is for {certified}")]
     HelloMismatch {
@@ -172,6 +180,9 @@ impl LinkError {
                     "you have minority = {theirs}, this ring has {ours}: all nodes need the same"
                 )
             }
+            Self::OtherRouting { ours, theirs } => format!(
+                "you have routing = {theirs}, this ring has {ours}: all nodes need the same"
+            ),
             Self::HelloMismatch { said, certified } => {
                 format!("you say you are {said}, but your certificate is for {certified}")
             }

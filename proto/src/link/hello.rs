@@ -5,6 +5,7 @@ use rustls::Connection;
 use super::error::role_name;
 use super::{LinkError, Side, server_name};
 use crate::identity::{self, CertIdentity};
+use crate::kademlia::FEATURE_KADEMLIA;
 use crate::message::level::FEATURE_MAJORITY;
 use crate::message::{Hello, Role};
 use crate::tls::{ALPN, is_for_host};
@@ -68,6 +69,16 @@ pub(super) fn check(ours: &Hello, theirs: &Hello, cert: &CertIdentity) -> Result
         if ours != theirs {
             return Err(LinkError::OtherParams { what, ours, theirs });
         }
+    }
+    let routing = |hello: &Hello| match hello.features & FEATURE_KADEMLIA {
+        0 => "chord",
+        _ => "kademlia",
+    };
+    if routing(ours) != routing(theirs) {
+        return Err(LinkError::OtherRouting {
+            ours: routing(ours),
+            theirs: routing(theirs),
+        });
     }
     let [ours, theirs] = [ours, theirs].map(|hello| match hello.features & FEATURE_MAJORITY {
         0 => "serve",

@@ -1,6 +1,7 @@
 //! Rings of real nodes and of simulated ones, under faults.
 
 mod founding;
+mod kademlia;
 pub(crate) mod known;
 mod papers;
 mod ring_copies;

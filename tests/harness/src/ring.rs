@@ -318,6 +318,9 @@ fn folder(nodes: usize) -> PathBuf {
 fn start_dev(nodes: usize, args: &[String]) -> Process {
     let nodes = nodes.to_string();
     let mut all = vec!["dev", "--nodes", &nodes];
+    // Other nodes inherit this variable, with which the long tier repeats tests.
+    let routing = std::env::var("CHORDITE_ROUTING").map(|it| format!("--set=routing={it}"));
+    all.extend(routing.as_deref().ok());
     all.extend(args.iter().map(String::as_str));
     Process::start(&binaries::chordite(), &all)
 }

@@ -1,18 +1,17 @@
 //! Lookups under churn: nodes crash and are replaced faster than in the Chord papers. Sessions have
-//! a median of an hour, ten minutes or 1.4 minutes. A model of Kademlia gets the same sessions and
+//! a median of an hour, ten minutes or 1.4 minutes. Kademlia gets the same sessions and
 //! delays, for comparison.
 //!
 //! Each node that crashes is replaced at once by a new node with another identity, so the
 //! population stays constant. A lookup is *correct* if it ends within its time limit and names the
-//! member that owned the position when the answer was given. In Chord this is the first live member
-//! at or after the position, in Kademlia the live member closest to it when the lookup ended. A
+//! member that owned the position when the answer was given. This is the first live member
+//! at or after the position. A
 //! lookup does not count if the node that asked crashes first.
 
 pub mod chapters;
 pub mod collapse;
 mod figures;
-pub mod kademlia;
-mod ring;
+pub(crate) mod ring;
 mod sessions;
 
 use std::time::Duration;
@@ -20,7 +19,10 @@ use std::time::Duration;
 pub use figures::{Costs, Figures};
 pub use sessions::{Law, Sessions};
 
-use crate::ring_net::Notice;
+use proto::kademlia::KademliaConfig;
+use proto::message::LookupMode;
+
+use crate::ring_net::{Notice, Plan};
 
 /// One run under churn.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -34,7 +36,7 @@ pub struct Setting {
     /// Lookups to count, with retry and without retry each.
     pub lookups: u64,
     pub seed: u64,
-    /// Also run the model of Kademlia.
+    /// Also run Kademlia.
     pub model: bool,
 }
 
@@ -72,12 +74,7 @@ impl Setting {
     /// How many lookups a run makes: the total that `progress` counts up to.
     #[must_use]
     pub const fn steps(&self) -> u64 {
-        2 * (self.lookups + kademlia::lookups(self))
-    }
-
-    /// How long the churn runs before lookups are counted.
-    const fn warm_up(&self) -> Duration {
-        Duration::from_secs(600)
+        2 * self.lookups * (1 + self.model as u64)
     }
 }
 
@@ -91,18 +88,35 @@ pub struct Row {
     pub single: Figures,
     /// Traffic of a production node.
     pub costs: Costs,
-    /// The model of Kademlia; a failed lookup is retried for up to five seconds.
+    /// Kademlia; a failed lookup is retried for up to five seconds.
     pub kademlia: Figures,
-    /// The model of Kademlia; one attempt per lookup.
+    /// Kademlia; one attempt per lookup.
     pub kademlia_single: Figures,
-    /// Traffic of a node in the model of Kademlia.
+    /// Traffic of a node with Kademlia.
     pub kademlia_costs: Costs,
 }
 
 /// Measures one setting. `progress` gets the number of lookups that have ended since its last call.
 pub fn run(setting: Setting, progress: &mut dyn FnMut(u64)) -> Row {
-    let (retried, single, costs) = ring::run(&setting, progress);
-    let (kademlia, kademlia_single, kademlia_costs) = kademlia::run(&setting, progress);
+    let mut run = |kademlia| {
+        ring::run(
+            &setting,
+            Plan {
+                kademlia,
+                retries: vec![true, false],
+                ..Plan::production(setting.seed)
+            },
+            LookupMode::Recursive,
+            WARM_UP,
+            progress,
+        )
+    };
+    let ([retried, single], costs) = run(None);
+    let ([kademlia, kademlia_single], kademlia_costs) = if setting.model {
+        run(Some(KademliaConfig::default()))
+    } else {
+        Default::default()
+    };
     Row {
         setting,
         retried,
@@ -117,6 +131,8 @@ pub fn run(setting: Setting, progress: &mut dyn FnMut(u64)) -> Row {
 /// Lookups started per second, with retry and without retry each.
 const LOOKUPS_PER_SECOND: f64 = 100.0;
 
+/// How long the churn runs before lookups are counted.
+const WARM_UP: Duration = Duration::from_secs(600);
 /// How long a lookup may take.
 const PATIENCE: Duration = Duration::from_secs(5);
 

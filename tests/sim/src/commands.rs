@@ -41,6 +41,8 @@ enum What {
     Papers(papers::Papers),
     /// Measure lookups under churn, beyond what the papers measured.
     Churn(churn::Churn),
+    /// Compare Chord and Kademlia, on live and on simulated nodes.
+    Overlays(crate::overlays::Overlays),
     /// Explore how hosts keep the copies of one slot.
     Copies(copies::Copies),
     /// Predict the hops of lookups in a given ring.
@@ -66,6 +68,7 @@ impl Sim {
             What::Papers(papers) => papers.run(),
             What::Copies(copies) => copies.run(),
             What::Churn(churn) => churn.run(),
+            What::Overlays(overlays) => overlays.run(),
             What::Hops(hops) => hops.run(),
             What::Replay(replay) => replay.run(),
             What::Man { out } => Ok(clap_mangen::generate_to(Self::command(), out)?),

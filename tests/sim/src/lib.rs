@@ -12,6 +12,7 @@ pub mod log_oracle;
 pub mod log_script;
 pub mod model;
 pub mod nodes;
+pub mod overlays;
 pub mod papers;
 #[cfg(feature = "planted")]
 pub mod planted;

@@ -6,14 +6,29 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::random::Dice;
-use loadgen::report::{ChurnEvent, Hops, RingSettings, Summary};
+use loadgen::report::{ChurnEvent, Delays, Hops, RingSettings, Summary};
+use proto::kademlia::KademliaConfig;
 use proto::message::LookupMode;
 use proto::peer::NodeName;
 
+use crate::churn::{self, Figures};
 use crate::ring_net::{Delay, Ended, Notice, Plan, RingNet, exponential};
 
 /// The hops of each way of requests that the summary has.
 pub fn hops(summary: &Summary, seed: u64) -> Result<Vec<Hops>> {
+    Ok(run(summary, seed)?
+        .ways
+        .iter()
+        .filter_map(Way::hops)
+        .collect())
+}
+
+/// The hops and latencies of all requests together.
+pub(crate) fn figures(summary: &Summary, seed: u64) -> Result<Figures> {
+    Ok(run(summary, seed)?.figures)
+}
+
+fn run(summary: &Summary, seed: u64) -> Result<Replay> {
     let churn = summary.churn.as_ref().context("the run had no churn")?;
     let settings = churn.ring.as_ref();
     let settings = settings.context("the summary does not have the settings of the ring")?;
@@ -30,8 +45,7 @@ pub fn hops(summary: &Summary, seed: u64) -> Result<Vec<Hops>> {
     replay.ask_until(replay.begin + Duration::from_secs_f64(summary.wall_s));
     replay.net.run_to(replay.net.now() + PATIENCE);
     replay.count();
-    let hops = replay.ways.iter().filter_map(Way::hops);
-    Ok(hops.collect())
+    Ok(replay)
 }
 
 struct Replay {
@@ -46,6 +60,7 @@ struct Replay {
     /// The way of each lookup that has not ended.
     asked: BTreeMap<u64, usize>,
     paused: BTreeSet<u32>,
+    figures: Figures,
 }
 
 /// Requests that find the owner in the same way.
@@ -69,8 +84,14 @@ impl Replay {
             finger_bits: ring.finger_bits,
             interval: Duration::from_millis(ring.stabilize_interval_ms),
             delay: Delay::Uniform(DELAY),
+            kademlia: ring.kademlia.map(|it| KademliaConfig {
+                k: it.k,
+                alpha: it.alpha,
+                refresh: Duration::from_millis(it.refresh_ms),
+            }),
             ..Plan::production(seed)
         };
+        delay_like(&mut plan, &ring.delays, &nodes);
         if ring.without_shortcuts {
             (plan.direct, plan.arcs_max) = (false, 0);
         }
@@ -90,10 +111,15 @@ impl Replay {
             dice: Dice::new(!seed),
             ways,
             pause_s: summary.wall_s / requests.max(1) as f64,
-            next: begin.saturating_sub(WARM_UP),
+            next: begin.saturating_sub(
+                Duration::try_from_secs_f64(summary.workload.warmup_s)
+                    .unwrap_or_default()
+                    .max(WARM_UP),
+            ),
             begin,
             asked: BTreeMap::new(),
             paused: BTreeSet::new(),
+            figures: Figures::default(),
         }
     }
 
@@ -134,6 +160,7 @@ impl Replay {
             let way = self.asked.remove(&ended.ticket);
             if let Some(way) = way.filter(|_| ended.began >= self.begin) {
                 self.ways[way].count(&ended);
+                churn::ring::count(&mut self.figures, &ended);
             }
         }
     }
@@ -165,6 +192,26 @@ impl Replay {
         }
         Ok(())
     }
+}
+
+/// Gives the plan the emulated delays of real nodes.
+fn delay_like(plan: &mut Plan, delays: &[Delays], nodes: &[NodeName]) {
+    let Some(first) = delays.first() else { return };
+    let jitter = Duration::from_millis(first.jitter_ms);
+    let distance = |from: usize, to: &NodeName| {
+        let listed = delays.get(from).and_then(|it| {
+            it.round_trips_ms
+                .iter()
+                .find(|(name, _)| name == to.as_str())
+        });
+        (Duration::from_millis(listed.map_or(2 * first.one_way_ms, |it| it.1)) / 2 + DELAY)
+            .saturating_sub(jitter)
+    };
+    plan.distances = (0..nodes.len())
+        .map(|from| nodes.iter().map(|to| distance(from, to)).collect())
+        .collect();
+    // TCP, TLS and the Hellos.
+    (plan.delay, plan.handshakes) = (Delay::UpTo(2 * jitter), 3);
 }
 
 impl Way {
@@ -244,6 +291,8 @@ mod tests {
             churn: Some(Churn {
                 events: ends.iter().map(event).collect(),
                 ring: Some(RingSettings {
+                    kademlia: None,
+                    delays: Vec::new(),
                     name: "dev".to_owned(),
                     successors: 4,
                     finger_bits: 1,

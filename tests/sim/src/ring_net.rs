@@ -23,6 +23,7 @@ use host::{Host, Names, Slot, Waiting};
 use proto::chord::invariant::{self, MemberState};
 use proto::chord::{LookupResult, Pace, Phase};
 use proto::id::Id;
+use proto::kademlia::{Converged, KademliaConfig};
 use proto::message::LookupMode;
 use proto::peer::{Peer, RingParams};
 use proto::time::Now;
@@ -42,6 +43,8 @@ pub struct Plan {
     pub vnodes: u16,
     /// Bits of a finger digit: 1 is base 2, 4 is base 16.
     pub finger_bits: u8,
+    /// `None` routes with fingers.
+    pub kademlia: Option<KademliaConfig>,
     /// Time between two stabilisations of a quiet member.
     pub interval: Duration,
     /// How stabilisation is spread over time.
@@ -54,6 +57,8 @@ pub struct Plan {
     pub retries: Vec<bool>,
     /// Delay of messages.
     pub delay: Delay,
+    /// Further delays of each direction between the first hosts.
+    pub distances: Vec<Vec<Duration>>,
     /// Round trips before a new link carries its first message: two for TCP and TLS 1.3.
     pub handshakes: u32,
     /// Panic if a host has a timer that is still due after the host has handled it.
@@ -68,6 +73,7 @@ impl Plan {
         Self {
             successors: 16,
             vnodes: 1,
+            kademlia: None,
             finger_bits: 4,
             interval: Duration::from_secs(1),
             pace: Pace::Adaptive,
@@ -77,6 +83,7 @@ impl Plan {
             delay: Delay::Pairs(MEAN_DELAY),
             handshakes: 2,
             strict_timers: false,
+            distances: Vec::new(),
             seed,
         }
     }
@@ -88,6 +95,7 @@ impl Plan {
         Self {
             successors: 20,
             vnodes: 1,
+            kademlia: None,
             finger_bits: 1,
             interval: Duration::from_secs(30),
             pace: Pace::Papers,
@@ -97,6 +105,7 @@ impl Plan {
             delay: Delay::Uniform(MEAN_DELAY),
             handshakes: 0,
             strict_timers: false,
+            distances: Vec::new(),
             seed,
         }
     }
@@ -138,6 +147,7 @@ pub struct RingNet {
     dice: Dice,
     traffic: Traffic,
     ended: VecDeque<Ended>,
+    converged: BTreeMap<u64, Converged>,
     tickets: u64,
     abandoned: u64,
     events: u64,
@@ -209,22 +219,41 @@ impl RingNet {
         let Slot::Up(asker) = &mut self.hosts[host as usize] else {
             return ticket;
         };
+        // A gateway lets the cached owner confirm that it still is one.
+        let via = asker.routers[usize::from(core)]
+            .cached(&target)
+            .filter(|_| mode == LookupMode::Cached)
+            .map(|it| it.name().clone());
         let waiting = Waiting {
             target,
+            fallback: via.is_some().then_some(began + patience),
             began,
             core,
             lookup: None,
         };
         asker.waiting.insert(ticket, waiting);
-        asker.beginning = Some(ticket);
-        let deadline = began + patience;
+
+        let deadline = began + patience / (1 + u32::from(via.is_some()));
         let router = &mut asker.routers[usize::from(core)];
-        router.lookup(ticket, target, mode, None, deadline, now);
+        router.lookup(ticket, target, mode, via, deadline, now);
         self.pump(host);
-        if let Slot::Up(asker) = &mut self.hosts[host as usize] {
-            asker.beginning = None;
-        }
+
         ticket
+    }
+
+    /// `host` looks up the k closest nodes. Returns the number for [`RingNet::take_closest`].
+    pub fn find_closest(&mut self, host: u32, target: Id) -> u64 {
+        self.tickets += 1;
+        let now = self.time();
+        if let Slot::Up(asker) = &mut self.hosts[host as usize] {
+            asker.routers[0].find_closest(self.tickets, target, now);
+            self.pump(host);
+        }
+        self.tickets
+    }
+
+    pub fn take_closest(&mut self, ticket: u64) -> Option<Converged> {
+        self.converged.remove(&ticket)
     }
 
     /// The next lookup that has ended.

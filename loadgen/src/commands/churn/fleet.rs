@@ -25,7 +25,7 @@ use tokio::net::{TcpStream, lookup_host};
 use tokio::process;
 use tokio::time::{sleep, timeout};
 
-use crate::report::RingSettings;
+use crate::report::{Delays, KademliaSettings, RingSettings};
 
 /// A ring that was started for the run. It ends when this is dropped.
 pub(super) struct DevRing {
@@ -191,6 +191,8 @@ struct Status {
     stabilize_interval_ms: Option<u64>,
     uptime_s: u64,
     doubt: Option<Doubt>,
+    kademlia: Option<KademliaSettings>,
+    delay: Option<Delays>,
 }
 
 #[derive(Deserialize)]
@@ -281,7 +283,18 @@ impl Fleet {
         let members: Vec<Member> = json(node.admin, "/ring").await?;
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let started = now.saturating_sub(Duration::from_secs(status.uptime_s));
+        let mut delays = Vec::new();
+        for node in self.nodes().iter().filter(|_| status.delay.is_some()) {
+            delays.push(
+                json::<Status>(node.admin, "/status")
+                    .await?
+                    .delay
+                    .unwrap_or_default(),
+            );
+        }
         Ok(Some(RingSettings {
+            kademlia: status.kademlia,
+            delays,
             name: status.ring,
             successors: status.successors,
             virtual_nodes: u16::try_from(members.iter().filter(|it| it.node == node.p2p).count())

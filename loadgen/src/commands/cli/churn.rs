@@ -35,6 +35,12 @@ struct NodeArgs {
     /// no cache
     #[arg(long, value_parser = ["paper"], value_name = "NAME", requires = "dev")]
     preset: Option<String>,
+    /// Delay each direction between these nodes (40ms), or a CSV with their round trips in ms
+    #[arg(long, value_name = "TIME|FILE", requires = "dev")]
+    delay: Option<String>,
+    /// Make each delay up to so much shorter or longer
+    #[arg(long, value_name = "TIME", requires = "dev")]
+    jitter: Option<String>,
     /// Give up if the ring is not ready after this time [default: 60s for the start of --dev, 120s
     /// for the return of all nodes after the run]
     #[arg(long, value_parser = timeout, value_name = "TIME")]
@@ -121,7 +127,12 @@ impl ChurnArgs {
             (Some(count), _) => {
                 let preset = nodes.preset.iter().map(|name| format!("--preset={name}"));
                 let settings = nodes.settings.iter().map(|it| format!("--set={it}"));
-                Nodes::Dev(count, preset.chain(settings).collect())
+                let delay = nodes.delay.iter().map(|it| format!("--delay={it}"));
+                let jitter = nodes.jitter.iter().map(|it| format!("--jitter={it}"));
+                Nodes::Dev(
+                    count,
+                    preset.chain(settings).chain(delay).chain(jitter).collect(),
+                )
             }
             (None, None) => Nodes::Fleet(nodes.fleet),
             (None, Some(ring)) => Nodes::Elsewhere(Commands::new(

@@ -405,6 +405,9 @@ impl Core {
 
     fn drain_router(&mut self) -> bool {
         let (mut has_moved, now) = (false, self.now);
+        while let Some((ticket, converged)) = self.router.poll_converged() {
+            self.operators.traces.handle_converged(ticket, converged);
+        }
         while let Some(output) = self.router.poll_output() {
             has_moved = true;
             match output {
@@ -423,7 +426,9 @@ impl Core {
                 RouterOutput::Done { ticket, result } => {
                     self.counters.count_lookup(&result);
                     let number = RequestId(ticket & !OPERATION_TICKET);
-                    if ticket & OPERATION_TICKET != 0 && number.tag() == TAG_SCAN {
+                    if self.operators.traces.has(ticket) {
+                        self.operators.traces.handle_found(ticket, result);
+                    } else if ticket & OPERATION_TICKET != 0 && number.tag() == TAG_SCAN {
                         self.scans.handle_found(number, result, now);
                     } else if ticket & OPERATION_TICKET != 0 {
                         self.gateway

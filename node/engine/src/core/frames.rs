@@ -279,6 +279,8 @@ impl Core {
     fn home(&self, header: &Header) -> Option<u8> {
         let home = match header.kind {
             kind::GET_NEIGHBOURS | kind::NOTIFY | kind::JOIN | kind::LEAVE | kind::LEVEL => 0,
+            // One table hears all senders, so its answers are complete.
+            kind::FIND_NODE => 0,
             kind::FOUND | kind::LOOKUP_FAILED => header.request.core(),
 
             kind::GET_DOUBT | kind::ACCEPT_LOSS | kind::GET_SUMMARY => {
@@ -333,6 +335,7 @@ impl Core {
                 self.counters.lookups_relayed += 1;
                 self.router.handle_find(reply, from, find, now);
             }
+            Message::FindNode(target) => self.router.handle_find_node(reply, from, &target, now),
             Message::NextHop(step) => self.router.handle_next_hop(reply, &step, now),
             Message::Found(found) => self.router.handle_found(from, found, now)?,
             Message::LookupFailed(failed) => self.router.handle_lookup_failed(&failed, now),
@@ -384,6 +387,7 @@ impl Core {
             | Message::Pong
             | Message::HopAck
             | Message::NextHopAnswer(_)
+            | Message::Nodes(_)
             | Message::Neighbours(_)
             | Message::JoinAnswer(_)
             | Message::Done

@@ -20,6 +20,7 @@ use proto::peer::NodeName;
 
 use super::folder::cannot_use;
 use super::ports::Ports;
+use super::round_trips::RoundTrips;
 use crate::cli::ca::{CLIENT_NAME, work_for_client, work_for_node};
 use crate::cli::failure::Failure;
 
@@ -40,6 +41,7 @@ pub(super) struct PlannedNode {
     pub(super) config: Config,
     /// Of the DHT API, the peers, the admin server, Redis and Redis Cluster.
     pub(super) addresses: [String; 5],
+    round_trips: String,
 }
 
 impl Plan {
@@ -49,11 +51,12 @@ impl Plan {
         ports: &[Ports],
         shards: &str,
         flags: &[Flag],
+        round_trips: &RoundTrips,
     ) -> Result<Self, Failure> {
         let admission = Vec::from_iter(flags.iter().filter(|it| it.key() == "admission").cloned());
         let (own, settings) = (settings(shards, &admission), settings(shards, flags));
-        let all: Vec<_> = ports.iter().map(|ports| address(ports[1])).collect();
-        let (first, all) = (&all[0], all.join(", "));
+        let names: Vec<_> = ports.iter().map(|ports| address(ports[1])).collect();
+        let (first, all) = (&names[0], names.join(", "));
         let must_meet = flags.iter().any(|flag| flag.key() == "bootstrap_expect");
         let mut nodes = Vec::new();
         for (index, ports) in ports.iter().enumerate() {
@@ -63,6 +66,12 @@ impl Plan {
                 _ => first,
             };
             let mut node = PlannedNode::new(dir, index, ports)?;
+            let times = names
+                .iter()
+                .zip(round_trips.0.get(index).into_iter().flatten());
+            node.round_trips =
+                Vec::from_iter(times.map(|(name, time)| format!("{name}={}ms", time.as_millis())))
+                    .join(", ");
             // Check the flags as flags first, so that an error names the flag and not a line of a
             // file that the user did not write.
             node.write_ini(bootstrapper, &own)?;
@@ -155,6 +164,7 @@ impl PlannedNode {
             log: folder.join("log.txt"),
             config: Config::defaults(),
             addresses: ports.map(address),
+            round_trips: String::new(),
         })
     }
 
@@ -173,6 +183,9 @@ impl PlannedNode {
             ("data_dir", "data"),
             ("segment_bytes", SEGMENT_BYTES),
         ];
+        if !self.round_trips.is_empty() {
+            own.push(("round_trips", &self.round_trips));
+        }
         if settings
             .iter()
             .any(|(key, value)| key == "admission" && value.eq_ignore_ascii_case("work"))
@@ -265,6 +278,7 @@ mod tests {
             &[[1, 2, 3, 10, 13], [4, 5, 6, 11, 14], [7, 8, 9, 12, 15]],
             "2",
             &flags,
+            &RoundTrips::default(),
         )
     }
 

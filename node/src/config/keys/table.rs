@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use proto::limits;
 
-use super::super::value::{Admission, IoDriver, LogFormat, LogLevel, Minority};
+use super::super::value::{Admission, IoDriver, LogFormat, LogLevel, Minority, Routing};
 use super::super::{AUTO, Config, DEFAULT_P2P_ADDRESS};
 use super::{Key, Kind, Section};
 use crate::engine::replica::DoubtRules;
@@ -340,6 +340,86 @@ pub const KEYS: &[Key] = &[
             c.virtual_nodes_max = narrow(v);
         }),
         "Most virtual nodes a member of the ring may have, the same for all members",
+    ),
+    dht(
+        "routing",
+        Some("chord"),
+        Kind::Word {
+            words: Routing::WORDS,
+            set: |c, i| c.routing = Routing::ALL[i],
+        },
+        "Whether lookups use fingers or buckets, the same for all members",
+    ),
+    dht(
+        "kademlia_k",
+        Some("20"),
+        Kind::Count {
+            min: 1,
+            max: proto::kademlia::K_MAX as u64,
+            word: None,
+            set: |c, v| c.kademlia.k = v as usize,
+        },
+        "Most contacts in a bucket, and in an answer",
+    ),
+    dht(
+        "kademlia_alpha",
+        Some("3"),
+        Kind::Count {
+            min: 1,
+            max: 16,
+            word: None,
+            set: |c, v| c.kademlia.alpha = v as usize,
+        },
+        "The nodes that a lookup asks in parallel",
+    ),
+    dht(
+        "kademlia_refresh",
+        Some("10m"),
+        Kind::Duration {
+            min: Duration::from_secs(1),
+            max: Duration::from_secs(86_400),
+            set: |c, v| c.kademlia.refresh = v,
+        },
+        "The time without a lookup after which a bucket is refreshed",
+    ),
+    dht(
+        "kademlia_links",
+        Some("256"),
+        Kind::Count {
+            min: 1,
+            max: 4_096,
+            word: None,
+            set: |c, v| c.kademlia_links = v as usize,
+        },
+        "The links of a core beyond which it closes idle ones, except to hosts with its copies",
+    ),
+    dht(
+        "delay",
+        Some("0s"),
+        Kind::Duration {
+            min: Duration::ZERO,
+            max: Duration::from_millis(500),
+            set: |c, v| c.delay = v,
+        },
+        "For experiments: delays each direction of the links that this node dials",
+    ),
+    dht(
+        "delay_jitter",
+        Some("0s"),
+        Kind::Duration {
+            min: Duration::ZERO,
+            max: Duration::from_millis(250),
+            set: |c, v| c.delay_jitter = v,
+        },
+        "For experiments: each of these delays is up to so much shorter or longer",
+    ),
+    dht(
+        "round_trips",
+        Some(""),
+        Kind::RoundTrips {
+            set: |c, v| c.round_trips = v,
+        },
+        "For experiments: the round trips to single peers, instead of twice `delay`",
     ),
     dht(
         "finger_bits",

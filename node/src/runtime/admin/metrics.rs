@@ -400,7 +400,7 @@ fn counters_of_copies() -> [Row; 6] {
 }
 
 #[rustfmt::skip]
-fn counters() -> [Row; 52] {
+fn counters() -> [Row; 55] {
     [
         ("api_connections", "Connections of clients accepted", None, |c| c.api.connections),
         ("resp_commands", "Commands of Redis clients", None, |c| c.api.commands),
@@ -431,6 +431,9 @@ fn counters() -> [Row; 52] {
         ("lookup_rpcs", "RPCs of lookups that succeeded", None, |c| c.counters.lookup_rpcs),
         ("lookup_timeouts", "Dead nodes that lookups met", None, |c| c.counters.lookup_timeouts),
         ("lookups_relayed", "Lookups served for other nodes", None, |c| c.counters.lookups_relayed),
+        ("kademlia_lookups", "Lookups that converged by XOR", None, |c| c.kademlia.lookups),
+        ("kademlia_rounds", "Rounds of lookups by XOR", None, |c| c.kademlia.rounds),
+        ("kademlia_requests", "FindNode and Ping sent", None, |c| c.kademlia.requests),
         ("stray_answers", "Answers that match no request", None, |c| c.counters.stray_answers),
         ("misbehaviours", "Peers that broke the protocol", None, |c| c.counters.misbehaviours),
         ("links_accepted", "Links accepted", None, |c| c.links.accepted),
@@ -470,7 +473,7 @@ fn counters() -> [Row; 52] {
 }
 
 #[rustfmt::skip]
-fn gauges() -> [Row; 27] {
+fn gauges() -> [Row; 29] {
     [
         ("store_records", "Records held", None, |c| c.memory.records),
         ("store_tombstones", "Tombstones held", None, |c| c.memory.tombstones),
@@ -492,6 +495,8 @@ fn gauges() -> [Row; 27] {
         ("links_dialled_open", "Dialled links up", None, |c| c.links_open.1 as u64),
         ("operations", "Requests in progress", None, |c| c.operations as u64),
         ("members_known", "Other members in the view", None, |c| c.members_known as u64),
+        ("kademlia_buckets", "Buckets with contacts", None, |c| c.buckets.iter().filter(|it| it.0 > 0).count() as u64),
+        ("kademlia_contacts", "Contacts in all buckets", None, |c| c.buckets.iter().map(|it| it.0 as u64).sum()),
         ("wal_segments", "Segments of the log", None, |c| log(c, |l| l.segments)),
         ("wal_used", "Bytes of the segments", bytes(), |c| log(c, |l| l.bytes)),
         ("wal_live", "Bytes of live records in a log", bytes(), |c| log(c, |l| l.live_bytes)),

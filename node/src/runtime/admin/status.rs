@@ -2,6 +2,7 @@
 
 use serde::Serialize;
 
+use super::routing::{DelayStatus, KademliaStatus};
 use super::{metrics, readiness};
 use crate::config;
 use crate::engine::operators::member::{RingStatus, explain_doubt};
@@ -21,6 +22,11 @@ pub(super) struct NodeStatus {
     difficulty: Option<u8>,
     is_encrypted: bool,
     successors: u8,
+    routing: String,
+    /// `None` with Chord.
+    kademlia: Option<KademliaStatus>,
+    /// `None` unless links are delayed for an experiment.
+    delay: Option<DelayStatus>,
     finger_bits: u8,
     lookup_shortcuts: bool,
     /// The format of new records: 2 until the ring is upgraded.
@@ -140,6 +146,9 @@ impl NodeStatus {
             is_encrypted: config.data_dir.is_some()
                 && (config.encryption_key.is_some() || config.encryption_key_file.is_some()),
             successors: config.successors,
+            routing: config.routing.to_string(),
+            kademlia: KademliaStatus::of(config, reports),
+            delay: DelayStatus::of(config),
             finger_bits: config.finger_bits,
             lookup_shortcuts: config.lookup_shortcuts,
             format: 2 + u8::from(reports.iter().all(|core| core.level.writes_format_3())),

@@ -23,11 +23,17 @@ use crate::runtime::socket::{self, Closer, Purpose};
 /// again.
 pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>, pause: Duration) {
     let shell = &links.shell;
-    let end = match connect(&links, &name, &link).await {
+    let end = match connect(&links, &name, &link)
+        .await
+        .and_then(|far| links.delays.apply(&name, far))
+    {
         Ok(stream) => session(&links, &link, stream).await,
         Err(error) => LinkEnd::Unreachable(error.to_string()),
     };
     link.settled.open();
+    if matches!(end, LinkEnd::Idle) {
+        return;
+    }
     let was_up = link.is_up();
     links.down(&name, was_up, pause, shell.now().mono);
     report(&links, &link, &end);

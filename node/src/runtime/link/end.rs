@@ -32,6 +32,8 @@ pub(crate) enum LinkEnd {
     Undelivered,
     /// The peer could not be dialled.
     Unreachable(String),
+    /// This node has closed it, because it has too many links. No request waits for it.
+    Idle,
     /// This node stops.
     Stopped,
 }
@@ -46,6 +48,7 @@ impl LinkEnd {
                 LinkError::Refused { .. }
                     | LinkError::Certificate { .. }
                     | LinkError::Work(_)
+                    | LinkError::OtherRouting { .. }
                     | LinkError::OtherParams { .. }
                     | LinkError::OtherMinority { .. }
                     | LinkError::Frame(FrameError::Version { .. })
@@ -103,6 +106,7 @@ impl fmt::Display for LinkEnd {
             Self::Stuck => f.write_str("the peer does not read what is sent to it"),
             Self::Undelivered => f.write_str("the network does not deliver what is sent"),
             Self::Unreachable(reason) => write!(f, "the peer cannot be reached: {reason}"),
+            Self::Idle => f.write_str("it was idle"),
             Self::Stopped => f.write_str("this node stops"),
         }
     }

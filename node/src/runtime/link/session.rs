@@ -66,6 +66,8 @@ pub(crate) struct PeerLink {
     progress: Cell<Duration>,
     /// When frames of the peer were last handled.
     heard_at: Cell<Duration>,
+    /// Whether it has carried copies. Their streams must learn of its end, so it is never idle.
+    has_copies: Cell<bool>,
 }
 
 /// The side that has dialled.
@@ -103,6 +105,7 @@ impl PeerLink {
             sent: RefCell::default(),
             progress: Cell::default(),
             heard_at: Cell::default(),
+            has_copies: Cell::default(),
         }
     }
 

@@ -36,11 +36,7 @@ impl Connections {
         cluster: Arc<Cluster>,
         questions: flume::Sender<Question>,
     ) -> Rc<Self> {
-        let links = Links::new(
-            Rc::clone(shell),
-            Arc::clone(&identity.links),
-            config.lifetimes(),
-        );
+        let links = Links::new(Rc::clone(shell), Arc::clone(&identity.links), config);
         let tls = client_tls(identity);
         let api = ApiConnections::new(Rc::clone(shell), config, tls, cluster, questions);
         let connections = Rc::new(Self {

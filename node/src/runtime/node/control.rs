@@ -9,6 +9,7 @@ use std::time::Duration;
 use monoio::time;
 use proto::chord::Ring;
 use proto::id::Id;
+use proto::kademlia::{self, Kademlia};
 use proto::key::Key;
 use proto::message::health::ClockState;
 use proto::message::level::Level;
@@ -153,6 +154,9 @@ pub(crate) struct CoreReport {
     pub(crate) operations: usize,
     /// Other members in the routing view. Only core 0, which makes the view, knows them.
     pub(crate) members_known: usize,
+    pub(crate) kademlia: kademlia::Counts,
+    /// The numbers of contacts and of replacements in each bucket.
+    pub(crate) buckets: Vec<(usize, usize)>,
     /// DHT API connections open.
     pub(crate) api_open: usize,
     /// Memory of the buffers of clients' connections, in bytes.
@@ -197,6 +201,7 @@ impl CoreReport {
             shell, api, links, ..
         } = connections;
         shell.look(|core| {
+            let kademlia = core.router().kademlia();
             let (log, recovery) = match core.shard().phase() {
                 Phase::Open(log) => (Some(log), core.shard().recovered()),
                 Phase::Recovering(recovery) => (None, Some(recovery)),
@@ -221,6 +226,12 @@ impl CoreReport {
                 recovery: recovery.cloned().unwrap_or_default(),
                 operations: core.operations_len(),
                 members_known: core.members_known(),
+                kademlia: kademlia.map(Kademlia::counts).unwrap_or_default(),
+                buckets: kademlia
+                    .iter()
+                    .flat_map(|it| it.table().buckets())
+                    .map(|it| (it.0.len(), it.1.len()))
+                    .collect(),
                 api_open: api.open(),
                 buffers_bytes: shell.memory.taken(),
                 buffers_bytes_max: shell.buffers.equal_part(),

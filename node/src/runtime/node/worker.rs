@@ -16,7 +16,7 @@ use proto::message::level::Level;
 use super::Current;
 use super::connections::Connections;
 use super::control::{self, Call};
-use crate::config::Config;
+use crate::config::{Config, Routing};
 use crate::data::segments::{Access, Listing, is_in_user_space};
 use crate::engine::core::{Core, CoreConfig};
 use crate::engine::shard::Phase;
@@ -173,6 +173,7 @@ impl Worker {
         shell.spawn_loop(Rc::clone(&shell).run_mail());
         shell.spawn_loop(Rc::clone(&shell).run_disk());
         shell.spawn_loop(Rc::clone(&shell).run_ready_queue());
+        shell.spawn_loop(Rc::clone(&connections.links).run_closer());
         shell.spawn_loop(return_memory::run(Rc::clone(&shell)));
         if is_uring && !self.busy_poll.is_zero() {
             shell.spawn_loop(busy_poll::run(Rc::clone(&shell), self.busy_poll));
@@ -215,6 +216,9 @@ impl Listeners {
 
 /// Gives a core the settings that are no part of its `CoreConfig`.
 fn configure(core: &mut Core, config: &Config) {
+    if config.routing == Routing::Kademlia {
+        core.use_kademlia(config.kademlia);
+    }
     core.set_open(config.work().is_some());
     core.set_doubt_rules(config.doubt_rules());
     let is_blank = core.levels().own() == Level::Joining;

@@ -2,6 +2,7 @@
 
 use super::{Body, Decoded, code};
 use crate::id::Id;
+use crate::kademlia::K_MAX;
 use crate::limits::{PEERS_IN_MESSAGE_MAX, SUCCESSORS_MAX};
 use crate::message::{
     FindSuccessor, Found, GetNeighbours, Join, JoinAnswer, Leave, LookupFailed, Message,
@@ -40,6 +41,19 @@ impl<'a> Body<'_, 'a> {
             lookup: RequestId(failed.lookup.to_native()),
             reason: code(failed.reason)?,
         }))
+    }
+
+    pub(super) fn find_node(&self) -> Decoded<'a> {
+        Ok(Message::FindNode(Id::from_bytes(
+            self.fixed::<wire::ArchivedFindNode>()?.target,
+        )))
+    }
+
+    pub(super) fn nodes(&self) -> Decoded<'a> {
+        Ok(Message::Nodes(self.peers(
+            &self.root::<wire::ArchivedNodes<'_>>()?.nodes,
+            K_MAX,
+        )?))
     }
 
     pub(super) fn next_hop(&self) -> Decoded<'a> {

@@ -128,6 +128,12 @@ fn simulation_of_seeds_that_once_failed() {
     }
 }
 
+#[test]
+fn simulation_with_kademlia() {
+    let failures = run(sim::nodes::swarm::KADEMLIA_SEEDS, 20).failures;
+    assert!(failures.is_empty(), "{failures:?}");
+}
+
 fn run(from: u64, count: u64) -> Totals {
     let _permit = Permit::whole_machine();
     let threads = thread::available_parallelism().map_or(2, usize::from);

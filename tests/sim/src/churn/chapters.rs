@@ -15,10 +15,10 @@ pub fn sessions(rows: &[Row]) -> Chapter {
     let mut table = Table::new("churn", ABOUT, &COLUMNS);
     for row in rows {
         let (costs, kademlia) = (&row.costs, &row.kademlia_costs);
-        table.row(cells(row, "Chordite", &row.retried, &row.single, costs));
+        table.row(cells(row, "Chord", &row.retried, &row.single, costs));
         if row.setting.model {
             let (retried, single) = (&row.kademlia, &row.kademlia_single);
-            table.row(cells(row, "Kademlia model", retried, single, kademlia));
+            table.row(cells(row, "Kademlia", retried, single, kademlia));
         }
         let name = format!("{}: correct with retry, in percent", row.setting.sessions);
         let correct = row.retried.correct_percent();
@@ -28,7 +28,7 @@ pub fn sessions(rows: &[Row]) -> Chapter {
     }
     chapter.tables.push(table);
     chapter.plots.push(plot(rows));
-    chapter.note(MODEL);
+    chapter.note(KADEMLIA);
     chapter
 }
 
@@ -109,9 +109,9 @@ fn plot(rows: &[Row]) -> Plot {
         Axis::logarithmic("percent"),
     );
     let kinds: [(&str, Choice); 3] = [
-        ("Chordite, retry", |row| &row.retried),
-        ("Chordite, one attempt", |row| &row.single),
-        ("Kademlia model", |row| &row.kademlia),
+        ("Chord, retry", |row| &row.retried),
+        ("Chord, one attempt", |row| &row.single),
+        ("Kademlia", |row| &row.kademlia),
     ];
     for law in [Law::Exponential, Law::Weibull] {
         for (name, of) in kinds {
@@ -134,10 +134,9 @@ const ABOUT: &str = "Members crash without notice (their links end after 8 to 10
     ring itself, without the lookups of the experiment; bytes are whole frames, without TLS, TCP, \
     UDP and IP.";
 
-const MODEL: &str = "The Kademlia model (k = 20, α = 3, one second for an answer, refresh every \
-    hour) is only for comparison and was written after the paper. Its hops are the nodes asked \
-    one after the other. A lookup that reaches its limit of five seconds names the closest node \
-    so far.";
+const KADEMLIA: &str = "Kademlia has k = 20 and α = 3. Its hops are the rounds by XOR and the steps \
+    from there to the owner. Its traffic includes that of the successor lists and of two tables of \
+    buckets. The table for single attempts learns only from answers.";
 
 const COLUMNS: [(&str, &str); 12] = [
     ("median session", ""),

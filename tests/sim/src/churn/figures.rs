@@ -1,5 +1,4 @@
-//! Counters of lookups under churn and of the traffic of a node, for the ring and for the model of
-//! Kademlia.
+//! Counters of lookups under churn and of the traffic of a node.
 
 use std::time::Duration;
 
@@ -14,9 +13,10 @@ pub struct Figures {
     pub wrong: u64,
     /// Lookups that named no member.
     pub failed: u64,
-    hops: u64,
+    /// The hops and the milliseconds of each lookup that named a member.
+    pub(crate) hops: Vec<u8>,
+    pub(crate) took: Vec<u32>,
     timeouts: u64,
-    took: Vec<u32>,
 }
 
 impl Figures {
@@ -28,7 +28,7 @@ impl Figures {
         self.wrong += u64::from(named && !correct);
         self.failed += u64::from(!named);
         if named {
-            self.hops += hops;
+            self.hops.push(u8::try_from(hops).unwrap_or(u8::MAX));
             self.timeouts += timeouts;
             self.took
                 .push(u32::try_from(took.as_millis()).unwrap_or(u32::MAX));
@@ -43,7 +43,7 @@ impl Figures {
     /// Mean number of nodes contacted by lookups that named a member.
     #[must_use]
     pub fn hops(&self) -> f64 {
-        self.hops as f64 / self.took.len().max(1) as f64
+        self.hops.iter().copied().map(f64::from).sum::<f64>() / self.took.len().max(1) as f64
     }
 
     /// Mean number of timeouts in lookups that named a member.

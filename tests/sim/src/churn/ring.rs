@@ -1,29 +1,37 @@
-//! Production nodes under churn. Every host has two cores. Lookups of the first core are retried
+//! Production nodes under churn. A host has one or two cores. Lookups of the first core are retried
 //! until they succeed or reach their time limit; lookups of the second core get one attempt. Both
 //! cores route by the same view and meet the same crashes.
 
 use std::time::Duration;
 
 use harness::random::Dice;
+use proto::message::LookupMode;
 
 use super::{Costs, Figures, LOOKUPS_PER_SECOND, PATIENCE, Setting};
 use crate::ring_net::{Ended, Plan, Queue, RingNet, Traffic, exponential};
 
 /// Runs a ring under `setting`. Returns the figures with retry, those without, and the traffic of a
 /// node.
-pub(super) fn run(setting: &Setting, progress: &mut dyn FnMut(u64)) -> (Figures, Figures, Costs) {
-    let plan = Plan {
-        retries: vec![true, false],
-        ..Plan::production(setting.seed)
-    };
+pub(crate) fn run(
+    setting: &Setting,
+    plan: Plan,
+    mode: LookupMode,
+    warm_up: Duration,
+    progress: &mut dyn FnMut(u64),
+) -> ([Figures; 2], Costs) {
+    let cores = plan.retries.len() as u8;
     let net = RingNet::placed(plan, setting.nodes);
-    let mut churned = Churned::new(setting, net);
-    churned.run(setting.warm_up());
+    let mut churned = Churned::new(setting, net, (cores, mode));
+    churned.run(warm_up);
     churned.net.count_anew();
     let began = churned.net.now();
     let mut figures = [Figures::default(), Figures::default()];
     churned.next_lookup = churned.net.now();
-    while figures[0].lookups < setting.lookups {
+    while churned.next_lookup != Duration::MAX {
+        // The last tick only lets lookups end, so that the slow ones count too.
+        if figures[0].lookups >= setting.lookups {
+            churned.next_lookup = Duration::MAX;
+        }
         churned.run(TICK);
         let mut ended = 0;
         while let Some(lookup) = churned.net.poll_ended() {
@@ -34,21 +42,22 @@ pub(super) fn run(setting: &Setting, progress: &mut dyn FnMut(u64)) -> (Figures,
     }
     let span = churned.net.now() - began;
     let costs = churned.costs(setting, span, figures[0].lookups + figures[1].lookups);
-    let [retried, single] = figures;
-    (retried, single, costs)
+    (figures, costs)
 }
 
 /// A ring whose members crash and are replaced.
 struct Churned {
     net: RingNet,
     setting: Setting,
+    cores: u8,
+    mode: LookupMode,
     dice: Dice,
     ends: Queue<u32>,
     next_lookup: Duration,
 }
 
 impl Churned {
-    fn new(setting: &Setting, net: RingNet) -> Self {
+    fn new(setting: &Setting, net: RingNet, (cores, mode): (u8, LookupMode)) -> Self {
         let mut dice = Dice::new(!setting.seed);
         let mut ends = Queue::new();
         for host in 0..setting.nodes {
@@ -57,6 +66,8 @@ impl Churned {
         Self {
             net,
             setting: *setting,
+            cores,
+            mode,
             dice,
             ends,
             next_lookup: Duration::MAX,
@@ -92,10 +103,10 @@ impl Churned {
     fn look(&mut self) {
         let pause = exponential(&mut self.dice) / LOOKUPS_PER_SECOND;
         self.next_lookup += Duration::from_secs_f64(pause);
-        for core in 0..2 {
+        for core in 0..self.cores {
             let target = self.net.any_position();
             if let Some(asker) = self.net.any_member() {
-                self.net.look(asker, core, target, PATIENCE);
+                self.net.look_by(self.mode, asker, core, target, PATIENCE);
             }
         }
     }
@@ -112,7 +123,7 @@ impl Churned {
     }
 }
 
-fn count(figures: &mut Figures, ended: &Ended) {
+pub(crate) fn count(figures: &mut Figures, ended: &Ended) {
     let route = ended.result.as_ref().map(|found| found.route);
     let (hops, timeouts) = route.map_or((0, 0), |route| (route.rpcs, route.timeouts));
     figures.add(

@@ -1,4 +1,4 @@
-//! Short runs of lookups under churn, with the model of Kademlia; they take seconds.
+//! Short runs of lookups under churn, with Kademlia; they take seconds.
 
 use super::*;
 
@@ -31,7 +31,7 @@ fn lookups_survive_sessions_of_ten_minutes() {
     );
     assert!(row.retried.correct_percent() > 99.5);
     assert!(row.single.correct_percent() < row.retried.correct_percent() + 0.2);
-    assert!(row.kademlia.correct_percent() > 90.0);
+    assert!(row.kademlia.correct_percent() > 99.0);
     assert!(row.costs.bytes > 100.0 && row.kademlia_costs.lookup_bytes > row.costs.lookup_bytes);
 }
 

@@ -27,8 +27,8 @@ pub(super) struct Churn {
     /// `collapse`
     #[arg(long, value_name = "PART")]
     only: Option<String>,
-    /// Leave out the model of Kademlia, which takes most of the time
-    #[arg(long)]
+    /// Leave out Kademlia, which takes most of the time
+    #[arg(long, visible_alias = "no-kademlia")]
     no_model: bool,
     /// Folder in which a new folder for the results is made; without it, nothing is written
     #[arg(long, value_name = "DIR")]

@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 
 use crate::nodes::campaign::{Campaign, Failure, Totals};
 use crate::nodes::marks::Mark;
+use crate::nodes::swarm::KADEMLIA_SEEDS;
 use crate::nodes::tally::FaultKind;
 
 /// Run many seeds and count what happened.
@@ -22,6 +23,9 @@ pub(super) struct Many {
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
+    /// Route with Kademlia: this adds 1,000,000,000 to the seeds.
+    #[arg(long)]
+    kademlia: bool,
     /// Number of threads; one per CPU by default.
     #[arg(long)]
     threads: Option<usize>,
@@ -39,7 +43,7 @@ impl Many {
         let threads =
             threads.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));
         let campaign = Campaign {
-            from: self.from,
+            from: self.from + u64::from(self.kademlia) * KADEMLIA_SEEDS,
             count: self.seeds,
             threads,
         };

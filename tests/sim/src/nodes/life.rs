@@ -42,6 +42,9 @@ impl World {
             let config = self.setup.core(name, core, names.clone(), seed);
             let mut core = Core::new(config);
             core.restore_level(self.hosts[node].level);
+            if let Some(config) = self.setup.kademlia {
+                core.use_kademlia(config);
+            }
             core.set_doubt_rules(self.setup.doubt);
             if self.hosts[node].is_founder {
                 core.restore_founder();

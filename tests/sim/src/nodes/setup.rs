@@ -9,6 +9,7 @@ use engine::shard::ShardConfig;
 use engine::wal::settings::{LogConfig, SyncPolicy};
 use proto::chord::{ChordConfig, Pace, RouterConfig};
 use proto::copy_rules::Zone;
+use proto::kademlia::KademliaConfig;
 use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::Slot;
 
@@ -50,6 +51,8 @@ pub struct Setup {
     pub stabilize_interval: Duration,
     /// Bits of a finger digit.
     pub finger_bits: u8,
+    /// `None` routes with fingers.
+    pub kademlia: Option<KademliaConfig>,
     /// The settings of the logs; `None` keeps all records in memory only.
     pub log: Option<LogSetup>,
     /// Most bytes of records per core.
@@ -109,6 +112,7 @@ impl Setup {
             virtual_nodes: 1,
             stabilize_interval: Duration::from_secs(1),
             finger_bits: 4,
+            kademlia: None,
             log: Some(LogSetup {
                 sync: SyncPolicy::Always,
                 segment_bytes: 64 * 1024,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use engine::wal::settings::{SEGMENT_BYTES_MIN, SyncPolicy};
 use harness::random::Dice;
+use proto::kademlia::KademliaConfig;
 use proto::slot::Slot;
 
 use super::drive::DiskMood;
@@ -122,6 +123,9 @@ pub enum Act {
     Replace,
 }
 
+/// The seeds from this one on route with Kademlia.
+pub const KADEMLIA_SEEDS: u64 = 1_000_000_000;
+
 impl Swarm {
     /// The choices that follow from `seed`.
     #[must_use]
@@ -140,6 +144,11 @@ impl Swarm {
         let load = load(profile, &mut dice);
         setup.slots = slots(load.keys + LEDGER_KEYS);
         setup.compares_clocks = faults.iter().all(|(act, _)| *act != Act::SetClock);
+        setup.kademlia = (seed >= KADEMLIA_SEEDS).then(|| KademliaConfig {
+            k: [1, 2, 3, 20][dice.index(4)],
+            alpha: 1 + dice.index(3),
+            refresh: Duration::from_secs([5, 600][dice.index(2)]),
+        });
         let serves = !setup.doubt.needs_majority;
         Self {
             is_compatible: serves && dice.one_in(4),

@@ -354,6 +354,7 @@ fn repeatable(bytes: &[u8]) -> Option<Vec<u8>> {
                 | kind::JOIN
                 | kind::FIND_SUCCESSOR
                 | kind::NEXT_HOP
+                | kind::FIND_NODE
         )
     };
     let mut whole = frames(bytes).flatten();

@@ -79,7 +79,7 @@ impl Table {
         text
     }
 
-    fn lines(&self) -> Vec<Vec<String>> {
+    pub(crate) fn lines(&self) -> Vec<Vec<String>> {
         let head = self.columns.iter().map(Column::head).collect();
         let rows = self.rows.iter();
         let rows = rows.map(|row| row.iter().map(ToString::to_string).collect());

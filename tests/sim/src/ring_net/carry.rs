@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proto::chord::{ChordOutput, LookupResult, RouterOutput};
 use proto::id::Id;
-use proto::message::{LookupMode, Message, ReplyTo, RequestId};
+use proto::message::{LookupMode, Message, NextHop, ReplyTo, RequestId};
 use proto::peer::NodeName;
 
 use super::host::{Host, Slot};
@@ -74,6 +74,8 @@ impl RingNet {
                 self.check_invariant();
             } else if let Some(output) = host.ring.poll_output() {
                 self.do_ring(at, output);
+            } else if let Some((ticket, converged)) = host.routers[0].poll_converged() {
+                self.converged.insert(ticket, converged);
             } else if let Some(output) = next_of_routers(host) {
                 match output {
                     RouterOutput::Done { ticket, result } if ticket & RING_TICKET != 0 => {
@@ -204,6 +206,14 @@ impl RingNet {
         let from = &self.names.of(packet.from);
         host.given = packet.correct;
         let verdict = match packet.what {
+            What::Request(request, Message::Ping) => {
+                return self.send(
+                    packet.to,
+                    packet.from,
+                    What::Answer(request, Message::Pong),
+                    false,
+                );
+            }
             What::Request(request, message) => {
                 let reply = ReplyTo {
                     core: 0,
@@ -244,6 +254,15 @@ impl RingNet {
         }
     }
 
+    pub(super) fn greet(&mut self, from: u32, to: u32) {
+        self.send(
+            from,
+            to,
+            What::Request(RequestId::default(), Message::FindNode(Id::ZERO)),
+            false,
+        );
+    }
+
     fn reply(&mut self, at: u32, reply: ReplyTo, message: Message<'static>) {
         let to = u32::try_from(reply.link >> 1).expect("the number of a host");
         let what = What::Answer(reply.request, message);
@@ -265,7 +284,13 @@ impl RingNet {
             }
             _ => None,
         };
-        let delay = self.plan.delay.draw(from, to, &mut self.dice);
+        let distance = self
+            .plan
+            .distances
+            .get(from as usize)
+            .and_then(|row| row.get(to as usize))
+            .copied();
+        let delay = self.plan.delay.draw(from, to, &mut self.dice) + distance.unwrap_or_default();
         if self.is_cut(from, to) {
             if !is_reply {
                 let lost = Event::Lost { to: from, node: to };
@@ -313,13 +338,23 @@ impl RingNet {
             Message::FindSuccessor(find) => (self.names.find(find.origin.name()), find.lookup),
             Message::Found(found) => (at, found.lookup),
             Message::LookupFailed(failed) => (at, failed.lookup),
+            Message::FindNode(target) | Message::NextHop(NextHop { target, .. }) => {
+                return self.hosts[at as usize]
+                    .up()
+                    .is_some_and(|it| it.waiting.values().any(|it| it.target == *target));
+            }
             _ => return false,
         };
         let Slot::Up(host) = &mut self.hosts[origin as usize] else {
             return false;
         };
-        if let Some(ticket) = host.beginning.take_if(|_| origin == at)
-            && let Some(waiting) = host.waiting.get_mut(&ticket)
+        if let Message::FindSuccessor(find) = message
+            && origin == at
+            && !host.asked.contains_key(&lookup)
+            && let Some((&ticket, waiting)) = host
+                .waiting
+                .iter_mut()
+                .find(|(_, it)| it.target == find.target && it.lookup.is_none())
         {
             waiting.lookup = Some(lookup);
             host.asked.insert(lookup, ticket);
@@ -334,14 +369,32 @@ impl RingNet {
         host.waiting.get(ticket).map(|waiting| waiting.target)
     }
 
-    fn end_lookup(&mut self, at: u32, ticket: u64, result: LookupResult) {
+    fn end_lookup(&mut self, at: u32, ticket: u64, mut result: LookupResult) {
+        let now = self.time();
         let Slot::Up(host) = &mut self.hosts[at as usize] else {
             return;
         };
         let waiting = host.waiting.remove(&ticket);
-        let waiting = waiting.expect("a lookup ends once");
-        if let Some(lookup) = waiting.lookup {
+        let mut waiting = waiting.expect("a lookup ends once");
+        if let Some(lookup) = waiting.lookup.take() {
             host.asked.remove(&lookup);
+        }
+        if let Some(deadline) = waiting.fallback.take() {
+            match &mut result {
+                Ok(found) => found.route.cached = found.route.rpcs <= 1,
+                Err(_) => {
+                    host.routers[usize::from(waiting.core)].lookup(
+                        ticket,
+                        waiting.target,
+                        LookupMode::Recursive,
+                        None,
+                        deadline,
+                        now,
+                    );
+                    host.waiting.insert(ticket, waiting);
+                    return;
+                }
+            }
         }
         let given = host.given;
         let owner = self.owner(&waiting.target);
@@ -375,6 +428,10 @@ fn take_request(
     match message {
         Message::FindSuccessor(find) => {
             router.handle_find(reply, from, find, now);
+            Ok(())
+        }
+        Message::FindNode(target) => {
+            host.routers[0].handle_find_node(reply, from, &target, now);
             Ok(())
         }
         Message::NextHop(ask) => {

@@ -8,6 +8,8 @@ use harness::random::Dice;
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Delay {
     Fixed(Duration),
+    /// Drawn for each message, uniform from zero to this.
+    UpTo(Duration),
     /// Drawn for each message, uniform from half of this mean to one and a half.
     Uniform(Duration),
     /// Drawn for each message, exponential with this mean (Stoica et al. 2003, section VI-A).
@@ -22,6 +24,7 @@ impl Delay {
     pub fn draw(&self, from: u32, to: u32, dice: &mut Dice) -> Duration {
         match *self {
             Self::Fixed(delay) => delay,
+            Self::UpTo(most) => most.mul_f64(unit(dice)),
             Self::Uniform(mean) => mean / 2 + mean.mul_f64(unit(dice)),
             Self::Exponential(mean) => mean.mul_f64(exponential(dice)),
             Self::Pairs(mean) => {

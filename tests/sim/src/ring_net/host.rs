@@ -54,8 +54,6 @@ pub(super) struct Host {
     pub(super) asked: BTreeMap<RequestId, u64>,
     /// Whether the answer that is being handled was correct when it was sent.
     pub(super) given: Option<bool>,
-    /// The ticket of the lookup that is being started.
-    pub(super) beginning: Option<u64>,
 }
 
 impl Host {
@@ -70,7 +68,6 @@ impl Host {
             waiting: BTreeMap::new(),
             asked: BTreeMap::new(),
             given: None,
-            beginning: None,
         }
     }
 
@@ -95,6 +92,8 @@ pub(super) struct Waiting {
     pub(super) target: Id,
     pub(super) began: Duration,
     pub(super) core: u8,
+    /// While a cached owner is asked: the deadline of the full lookup that follows a failure.
+    pub(super) fallback: Option<Duration>,
     /// The router's id for it, known once the host has sent its first message.
     pub(super) lookup: Option<RequestId>,
 }

@@ -52,6 +52,7 @@ impl RingNet {
             traffic: Traffic::default(),
             ended: std::collections::VecDeque::new(),
             tickets: 0,
+            converged: BTreeMap::new(),
             abandoned: 0,
             events: 0,
         }
@@ -85,7 +86,20 @@ impl RingNet {
         for rank in rank_of {
             net.place(&peers, rank);
         }
+        if net.plan.kademlia.is_some() {
+            net.introduce();
+        }
         net
+    }
+
+    /// Lets each member hear of some others, as it would have while the ring grew. The protocol itself
+    /// fills the buckets from there.
+    fn introduce(&mut self) {
+        for host in self.members.clone() {
+            for other in self.entrances().into_iter().filter(|it| *it != host) {
+                self.greet(other, host);
+            }
+        }
     }
 
     /// Starts a new host, which joins through some members. Returns its number.
@@ -298,7 +312,10 @@ impl RingNet {
     }
 
     /// Puts the host to which the virtual nodes of `ring` belong into its slot.
-    pub(super) fn install(&mut self, ring: Ring) -> u32 {
+    pub(super) fn install(&mut self, mut ring: Ring) -> u32 {
+        if self.plan.kademlia.is_some() {
+            ring.drop_fingers();
+        }
         let index = self.names.find(ring.members()[0].me().name());
         self.reserve(index);
         self.sides.remove(&index);
@@ -309,7 +326,11 @@ impl RingNet {
             config.arcs_max = self.plan.arcs_max;
             config.retry = *retry;
             let ids = RequestIds::new(core, TAG_ROUTER, 0);
-            routers.push(Router::new(config, ids, self.dice.roll()));
+            let mut router = Router::new(config, ids, self.dice.roll());
+            if let Some(config) = self.plan.kademlia {
+                router.use_kademlia(config, self.dice.roll());
+            }
+            routers.push(router);
         }
         let host = Host::new(ring, routers);
         self.hosts[index as usize] = Slot::Up(Box::new(host));

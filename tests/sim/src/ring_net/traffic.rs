@@ -31,7 +31,7 @@ impl Traffic {
         } else {
             &mut self.upkeep
         };
-        let count = counts.entry(kind_name(message)).or_default();
+        let count = counts.entry(kind::name(kind::of(message))).or_default();
         count.messages += 1;
         count.bytes += self.frame.len() as u64;
     }
@@ -60,26 +60,5 @@ impl Traffic {
     pub fn clear(&mut self) {
         self.upkeep.clear();
         self.lookups.clear();
-    }
-}
-
-/// The name of a kind of ring message.
-fn kind_name(message: &Message<'_>) -> &'static str {
-    match kind::of(message) {
-        kind::FIND_SUCCESSOR => "FindSuccessor",
-        kind::HOP_ACK => "HopAck",
-        kind::FOUND => "Found",
-        kind::LOOKUP_FAILED => "LookupFailed",
-        kind::NEXT_HOP => "NextHop",
-        kind::NEXT_HOP_ANSWER => "NextHopAnswer",
-        kind::GET_NEIGHBOURS => "GetNeighbours",
-        kind::NEIGHBOURS => "Neighbours",
-        kind::NOTIFY => "Notify",
-        kind::JOIN => "Join",
-        kind::JOIN_ANSWER => "JoinAnswer",
-        kind::LEAVE => "Leave",
-        kind::DONE => "Done",
-        kind::FAILED => "Failed",
-        _ => "other",
     }
 }

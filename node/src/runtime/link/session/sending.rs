@@ -2,6 +2,7 @@
 //! turn then send them at once; for the others, a writer task does that.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use proto::codec;
 
@@ -20,6 +21,13 @@ impl PeerLink {
     /// not up yet drops the frames instead.
     pub(crate) fn send(self: &Rc<Self>, links: &Links, frames: Vec<u8>, limit: usize) {
         let (now, queued) = (links.shell.now().mono, self.queue.borrow().bytes());
+        if links.kept_max.is_some() && !self.has_copies.get() {
+            self.has_copies.set(
+                codec::frames(&frames)
+                    .flatten()
+                    .any(|it| codec::kind::is_on_copies(it.header.kind)),
+            );
+        }
         if queued == 0 {
             self.progress.set(now);
             links.filled.borrow_mut().push(Rc::clone(self));
@@ -31,6 +39,13 @@ impl PeerLink {
             self.set_end(LinkEnd::Stuck);
             self.cut();
         }
+    }
+
+    /// The time of the last send, if all requests have been answered or given up since.
+    pub(crate) fn idle_since(&self, now: Duration) -> Option<Duration> {
+        let is_idle =
+            self.is_up() && !self.is_ending() && self.is_flushed() && !self.has_copies.get();
+        Some(self.progress.get()).filter(|last| is_idle && *last + IDLE_AFTER <= now)
     }
 
     /// Sends answers, one frame for each request.
@@ -148,3 +163,6 @@ fn finish(shell: &Shell, link: &PeerLink) {
             .arm(watchdog, shell.now().mono + LINGER_DEADLINE);
     }
 }
+
+/// Longer than a lookup or a gateway waits for one peer.
+const IDLE_AFTER: Duration = Duration::from_secs(5);

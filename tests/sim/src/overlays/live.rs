@@ -1,0 +1,203 @@
+//! Measures the ways on rings of `chordite dev` with the same names, round trips and kills.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::process::{Process, dying_with_parent};
+use harness::random::Dice;
+use harness::{deadline, http, ports};
+use hdrhistogram::Histogram;
+use loadgen::report::{HLOG_FILE, SUMMARY_FILE, Summary, hlog};
+
+use super::{Measured, WAYS, Way};
+use crate::replay;
+
+/// Returns the figures of all ways, and their method.
+pub(super) fn measure(nodes: u16, seconds: u32) -> Result<(Vec<Measured>, String)> {
+    let work = tempfile::tempdir()?;
+    let rig = Rig {
+        dir: work.path(),
+        nodes,
+        seconds,
+        port: ports::reserve(2 * nodes + 1),
+    };
+    fs::write(rig.dir.join("round-trips.csv"), round_trips(nodes))?;
+    let kill = |at: u32| {
+        format!(
+            "[[event]]\nat = \"{at}s\"\nwhat = \"kill\"\nnode = {}\n",
+            at % u32::from(nodes)
+        )
+    };
+    fs::write(
+        rig.dir.join("script.toml"),
+        String::from_iter((1..seconds).step_by(10).map(kill)),
+    )?;
+    let (mut all, mut contacts) = (Vec::new(), 0.0);
+    for ways in WAYS.chunk_by(|one, other| one.routing == other.routing) {
+        eprintln!(
+            "{nodes} live nodes: upkeep with routing = {}",
+            ways[0].routing
+        );
+        let _ring = rig.start(ways[0].routing)?;
+        let span = Duration::from_secs(seconds.into());
+        deadline::pass(span / 2);
+        let before = rig.mean(SENT)?;
+        deadline::pass(span);
+        let upkeep = (rig.mean(SENT)? - before) / span.as_secs_f64();
+        for way in ways {
+            eprintln!("{nodes} live nodes: {}", way.name);
+            all.push(rig.look_up(*way, upkeep)?);
+        }
+        contacts = rig.mean("chordite_kademlia_contacts")?;
+    }
+    Ok((
+        all,
+        format!(
+            "Settings: {}. With this k a node has {contacts:.0} of the {} others in its buckets; with 20 it would have nearly all. \
+         Round trips are 20 ms plus the distance between random points in a square of 100 ms, and each direction varies by 2 ms. \
+         Every 10 s a node is killed for 5 s. Each way gets 200 lookups a second for {seconds} s. \
+         Chord's ways follow each other on one ring, so the later ones find more links open. \
+             A right lookup names the true owner, if need be after a second of repeats. \
+         Upkeep is all that a node at rest sends, with TLS, the successor lists and the checks of its copies. \
+             Kademlia refreshes ten times as often as by default, and runs without the cache of owners.",
+            SETTINGS.join(", "),
+            nodes - 1
+        ),
+    ))
+}
+
+struct Rig<'a> {
+    dir: &'a Path,
+    nodes: u16,
+    seconds: u32,
+    /// That of the page. The admin ports follow, then those for peers.
+    port: u16,
+}
+
+impl Rig<'_> {
+    fn spawn(&self, program: &str, words: &str) -> Result<Process> {
+        let path = std::env::current_exe()?.with_file_name(program);
+        ensure!(
+            path.exists(),
+            "{} is missing: build it first",
+            path.display()
+        );
+        let mut command = dying_with_parent(&path);
+        command.args(words.split(' ')).current_dir(self.dir);
+        Ok(Process::spawn(command, None, self.dir, program)?)
+    }
+
+    fn start(&self, routing: &str) -> Result<Process> {
+        let Self { nodes, port, .. } = self;
+        deadline::until("the earlier ring has ended", deadline::secs(30), || {
+            (*port..=port + 2 * nodes).all(ports::is_free).then_some(())
+        });
+        let mut ring = self.spawn("chordite", &format!(
+            "dev --nodes {nodes} --dir {routing} --delay round-trips.csv --jitter 2ms --timeout 3m --page-port {port} --admin-port {} \
+             --p2p-port {} --api-port 0 --resp-port 0 --cluster-port 0 --set routing={routing} --set {}", port + 1, port + 1 + nodes, SETTINGS.join(" --set ")))?;
+        while !ring.stdout().contains("\nready\n") {
+            ensure!(ring.status().is_none(), "chordite dev: {}", ring.stderr());
+            deadline::pass(Duration::from_millis(100));
+        }
+        Ok(ring)
+    }
+
+    /// The mean of a metric over all nodes.
+    fn mean(&self, metric: &str) -> Result<f64> {
+        let mut sum = 0.0;
+        for node in 1..=self.nodes {
+            let page = http::get(
+                SocketAddr::from(([127, 0, 0, 1], self.port + node)),
+                "/metrics",
+                deadline::secs(30),
+            )?
+            .body;
+            for line in page.lines().filter(|it| it.starts_with(metric)) {
+                sum += line.rsplit(' ').next().unwrap_or(line).parse::<f64>()?;
+            }
+        }
+        Ok(sum / f64::from(self.nodes))
+    }
+
+    fn look_up(&self, way: Way, upkeep: f64) -> Result<Measured> {
+        let (
+            Self {
+                nodes,
+                port,
+                seconds,
+                ..
+            },
+            routing,
+        ) = (self, way.routing);
+        let mode = format!("{:?}", way.mode).to_lowercase();
+        let run = self.spawn("loadgen", &format!(
+            "churn --quiet --fleet 127.0.0.1:{port} --identity {routing}/client --script script.toml --out {routing}/{mode} --keys 2000 \
+             --connections {nodes} --rate 200 --lookups 1 --lookup-modes {mode} --warmup {}s --duration {seconds}s", seconds / 3))?;
+        let ended = run.wait(Duration::from_secs(300 + 2 * u64::from(*seconds)));
+        ensure!(
+            ended.code == Some(0),
+            "loadgen: {}{}",
+            ended.stdout,
+            ended.stderr
+        );
+        let out = self.dir.join(routing).join(mode);
+        let (summary, mut latency_ns) =
+            (Summary::read(&out.join(SUMMARY_FILE))?, Histogram::new(3)?);
+        for logged in hlog::read(&fs::read(out.join(HLOG_FILE))?) {
+            let logged = logged?;
+            if logged.tag.is_none() {
+                latency_ns.add(logged.histogram)?;
+            }
+        }
+        let counts = summary.counts;
+        Ok(Measured {
+            name: way.name,
+            latency_ns,
+            hops: summary
+                .hops
+                .first()
+                .context("no lookup was answered")?
+                .clone(),
+            right_percent: 100.0
+                - 100.0 * (counts.misdirected + counts.unanswered_lookups) as f64
+                    / counts.intended as f64,
+            upkeep,
+            replayed: Some(replay::figures(&summary, 1)?),
+        })
+    }
+}
+
+fn round_trips(nodes: u16) -> String {
+    let mut dice = Dice::new(1);
+    let points = Vec::from_iter((0..nodes).map(|_| (dice.share(), dice.share())));
+    let row = |from: &(f64, f64)| {
+        Vec::from_iter(points.iter().map(|to| {
+            format!(
+                "{:.0}",
+                if from == to {
+                    0.0
+                } else {
+                    20.0 + 100.0 * (from.0 - to.0).hypot(from.1 - to.1)
+                }
+            )
+        }))
+        .join(",")
+            + "\n"
+    };
+    points.iter().map(row).collect()
+}
+
+const SENT: &str = "chordite_links_sent_bytes_total";
+
+/// Small tables, so that lookups among few nodes take several hops.
+const SETTINGS: [&str; 6] = [
+    "virtual_nodes=1",
+    "successors=3",
+    "finger_bits=1",
+    "kademlia_k=3",
+    "kademlia_refresh=1m",
+    "fsync=never",
+];
