@@ -286,15 +286,15 @@ const WRONG_LINES: &[(&str, &str)] = &[
     ),
     (
         "kademlia_refresh = 0",
-        "kademlia_refresh = 0: too small; allowed: a duration from 1s to 1d",
+        "kademlia_refresh = 0: too small; allowed: a duration from 1s to 1d (units ms, s, m, h, d; plain numbers are seconds)",
     ),
     (
         "delay = 40",
-        "delay = 40: too large; allowed: a duration from 0s to 500ms",
+        "delay = 40: too large; allowed: a duration from 0s to 500ms (units ms, s, m, h, d; plain numbers are seconds)",
     ),
     (
         "delay_jitter = 1",
-        "delay_jitter = 1: too large; allowed: a duration from 0s to 250ms",
+        "delay_jitter = 1: too large; allowed: a duration from 0s to 250ms (units ms, s, m, h, d; plain numbers are seconds)",
     ),
     ("round_trips = a:1", "round_trips = a:1: a name has no time"),
     (
@@ -518,6 +518,8 @@ fn every_ranged_key_has_a_row_among_the_wrong_lines() {
         "client_ca",
         "data_dir",
         "log_file",
+        "encryption_key_file",
+        "encryption_previous_key_file",
     ];
     for key in keys::KEYS.iter() {
         let is_limit = key.section == keys::Section::RateLimiter;
