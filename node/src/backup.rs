@@ -11,7 +11,8 @@
 //!            32  key
 //!             8  expiry in milliseconds since 1970; 0 means never
 //!             2  length of the name; 0 if the key contains it, or if it is unknown
-//!             4  length of the value
+//!             3  length of the value
+//!             1  its type: see `proto::label`
 //!             …  name, value
 //! ```
 
@@ -19,6 +20,7 @@ use std::io::{self, Read, Write};
 
 use proto::id::Id;
 use proto::key::Key;
+use proto::label::Kind;
 use proto::limits::{NAME_BYTES_MAX, VALUE_BYTES_MAX};
 use thiserror::Error;
 
@@ -33,6 +35,7 @@ pub struct Entry<'a> {
     pub expiry_ms: u64,
     pub name: &'a [u8],
     pub value: &'a [u8],
+    pub kind: Kind,
 }
 
 impl<'a> Entry<'a> {
@@ -40,7 +43,7 @@ impl<'a> Entry<'a> {
         out.extend(self.key.as_bytes());
         out.extend(self.expiry_ms.to_le_bytes());
         out.extend((self.name.len() as u16).to_le_bytes());
-        out.extend((self.value.len() as u32).to_le_bytes());
+        out.extend((self.value.len() as u32 | (self.kind as u32) << 24).to_le_bytes());
         out.extend(self.name);
         out.extend(self.value);
     }
@@ -56,18 +59,23 @@ impl<'a> Entry<'a> {
             let key = Key::from_bytes(take(&mut bytes)?);
             let expiry_ms = u64::from_le_bytes(take(&mut bytes)?);
             let name_bytes = usize::from(u16::from_le_bytes(take(&mut bytes)?));
-            let value_bytes = u32::from_le_bytes(take(&mut bytes)?) as usize;
+            let [low, middle, high, kind] = take(&mut bytes)?;
+            let (value_bytes, kind) = (
+                u32::from_le_bytes([low, middle, high, 0]) as usize,
+                Kind::from_byte(kind)?,
+            );
             let (name, value) = (
                 bytes.split_off(..name_bytes)?,
                 bytes.split_off(..value_bytes)?,
             );
             if name_bytes > NAME_BYTES_MAX
                 || value_bytes > VALUE_BYTES_MAX
-                || name_bytes > 0 && Key::from_name(name) != key
+                || name_bytes > 0 && Key::in_database(key.database(), name) != key
             {
                 return None;
             }
             entries.push(Self {
+                kind,
                 key,
                 expiry_ms,
                 name,
@@ -224,6 +232,7 @@ mod tests {
         for value in [b"a", b"b"] {
             let mut block = Vec::new();
             Entry {
+                kind: Default::default(),
                 key: Key::from_name("\0"),
                 expiry_ms: 7,
                 name: b"\0",

@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::engine::store::Eviction;
 use proto::copy_rules::{CopyRules, Zone};
 use proto::kademlia::{FEATURE_KADEMLIA, KademliaConfig};
 use proto::lifetimes::Lifetimes;
@@ -88,6 +89,10 @@ pub struct Config {
     pub virtual_nodes: u16,
     pub virtual_nodes_max: u16,
     pub routing: Routing,
+    pub eviction: Eviction,
+    pub allows_flush: bool,
+    pub splits_multi: bool,
+    pub slowlog_after: Duration,
     pub kademlia: KademliaConfig,
     pub kademlia_links: usize,
     pub delay: Duration,
@@ -322,6 +327,10 @@ impl Config {
             virtual_nodes: 0,
             virtual_nodes_max: 0,
             routing: Routing::Chord,
+            eviction: Eviction::None,
+            allows_flush: false,
+            splits_multi: true,
+            slowlog_after: Duration::ZERO,
             kademlia: KademliaConfig::default(),
             kademlia_links: 0,
             delay: Duration::ZERO,

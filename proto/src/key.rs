@@ -8,6 +8,11 @@ use crate::slot::Slot;
 /// Length of a key in bytes.
 pub const KEY_BYTES: usize = 32;
 
+/// The number of databases.
+pub const DATABASES: u8 = 16;
+
+const OTHER_DATABASE: [u8; 7] = [0xf7, 0x1c, 0xa9, 0x5e, 0xd2, 0x83, 0xdb];
+
 /// A client's key: 32 opaque bytes, stored and compared whole.
 ///
 /// Without its alignment, a key in an enum is copied in overlapping pieces, and the processor
@@ -48,6 +53,28 @@ impl Key {
         bytes[..KEY_BYTES / 2].copy_from_slice(&halves[0].to_le_bytes());
         bytes[KEY_BYTES / 2..].copy_from_slice(&halves[1].to_le_bytes());
         Self(bytes)
+    }
+
+    /// The key of a name in a database. Outside database 0 every name is hashed, and the key has
+    /// the same slot. Its bytes 3 to 9 are a constant, and byte 10 is the database.
+    #[must_use]
+    #[inline(always)]
+    pub fn in_database(database: u8, name: &[u8]) -> Self {
+        if database == 0 {
+            return Self::from_name(name);
+        }
+        let Self(mut bytes) = Self::from_hashed_name(name);
+        bytes[3..10].copy_from_slice(&OTHER_DATABASE);
+        bytes[10] = database;
+        Self(bytes)
+    }
+
+    /// The database of the key.
+    #[must_use]
+    #[inline]
+    pub fn database(&self) -> u8 {
+        let is_other = self.0[0] == 0 && self.0[3..10] == OTHER_DATABASE && self.0[10] < DATABASES;
+        if is_other { self.0[10] } else { 0 }
     }
 
     /// The key of a name in protocol 1 and in data of format 1: up to 32 bytes are padded with NUL,

@@ -3,13 +3,42 @@
 //!
 //! ```text
 //! offset  bytes  field
-//!      0      1  type of the value: 0, a string. Others are reserved
-//!      1      1  database: 0. Others are reserved
+//!      0      1  type of the value: 0 a string, 1 a hash
+//!      1      1  0; the key tells the database
 //!      2      2  length n of the name, little-endian
 //!      4      n  the name, if the key is its hash
 //! ```
 
 use crate::limits::NAME_BYTES_MAX;
+
+/// The type of a value.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub enum Kind {
+    /// Any bytes.
+    #[default]
+    String,
+    /// Fields and their values in turn, each as a bulk string of RESP.
+    Hash,
+}
+
+impl Kind {
+    /// The type with this number.
+    #[must_use]
+    pub const fn from_byte(byte: u8) -> Option<Self> {
+        match byte {
+            0 => Some(Self::String),
+            1 => Some(Self::Hash),
+            _ => None,
+        }
+    }
+}
+
+/// Whether a record needs a label.
+#[must_use]
+#[inline(always)]
+pub const fn is_needed(kind: Kind, has_name: bool) -> bool {
+    has_name || !matches!(kind, Kind::String)
+}
 
 /// Bytes of a label before the name.
 pub const HEAD_BYTES: usize = 4;
@@ -26,19 +55,20 @@ pub fn bytes(name: Option<&[u8]>) -> usize {
 /// # Panics
 /// If the name is longer than [`NAME_BYTES_MAX`].
 #[must_use]
-pub fn head(name: &[u8]) -> [u8; HEAD_BYTES] {
+pub fn head(kind: Kind, name: &[u8]) -> [u8; HEAD_BYTES] {
     assert!(name.len() <= NAME_BYTES_MAX, "a name above its limit");
     let [low, high] = (name.len() as u16).to_le_bytes();
-    [0, 0, low, high]
+    [kind as u8, 0, low, high]
 }
 
-/// The name in the label at the start of `bytes`, and the bytes after it.
-#[must_use]
-pub fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let [0, 0, low, high, rest @ ..] = bytes else {
+/// Takes the label from the start of `bytes`: the type and the name.
+pub fn take<'a>(bytes: &mut &'a [u8]) -> Option<(Kind, Option<&'a [u8]>)> {
+    let &[kind, 0, low, high] = bytes.split_off(..HEAD_BYTES)? else {
         return None;
     };
-    let length = usize::from(u16::from_le_bytes([*low, *high]));
-    rest.split_at_checked(length)
-        .filter(|_| length <= NAME_BYTES_MAX)
+    let length = usize::from(u16::from_le_bytes([low, high]));
+    let name = bytes
+        .split_off(..length)
+        .filter(|_| length <= NAME_BYTES_MAX)?;
+    Some((Kind::from_byte(kind)?, (length > 0).then_some(name)))
 }

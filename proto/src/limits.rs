@@ -4,6 +4,9 @@
 /// Largest value in bytes.
 pub const VALUE_BYTES_MAX: usize = 1024 * 1024;
 
+/// Longest program, and longest reply to one, in bytes: a value and the words around it.
+pub const PROGRAM_BYTES_MAX: usize = VALUE_BYTES_MAX + 32 * 1024;
+
 /// Longest name of a key, in bytes, that a node keeps. Of a longer one it has only the hash.
 pub const NAME_BYTES_MAX: usize = 4096;
 
@@ -44,7 +47,7 @@ pub const HELLO_BYTES_MAX: usize = 1024;
 
 const _: () = assert!(HELLO_BYTES_MAX > NODE_NAME_BYTES_MAX + RING_NAME_BYTES_MAX + 64);
 const _: () = assert!(HELLO_BYTES_MAX > REASON_BYTES_MAX + 64);
-const _: () = assert!(FRAME_BODY_BYTES_MAX > VALUE_BYTES_MAX + NAME_BYTES_MAX + 1024);
+const _: () = assert!(FRAME_BODY_BYTES_MAX > PROGRAM_BYTES_MAX + NAME_BYTES_MAX + 1024);
 const _: () = assert!(PEERS_IN_MESSAGE_MAX > SUCCESSORS_MAX + 1);
 const _: () = assert!(FRAME_BODY_BYTES_MAX > PEERS_IN_MESSAGE_MAX * (NODE_NAME_BYTES_MAX + 64));
 const _: () = assert!(REPLICATION_MAX as usize <= SUCCESSORS_MAX + 1);

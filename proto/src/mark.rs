@@ -48,6 +48,8 @@ pub struct Standing {
     /// Whether it was off for longer than `tombstone_age`, and so may have values whose tombstones
     /// the others have forgotten.
     pub is_stale: bool,
+    /// In a cache: a value with a stamp up to this one was deleted if this copy has no record of its key.
+    pub floor: u64,
 }
 
 impl Standing {
@@ -58,6 +60,7 @@ impl Standing {
         name: None,
         is_void: false,
         is_stale: false,
+        floor: 0,
     };
 
     /// Whether the host is in the group of its own mark.

@@ -155,6 +155,10 @@ pub enum Message<'a> {
     FindNode(Id),
     /// Answer to `FindNode`, the closest first.
     Nodes(Vec<Peer>),
+    /// A broker's message for the subscribers on the core that the request id names as its instance. It gets no answer.
+    Push(&'a [u8]),
+    /// A holder is short of memory. The instance in the request id is a slot of the core that has to evict. It gets no answer.
+    Evict(stream::Evict),
     /// Node to node: predecessor and successor list of a virtual node. Answered by `Neighbours`, or
     /// by `Answer` with a failure if the node has no such member in the ring.
     GetNeighbours(GetNeighbours),
@@ -224,7 +228,7 @@ impl Message<'_> {
         }
         self.records_mut()
             .iter_mut()
-            .for_each(|record| record.name = None);
+            .for_each(|record| (record.name, record.kind) = Default::default());
     }
 
     /// The copies of records in the message.

@@ -406,11 +406,19 @@ pub(crate) struct Ack {
 }
 
 #[derive(Archive, Serialize)]
+pub(crate) struct Evict {
+    pub(crate) bytes: u32,
+    pub(crate) cores: u8,
+    pub(crate) is_urgent: bool,
+}
+
+#[derive(Archive, Serialize)]
 pub(crate) struct StreamedHead {
     pub(crate) slot: u16,
     pub(crate) member: u16,
     pub(crate) mandate: Option<Mandate>,
     pub(crate) has_label: bool,
+    pub(crate) is_continued: bool,
     pub(crate) record: CopiedHead,
 }
 
@@ -466,6 +474,7 @@ pub(crate) enum GroupAsk {
         digest: u64,
         at_ms: u64,
     },
+    Floor(u64),
 }
 
 #[derive(Archive, Serialize)]
@@ -475,6 +484,7 @@ pub(crate) enum GroupReply {
     Marked([u64; 2], u32, u8),
     Dismissed([u64; 2]),
     Progress([u64; 2], u8),
+    Floor(u64),
 }
 
 #[derive(Archive, Serialize)]
@@ -492,6 +502,8 @@ pub(crate) struct Scan<'a> {
     pub(crate) count: u32,
     #[rkyv(with = InlineAsBox)]
     pub(crate) pattern: &'a [u8],
+    pub(crate) database: u8,
+    pub(crate) kind: Option<u8>,
 }
 
 #[derive(Archive, Serialize)]

@@ -13,6 +13,8 @@ mod lazy;
 
 use std::time::Duration;
 
+use crate::redis::lua::Stopwatch;
+use crate::store::Eviction;
 use proto::chord::{Ring, Router};
 use proto::copy_rules::Zone;
 
@@ -124,11 +126,13 @@ impl Core {
         let slots = config.slots.iter().copied();
         let slots = slots.filter(|slot| slot.core(config.cores) == core);
         let replica = Replica::new(config.copies, &config.params, name, slots.collect());
+        let mut owner = Owner::new(owner, replica).with_members(config.virtual_nodes);
+        owner.programs.time_max = (config.copies.reach_timeout / 5).min(PROGRAM_TIME_MAX);
         Self {
             ring: (core == 0).then(make_ring).map(Lazy::new),
             router: Router::new(config.router.clone(), router_ids, seed ^ u64::from(core)),
             gateway: Gateway::new(gateway, core, TAG_OPERATION),
-            owner: Lazy::new(Owner::new(owner, replica).with_members(config.virtual_nodes)),
+            owner: Lazy::new(owner),
             operators: Operators::new(RequestIds::new(core, TAG_CRAWL, 0)),
             inquiries: Inquiries::new(RequestIds::new(core, TAG_HEALTH, 0)),
             clock: RingClock::new(core == 0),
@@ -153,6 +157,16 @@ impl Core {
         if let Some(ring) = &mut self.ring {
             ring.drop_fingers();
         }
+    }
+
+    /// Makes the core a cache. Call this before any input.
+    pub fn set_eviction(&mut self, policy: Eviction) {
+        self.owner.set_eviction(policy);
+    }
+
+    /// Limits programs by their processor time instead of by their steps.
+    pub fn set_stopwatch(&mut self, stopwatch: Stopwatch) {
+        self.owner.programs.stopwatch = Some(stopwatch);
     }
 
     /// Sets the level that an earlier process has stored. Call this before any input.
@@ -455,6 +469,14 @@ impl Core {
             .then(|| self.shard().store().tally(slot))
     }
 
+    /// The same in one database.
+    #[must_use]
+    pub fn tally_in(&self, database: u8, slot: Slot) -> Option<Tally> {
+        self.owner
+            .answers_for(slot)
+            .then(|| self.shard().store().tally_in(database, slot))
+    }
+
     /// Whether this core serves a key now.
     #[must_use]
     pub fn serves(&self, key: &Key) -> bool {
@@ -670,7 +692,11 @@ impl Core {
         probe: Option<Probe>,
         at_once: Option<OnAnswer<'_>>,
     ) -> Taker {
-        if let Err(failed) = self.gateway.accept(terms.asker, request) {
+        if let Err(failed) = self
+            .gateway
+            .accept(terms.asker, request)
+            .and_then(|()| dispatch::check_level(self.levels.own(), request))
+        {
             self.outbox.answer(terms.asker, Answer::Failed(failed));
             return Taker::Elsewhere;
         }
@@ -722,6 +748,9 @@ impl Core {
         {
             return self.take_detour(detour, *terms, *request);
         }
+        if request.is_call() {
+            return self.serve_call(terms, request);
+        }
         if !self.levels.own().writes_format_3() {
             request.name = None;
         }
@@ -758,3 +787,5 @@ const TAG_LEVEL: u8 = 6;
 const TAG_SCAN: u8 = 7;
 /// Request ids of questions about clocks and about slots in doubt.
 const TAG_HEALTH: u8 = 8;
+/// Less than a gateway waits for an answer.
+const PROGRAM_TIME_MAX: Duration = Duration::from_millis(200);

@@ -28,6 +28,10 @@ pub struct Counters {
     pub puts: u64,
     /// Deletes of a key that was there.
     pub deletes: u64,
+    /// Values that were evicted, without their copies.
+    pub evicted: u64,
+    /// Values that have expired, without their copies.
+    pub expired: u64,
     /// Requests of clients and gateways that ended without success.
     pub failed_requests: u64,
     /// Requests that waited for the disk until their deadline.
@@ -181,6 +185,8 @@ impl Counters {
             waited_reads,
             puts,
             deletes,
+            evicted,
+            expired,
             failed_requests,
             disk_timeouts,
             copied_records,
@@ -210,6 +216,8 @@ impl Counters {
             waited_reads,
             puts,
             deletes,
+            evicted,
+            expired,
             failed_requests,
             disk_timeouts,
             copied_records,
@@ -233,4 +241,4 @@ impl Counters {
 }
 
 /// The number of counts, apart from the latencies.
-const NUMBERS: usize = 26;
+const NUMBERS: usize = 28;

@@ -2,6 +2,9 @@
 //! back to its sender. The rules depend on both the gateway and the owner. The core carries out the
 //! result.
 
+use crate::redis::outcome::invalid;
+use proto::message::level::Level;
+use proto::message::{Action, Edit, Failed};
 use proto::message::{Answer, FailureCode, Message, Request};
 use proto::peer::NodeName;
 use proto::time::Now;
@@ -123,6 +126,23 @@ pub(super) fn refusal(
         }
         Serving::Elsewhere if !owner.is_heir(from, request.slot()) => Some(Message::NotOwner),
         Serving::Here | Serving::Elsewhere => None,
+    }
+}
+
+/// Refuses the requests that an old node would not understand.
+#[inline(always)]
+pub(crate) fn check_level(level: Level, request: &Request<&[u8]>) -> Result<(), Failed> {
+    let is_new = || {
+        request.is_call()
+            || request.key.database() != 0
+            || matches!(request.action, Action::Change(it) if it.edit == Edit::PutHash)
+    };
+    match level {
+        Level::Joining if is_new() => Err(failure(FailureCode::NotMember)),
+        Level::Compatible if is_new() => Err(invalid(
+            "this needs format 3: run `chordite upgrade`".into(),
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -20,6 +20,7 @@ use std::time::Duration;
 use proto::chord::{LookupResult, Router};
 use proto::id::Id;
 use proto::key::Key;
+use proto::message::{Action, Change, Edit};
 use proto::message::{
     Answer, Failed, FailureCode, LookupAnswer, LookupFailure, LookupMode, Message, Request,
     RequestId, Route,
@@ -120,7 +121,7 @@ impl Gateway {
     ) -> Result<(), Failed> {
         self.accept_from(asker)?;
         let (bytes, value_max) = (request.value_bytes(), self.config.value_max);
-        if bytes > value_max as usize {
+        if bytes > value_max as usize && !request.is_call() {
             self.counters.failed_requests += 1;
             return Err(Failed {
                 code: FailureCode::Invalid,
@@ -614,7 +615,15 @@ impl Gateway {
         let Operation { terms, task, .. } = self.operations.get_mut(number)?;
         let (counters, is_failed) = (&mut self.counters, answer.is_failed());
         if let Task::Request(request) = task {
-            counters.count_answer(terms, request.is_write(), is_failed, now);
+            if !matches!(
+                request.action,
+                Action::Change(Change {
+                    edit: Edit::Broker,
+                    ..
+                })
+            ) {
+                counters.count_answer(terms, request.is_write(), is_failed, now);
+            }
         } else {
             counters.count_lookup_answer(terms, is_failed, now);
         }

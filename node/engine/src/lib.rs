@@ -3,6 +3,7 @@
 
 #![warn(missing_docs)]
 
+pub mod broker;
 pub mod clock;
 pub mod core;
 #[cfg(test)]
@@ -19,6 +20,7 @@ pub mod operators;
 mod outbox;
 pub mod output;
 pub mod owner;
+pub mod redis;
 pub mod replica;
 pub mod request;
 pub mod rewind;

@@ -92,6 +92,8 @@ pub enum Mail {
     },
     /// The answer to a `Request` comes later, because it has to wait for the disk.
     Later(Ticket),
+    /// A message of a broker for the subscribers on the receiving core.
+    Push(Vec<u8>),
     /// The mailbox had no room for records of a stream, which belong to these slots.
     Missed(ReplyTo, proto::message::stream::Span, Vec<Slot>),
     /// A host that catches up passes its requests on to this node.

@@ -4,6 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::iter;
 
+use crate::redis::outcome::invalid;
+use crate::redis::reply::WRONG_TYPE;
 use proto::codec;
 use proto::frame::RELAYED;
 use proto::key::Key;
@@ -98,7 +100,10 @@ impl Outbox {
         }
     }
 
-    fn answer_link(&mut self, asker: Asker, reply: ReplyTo, answer: Answer<&[u8]>) {
+    fn answer_link(&mut self, asker: Asker, reply: ReplyTo, mut answer: Answer<&[u8]>) {
+        if asker.is_client() && answer.is_hash() {
+            answer = Answer::Failed(invalid(WRONG_TYPE.into()));
+        }
         if reply.core == self.core {
             return self.reply(reply, &Message::Answer(answer));
         }

@@ -42,6 +42,8 @@ pub enum Output {
     Answers(Answers),
     /// The answer to a read that another core serves has to wait for that core's disk.
     Later(Ticket),
+    /// Give a message of a broker to the subscribers on this core.
+    Push(Vec<u8>),
     /// Answer an operator.
     Admin {
         /// The request.

@@ -6,14 +6,17 @@
 //! [`Owner::poll_message`] and [`Owner::poll_answer`] until they return `None`. At the end of a
 //! turn, also call [`Owner::poll_job`] and [`Owner::poll_timeout`].
 
+mod absences;
 mod answers;
+mod calls;
 mod clocks;
 mod commands;
 mod commit_times;
 mod copies;
 mod doubt;
+mod eviction;
 mod marks;
-mod outcome;
+mod recency;
 mod replies;
 mod settling;
 #[cfg(test)]
@@ -24,8 +27,16 @@ use std::collections::{BTreeSet, VecDeque};
 
 use std::time::Duration;
 
+use self::absences::Absences;
+use self::calls::Programs;
+use self::eviction::Evictor;
+use crate::broker::Broker;
+use crate::store::Eviction;
+use crate::store::record::Record;
 use proto::id::Id;
 use proto::key::Key;
+use proto::label::Kind;
+use proto::message::Edit;
 use proto::message::copies::Copied;
 use proto::message::{Action, Answer, Changed, Failed, FailureCode, Request, Stored};
 use proto::peer::{NodeName, Peer};
@@ -38,7 +49,6 @@ use self::answers::{given_up, refusal};
 use self::clocks::PeerClocks;
 use self::commit_times::CommitTimes;
 use self::marks::Marking;
-pub use self::outcome::whole_number;
 use self::replies::{Replies, Until, Wanted};
 use self::settling::Settling;
 use self::txn::Txn;
@@ -49,6 +59,7 @@ use super::request::{Asker, Terms, failure};
 use super::shard::{Phase, Shard, ShardConfig, WriteError};
 use super::store::Probe;
 use super::values::ShortValue;
+pub use crate::redis::outcome::whole_number;
 
 use super::sweep::{SWEEP_INTERVAL, Sweep};
 use super::wal::cipher::Encryption;
@@ -120,6 +131,14 @@ pub struct Owner {
     counters: Counters,
     commit_times: CommitTimes,
     peer_clocks: PeerClocks,
+    pub(crate) programs: Programs,
+    pub(crate) broker: Broker,
+    absences: Absences,
+    evictor: Evictor,
+    /// Whether the ring can log floors.
+    may_evict: bool,
+    /// A random number of this process.
+    tie: u64,
 }
 
 /// Whether this node serves a key.
@@ -199,6 +218,12 @@ impl Owner {
             counters: Counters::default(),
             commit_times: CommitTimes::default(),
             peer_clocks: PeerClocks::default(),
+            programs: Programs::default(),
+            broker: Broker::default(),
+            absences: Absences::default(),
+            evictor: Evictor::default(),
+            may_evict: false,
+            tie,
             config,
         }
     }
@@ -216,6 +241,16 @@ impl Owner {
                 self.marking.handle_empty_log();
             }
             self.shard = Shard::with_encrypted_log(self.config.shard, log, encryption, files);
+            self.shard.set_cache(self.evictor.is_on());
+        }
+    }
+
+    pub(crate) fn set_eviction(&mut self, policy: Eviction) {
+        self.evictor.policy = policy;
+        self.shard.set_cache(self.evictor.is_on());
+        self.replica.set_eviction(policy);
+        if self.evictor.is_on() {
+            self.evictor.recency.fit(0);
         }
     }
 
@@ -365,6 +400,10 @@ impl Owner {
             Prepared::Here(probe) if self.is_pending(probe, key) => LocalRead::Pending,
             Prepared::Here(probe) => {
                 let found = self.shard.read(probe, key, now);
+                if found.is_some_and(|it| it.kind != Kind::String) {
+                    return LocalRead::Pending;
+                }
+                self.evictor.recency.touch(probe, now);
                 self.counters.count_get(found.is_some());
                 self.counters.latencies.reads.record_at_once();
                 found.map_or(LocalRead::Absent, LocalRead::Value)
@@ -388,6 +427,9 @@ impl Owner {
             && request.is_write()
             && self.replica.lacks_stamps(key.slot())
         {
+            return false;
+        }
+        if (self.evictor.is_on() || request.is_call()) && self.is_busy(request, probe, now) {
             return false;
         }
         if !matches!(request.action, Action::Change(_))
@@ -467,9 +509,10 @@ impl Owner {
                 ..changed.with(changed.value.as_deref())
             }),
             Wanted::Written(other) => other.as_deref(),
+            Wanted::Queried(answer) => answer.as_deref(),
             Wanted::Seen(_, answer) => {
                 self.counters
-                    .count_get(matches!(**answer, Answer::Value(_)));
+                    .count_get(matches!(**answer, Answer::Value(_)) || answer.is_hash());
                 answer.as_deref()
             }
             Wanted::Read(_) => unreachable!("it was answered above"),
@@ -507,7 +550,10 @@ impl Owner {
 
     /// Call this at the time given by [`Owner::poll_timeout`].
     pub fn handle_timeout(&mut self, now: Now) {
-        self.shard.handle_timeout(now);
+        self.shard.sweep(now, |key| {
+            self.counters.expired +=
+                u64::from(self.is_alone || self.replica.is_serving(key.slot()));
+        });
         self.take_dropped(now);
         if self.settling.due().is_some_and(|at| at <= now.mono) {
             self.follow_view(now);
@@ -516,6 +562,9 @@ impl Owner {
         self.marking
             .handle_timeout(Slot::new(self.config.core.into()), &mut self.shard, now);
         self.look_around();
+        if self.evictor.is_on() {
+            eviction::handle_timeout(self, now);
+        }
         if self.sweep.begin(now.mono) {
             self.end_overdue(now);
             if let Some(due) = self.replies.next_due() {
@@ -535,6 +584,7 @@ impl Owner {
             copies,
             self.settling.due(),
             self.marking.poll_timeout(),
+            self.evictor.poll_timeout(self.shard.store()),
         ];
         due.into_iter().flatten().min()
     }
@@ -591,6 +641,37 @@ impl Owner {
         terms.settle(Answer::Failed(failed))
     }
 
+    /// Whether a request has to wait for evictions, or because programs have had their share of time.
+    #[inline(never)]
+    fn is_busy(&mut self, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
+        let edit = match request.action {
+            Action::Get | Action::Delete { .. } => return false,
+            Action::Put { .. } => Edit::Put,
+            Action::Change(change) => change.edit,
+        };
+        if matches!(edit, Edit::Run | Edit::Query) && !self.programs.may_run(now.mono) {
+            return true;
+        }
+        let kept = || {
+            self.shard
+                .read(probe, &request.key, now)
+                .filter(|_| edit != Edit::Put)
+                .map_or(0, |it| it.value.len())
+        };
+        self.evictor.is_on()
+            && !matches!(edit, Edit::Delete | Edit::Query | Edit::Broker)
+            && self
+                .evictor
+                .must_wait(request.held_bytes() + kept(), self.shard.store(), now.mono)
+    }
+
+    #[inline(always)]
+    fn note_write(&mut self, record: &Record<'_>, now: Now) {
+        self.counters.count_write(record.value.is_some());
+        self.absences.handle_write(&record.key, now.mono);
+        self.broker.handle_write(&record.key, now.mono);
+    }
+
     #[inline(always)]
     fn is_pending(&self, probe: Probe, key: &Key) -> bool {
         self.shard.last_write(probe, key).is_some() || self.unconfirmed(key).is_some()
@@ -618,6 +699,7 @@ impl Owner {
     #[inline(always)]
     fn answer_read(&mut self, terms: &Terms, probe: Probe, key: &Key, now: Now) -> Answer<&[u8]> {
         let found = self.shard.read(probe, key, now);
+        self.evictor.recency.touch(probe, now);
         let is_known = found.is_some() || self.is_known(key);
         self.counters.count_get(found.is_some());
         self.counters.count_answer(terms, false, !is_known, now);
@@ -686,6 +768,10 @@ impl Owner {
                         self.failed
                             .push_back((waiter.terms, true, given_up(&dropped, was_sent)));
                     }
+                    Wanted::Queried(_) => {
+                        self.failed
+                            .push_back((waiter.terms, false, answers::unsettled()));
+                    }
                     // A read gets the old value, because the new one was dropped.
                     wanted => self.wait(
                         Until::Committed(self.shard.committed()),
@@ -708,7 +794,7 @@ impl Owner {
             self.counters.disk_timeouts += u64::from(matches!(waiter.until, Until::Committed(_)));
             let (code, effect) = match waiter.wanted {
                 Wanted::Written(_) => (FailureCode::Unknown, ": the write may still be applied"),
-                Wanted::Read(_) | Wanted::Seen(..) => (
+                Wanted::Read(_) | Wanted::Seen(..) | Wanted::Queried(_) => (
                     FailureCode::Overloaded,
                     ", and a write of this key waits for that: try again",
                 ),

@@ -23,6 +23,7 @@ mod context;
 mod detours;
 mod doubt;
 mod evidence;
+mod floors;
 mod follower;
 mod group;
 mod leadership;

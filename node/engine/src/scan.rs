@@ -36,6 +36,12 @@ pub struct ScanRequest {
     pub count: u32,
     /// Whether only the slots count for which the ring names this node.
     pub is_own: bool,
+    /// The database.
+    pub database: u8,
+    /// Only values of this type are listed.
+    pub kind: Option<proto::label::Kind>,
+    /// Slots below this number are left out.
+    pub first_slot: u16,
 }
 
 /// The result of a step.
@@ -130,7 +136,9 @@ impl Scans {
         let step = Step {
             ticket,
             scan: Scan {
-                from,
+                from: from.max(Rank::first(proto::slot::Slot::new(request.first_slot))),
+                database: request.database,
+                kind: request.kind,
                 until: Rank::END,
                 count: request.count,
                 pattern: request.pattern,

@@ -243,6 +243,11 @@ impl Shard {
     /// Removes expired records, a limited number for each call, and tells the log the time. Call
     /// this at the time given by [`Shard::poll_timeout`].
     pub fn handle_timeout(&mut self, now: Now) -> Swept {
+        self.sweep(now, |_| {})
+    }
+
+    /// The same, and tells the key of each expired value.
+    pub(crate) fn sweep(&mut self, now: Now, on_expired: impl FnMut(&Key)) -> Swept {
         let in_flight = &self.in_flight;
         // Keep the record of a key that has a write in flight: that write will reuse the record's
         // slot.
@@ -256,7 +261,7 @@ impl Shard {
         } else {
             SWEEP_RECORDS_MAX
         };
-        let swept = self.store.advance_except(now, budget, sought, is_in_use);
+        let swept = self.store.sweep(now, budget, sought, is_in_use, on_expired);
         self.counters.expired += swept.expired;
         if let Backing::Open(log) = &mut self.backing {
             log.handle_timeout(now);
@@ -361,6 +366,10 @@ impl Shard {
     /// Keeps values that look expired, in memory and in the log, because the clock may be ahead.
     pub(super) const fn keep_expired(&mut self, keeps: bool) {
         self.keeps_expired = keeps;
+    }
+
+    pub(crate) const fn set_cache(&mut self, is_cache: bool) {
+        self.store.set_cache(is_cache);
     }
 
     /// Changes the memory cap. It removes no records.

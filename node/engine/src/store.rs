@@ -12,6 +12,7 @@ mod lists;
 #[cfg(test)]
 mod model;
 mod origin;
+mod policy;
 mod prefetch;
 mod promise;
 pub mod record;
@@ -38,6 +39,7 @@ use self::filing::due_s;
 use self::index::Index;
 pub use self::leaves::KeyRange;
 pub(crate) use self::origin::{Origin, Segments};
+pub use self::policy::Eviction;
 pub use self::prefetch::prefetch;
 pub(crate) use self::prefetch::{prefetch_start, prefetch_whole};
 pub(crate) use self::promise::{Before, Promise};
@@ -78,15 +80,19 @@ pub struct Store {
     /// Finds tombstones that are no longer needed.
     graves: Wheel,
     slots: Slots,
-    /// For each slot, its values and those of them that expire. The table has a fixed size, and does
+    /// For each database in use and each slot, its values and those of them that expire. The table has a fixed size, and does
     /// not count towards the cap.
-    tallies: Vec<[u32; 2]>,
+    tallies: Vec<Vec<[u32; 2]>>,
     seed: u64,
     memory_max: u64,
     values: u64,
     tombstones: u64,
     /// Tombstones that were dropped early, because they took too much memory.
     dropped_tombstones: u64,
+    /// The greatest stamp among them.
+    dropped_stamp: u64,
+    /// Whether floors stand in for dropped tombstones, so that fewer are kept.
+    is_cache: bool,
     /// Bytes of all keys and values.
     payload_bytes: u64,
     /// Entries of the index that are reserved for writes in flight.
@@ -231,7 +237,9 @@ impl Store {
             wheel: Wheel::new(),
             graves: Wheel::new(),
             slots: Slots::new(LIST_RECORDS_MAX),
-            tallies: vec![[0; 2]; usize::from(SLOTS)],
+            tallies: vec![Vec::new(); usize::from(proto::key::DATABASES)],
+            dropped_stamp: 0,
+            is_cache: false,
             seed,
             memory_max: limits.memory_max,
             values: 0,
@@ -412,6 +420,18 @@ impl Store {
         sought: Segments,
         is_in_use: impl Fn(Probe, &Key) -> bool,
     ) -> Swept {
+        self.sweep(now, budget, sought, is_in_use, |_| {})
+    }
+
+    /// The same, and tells the key of each expired value.
+    pub(crate) fn sweep(
+        &mut self,
+        now: Now,
+        budget: usize,
+        sought: Segments,
+        is_in_use: impl Fn(Probe, &Key) -> bool,
+        mut on_expired: impl FnMut(&Key),
+    ) -> Swept {
         let now_s = now.mono.as_secs();
         let mut expired = 0;
         for _ in 0..budget {
@@ -434,7 +454,10 @@ impl Store {
                 continue;
             }
             self.remove_unlinked(probe.hash, handle);
-            expired += u64::from(!is_tombstone);
+            if !is_tombstone {
+                expired += 1;
+                on_expired(&key);
+            }
             if leaves_tombstone {
                 let origin = Origin::new(None, u64::from(segment));
                 self.bury(&Record::tombstone(key, version, end_ms), origin, now);
@@ -496,7 +519,19 @@ impl Store {
     /// The values of a slot, including expired ones that are not removed yet.
     #[must_use]
     pub fn tally(&self, slot: Slot) -> Tally {
-        let [values, expiring] = self.tallies[usize::from(slot.number())];
+        (0..proto::key::DATABASES)
+            .map(|database| self.tally_in(database, slot))
+            .sum()
+    }
+
+    /// The same in one database.
+    #[must_use]
+    pub fn tally_in(&self, database: u8, slot: Slot) -> Tally {
+        let found = self
+            .tallies
+            .get(usize::from(database))
+            .and_then(|it| it.get(usize::from(slot.number())));
+        let [values, expiring] = found.copied().unwrap_or_default();
         Tally { values, expiring }
     }
 

@@ -322,7 +322,7 @@ impl TestNet {
                 Output::Disk(job) => self.events.push_back(Event::Disk { to: place, job }),
                 Output::Close { reason, .. } => self.closed.push(reason),
                 // Its messages arrive at once or never.
-                Output::EndIfStuck { .. } | Output::Level(_) => {}
+                Output::EndIfStuck { .. } | Output::Level(_) | Output::Push(_) => {}
             }
         }
     }

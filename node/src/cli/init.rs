@@ -35,6 +35,9 @@ pub(crate) struct Init {
     /// Make bundles for further hosts of an existing ring
     #[arg(long)]
     add: bool,
+    /// Set up a cache: full hosts evict the least recently used values, and FLUSHDB works
+    #[arg(long, conflicts_with = "add")]
+    cache: bool,
     /// The folder for all files. It has the ring's secrets
     #[arg(
         long,
@@ -107,6 +110,12 @@ impl Init {
         plan.ring = self.ring.clone().unwrap_or(plan.ring);
         super::ca::parse_ring(&plan.ring)
             .map_err(|why| Failure::usage(format!("{}: {why}", file.display())))?;
+        if self.cache {
+            plan.settings.extend(
+                [("eviction", "allkeys-lru"), ("flush", "allow")]
+                    .map(|(key, value)| (key.into(), value.into())),
+            );
+        }
         plan.settings.extend(
             serve::parse_set(&self.set)?
                 .iter()

@@ -155,6 +155,8 @@ fn request(line: &[u8]) -> Result<Option<(String, Vec<u8>)>, String> {
         "/kv/{}?hex={is_hex}",
         percent_encode(&name, NON_ALPHANUMERIC)
     );
+    path.extend(line.db.map(|it| format!("&db={it}")));
+    path.extend(line.is_hash.then_some("&packed_hash=1"));
     if line.expiry_ms != 0 {
         let now = SystemTime::now()
             .duration_since(UNIX_EPOCH)

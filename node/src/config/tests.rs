@@ -269,6 +269,22 @@ const WRONG_LINES: &[(&str, &str)] = &[
         "encryption_previous_key = (not shown): not a key (5 bytes); allowed: 32 bytes or 64 hexadecimal digits, or blank",
     ),
     (
+        "eviction = lfu",
+        "eviction = lfu: not one of these; allowed: none | allkeys-lru | volatile-lru | volatile-ttl",
+    ),
+    (
+        "flush = 1",
+        "flush = 1: not one of these; allowed: refuse | allow",
+    ),
+    (
+        "cross_slot_multi = 1",
+        "cross_slot_multi = 1: not one of these; allowed: split | refuse",
+    ),
+    (
+        "slowlog_after = 10000",
+        "slowlog_after = 10000: too large; allowed: a duration from 0s to 5m (units ms, s, m, h, d; plain numbers are seconds)",
+    ),
+    (
         "routing = pastry",
         "routing = pastry: not one of these; allowed: chord | kademlia",
     ),

@@ -26,6 +26,12 @@ pub struct Line {
     /// 0 if the value does not expire.
     pub expiry_ms: u64,
     pub value: Bytes,
+    /// Whether the value is a packed hash.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_hash: bool,
+    /// The database, unless it is 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub db: Option<u8>,
 }
 
 /// A string, or an object with the digits of bytes that are not UTF-8.
@@ -67,6 +73,8 @@ impl Line {
             written_ms: record.entry.version.wall_ms(),
             expiry_ms: record.expiry_ms,
             value: Bytes::of(record.value?),
+            is_hash: record.kind == proto::label::Kind::Hash,
+            db: Some(key.database()).filter(|it| *it != 0),
         })
     }
 }
@@ -151,6 +159,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = path(dir.path(), 0);
         let record = |value: Option<&[u8]>| Copied {
+            kind: Default::default(),
             entry: Entry {
                 key: Key::from_name("fruit"),
                 version: Version::default(),

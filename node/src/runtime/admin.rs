@@ -30,6 +30,7 @@ mod cluster;
 mod conditions;
 mod doubt;
 mod flush;
+mod info;
 mod keys;
 pub(crate) mod kv;
 mod metrics;

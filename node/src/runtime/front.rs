@@ -15,3 +15,6 @@ pub(crate) mod ticket;
 mod users;
 
 pub(crate) use answers::Answered;
+mod asks;
+pub(crate) mod meter;
+pub(crate) mod subscribers;

@@ -483,6 +483,7 @@ impl Shell {
             | Output::Close { .. }
             | Output::Answers(_)
             | Output::Later(_)
+            | Output::Push(_)
             | Output::Admin { .. } => {
                 if let Some(transport) = self.transport() {
                     transport.carry_out(output);

@@ -78,6 +78,10 @@ codes!(Edit, "edit", {
     Append = 3,
     Add = 4,
     AddFraction = 5,
+    PutHash = 6,
+    Run = 7,
+    Query = 8,
+    Broker = 9,
 });
 
 codes!(CopyState, "state of a copy", { Unseen = 0, Merged = 1, InSync = 2 });

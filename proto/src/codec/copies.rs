@@ -256,6 +256,7 @@ fn read(records: &Archived<wire::Records<'_>>) -> Option<Vec<Copied>> {
             }
         };
         Some(Copied {
+            kind: Default::default(),
             entry: read_entry(&head.entry),
             expiry_ms: head.expiry_ms.to_native(),
             value,

@@ -5,6 +5,10 @@
 
 mod ring;
 
+use crate::label::Kind;
+use crate::limits::PROGRAM_BYTES_MAX;
+use crate::message::Edit;
+use crate::message::stream::Evict;
 use rkyv::Portable;
 use rkyv::api::low::{LowValidator, access};
 use rkyv::bytecheck::CheckBytes;
@@ -45,6 +49,14 @@ pub fn decode<'a>(
         kind::GET => body.get(),
         kind::PUT => body.put(),
         kind::VALUE => body.value(),
+        kind::PUSH => Ok(Message::Push(body.body)),
+        kind::EVICT => body.fixed().map(|it: &wire::ArchivedEvict| {
+            Message::Evict(Evict {
+                bytes: it.bytes.to_native(),
+                cores: it.cores.max(1),
+                is_urgent: it.is_urgent,
+            })
+        }),
         kind::STORED => body.stored(),
         kind::ABSENT => answer(body.fixed().map(|absent| Answer::Absent(route(absent)))),
         kind::DELETE => body.delete(),
@@ -192,14 +204,18 @@ impl<'a> Body<'_, 'a> {
                 wire::ArchivedExpiry::At(ms) => Expiry::At(ms.to_native()),
             },
             returned: code(change.returned)?,
-            operand: bounded_value(&change.operand)?,
+            operand: if code::<Edit>(change.edit)?.is_call() {
+                bounded_program(&change.operand)?
+            } else {
+                bounded_value(&change.operand)?
+            },
         });
         Ok(request(change.key, action))
     }
 
     fn changed(&self) -> Decoded<'a> {
         let changed = self.root::<wire::ArchivedChanged<'_>>()?;
-        let value = bounded_value(&changed.value)?;
+        let value = bounded_program(&changed.value)?;
         answer(Ok(Answer::Changed(Changed {
             is_applied: changed.is_applied != 0,
             version: version(changed.stamp.to_native(), changed.source.to_native()),
@@ -345,6 +361,12 @@ impl<'a> Body<'_, 'a> {
             until,
             count: scan.count.to_native(),
             pattern: scan.pattern.to_vec(),
+            database: scan.database,
+            kind: scan
+                .kind
+                .as_ref()
+                .map(|it| Kind::from_byte(*it).ok_or_else(|| self.malformed()))
+                .transpose()?,
         }))
     }
 
@@ -423,6 +445,13 @@ fn request(key: [u8; 32], action: Action<&[u8]>) -> Message<'_> {
 #[inline]
 fn answer(answer: Result<Answer<&[u8]>, DecodeError>) -> Decoded<'_> {
     answer.map(Message::Answer)
+}
+
+fn bounded_program(bytes: &[u8]) -> Result<&[u8], DecodeError> {
+    match bytes.len() {
+        0..=PROGRAM_BYTES_MAX => Ok(bytes),
+        got => Err(DecodeError::ValueLength { got }),
+    }
 }
 
 #[inline]

@@ -5,6 +5,7 @@
 
 use std::mem::MaybeUninit;
 
+use crate::limits::PROGRAM_BYTES_MAX;
 use rkyv::Serialize;
 use rkyv::api::low::{LowSerializer, to_bytes_in_with_alloc};
 use rkyv::rancor::Failure;
@@ -74,6 +75,15 @@ fn append_body(out: &mut Vec<u8>, message: &Message<'_>) {
             };
             append(out, &clock);
         }
+        Message::Push(bytes) => out.extend_from_slice(bytes),
+        Message::Evict(it) => append(
+            out,
+            &wire::Evict {
+                bytes: it.bytes,
+                cores: it.cores,
+                is_urgent: it.is_urgent,
+            },
+        ),
         Message::Doubt(doubt) => append_doubt(out, doubt),
         Message::Append(records) => {
             out.extend_from_slice(records.bytes);
@@ -94,6 +104,8 @@ fn append_body(out: &mut Vec<u8>, message: &Message<'_>) {
                 until: scan.until.0,
                 count: scan.count,
                 pattern: &scan.pattern,
+                database: scan.database,
+                kind: scan.kind.map(|it| it as u8),
             };
             append(out, &scan);
         }
@@ -185,7 +197,10 @@ fn append_request(out: &mut Vec<u8>, request: &Request<&[u8]>) {
 
 fn append_change(out: &mut Vec<u8>, key: [u8; 32], change: &Change<&[u8]>) {
     let operand = change.operand;
-    assert!(operand.len() <= VALUE_BYTES_MAX, "a value above its limit");
+    assert!(
+        operand.len() <= PROGRAM_BYTES_MAX,
+        "a value above its limit"
+    );
     let change = wire::Change {
         key,
         write: change.write.0,
@@ -207,7 +222,7 @@ fn append_change(out: &mut Vec<u8>, key: [u8; 32], change: &Change<&[u8]>) {
 
 fn append_changed(out: &mut Vec<u8>, changed: &Changed<&[u8]>) {
     let value = changed.value.unwrap_or_default();
-    assert!(value.len() <= VALUE_BYTES_MAX, "a value above its limit");
+    assert!(value.len() <= PROGRAM_BYTES_MAX, "a value above its limit");
     let changed = wire::Changed {
         is_applied: u8::from(changed.is_applied),
         stamp: changed.version.stamp,

@@ -35,6 +35,7 @@ pub(super) fn append_ask(out: &mut Vec<u8>, ask: &GroupAsk) {
             clock,
             copy: copy.to_byte(),
         },
+        GroupAsk::Floor(floor) => Written::Floor(floor),
         GroupAsk::Dismiss(it) => Written::Dismiss(term(it)),
         GroupAsk::CatchUp {
             member,
@@ -81,6 +82,7 @@ pub(super) fn append_reply(out: &mut Vec<u8>, reply: &GroupReply) {
         },
         GroupReply::Outdated(it) => Written::Outdated(term(it)),
         GroupReply::Marked(it, step, copy) => Written::Marked(term(it), step, copy.to_byte()),
+        GroupReply::Floor(floor) => Written::Floor(floor),
         GroupReply::Dismissed(it) => Written::Dismissed(term(it)),
         GroupReply::Progress(it, progress) => Written::Progress(term(it), progress.to_byte()),
     };
@@ -132,6 +134,7 @@ pub(super) fn read_ask(ask: &wire::ArchivedGroupAsk) -> Option<Message<'static>>
             clock: clock.to_native(),
             copy: Code::from_byte(*copy)?,
         },
+        Read::Floor(floor) => GroupAsk::Floor(floor.to_native()),
         Read::Dismiss(term) => GroupAsk::Dismiss(read_term(term)),
         Read::CatchUp {
             member,
@@ -179,6 +182,7 @@ pub(super) fn read_reply(reply: &wire::ArchivedGroupReply) -> Option<Message<'st
         Read::Marked(term, step, copy) => {
             GroupReply::Marked(read_term(term), step.to_native(), Code::from_byte(*copy)?)
         }
+        Read::Floor(floor) => GroupReply::Floor(floor.to_native()),
         Read::Dismissed(term) => GroupReply::Dismissed(read_term(term)),
         Read::Progress(term, progress) => {
             GroupReply::Progress(read_term(term), Code::from_byte(*progress)?)
@@ -231,6 +235,7 @@ fn read_holding(holding: &wire::ArchivedHolding) -> Option<Box<Holding>> {
         name: name.transpose().ok()?,
         is_void: holding.is_void,
         is_stale: holding.is_stale,
+        floor: 0,
     };
     Some(Box::new(Holding {
         digest: holding.digest.to_native(),

@@ -19,6 +19,7 @@
 //!  83  LabelledRequest 84  LabelledAsk       85  LabelledReply
 //!  86  AskInTerm       87  GroupAsk          88  GroupReply
 //!  90  GetClock        91  Clock             92  GetDoubt          93  AcceptLoss   94  Doubt
+//! 104  Push           105  Evict
 //!
 //! Only for peers that take streams:
 //!  96  Append          97  Ack
@@ -140,20 +141,33 @@ pub const FIND_NODE: u8 = 100;
 /// `Nodes`.
 pub const NODES: u8 = 101;
 
+/// `Push`.
+pub const PUSH: u8 = 104;
+/// `Evict`.
+pub const EVICT: u8 = 105;
+
 /// The kind of a message.
 #[inline]
 #[must_use]
 pub const fn of(message: &Message<'_>) -> u8 {
     match message {
         Message::Request(request) if request.name.is_some() => LABELLED_REQUEST,
-        Message::CopiesAsk(_) if has_name(message.records()) => LABELLED_ASK,
-        Message::CopiesReply(_) if has_name(message.records()) => LABELLED_REPLY,
+        Message::CopiesAsk(_) if has_label(message.records()) => LABELLED_ASK,
+        Message::CopiesReply(_) if has_label(message.records()) => LABELLED_REPLY,
         _ => unlabelled(message),
     }
 }
 
-const fn has_name(mut records: &[Copied]) -> bool {
-    while let [Copied { name: None, .. }, rest @ ..] = records {
+const fn has_label(mut records: &[Copied]) -> bool {
+    while let [
+        Copied {
+            name: None,
+            kind: crate::label::Kind::String,
+            ..
+        },
+        rest @ ..,
+    ] = records
+    {
         records = rest;
     }
     !records.is_empty()
@@ -190,6 +204,7 @@ pub(super) const fn unlabelled(message: &Message<'_>) -> u8 {
             Answer::Stored(_) => STORED,
             Answer::Changed(_) => CHANGED,
             Answer::Value(_) => VALUE,
+
             Answer::Absent(_) => ABSENT,
             Answer::Owner(_) => LOOKUP_ANSWER,
             Answer::Failed(_) => FAILED,
@@ -217,6 +232,8 @@ pub(super) const fn unlabelled(message: &Message<'_>) -> u8 {
         Message::Ack(_) => ACK,
         Message::FindNode(_) => FIND_NODE,
         Message::Nodes(_) => NODES,
+        Message::Push(_) => PUSH,
+        Message::Evict(_) => EVICT,
     }
 }
 
@@ -273,6 +290,9 @@ pub const fn name(kind: u8) -> &'static str {
         APPEND => "Append",
         FIND_NODE => "FindNode",
         NODES => "Nodes",
+
+        PUSH => "Push",
+        EVICT => "Evict",
         ACK => "Ack",
         LABELLED_REQUEST => "LabelledRequest",
         LABELLED_ASK => "LabelledAsk",

@@ -7,24 +7,26 @@
 use super::{DecodeError, kind};
 use crate::key::Key;
 use crate::label;
+use crate::label::Kind;
 use crate::message::Message;
 use crate::peer::RingParams;
 
 /// Appends all that comes before the wrapped body.
 #[cold]
 pub(super) fn append_labels(out: &mut Vec<u8>, message: &Message<'_>) {
-    let names = match message {
-        Message::Request(request) => vec![request.name],
+    let labels = match message {
+        Message::Request(request) => vec![(Kind::String, request.name)],
         _ => message
             .records()
             .iter()
-            .map(|it| it.name.as_deref())
+            .map(|it| (it.kind, it.name.as_deref()))
             .collect(),
     };
     out.push(kind::unlabelled(message));
-    out.extend((names.len() as u32).to_le_bytes());
-    for name in names.into_iter().map(Option::unwrap_or_default) {
-        out.extend(label::head(name));
+    out.extend((labels.len() as u32).to_le_bytes());
+    for (kind, name) in labels {
+        let name = name.unwrap_or_default();
+        out.extend(label::head(kind, name));
         out.extend(name);
     }
 }
@@ -47,30 +49,31 @@ fn read<'a>(params: &RingParams, body: &'a [u8]) -> Option<Message<'a>> {
         .split_first()
         .filter(|(inner, _)| !kind::is_labelled(**inner))?;
     let (count, mut rest) = rest.split_first_chunk()?;
-    let mut names = Vec::new();
+    let mut labels = Vec::new();
     for _ in 0..u32::from_le_bytes(*count) {
-        let (name, after) = label::split(rest)?;
-        names.push(name);
-        rest = after;
+        labels.push(label::take(&mut rest)?);
     }
     let mut message = super::decode(params, *inner, rest).ok()?;
-    if let (Message::Request(request), [name]) = (&mut message, &names[..]) {
+    if let (Message::Request(request), [(Kind::String, Some(name))]) = (&mut message, &labels[..]) {
         request.name = Some(checked(name, &request.key)?);
         return Some(message);
     }
-    let records = Some(message.records_mut()).filter(|records| records.len() == names.len())?;
-    for (record, name) in records
+    let records = Some(message.records_mut()).filter(|records| records.len() == labels.len())?;
+    for (record, (kind, name)) in records
         .iter_mut()
-        .zip(names)
-        .filter(|(_, name)| !name.is_empty())
+        .zip(labels)
+        .filter(|(_, (kind, name))| label::is_needed(*kind, name.is_some()))
     {
         record.value.as_ref()?;
-        record.name = Some(checked(name, &record.entry.key)?.to_vec());
+        record.kind = kind;
+        if let Some(name) = name {
+            record.name = Some(checked(name, &record.entry.key)?.to_vec());
+        }
     }
     Some(message)
 }
 
 /// The name, if `key` is its hash.
 pub(super) fn checked<'a>(name: &'a [u8], key: &Key) -> Option<&'a [u8]> {
-    (key.is_hashed() && Key::from_name(name) == *key).then_some(name)
+    (key.is_hashed() && Key::in_database(key.database(), name) == *key).then_some(name)
 }

@@ -90,7 +90,8 @@ impl Streamed<'_> {
             slot: self.slot.number(),
             member: self.member,
             mandate: self.mandate.as_ref().map(mandate),
-            has_label: self.name.is_some(),
+            has_label: label::is_needed(self.kind, self.name.is_some()),
+            is_continued: self.is_continued,
             record: wire::CopiedHead {
                 entry: entry(&self.entry),
                 expiry_ms: self.expiry_ms,
@@ -98,8 +99,9 @@ impl Streamed<'_> {
             },
         };
         append(out, &head);
-        if let Some(name) = self.name {
-            out.extend(label::head(name));
+        if head.has_label {
+            let name = self.name.unwrap_or_default();
+            out.extend(label::head(self.kind, name));
             out.extend(name);
         }
     }
@@ -158,13 +160,13 @@ pub(super) fn read_append(body: &[u8]) -> Option<Append<'_>> {
 fn read_record<'a>(rest: &mut &'a [u8]) -> Option<Streamed<'a>> {
     let head = rest.split_off(..size_of::<wire::ArchivedStreamedHead>())?;
     let head = access::<wire::ArchivedStreamedHead, Failure>(head).ok()?;
-    let mut name = None;
-    if head.has_label {
-        let (found, after) = label::split(rest)?;
-        (name, *rest) = (Some(found), after);
-    }
+    let (kind, name) = if head.has_label {
+        label::take(rest)?
+    } else {
+        Default::default()
+    };
     let value = match head.record.value_bytes.to_native() {
-        TOMBSTONE => None,
+        TOMBSTONE if !head.has_label => None,
         bytes => Some(
             rest.split_off(..bytes as usize)
                 .filter(|it| it.len() <= VALUE_BYTES_MAX)?,
@@ -178,6 +180,8 @@ fn read_record<'a>(rest: &mut &'a [u8]) -> Option<Streamed<'a>> {
         expiry_ms: head.record.expiry_ms.to_native(),
         value,
         name,
+        kind,
+        is_continued: head.is_continued,
     })
 }
 

@@ -196,6 +196,7 @@ fn copies() -> Vec<Message<'static>> {
         end_ms: 1_800_000_000_000,
     };
     let copied = |value: Option<&[u8]>| Copied {
+        kind: Default::default(),
         entry,
         expiry_ms: 5,
         value: value.map(<[u8]>::to_vec),

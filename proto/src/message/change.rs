@@ -62,6 +62,23 @@ pub enum Edit {
     Add,
     /// The same for numbers with a fraction.
     AddFraction,
+    /// The operand, a packed hash, replaces it.
+    PutHash,
+    /// The operand is a program of Redis commands on keys of the same slot. The answer has its replies.
+    Run,
+    /// The same for a program that only reads.
+    Query,
+    /// The operand is for the broker of messages that serves the key's slot. No record changes.
+    Broker,
+}
+
+impl Edit {
+    /// Whether the operand has instructions, and no value.
+    #[must_use]
+    #[inline]
+    pub const fn is_call(self) -> bool {
+        matches!(self, Self::Run | Self::Query | Self::Broker)
+    }
 }
 
 /// The change of a value's expiry.
@@ -134,6 +151,7 @@ impl<V> Change<V> {
             && self.edit == Edit::Put
             && self.expiry != Expiry::Keep
             && self.returned == Returned::Nothing
+            || self.edit == Edit::Query
     }
 
     /// The same change with another operand.

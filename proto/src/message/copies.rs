@@ -3,6 +3,7 @@
 
 use super::group::{GroupAsk, GroupReply, Mandate};
 use crate::key::Key;
+use crate::label::Kind;
 use crate::peer::NodeName;
 use crate::version::Version;
 
@@ -178,4 +179,6 @@ pub struct Copied {
     pub value: Option<Vec<u8>>,
     /// The name of a value whose key is hashed, if it is known.
     pub name: Option<Vec<u8>>,
+    /// The type of the value.
+    pub kind: Kind,
 }

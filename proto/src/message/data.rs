@@ -1,9 +1,11 @@
 //! The requests of clients and their answers: the same for all protocols, between cores and between
 //! nodes.
 
+use super::{Condition, Edit, Expiry};
 use crate::id::Id;
 use crate::key::Key;
 use crate::label;
+use crate::label::Kind;
 use crate::limits::NAME_BYTES_MAX;
 use crate::peer::Peer;
 use crate::slot::Slot;
@@ -71,10 +73,28 @@ impl<V> Request<V> {
         V: AsRef<[u8]>,
     {
         let may_store = matches!(self.action, Action::Put { .. } | Action::Change(_));
-        if self.key.is_hashed() && may_store && name.as_ref().len() <= NAME_BYTES_MAX {
+        if self.key.is_hashed() && may_store && (1..=NAME_BYTES_MAX).contains(&name.as_ref().len())
+        {
             self.name = Some(name);
         }
         self
+    }
+
+    /// Passes instructions to the server of a key: see [`Edit::is_call`].
+    pub fn call(key: Key, edit: Edit, operand: V) -> Self {
+        Self::new(
+            key,
+            Action::Change(Change {
+                edit,
+                ..Change::put(Condition::Always, Expiry::Keep, operand)
+            }),
+        )
+    }
+
+    /// Whether it was made by [`Request::call`].
+    #[inline]
+    pub const fn is_call(&self) -> bool {
+        matches!(&self.action, Action::Change(change) if change.edit.is_call())
     }
 
     /// Reads a key.
@@ -110,7 +130,14 @@ impl<V> Request<V> {
     /// Whether the request changes the key.
     #[must_use]
     pub const fn is_write(&self) -> bool {
-        !matches!(self.action, Action::Get)
+        !matches!(
+            self.action,
+            Action::Get
+                | Action::Change(Change {
+                    edit: Edit::Query,
+                    ..
+                })
+        )
     }
 
     /// Whether the request may be sent again if its outcome is unknown: the owner recognises it by
@@ -127,7 +154,10 @@ impl<V> Request<V> {
     #[must_use]
     pub const fn write_id(&self) -> Option<WriteId> {
         match &self.action {
-            Action::Get => None,
+            Action::Get
+            | Action::Change(Change {
+                edit: Edit::Query, ..
+            }) => None,
             Action::Delete { write } | Action::Put { write, .. } => Some(*write),
             Action::Change(change) => Some(change.write),
         }
@@ -243,7 +273,7 @@ impl Request<Vec<u8>> {
 pub enum Answer<V> {
     /// A write was applied.
     Stored(Stored),
-    /// The result of a [`Change`].
+    /// The result of a [`Change`], or of a read of a hash: see [`Answer::hash`].
     Changed(Changed<V>),
     /// A read found a value.
     Value(Value<V>),
@@ -265,6 +295,57 @@ impl<V> Answer<V> {
             Self::Absent(route) => Some(route),
             Self::Owner(owner) => Some(&mut owner.route),
             Self::Failed(_) => None,
+        }
+    }
+
+    /// The answer to a read that has found a hash: unchanged, and with 0 hosts, which no change has.
+    /// Native clients get a failure instead.
+    pub fn hash(found: Value<V>) -> Self {
+        Self::Changed(Changed {
+            is_applied: false,
+            version: found.version,
+            expiry_ms: found.expiry_ms,
+            value_bytes: 0,
+            hosts: 0,
+            route: found.route,
+            value: Some(found.value),
+        })
+    }
+
+    /// Whether it was made by [`Answer::hash`].
+    #[inline]
+    pub const fn is_hash(&self) -> bool {
+        matches!(
+            self,
+            Self::Changed(Changed {
+                hosts: 0,
+                is_applied: false,
+                ..
+            })
+        )
+    }
+
+    /// The value that a read has found, and its type.
+    pub fn into_found(self) -> Option<(Kind, Value<V>)> {
+        match self {
+            Self::Value(found) => Some((Kind::String, found)),
+            Self::Changed(Changed {
+                hosts: 0,
+                version,
+                expiry_ms,
+                route,
+                value: Some(value),
+                ..
+            }) => Some((
+                Kind::Hash,
+                Value {
+                    version,
+                    expiry_ms,
+                    route,
+                    value,
+                },
+            )),
+            _ => None,
         }
     }
 

@@ -59,6 +59,8 @@ pub enum GroupAsk {
         /// The sender's time.
         at_ms: u64,
     },
+    /// The floor of the serving host, which holds for a copy in sync too. It gets no answer.
+    Floor(u64),
 }
 
 /// An answer.
@@ -79,6 +81,8 @@ pub enum GroupReply {
     Dismissed(Term),
     /// The answer to `CatchUp`, with the highest term that the host knows.
     Progress(Term, Progress),
+    /// The floor of the sender's copy, if it has one. It goes before `Held` and `Listed`.
+    Floor(u64),
 }
 
 /// A host's account of its copy.

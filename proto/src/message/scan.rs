@@ -2,6 +2,7 @@
 
 use crate::id::Id;
 use crate::key::Key;
+use crate::label::Kind;
 use crate::slot::{SLOTS, Slot};
 
 /// A position in the order of a scan: the slot, then a hash of the key. It is the same on all hosts
@@ -48,6 +49,10 @@ pub struct Scan {
     pub count: u32,
     /// The pattern that names have to match.
     pub pattern: Vec<u8>,
+    /// The database.
+    pub database: u8,
+    /// Only values of this type are listed.
+    pub kind: Option<Kind>,
 }
 
 /// The answer to a [`Scan`].
@@ -89,6 +94,15 @@ pub struct Tally {
     pub values: u32,
     /// Those with an expiry.
     pub expiring: u32,
+}
+
+impl std::iter::Sum for Tally {
+    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
+        all.fold(Self::default(), |sum, it| Self {
+            values: sum.values + it.values,
+            expiring: sum.expiring + it.expiring,
+        })
+    }
 }
 
 const HASH_BITS: u32 = 28;

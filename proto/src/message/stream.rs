@@ -3,6 +3,7 @@
 
 use super::copies::Entry;
 use super::group::Mandate;
+use crate::label::Kind;
 use crate::slot::Slot;
 
 /// The bits of `Hello::features` of a node that takes streams, and has so many cores.
@@ -47,6 +48,17 @@ pub struct Ack {
     pub is_stored: bool,
 }
 
+/// A core of a holder asks the serving host to evict values of which it has copies.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Evict {
+    /// The memory that it wants.
+    pub bytes: u32,
+    /// The number of the holder's cores.
+    pub cores: u8,
+    /// Whether further writes have to wait.
+    pub is_urgent: bool,
+}
+
 /// A record in a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Streamed<'a> {
@@ -64,6 +76,10 @@ pub struct Streamed<'a> {
     pub value: Option<&'a [u8]>,
     /// The name of a hashed key.
     pub name: Option<&'a [u8]>,
+    /// The type of the value.
+    pub kind: Kind,
+    /// Whether the next record belongs to the same transaction.
+    pub is_continued: bool,
 }
 
 impl Span {

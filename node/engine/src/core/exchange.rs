@@ -138,6 +138,7 @@ impl Core {
                 self.pass_answer(asker, answer.map(|span| values.get(span)));
             }
             Mail::Later(ticket) => drop(self.outbox.push(Output::Later(ticket))),
+            Mail::Push(push) => drop(self.outbox.push(Output::Push(push))),
             Mail::Leaving(host) => self.owner.handle_leaving(&host, self.now),
             Mail::Missed(to, span, slots) => self.owner.handle_missed(to, span, slots),
             Mail::Ward(host) => self.owner.add_ward(host),
@@ -197,7 +198,7 @@ impl Core {
             Mail::Reply { frames, .. } => codec::frames(frames)
                 .flatten()
                 .any(|it| it.header.kind == kind::ACK),
-            Mail::Scan(..) | Mail::Page(..) => false,
+            Mail::Scan(..) | Mail::Page(..) | Mail::Push(_) => false,
             Mail::Answer { .. }
             | Mail::Ward(_)
             | Mail::Missed(..)
@@ -240,6 +241,14 @@ impl Core {
         while let Some(message) = self.owner.poll_message(now) {
             self.send_about_copies(message);
         }
+        while let Some((to, slot, evict)) = self.owner.poll_demand() {
+            self.outbox.send(
+                &to,
+                RequestId::of(self.config.core, TAG_COPIES, slot.number(), 0),
+                &Message::Evict(evict),
+            );
+        }
+        self.drain_broker();
 
         loop {
             if let Some((asker, answer)) = self.owner.poll_answer(now) {
@@ -251,6 +260,42 @@ impl Core {
                 break;
             }
         }
+    }
+
+    fn drain_broker(&mut self) {
+        while let Some((host, core, push)) = self.owner.broker.poll_push() {
+            if host != self.config.name {
+                self.outbox.send(
+                    &host,
+                    RequestId::of(self.config.core, 0, core.into(), 0),
+                    &Message::Push(&push),
+                );
+            } else if core == self.config.core {
+                self.outbox.push(Output::Push(push));
+            } else if core < self.config.cores {
+                self.outbox.mail(core, Mail::Push(push));
+            }
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn serve_call(&mut self, terms: &Terms, request: &Request<&[u8]>) -> Taker {
+        let is_ring_new =
+            self.now.mono < self.ring_changed_at + 20 * self.config.copies.reach_timeout;
+        match self
+            .owner
+            .handle_call(terms, request, is_ring_new, self.now)
+        {
+            Ok(Some(answer)) => self.outbox.answer(terms.asker, answer),
+            Ok(None) => self.tell_later(terms.asker, request),
+            Err(_) if terms.asker.is_client() => {
+                return self.take_detour(Detour::Retry(None), *terms, *request);
+            }
+            Err(_) => {
+                return self.take_detour(Detour::Refuse(FailureCode::Overloaded), *terms, *request);
+            }
+        }
+        Taker::Shard
     }
 
     /// Passes on a request that this core does not serve now.

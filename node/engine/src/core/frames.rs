@@ -283,10 +283,10 @@ impl Core {
             kind::FIND_NODE => 0,
             kind::FOUND | kind::LOOKUP_FAILED => header.request.core(),
 
-            kind::GET_DOUBT | kind::ACCEPT_LOSS | kind::GET_SUMMARY => {
+            kind::GET_DOUBT | kind::ACCEPT_LOSS | kind::GET_SUMMARY | kind::PUSH => {
                 u8::try_from(header.request.instance()).unwrap_or(0)
             }
-            kind if kind::is_on_copies(kind) || kind == kind::SCAN => {
+            kind if kind::is_on_copies(kind) || matches!(kind, kind::SCAN | kind::EVICT) => {
                 Slot::new(header.request.instance()).core(self.config.cores)
             }
             _ => return None,
@@ -375,6 +375,11 @@ impl Core {
             Message::Scan(scan) => {
                 let page = self.page(&scan);
                 self.outbox.reply(reply, &Message::Page(page));
+            }
+            Message::Push(push) => drop(self.outbox.push(Output::Push(push.to_vec()))),
+            Message::Evict(evict) => {
+                self.owner
+                    .handle_evict(from, reply.request.core(), evict, now);
             }
             Message::Leaving => self.take_leaving(reply, from),
             // The ring also refuses answers: they belong on the links that this node has dialled.
@@ -506,7 +511,12 @@ impl Core {
         probe: Option<Probe>,
     ) {
         let reply = sender.reply;
-        if sender.role == Role::Client {
+        if sender.role == Role::Client && request.is_call() {
+            self.outbox.answer(
+                Asker::Client(reply),
+                Answer::Failed(crate::request::failure(FailureCode::Forbidden)),
+            );
+        } else if sender.role == Role::Client {
             self.take_request(&self.terms(Asker::Client(reply)), request, probe, None);
         } else if dispatch::is_late(request, self.now) {
             // The gateway learns by how much the clocks differ.

@@ -1,5 +1,6 @@
 //! The answers of an owner, and the reasons for its refusals.
 
+use proto::label::Kind;
 use proto::message::{Answer, Failed, FailureCode, Route, Value};
 use proto::slot::Slot;
 
@@ -15,7 +16,7 @@ pub enum LocalRead<'a> {
     Value(RecordRef<'a>),
     /// This core has the key's slot and no value.
     Absent,
-    /// This core has the key's slot, and a write of the key waits for the disk.
+    /// This core has the key's slot, and a write of the key waits for the disk, or it has a hash.
     Pending,
     /// Another core of this node has the key's slot.
     Near(Slot),
@@ -28,12 +29,16 @@ pub enum LocalRead<'a> {
 pub(super) fn show(found: Option<RecordRef<'_>>) -> Answer<&[u8]> {
     let route = Route::default();
     found.map_or(Answer::Absent(route), |record| {
-        Answer::Value(Value {
+        let found = Value {
             version: record.version,
             expiry_ms: record.expiry_ms,
             route,
             value: record.value,
-        })
+        };
+        match record.kind {
+            Kind::String => Answer::Value(found),
+            Kind::Hash => Answer::hash(found),
+        }
     })
 }
 
@@ -90,5 +95,13 @@ pub(super) fn unconfirmed() -> Failed {
     Failed {
         code: FailureCode::Unknown,
         reason: "too few hosts have confirmed the write: it may have been applied".to_owned(),
+    }
+}
+
+/// The failure of a query that has seen a write whose outcome is unknown.
+pub(super) fn unsettled() -> Failed {
+    Failed {
+        code: FailureCode::Overloaded,
+        reason: "a write of these keys was not confirmed: try again".to_owned(),
     }
 }

@@ -1,19 +1,22 @@
 //! The commands that write. Each runs at the owner against a [`Txn`], and returns its reply. It
 //! knows nothing of the log, of copies, or of waiting.
 
+use proto::label::Kind;
+use proto::message::Edit;
 use proto::message::{Answer, Change, Changed, Failed, Returned, Route, Stored};
 use proto::version::Version;
 
 use super::answers::expiry_ms;
-use super::outcome::{self, Effect};
 use super::txn::Txn;
+use crate::redis::outcome::{self, Effect};
 use crate::values::ShortValue;
 
 pub(super) type Reply = Result<Answer<ShortValue>, Failed>;
 
 #[inline(always)]
 pub(super) fn put(value: &[u8], ttl_s: u32, txn: &mut Txn<'_>) -> Reply {
-    txn.put(value, expiry_ms(ttl_s, txn.wall_ms())).map(stored)
+    txn.put(Kind::String, value, expiry_ms(ttl_s, txn.wall_ms()))
+        .map(stored)
 }
 
 pub(super) fn delete(txn: &mut Txn<'_>) -> Reply {
@@ -40,7 +43,12 @@ pub(super) fn change(change: &Change<&[u8]>, txn: &mut Txn<'_>) -> Reply {
             if change.returned == Returned::New {
                 returned = Some(ShortValue::from_slice(value));
             }
-            (txn.put(value, *expiry_ms)?, *expiry_ms, value.len())
+            let kind = match change.edit {
+                Edit::Keep => found.map(|it| it.kind).unwrap_or_default(),
+                Edit::PutHash => Kind::Hash,
+                _ => Kind::String,
+            };
+            (txn.put(kind, value, *expiry_ms)?, *expiry_ms, value.len())
         }
         Effect::Delete => txn.delete().map(|_| Default::default())?,
     };

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use proto::copy_rules::Zone;
 use proto::key::Key;
 use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::stream::Evict;
 use proto::message::stream::{Ack, Append, Span};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
@@ -126,6 +127,11 @@ impl Owner {
         while span.first < append.span.end() {
             batch.clear();
             batch.extend(records.by_ref().take(AHEAD_MAX));
+            while batch.last().is_some_and(|it| it.is_continued)
+                && let Some(next) = records.next()
+            {
+                batch.push(next);
+            }
             let mut probes = SmallVec::<[_; AHEAD_MAX]>::new();
             probes.extend(batch.iter().map(|it| {
                 self.replica.prefetch(it.slot);
@@ -148,6 +154,14 @@ impl Owner {
         self.look_around();
     }
 
+    pub(crate) fn handle_evict(&mut self, from: &NodeName, core: u8, evict: Evict, now: Now) {
+        super::eviction::handle_demand(self, from, core, evict, now);
+    }
+
+    pub(crate) fn poll_demand(&mut self) -> Option<(NodeName, Slot, Evict)> {
+        self.evictor.demands.pop()
+    }
+
     /// The hosts in the marks that name this one.
     pub(crate) fn marked_hosts(&self) -> Vec<NodeName> {
         let standings = Slot::all()
@@ -164,6 +178,7 @@ impl Owner {
 
     /// The ring has this level, or had it once.
     pub(crate) fn handle_level(&mut self, level: Level, now: Now) {
+        self.may_evict = level.writes_format_3();
         self.marking
             .handle_level(level, &mut self.replica, &mut self.shard, now);
         self.look_around();
@@ -189,6 +204,7 @@ impl Owner {
 
     /// A host cannot be reached.
     pub fn handle_unreachable(&mut self, host: &NodeName, now: Now) {
+        self.broker.handle_unreachable(host);
         self.replica.handle_unreachable(host, &mut self.shard, now);
         self.look_around();
     }
@@ -316,6 +332,10 @@ impl Owner {
             Wanted::Read(key) | Wanted::Seen(key, _) => {
                 self.displaced.push((waiter.terms, key));
             }
+            Wanted::Queried(_) => {
+                self.failed
+                    .push_back((waiter.terms, false, answers::unsettled()));
+            }
             // The gateway of another node repeats the write by itself. A client of this node hears
             // that the outcome is unknown: its next write of the key may be on the way already.
             Wanted::Written(_) => {
@@ -376,6 +396,23 @@ fn slot_of(request: RequestId) -> Slot {
 impl Copies for Shard {
     fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError> {
         self.apply_copy(record, slot, now).map(|_| ())
+    }
+
+    fn apply_all(
+        &mut self,
+        records: Vec<Record<'_>>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        self.apply_copied_group(records, slot, now)
+    }
+
+    fn dropped_stamp(&self) -> u64 {
+        self.store().dropped_stamp()
+    }
+
+    fn is_writing(&self, key: &Key) -> bool {
+        self.last_write(self.store().probe(key), key).is_some()
     }
 
     fn walk(&self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {

@@ -59,10 +59,12 @@ pub(super) enum Wanted {
     Read(Key),
     /// This answer to a read of this key.
     Seen(Key, Box<Answer<ShortValue>>),
+    /// This answer to a program that only reads.
+    Queried(Box<Answer<ShortValue>>),
 }
 
 impl Until {
-    const fn lsn(self) -> Lsn {
+    pub(super) const fn lsn(self) -> Lsn {
         let (Self::Committed(lsn) | Self::Confirmed(lsn)) = self;
         lsn
     }

@@ -1,6 +1,7 @@
 //! A command's view of its key: the newest record, committed or pending, so that many changes of
 //! one key share a batch. A write gets its version here, and goes to the log and to the holders.
 
+use proto::label::Kind;
 use proto::message::{Action, Failed, FailureCode, Request};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -66,7 +67,12 @@ impl<'a> Txn<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn put(&mut self, value: &[u8], expiry_ms: u64) -> Result<Version, Failed> {
+    pub(super) fn put(
+        &mut self,
+        kind: Kind,
+        value: &[u8],
+        expiry_ms: u64,
+    ) -> Result<Version, Failed> {
         let Request { key, mut name, .. } = *self.request;
         // A client that sends only the hash must not remove the name.
         let kept;
@@ -83,6 +89,7 @@ impl<'a> Txn<'a> {
         let version = self.next_version();
         self.write(&mut Record {
             name,
+            kind,
             ..Record::new(key, version, expiry_ms, value)
         })?;
         Ok(version)
@@ -127,20 +134,21 @@ impl<'a> Txn<'a> {
     }
 
     #[inline(always)]
-    fn write(&mut self, record: &mut Record<'_>) -> Result<(), Failed> {
+    pub(super) fn write(&mut self, record: &mut Record<'_>) -> Result<(), Failed> {
         let replica = &self.owner.replica;
         if !replica.may_write(|| self.slot()) {
             return Err(failure(FailureCode::TooFewHosts));
         }
-        if replica.needs_majority() || replica.is_in_doubt(|| self.slot()) {
-            *record = self.lasting(record);
-        }
+        self.make_lasting(record);
         let owner = &mut *self.owner;
         let applied = owner
             .shard
             .apply_prepared(self.probe, record, self.request.slot, self.now)
             .map_err(|error| refusal(&error))?;
-        owner.counters.count_write(record.value.is_some());
+        owner.note_write(record, self.now);
+        if record.value.is_some() {
+            owner.evictor.recency.touch(self.probe, self.now);
+        }
         let mut until = None;
         if let Applied::At(lsn) = applied {
             if matches!(self.request.action, Action::Change(_))
@@ -155,6 +163,14 @@ impl<'a> Txn<'a> {
         }
         self.written = Some(until);
         Ok(())
+    }
+
+    #[inline(always)]
+    pub(super) fn make_lasting(&self, record: &mut Record<'_>) {
+        let replica = &self.owner.replica;
+        if replica.needs_majority() || replica.is_in_doubt(|| self.slot()) {
+            *record = self.lasting(record);
+        }
     }
 
     /// Sends a record that was just applied to the hosts that should have a copy, if there are any.
@@ -175,7 +191,7 @@ impl<'a> Txn<'a> {
 
     /// A version above all versions that this core has seen.
     #[inline(always)]
-    fn next_version(&mut self) -> Version {
+    pub(super) fn next_version(&mut self) -> Version {
         let Owner {
             clock,
             shard,

@@ -5,6 +5,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::floors::Floors;
 use proto::mark::{Mark, Standing, Term};
 use proto::message::ReplyTo;
 use proto::message::copies::{Ask, Reply};
@@ -34,6 +35,7 @@ pub(super) struct Host {
     pub(super) placement: Placement,
     pub(super) reach: Reach,
     pub(super) detours: Unhashed<Detours>,
+    pub(super) floors: Unhashed<Floors>,
     /// Large slots with stale records that are still to be set aside.
     pub(super) setting_aside: BTreeSet<Slot>,
     /// The claims of a host that has just joined, and the offers.
@@ -79,6 +81,7 @@ impl Host {
             placement,
             reach: Reach::default(),
             detours: Unhashed::default(),
+            floors: Unhashed::default(),
             setting_aside: BTreeSet::new(),
             claims: Window::default(),
             offers: Window::default(),
@@ -192,6 +195,12 @@ impl Context<'_> {
         self.host.reply(to, Reply::Group(reply));
     }
 
+    pub(super) fn tell_floor(&mut self, to: ReplyTo) {
+        if let Some(floor) = super::floors::own(self) {
+            self.reply_group(to, GroupReply::Floor(floor));
+        }
+    }
+
     pub(super) fn holders(&self) -> Arc<[NodeName]> {
         self.host.placement.holders(self.slot)
     }
@@ -264,7 +273,7 @@ impl Context<'_> {
         if self.copies.is_stuck() || self.copies.is_storing(self.slot) {
             return false;
         }
-        self.log(|standing| standing.is_void = true);
+        self.log(|standing| (standing.is_void, standing.floor) = (true, 0));
         let mut records = Vec::new();
         if self.may_drop() {
             self.copies

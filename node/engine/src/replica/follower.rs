@@ -315,6 +315,7 @@ impl Follower {
         let clock = cx.copies.stamp();
         let reply = match answer {
             Answer::Held { at_ms } if cx.host.keeps_marks() => {
+                cx.tell_floor(to);
                 let holding = Box::new(self.holding(cx.digest(at_ms), cx));
                 Reply::Group(GroupReply::Held { holding, clock })
             }
@@ -490,6 +491,7 @@ impl Follower {
                 cx.log(|standing| {
                     standing.mark.take_if(|_| planted::is(Bug::MarkDropped));
                     standing.is_void = standing.mark.is_some();
+                    standing.floor = 0;
                 });
                 self.drop_records(cx);
             }

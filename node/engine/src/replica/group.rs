@@ -299,6 +299,9 @@ impl Group {
                 (member.sent, member.since) = (wanted, cx.now.mono);
                 let (mark, copy) = (self.mark.clone(), member.copy);
                 cx.ask_group(&member.host, GroupAsk::Mark { mark, clock, copy });
+                if let Some(floor) = super::floors::own(cx).filter(|_| copy == CopyState::InSync) {
+                    cx.ask_group(&member.host, GroupAsk::Floor(floor));
+                }
             }
         }
     }

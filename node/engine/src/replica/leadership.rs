@@ -435,8 +435,9 @@ impl Leadership {
                 return false;
             }
             let may_push = !cx.host.needs_majority() && !cx.standing().is_stale;
+            let left = cx.host.left.clone();
             repair.choose_source(
-                |it| may_push && evidence.is_keeper(it) && !cx.host.left.contains(it),
+                |it| may_push && evidence.is_keeper(it) && !left.contains(it),
                 cx,
             );
         }

@@ -24,6 +24,7 @@ pub fn copy_of(record: &Record<'_>) -> Copied {
         expiry_ms: record.expiry_ms,
         value: record.value.map(<[u8]>::to_vec),
         name: record.name.map(<[u8]>::to_vec),
+        kind: record.kind,
     }
 }
 
@@ -37,6 +38,7 @@ pub fn record_of(copied: &Copied) -> Record<'_> {
         end_ms: copied.entry.end_ms,
         value: copied.value.as_deref(),
         name: copied.name.as_deref(),
+        kind: copied.kind,
     }
 }
 
@@ -49,6 +51,7 @@ pub(super) const fn unstreamed<'a>(record: &Streamed<'a>) -> Record<'a> {
         end_ms: record.entry.end_ms,
         value: record.value,
         name: record.name,
+        kind: record.kind,
     }
 }
 

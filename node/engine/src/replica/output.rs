@@ -80,6 +80,23 @@ impl CopiesReport {
 pub trait Copies {
     /// Applies a record that has a version.
     fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError>;
+    /// Applies the records of a transaction. A shard does that in one step.
+    fn apply_all(
+        &mut self,
+        records: Vec<Record<'_>>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        records.iter().try_for_each(|it| self.apply(it, slot, now))
+    }
+    /// The greatest stamp of a tombstone that was dropped before its end.
+    fn dropped_stamp(&self) -> u64 {
+        0
+    }
+    /// Whether a record of this key is on its way to the disk.
+    fn is_writing(&self, _: &Key) -> bool {
+        false
+    }
     /// Visits all records of a slot that the log has committed, in any order. Records that have
     /// ended may be among them.
     fn walk(&self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>));

@@ -19,7 +19,7 @@ use crate::mail::SharedView;
 /// The place of this host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Placement {
-    pub(super) name: NodeName,
+    pub(crate) name: NodeName,
     params: RingParams,
     view: SharedView,
     /// For each own member in the view, the first members of the other hosts after it, the nearest
@@ -174,7 +174,7 @@ impl Placement {
     }
 
     /// The hosts that should have a copy, besides this one.
-    pub(super) fn holders(&self, slot: Slot) -> Arc<[NodeName]> {
+    pub(crate) fn holders(&self, slot: Slot) -> Arc<[NodeName]> {
         Arc::clone(
             self.stretch(slot)
                 .holders

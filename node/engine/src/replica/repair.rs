@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::floors;
 use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::group::Mandate;
 use proto::peer::NodeName;
@@ -118,6 +119,16 @@ impl Repair {
         cx.ask(host, session.round.0, in_term(mandate, ask));
     }
 
+    pub(super) fn note_floor(&mut self, host: &NodeName, round: u32, floor: u64) {
+        for session in self
+            .sessions
+            .iter_mut()
+            .filter(|it| it.host == *host && it.round.0 == round)
+        {
+            session.floor = floor;
+        }
+    }
+
     /// Notes the digest of a host's copy, unless its session may have missed records of that copy.
     pub(super) fn note_digest(&mut self, host: &NodeName, digest: u64) {
         for session in self.sessions.iter_mut().filter(|it| it.host == *host) {
@@ -150,18 +161,19 @@ impl Repair {
     pub(super) fn choose_source(
         &mut self,
         is_keeper: impl Fn(&NodeName) -> bool,
-        cx: &Context<'_>,
+        cx: &mut Context<'_>,
     ) {
         if !self.is_between_sources() || !self.has_committed(cx.copies.committed()) {
             return;
         }
         for session in &mut self.sessions {
-            let is_empty = session.held == Some(0) && !is_keeper(&session.host);
+            let is_empty =
+                session.held == Some(0) && session.floor == 0 && !is_keeper(&session.host);
             if is_empty || session.held == Some(cx.digest(session.at_ms)) {
                 session.stage = Stage::Done;
             }
         }
-        while self.poll_done().is_some() {}
+        while self.poll_done(cx).is_some() {}
         let is_shared = self.merged.iter().any(|it| is_keeper(&it.host));
         if let Some(session) = self.sessions.first_mut() {
             session.stage = Stage::Queued;
@@ -260,18 +272,32 @@ impl Repair {
                 self.unlike = UNLIKE_MAX.min(self.unlike + 1);
             }
             (Stage::Fetching, Reply::Fetched { records }) if !records.is_empty() => {
-                self.take(from, records, is_bound, cx)?;
+                let (forgotten, new): (Vec<_>, _) = records
+                    .iter()
+                    .partition(|it| floors::has_forgotten(&record_of(it), cx));
+                self.sessions[place].to_send.extend(
+                    forgotten
+                        .iter()
+                        .filter_map(|it| floors::tombstone_of(&record_of(it))),
+                );
+                self.take(from, &new, is_bound, cx)?;
+                if !self.is_claim {
+                    cx.host
+                        .queue
+                        .pace(records, cx.host.config.repair_rate, cx.now.mono);
+                }
             }
             _ => {}
         }
         self.sessions[place].handle_reply(reply, sending, cx);
-        Ok(())
+        let tombstones = std::mem::take(&mut self.sessions[place].to_store);
+        self.take(from, &Vec::from_iter(&tombstones), is_bound, cx)
     }
 
     fn take(
         &mut self,
         from: &NodeName,
-        records: &[Copied],
+        records: &[&Copied],
         is_bound: bool,
         cx: &mut Context<'_>,
     ) -> Result<(), WriteError> {
@@ -285,14 +311,11 @@ impl Repair {
             }
             self.taken = Some(cx.copies.appended());
         }
-        if !self.is_claim {
+        if !self.is_claim && !records.is_empty() {
             // The other holders may lack these records.
             self.in_sync.clear();
             let others = self.sessions.iter_mut().filter(|it| it.host != *from);
             others.for_each(|it| it.is_outdated = true);
-            cx.host
-                .queue
-                .pace(records, cx.host.config.repair_rate, cx.now.mono);
         }
         Ok(())
     }
@@ -303,12 +326,13 @@ impl Repair {
     }
 
     /// Removes the next session that has ended.
-    pub(super) fn poll_done(&mut self) -> Option<SyncSession> {
+    pub(super) fn poll_done(&mut self, cx: &mut Context<'_>) -> Option<SyncSession> {
         let place = self
             .sessions
             .iter()
             .position(|it| it.stage == Stage::Done)?;
         let session = self.sessions.remove(place);
+        floors::inherit(session.floor, cx);
         if self.sessions.is_empty() {
             self.sessions = Vec::new();
         }

@@ -24,6 +24,8 @@ pub(super) struct Senders {
     streams_opened: u64,
     /// The encoded head of the last record.
     head: Vec<u8>,
+    /// Whether the next write is followed by another one of its transaction.
+    pub(super) is_continued: bool,
 }
 
 /// A core's number for another host. It is never given again.
@@ -92,6 +94,11 @@ impl Senders {
         }
     }
 
+    pub(super) fn streams_len(&self, name: &NodeName) -> u8 {
+        self.find(name)
+            .map_or(0, |id| self.peers[id.0 as usize].streams.len() as u8)
+    }
+
     /// The link to a peer has ended, and its streams with it.
     pub(super) fn close(&mut self, name: &NodeName) {
         if let Some(id) = self.find(name) {
@@ -144,7 +151,7 @@ impl Senders {
             });
             frame.push(&self.head, value);
             sender.sent.push_back(sent);
-            if frame.bytes() >= FRAME_BYTES {
+            if frame.bytes() >= FRAME_BYTES && !record.is_continued {
                 peer.flush(core, outputs);
             }
         }
@@ -282,7 +289,7 @@ impl Hash for Senders {
     }
 }
 
-/// A frame ends with the record that takes it to this length.
+/// A frame ends with the record or transaction that takes it to this length.
 const FRAME_BYTES: usize = 48 * 1024;
 
 const _: () = {

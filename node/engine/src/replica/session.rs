@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::floors;
 use proto::key::Key;
 use proto::message::copies::{Ask, Copied, Entry, Reply};
 use proto::message::group::{GroupAsk, Mandate};
@@ -44,6 +45,11 @@ pub(super) struct SyncSession {
     /// The keys of the present page whose records this host lacks, and the other one.
     wanted: Vec<Key>,
     owed: Vec<Key>,
+    /// The floor of the other host's copy.
+    pub(super) floor: u64,
+    /// Tombstones for the other host's values that this one has forgotten, and the other way round.
+    pub(super) to_send: Vec<Copied>,
+    pub(super) to_store: Vec<Copied>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -95,6 +101,9 @@ impl SyncSession {
             span: 1,
             wanted: Vec::new(),
             owed: Vec::new(),
+            floor: 0,
+            to_send: Vec::new(),
+            to_store: Vec::new(),
         }
     }
 
@@ -176,6 +185,7 @@ impl SyncSession {
         }
         if !self.pushes {
             self.owed.clear();
+            self.to_send.clear();
         }
         if !self.owed.is_empty()
             && !sending.is_urgent
@@ -184,7 +194,11 @@ impl SyncSession {
             self.stage = Stage::Resting;
             return;
         }
-        let (records, used) = records::fetch(cx.slot, &self.owed, cx.copies);
+        let (records, used) = if self.to_send.is_empty() {
+            records::fetch(cx.slot, &self.owed, cx.copies)
+        } else {
+            (std::mem::take(&mut self.to_send), 0)
+        };
         self.owed.drain(..used);
         if records.is_empty() {
             return self.turn_page(cx);
@@ -237,7 +251,7 @@ impl SyncSession {
     /// Compares the other host's page with the own records, as far as both reach.
     fn take_page(&mut self, listed: &[Entry], is_last: bool, cx: &Context<'_>) {
         let last = listed.last().map(|entry| entry.key).filter(|_| !is_last);
-        let (own, last) = match self.pushes {
+        let (own, last) = match self.pushes || self.floor > 0 {
             true => records::page(cx.slot, (self.range.0, last), self.at_ms, cx.copies),
             false => (
                 records::counterparts(cx.slot, listed, self.at_ms, cx.copies),
@@ -248,6 +262,12 @@ impl SyncSession {
         self.range.1 = last;
         self.wanted = records::newer(listed, &own);
         self.owed = records::newer(&own, listed);
+        self.to_store = floors::forgotten_by(self.floor, listed, &own, cx);
+        self.owed.retain(|key| {
+            self.to_store
+                .binary_search_by_key(key, |it| it.entry.key)
+                .is_err()
+        });
     }
 
     fn note_fetched(&mut self, records: &[Copied]) {

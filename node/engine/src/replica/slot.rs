@@ -324,7 +324,7 @@ impl SlotState {
             self.compare_at = Some(next_comparison(1, cx));
         }
         if self.leadership.is_complete() {
-            self.end_sessions(cx.host);
+            self.end_sessions(cx);
             let (learners, bound) = (&self.learners, self.stream.bound());
             if let Some(group) = self.leadership.group_mut() {
                 group.advance(&self.repair, bound, |it| learners.contains(it), cx);
@@ -346,7 +346,7 @@ impl SlotState {
             if !group.is_some_and(|it| it.is_logging() && !it.is_open()) {
                 self.repair.advance(&targets, may_wait, sending, cx);
             }
-            if self.end_sessions(cx.host) {
+            if self.end_sessions(cx) {
                 return self.lead(cx);
             }
         }
@@ -354,13 +354,13 @@ impl SlotState {
     }
 
     /// Returns whether any session has ended.
-    fn end_sessions(&mut self, host: &mut Host) -> bool {
+    fn end_sessions(&mut self, cx: &mut Context<'_>) -> bool {
         let mut has_ended = false;
-        while let Some(session) = self.repair.poll_done() {
+        while let Some(session) = self.repair.poll_done(cx) {
             has_ended = true;
             if session.pushes && !self.stream.is_empty() {
                 self.stream
-                    .confirm_all(host.senders.id(&session.host), session.covers);
+                    .confirm_all(cx.host.senders.id(&session.host), session.covers);
             }
         }
         has_ended

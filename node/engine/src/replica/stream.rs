@@ -138,6 +138,8 @@ impl Stream {
             value: record.value,
             // A ring without marks may have hosts that know no names.
             name: mandate.and(record.name),
+            kind: mandate.map(|_| record.kind).unwrap_or_default(),
+            is_continued: host.senders.is_continued,
         };
         host.number += 1;
         host.senders.send(

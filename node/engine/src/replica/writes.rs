@@ -53,6 +53,21 @@ impl Replica {
         self.expect(Some(now.mono + self.host.config.reach_timeout));
     }
 
+    /// Like [`Replica::write`], for the records of a transaction.
+    pub(crate) fn write_group(
+        &mut self,
+        slot: Slot,
+        records: &[Record<'_>],
+        lsns: &[Lsn],
+        copies: &impl Copies,
+        now: Now,
+    ) {
+        for (record, lsn) in records.iter().zip(lsns) {
+            self.host.senders.is_continued = Some(lsn) != lsns.last();
+            self.write(slot, record, *lsn, copies, now);
+        }
+    }
+
     /// Stores records of a stream. `span` has the position of the first one.
     pub fn handle_append(
         &mut self,
@@ -64,11 +79,15 @@ impl Replica {
     ) {
         let (peer, is_back) = (self.host.senders.id(from), self.host.reach.hear(from));
         while !records.is_empty() {
-            let stored = records
-                .iter()
-                .take_while(|it| self.store((from, to), peer, it, copies, now))
-                .count();
-            for (count, is_stored) in [(stored, true), (1, false)] {
+            let (mut stored, mut refused) = (0, 0);
+            for group in records.chunk_by(|it, next| it.is_continued && it.slot == next.slot) {
+                if !self.store((from, to), peer, group, copies, now) {
+                    refused = group.len();
+                    break;
+                }
+                stored += group.len();
+            }
+            for (count, is_stored) in [(stored, true), (refused, false)] {
                 if count > 0
                     && let Some(part) = records.split_off(..count)
                 {
@@ -131,6 +150,29 @@ impl Replica {
         if is_back {
             self.advance_all(copies, now);
         }
+    }
+
+    pub(crate) const fn set_eviction(&mut self, eviction: crate::store::Eviction) {
+        self.host.floors.0.eviction = eviction;
+    }
+
+    pub(crate) fn log_floors(&mut self, copies: &mut impl Copies) {
+        self.host.floors.0.log(&self.slots, copies);
+    }
+
+    /// The number of cores of another host, or 1 if this core has no link to it.
+    pub(crate) fn cores_of(&self, host: &NodeName) -> u8 {
+        self.host.senders.streams_len(host).max(1)
+    }
+
+    /// The number of the last write that was sent to holders.
+    pub(crate) const fn last_sent(&self) -> u64 {
+        self.host.number
+    }
+
+    /// Whether a host has yet to acknowledge a write up to this number.
+    pub(crate) fn is_lagging(&self, host: &NodeName, upto: u64) -> bool {
+        self.host.senders.is_lagging(host, upto)
     }
 
     /// No answer may say that a copy is live once it lacks a record.
@@ -207,16 +249,17 @@ impl Replica {
         self.slots.writing.set(slot, is_writing);
     }
 
-    /// Applies a record of a stream. Returns false if it is refused.
+    /// Applies a record or a transaction of a stream. Returns false if it is refused.
     #[inline]
     fn store(
         &mut self,
         (from, to): Asker<'_>,
         peer: PeerId,
-        streamed: &Streamed<'_>,
+        group: &[Streamed<'_>],
         copies: &mut impl Copies,
         now: Now,
     ) -> bool {
+        let streamed = &group[0];
         let (slot, mandate) = (
             streamed.slot,
             streamed.mandate.filter(|_| self.keeps_marks()),
@@ -231,7 +274,12 @@ impl Replica {
         };
         let apply = |copies: &mut dyn Copies| {
             copies.observe(record.version.stamp.max(mandate.map_or(0, |it| it.clock)));
-            copies.apply(&record, slot, now).is_ok()
+            match group {
+                [_] => copies.apply(&record, slot, now).is_ok(),
+                _ => copies
+                    .apply_all(group.iter().map(unstreamed).collect(), slot, now)
+                    .is_ok(),
+            }
         };
         if is_admitted && apply(copies) {
             return true;

@@ -70,11 +70,11 @@ impl Pager {
         let slots = (first.number()..SLOTS).map(Slot::new);
         let slots = slots.take_while(|slot| Rank::first(*slot) < scan.until);
         for slot in slots.filter(|slot| serves(*slot)) {
-            let tally = store.tally(slot);
-            let to_list = if scan.count == 0 {
+            let tally = store.tally_in(scan.database, slot);
+            let to_list = if scan.count == 0 || tally.values == 0 {
                 0
             } else {
-                tally.values as usize
+                store.tally(slot).values as usize
             };
             let is_large = to_list > SMALL_SLOT_KEYS_MAX
                 || to_list * scan.pattern.len() > SMALL_SLOT_PATTERNS_BYTES_MAX;
@@ -203,10 +203,15 @@ impl SortedSlot {
 
 impl Draft<'_> {
     fn add(&mut self, slot: Slot, record: &Record<'_>) {
-        let name = record.name.or_else(|| record.key.name());
+        let name = record
+            .name
+            .or_else(|| record.key.name())
+            .or_else(|| (record.key == Key::in_database(self.scan.database, b"")).then_some(b""));
         let (pattern, length) = (&self.scan.pattern, name.map_or(0, <[u8]>::len));
         self.work += 1 + length * pattern.len() / COMPARISONS_PER_WORK;
         if record.shown(self.wall_ms).is_none()
+            || record.key.database() != self.scan.database
+            || self.scan.kind.is_some_and(|it| it != record.kind)
             || name.is_some_and(|name| !glob::matches(pattern, name))
         {
             return;
@@ -264,6 +269,8 @@ mod tests {
 
     fn page(pager: &mut Pager, store: &Store, from: Rank) -> Page {
         let scan = Scan {
+            database: 0,
+            kind: Default::default(),
             from,
             until: Rank::END,
             count: 10,

@@ -87,6 +87,98 @@ impl Shard {
         )
     }
 
+    /// Applies records of different keys as one entry of the log: all of them, or none. Returns the
+    /// lsn of each. Afterwards `records` has those that were not stale, with their ends.
+    pub fn apply_group(
+        &mut self,
+        records: &mut Vec<Record<'_>>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<Vec<Lsn>, WriteError> {
+        records.retain_mut(|record| {
+            self.newest(self.store.probe(&record.key), &record.key, now)
+                .is_none_or(|old| {
+                    let is_newer = !old.outranks(&Newest::of(record));
+                    *record = record.replacing(old.end_ms, self.tombstone_age_ms);
+                    is_newer
+                })
+        });
+        let mut promises = Vec::new();
+        if let Err(error) = self.reserve_group(records, &mut promises) {
+            promises
+                .into_iter()
+                .flatten()
+                .for_each(|it| self.store.release(it));
+            self.counters.count_refusal(&error);
+            return Err(error);
+        }
+        let lsns = records.iter().zip(promises).map(|(record, promise)| {
+            let (probe, origin) = (self.store.probe(&record.key), Origin::new(Some(slot), 0));
+            if self.has_log() {
+                self.append(probe, record, Some(slot), promise)
+                    .expect("the group has its room");
+                self.keep_value(record);
+            } else {
+                match promise {
+                    Some(promise) => self.store.put_promised(probe, record, promise, origin, now),
+                    None => self.store.bury(record, origin, now),
+                };
+                (self.stamp, self.committed) =
+                    (self.stamp.max(record.version.stamp), self.committed.next());
+            }
+            self.appended()
+        });
+        Ok(lsns.collect())
+    }
+
+    /// The same for copies: see [`Shard::apply_copy`].
+    pub(crate) fn apply_copied_group(
+        &mut self,
+        mut records: Vec<Record<'_>>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        let memory_max = self.store.memory_max();
+        self.store.set_memory_max(extended(memory_max));
+        let applied = self.apply_group(&mut records, slot, now);
+        self.store.set_memory_max(memory_max);
+        applied.map(drop)
+    }
+
+    fn reserve_group(
+        &mut self,
+        records: &[Record<'_>],
+        promises: &mut Vec<Option<Promise>>,
+    ) -> Result<(), WriteError> {
+        if !self.is_serving() {
+            return Err(WriteError::NotOpen);
+        }
+        for record in records {
+            check_length(record)?;
+            let probe = self.store.probe(&record.key);
+            let (place, before) = (
+                self.store.place(probe, &record.key),
+                self.last_write(probe, &record.key)
+                    .map_or(Before::Held, |last| last.before),
+            );
+            let promise = |_| {
+                self.store.with_room(&record.key, place, |store, place| {
+                    store.promise(place, record.body_bytes(), before)
+                })
+            };
+            promises.push(record.value.map(promise).transpose()?);
+        }
+        match &mut self.backing {
+            Backing::Open(log) if !records.is_empty() => Ok(log.begin_group(
+                records
+                    .iter()
+                    .map(|it| Entry::Record(*it).padded_bytes())
+                    .sum(),
+            )?),
+            _ => Ok(()),
+        }
+    }
+
     fn apply_within(
         &mut self,
         cap: u64,
@@ -192,7 +284,8 @@ impl Shard {
     #[inline]
     pub(crate) fn keep_value(&mut self, record: &Record<'_>) {
         if let Some(value) = record.value {
-            self.in_flight.keep_value(record.expiry_ms, value);
+            self.in_flight
+                .keep_value((record.expiry_ms, record.kind), value);
         }
     }
 
@@ -208,7 +301,10 @@ impl Shard {
             return Some(self.read(probe, key, now));
         };
         let record = match self.in_flight.value(last.lsn) {
-            Some((expiry_ms, value)) => Record::new(*key, last.newest.version, expiry_ms, value),
+            Some(((expiry_ms, kind), value)) => Record {
+                kind,
+                ..Record::new(*key, last.newest.version, expiry_ms, value)
+            },
             None if last.is_delete => return Some(None),
             None => log.appended(last.lsn)?,
         };

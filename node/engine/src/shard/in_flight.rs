@@ -9,6 +9,7 @@
 use std::collections::VecDeque;
 
 use proto::key::{KEY_BYTES, Key};
+use proto::label::Kind;
 use proto::slot::Slot;
 use proto::version::Version;
 
@@ -28,7 +29,7 @@ pub(super) struct InFlight {
     first: u64,
     /// The expiries and values of the writes that a change may build on. The disk has the batch with
     /// the records themselves.
-    values: VecDeque<(Lsn, u64, ShortValue)>,
+    values: VecDeque<(Lsn, (u64, Kind), ShortValue)>,
 }
 
 /// A write in flight.
@@ -149,19 +150,19 @@ impl InFlight {
 
     /// Keeps the value of the last write until that is committed.
     #[inline]
-    pub(super) fn keep_value(&mut self, expiry_ms: u64, value: &[u8]) {
+    pub(super) fn keep_value(&mut self, expiry_and_kind: (u64, Kind), value: &[u8]) {
         let lsn = self.last_lsn().expect("a write is in flight");
         self.values
-            .push_back((lsn, expiry_ms, ShortValue::from_slice(value)));
+            .push_back((lsn, expiry_and_kind, ShortValue::from_slice(value)));
     }
 
     /// The expiry and the value of a write, if they were kept.
-    pub(super) fn value(&self, lsn: Lsn) -> Option<(u64, &[u8])> {
-        let (_, expiry_ms, value) = &self.values[self
+    pub(super) fn value(&self, lsn: Lsn) -> Option<((u64, Kind), &[u8])> {
+        let (_, expiry_and_kind, value) = &self.values[self
             .values
             .binary_search_by_key(&lsn, |(lsn, ..)| *lsn)
             .ok()?];
-        Some((*expiry_ms, value))
+        Some((*expiry_and_kind, value))
     }
 
     /// Whether a write of a key in this slot is in flight.
@@ -292,13 +293,13 @@ mod tests {
                 lsn: Lsn(lsn),
                 ..Write::DROP
             });
-            in_flight.keep_value(lsn, b"value");
+            in_flight.keep_value((lsn, Kind::Hash), b"value");
         }
         in_flight.pop();
         in_flight.drop_from(Lsn(3), |_| {});
         assert_eq!(
             [1, 2, 3].map(|lsn| in_flight.value(Lsn(lsn))),
-            [None, Some((2, &b"value"[..])), None]
+            [None, Some(((2, Kind::Hash), &b"value"[..])), None]
         );
     }
 

@@ -193,7 +193,13 @@ impl Store {
         if self.has_newer(&self.place(probe, &record.key), record, now) {
             return PutOutcome::Stale;
         }
-        while (self.tombstones + 1) * TOMBSTONE_BYTES > self.memory_max / TOMBSTONES_PART
+        while (self.tombstones + 1) * TOMBSTONE_BYTES
+            > self.memory_max
+                / if self.is_cache {
+                    CACHE_TOMBSTONES_PART
+                } else {
+                    TOMBSTONES_PART
+                }
             && self.drop_tombstone()
         {}
         let place = self.place(probe, &record.key);
@@ -203,6 +209,7 @@ impl Store {
         if let Some(handle) = place.handle {
             self.unfile(place.hash, handle);
         }
+        self.dropped_stamp = self.dropped_stamp.max(record.version.stamp);
         self.dropped_tombstones += 1;
         PutOutcome::Replaced
     }
@@ -228,6 +235,18 @@ impl Store {
         }
     }
 
+    pub(crate) const fn dropped_stamp(&self) -> u64 {
+        self.dropped_stamp
+    }
+
+    pub(crate) const fn moves(&self) -> u32 {
+        self.moves
+    }
+
+    pub(crate) const fn set_cache(&mut self, is_cache: bool) {
+        self.is_cache = is_cache;
+    }
+
     /// Drops tombstones to make room for a value. Returns false if there are none.
     #[cold]
     fn drop_tombstones(&mut self) -> bool {
@@ -241,6 +260,9 @@ impl Store {
             return false;
         };
         let hash = self.hash(self.slab.slot(first).key());
+        self.dropped_stamp = self
+            .dropped_stamp
+            .max(self.slab.slot(first).version().stamp);
         self.unfile(hash, first);
         self.dropped_tombstones += 1;
         true
@@ -259,7 +281,7 @@ impl Store {
         self.slots.link(&mut self.slab, slot, handle);
         *self.count_mut(record.value.is_none()) += 1;
         self.payload_bytes += payload_bytes(record);
-        self.recount(slot, [0; 2], counts(record));
+        self.recount(record.key.database(), slot, [0; 2], counts(record));
         handle
     }
 
@@ -285,7 +307,12 @@ impl Store {
         self.payload_bytes -= old_payload;
         self.payload_bytes += payload_bytes(record);
         if old_counts != counts(record) {
-            self.recount(record.key.slot(), old_counts, counts(record));
+            self.recount(
+                record.key.database(),
+                record.key.slot(),
+                old_counts,
+                counts(record),
+            );
         }
         at
     }
@@ -361,7 +388,7 @@ impl Store {
         let record = self.slab.slot(handle).record();
         let (payload, is_tombstone) = (payload_bytes(&record), record.value.is_none());
         let slot = record.key.slot();
-        self.recount(slot, counts(&record), [0; 2]);
+        self.recount(record.key.database(), slot, counts(&record), [0; 2]);
         self.payload_bytes -= payload;
         *self.count_mut(is_tombstone) -= 1;
         self.slots.unlink(&mut self.slab, slot, handle);
@@ -409,8 +436,12 @@ impl Store {
     }
 
     /// Replaces the part of a record in the tally of its slot.
-    fn recount(&mut self, slot: Slot, old: [u32; 2], new: [u32; 2]) {
-        let tally = &mut self.tallies[usize::from(slot.number())];
+    fn recount(&mut self, database: u8, slot: Slot, old: [u32; 2], new: [u32; 2]) {
+        let tallies = &mut self.tallies[usize::from(database)];
+        if tallies.is_empty() {
+            *tallies = vec![[0; 2]; usize::from(proto::slot::SLOTS)];
+        }
+        let tally = &mut tallies[usize::from(slot.number())];
         *tally = [0, 1].map(|at| tally[at] + new[at] - old[at]);
     }
 
@@ -481,3 +512,4 @@ const ROOM_ATTEMPTS: usize = 16;
 
 /// The tombstones may take one part in this many of the memory cap.
 const TOMBSTONES_PART: u64 = 4;
+const CACHE_TOMBSTONES_PART: u64 = 20;

@@ -157,7 +157,7 @@ impl Store {
     }
 
     /// The most memory that all promised records may add, in bytes.
-    fn promised_growth(&self) -> u64 {
+    pub(crate) fn promised_growth(&self) -> u64 {
         self.slab.promised_growth() + self.index.growth_of_many(self.promised_entries)
     }
 }

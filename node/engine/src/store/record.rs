@@ -3,6 +3,7 @@
 
 use proto::key::{KEY_BYTES, Key};
 use proto::label;
+use proto::label::Kind;
 use proto::planted::{self, Bug};
 use proto::version::Version;
 
@@ -17,6 +18,8 @@ pub struct RecordRef<'a> {
     pub version: Version,
     /// When it expires, milliseconds since 1970; 0 is never.
     pub expiry_ms: u64,
+    /// The type of the value.
+    pub kind: Kind,
 }
 
 /// A record as it is written: a value, or the tombstone of one that was deleted.
@@ -37,6 +40,8 @@ pub struct Record<'a> {
     pub value: Option<&'a [u8]>,
     /// The name of a value whose key is hashed, if it is known.
     pub name: Option<&'a [u8]>,
+    /// The type of the value.
+    pub kind: Kind,
 }
 
 impl<'a> Record<'a> {
@@ -50,6 +55,7 @@ impl<'a> Record<'a> {
             end_ms: expiry_ms,
             value: Some(value),
             name: None,
+            kind: Kind::String,
         }
     }
 
@@ -63,6 +69,7 @@ impl<'a> Record<'a> {
             end_ms,
             value: None,
             name: None,
+            kind: Kind::String,
         }
     }
 
@@ -95,6 +102,7 @@ impl<'a> Record<'a> {
             value,
             version: self.version,
             expiry_ms: self.expiry_ms,
+            kind: self.kind,
         })
     }
 
@@ -105,7 +113,21 @@ impl<'a> Record<'a> {
 
     /// Bytes of the value and the label.
     pub(crate) fn content_bytes(&self) -> usize {
-        self.value.map_or(0, <[u8]>::len) + label::bytes(self.name)
+        self.value.map_or(0, <[u8]>::len) + self.label_bytes()
+    }
+
+    #[inline(always)]
+    pub(crate) const fn has_label(&self) -> bool {
+        label::is_needed(self.kind, self.name.is_some())
+    }
+
+    #[inline(always)]
+    fn label_bytes(&self) -> usize {
+        if self.has_label() {
+            label::HEAD_BYTES + self.name.map_or(0, <[u8]>::len)
+        } else {
+            0
+        }
     }
 
     const fn has_end(&self) -> bool {
@@ -156,10 +178,10 @@ pub(crate) const fn later(one_ms: u64, other_ms: u64) -> u64 {
 ///     24      8  timing wheel: previous record, next record
 ///     32     32  key
 ///     64      8  records of the slot: previous record, next record
-///     72      2  the low 15 bits of the number of its segment in the log; 1 bit: has a name
+///     72      2  the low 15 bits of the number of its segment in the log; 1 bit: has a label
 ///     74      n  value
 ///   74+n      8  end, when it differs from the expiry
-///         2+m+2  name, if it has one. Its length stands on both sides, to be found from either
+///         2+m+2  label: the name with its length on both sides. The highest bit of the first marks a hash
 /// ```
 ///
 /// The slab slot may be longer than the record, unless the value has 65,535 bytes or more.
@@ -220,12 +242,12 @@ impl<'a> SlabSlot<'a> {
 
     /// Bytes of the record after its head.
     pub(crate) fn body_bytes(&self) -> usize {
-        self.value_len() + self.end_bytes() + label::bytes(self.name())
+        self.value_len() + self.end_bytes() + label::bytes(self.label().map(|(_, name)| name))
     }
 
     #[cold]
     fn long_value_len(&self) -> usize {
-        let length = self.rest.last_chunk().filter(|_| self.has_name());
+        let length = self.rest.last_chunk().filter(|_| self.has_label());
         let label_bytes = length.map_or(0, |it| {
             label::HEAD_BYTES + usize::from(u16::from_le_bytes(*it))
         });
@@ -233,18 +255,29 @@ impl<'a> SlabSlot<'a> {
     }
 
     #[inline(always)]
-    fn name(&self) -> Option<&'a [u8]> {
-        if !self.has_name() {
-            return None;
-        }
-        let (length, name) =
-            self.rest[self.value_len() + self.end_bytes()..].split_first_chunk()?;
-        Some(&name[..usize::from(u16::from_le_bytes(*length))])
+    fn label(&self) -> Option<(Kind, &'a [u8])> {
+        self.has_label().then(|| self.read_label())
+    }
+
+    #[inline(never)]
+    fn read_label(self) -> (Kind, &'a [u8]) {
+        let (word, name) = self.rest[self.value_len() + self.end_bytes()..]
+            .split_first_chunk()
+            .expect("the label follows the end");
+        let word = u16::from_le_bytes(*word);
+        (
+            if word & IS_HASH == 0 {
+                Kind::String
+            } else {
+                Kind::Hash
+            },
+            &name[..usize::from(word & !IS_HASH)],
+        )
     }
 
     #[inline(always)]
-    fn has_name(&self) -> bool {
-        self.head[HEAD_BYTES - 1] & HAS_NAME != 0
+    fn has_label(&self) -> bool {
+        self.head[HEAD_BYTES - 1] & HAS_LABEL != 0
     }
 
     fn end_bytes(&self) -> usize {
@@ -302,6 +335,7 @@ impl<'a> SlabSlot<'a> {
             value: &self.rest[..self.value_len()],
             version: self.version(),
             expiry_ms,
+            kind: self.label().unwrap_or_default().0,
         })
     }
 
@@ -317,7 +351,9 @@ impl<'a> SlabSlot<'a> {
         let is_alike = self.word() % (1 << TIME_SHIFT) == value.len() as u64 && !record.has_end();
         let old_ms = self.expiry_ms();
         is_alike
-            && self.has_name() == record.name.is_some()
+            && self.label().map_or(!record.has_label(), |(kind, name)| {
+                kind == record.kind && name.is_empty() == record.name.is_none()
+            })
             && keeps_bucket(old_ms, record.expiry_ms)
             && !is_expired(old_ms, wall_ms)
             && self.version() < record.version
@@ -326,13 +362,15 @@ impl<'a> SlabSlot<'a> {
     /// The whole record.
     #[inline]
     pub(crate) fn record(&self) -> Record<'a> {
+        let (kind, name) = self.label().unwrap_or_default();
         Record {
             key: Key::from_bytes(*self.key()),
             version: self.version(),
             expiry_ms: self.expiry_ms(),
             end_ms: self.end_ms(),
             value: (!self.is_tombstone()).then(|| &self.rest[..self.value_len()]),
-            name: self.name(),
+            name: Some(name).filter(|it| !it.is_empty()),
+            kind,
         }
     }
 
@@ -366,7 +404,7 @@ pub(crate) fn renew_record(
 #[inline(always)]
 pub(crate) fn write_segment(slot: &mut [u8], segment: u16) {
     let [low, high] = (segment & SEGMENT_MASK).to_le_bytes();
-    slot[HEAD_BYTES - 1] = high | slot[HEAD_BYTES - 1] & HAS_NAME;
+    slot[HEAD_BYTES - 1] = high | slot[HEAD_BYTES - 1] & HAS_LABEL;
     slot[HEAD_BYTES - 2] = low;
 }
 
@@ -412,12 +450,20 @@ pub(crate) fn write_record(slot: &mut [u8], record: &Record<'_>) {
     write_version(slot, record);
     slot[KEY_AT..KEY_AT + KEY_BYTES].copy_from_slice(record.key.as_bytes());
     slot[HEAD_BYTES..value_end].copy_from_slice(value);
-    slot[HEAD_BYTES - 1] &= !HAS_NAME;
-    if let Some(name) = record.name {
-        slot[HEAD_BYTES - 1] |= HAS_NAME;
+    slot[HEAD_BYTES - 1] &= !HAS_LABEL;
+    if record.has_label() {
+        let name = record.name.unwrap_or_default();
+        let first = (name.len() as u16
+            | if record.kind == Kind::Hash {
+                IS_HASH
+            } else {
+                0
+            })
+        .to_le_bytes();
+        slot[HEAD_BYTES - 1] |= HAS_LABEL;
         let length = (name.len() as u16).to_le_bytes();
-        let mut at = HEAD_BYTES + record.body_bytes() - label::bytes(record.name);
-        for part in [&length, name, &length] {
+        let mut at = HEAD_BYTES + record.body_bytes() - record.label_bytes();
+        for part in [&first, name, &length] {
             slot[at..at + part.len()].copy_from_slice(part);
             at += part.len();
         }
@@ -452,7 +498,8 @@ const END_BYTES: usize = 8;
 /// The value length of a record that fills its slab slot to the end.
 const UP_TO_END: u16 = u16::MAX;
 /// In the last byte of the head.
-const HAS_NAME: u8 = 0x80;
+const HAS_LABEL: u8 = 0x80;
+const IS_HASH: u16 = 1 << 15;
 const TOMBSTONE: u64 = 1 << 16;
 const HAS_END: u64 = 1 << 17;
 const TIME_SHIFT: u32 = 18;

@@ -23,7 +23,7 @@ use crate::store::record::Record;
 /// offset  bytes  field
 ///      0      8  checksum: XXH3 of everything after it, seeded with the segment's salt
 ///      8      4  length of the entry with this header, without the padding after it
-///     12      1  kind: 1 commit, 2 record, 3 dropped slot, 5 standing
+///     12      1  kind: 1 commit, 2 record, 3 dropped slot, 4 group, 5 standing
 ///     13      1  flags of a record: 1 tombstone, 2 has an end, 4 has a label
 ///     14      2  zeros
 ///     16      8  lsn
@@ -31,8 +31,9 @@ use crate::store::record::Record;
 ///            0…7 zeros up to the next multiple of 8
 /// ```
 ///
-/// Format 3 adds the label and kind 5 to format 2. It also reserves kind 4 for a group of records
-/// that are applied together or not at all. [`super::cipher`] describes encrypted batches.
+/// Format 3 adds the label and the kinds 4 and 5 to format 2. A group contains the entries of a
+/// transaction's records, and has the lsn of the first. Their own checksums are zero, so all of them
+/// count or none. [`super::cipher`] describes encrypted batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Entry<'a> {
     /// The head of a batch; starts a block.
@@ -182,7 +183,7 @@ impl<'a> Entry<'a> {
         let has_end = record.end_ms != record.expiry_ms;
         let flags = if record.value.is_none() { TOMBSTONE } else { 0 }
             | u8::from(has_end) << 1
-            | u8::from(record.name.is_some()) << 2;
+            | u8::from(record.has_label()) << 2;
         let mut head = [0; RECORD_BYTES];
         head[..HEAD_BYTES].copy_from_slice(&entry_head([KIND_RECORD, flags], length, lsn));
         head[24..32].copy_from_slice(&record.version.stamp.to_le_bytes());
@@ -193,8 +194,9 @@ impl<'a> Entry<'a> {
         if has_end {
             out.extend(&record.end_ms.to_le_bytes());
         }
-        if let Some(name) = record.name {
-            out.extend(&label::head(name));
+        if record.has_label() {
+            let name = record.name.unwrap_or_default();
+            out.extend(&label::head(record.kind, name));
             out.extend(name);
         }
         out.extend(record.value.unwrap_or(&[]));
@@ -240,6 +242,27 @@ impl Commit {
         record[40..44].copy_from_slice(&self.batch_bytes.to_le_bytes());
         record
     }
+}
+
+/// The head of a group whose entries have `bytes`.
+pub(super) fn group_head(bytes: usize, first: Lsn) -> [u8; HEAD_BYTES] {
+    entry_head([KIND_GROUP, 0], HEAD_BYTES + bytes, first)
+}
+
+/// The length of the group at the start of `bytes`, if a valid one is there.
+pub(super) fn group_bytes(bytes: &[u8], checksums: &mut Checksums) -> Option<usize> {
+    let group = bytes
+        .get(..length_at(bytes)?)
+        .filter(|it| it.get(12..16) == Some(&[KIND_GROUP, 0, 0, 0]))?;
+    let mut rest = group
+        .get(HEAD_BYTES..)
+        .filter(|_| checked(group).map(|it| checksums.of(it)) == u64_at(group, 0))?;
+    while !rest.is_empty() {
+        let placed =
+            Entry::decode_trusted(rest).filter(|it| matches!(it.entry, Entry::Record(_)))?;
+        rest = rest.get(placed.bytes..)?;
+    }
+    Some(group.len())
 }
 
 /// The header of an entry of this kind and with these flags, without its checksum.
@@ -345,11 +368,11 @@ fn record_at(flags: u8, body: &[u8]) -> Option<Record<'_>> {
     if is_tombstone && !rest.is_empty() {
         return None;
     }
-    let mut name = None;
-    if flags & HAS_LABEL != 0 {
-        let (found, value) = label::split(rest)?;
-        (name, rest) = (Some(found), value);
-    }
+    let (kind, name) = if flags & HAS_LABEL != 0 {
+        label::take(&mut rest)?
+    } else {
+        Default::default()
+    };
     Some(Record {
         key: Key::from_bytes(*body.get(24..)?.first_chunk()?),
         version,
@@ -357,6 +380,7 @@ fn record_at(flags: u8, body: &[u8]) -> Option<Record<'_>> {
         end_ms,
         value: (!is_tombstone).then_some(rest),
         name,
+        kind,
     })
 }
 
@@ -380,6 +404,7 @@ pub const ALIGN_BYTES: usize = 8;
 pub(super) const KIND_COMMIT: u8 = 1;
 pub(super) const KIND_RECORD: u8 = 2;
 pub(super) const KIND_DROPPED_SLOT: u8 = 3;
+pub(super) const KIND_GROUP: u8 = 4;
 pub(super) const KIND_STANDING: u8 = 5;
 
 /// The flags of records.
@@ -395,7 +420,7 @@ pub(super) const DROPPED_SLOT_BYTES: usize = COMMIT_BYTES;
 /// The length tells it from a dropped slot.
 pub(super) const FORMAT_1_DELETE_BYTES: usize = RECORD_BYTES;
 
-const HEAD_BYTES: usize = 24;
+pub(super) const HEAD_BYTES: usize = 24;
 
 /// XXH3 derives a secret from its seed for each input that is longer than this.
 const SEEDED_BYTES_MAX: usize = 240;

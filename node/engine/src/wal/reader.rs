@@ -4,6 +4,7 @@
 //!
 //! The reader knows nothing of other segments: [`super::recovery`] decides which records count.
 
+use super::entry::{HEAD_BYTES, KIND_GROUP, group_bytes};
 use proto::planted::{self, Bug};
 
 use super::buffer::BLOCK_BYTES;
@@ -26,6 +27,8 @@ pub struct Reader<'a> {
     /// damaged.
     batch_end: Option<usize>,
     last: Lsn,
+    /// The end of the last valid group. Its records are pieces, and the first includes its head.
+    group_end: usize,
     /// Bytes that may still be hashed without finding a record.
     budget: usize,
     is_done: bool,
@@ -89,6 +92,7 @@ impl<'a> Reader<'a> {
             at: BLOCK_BYTES.min(bytes.len()),
             batch_end: None,
             last: Lsn(0),
+            group_end: 0,
             budget: bytes.len().saturating_mul(BUDGET_FACTOR),
             is_done: false,
         }
@@ -99,7 +103,11 @@ impl<'a> Reader<'a> {
     fn take(&mut self) -> Option<Piece<'a>> {
         let until = self.batch_end.unwrap_or(self.bytes.len());
         let rest = self.bytes.get(self.at..until)?;
-        let placed = Entry::decode_with(rest, &mut self.checksums)?;
+        let placed = if self.at < self.group_end {
+            Entry::decode_trusted(rest)
+        } else {
+            Entry::decode_with(rest, &mut self.checksums).or_else(|| self.enter_group(rest))
+        }?;
         let next = self.at.checked_add(placed.bytes)?;
         if let Entry::Commit(commit) = placed.entry {
             if self.batch_end.is_some() {
@@ -114,6 +122,18 @@ impl<'a> Reader<'a> {
             self.batch_end = None;
         }
         Some(Piece::Entry { offset, placed })
+    }
+
+    #[inline(never)]
+    fn enter_group(&mut self, rest: &'a [u8]) -> Option<Placed<'a>> {
+        self.group_end = self
+            .at
+            .checked_add(group_bytes(rest, &mut self.checksums)?)?;
+        let first = Entry::decode_trusted(rest.get(HEAD_BYTES..)?)?;
+        Some(Placed {
+            bytes: first.bytes.checked_add(HEAD_BYTES)?,
+            ..first
+        })
     }
 
     /// Skips the zeros after the last record of a batch. Returns whether there were any.
@@ -216,7 +236,7 @@ impl<'a> Reader<'a> {
             KIND_COMMIT => {
                 matches!(length, COMMIT_BYTES | LONG_COMMIT_BYTES) && at.is_multiple_of(BLOCK_BYTES)
             }
-            KIND_RECORD => (RECORD_BYTES..=ENTRY_BYTES_MAX).contains(&length),
+            KIND_RECORD | KIND_GROUP => (RECORD_BYTES..=ENTRY_BYTES_MAX).contains(&length),
             KIND_DROPPED_SLOT => matches!(length, DROPPED_SLOT_BYTES | FORMAT_1_DELETE_BYTES),
             KIND_STANDING => (COMMIT_BYTES..=ENTRY_BYTES_MAX).contains(&length),
             _ => false,
@@ -229,7 +249,7 @@ impl<'a> Reader<'a> {
         match Entry::decode_with(rest, &mut self.checksums).map(|placed| placed.entry) {
             Some(Entry::Commit(commit)) => batch_end(at, commit.batch_bytes).is_some(),
             Some(_) => true,
-            None => false,
+            None => group_bytes(rest, &mut self.checksums).is_some(),
         }
     }
 

@@ -8,10 +8,11 @@ use proto::slot::{SLOTS, Slot};
 ///
 /// ```text
 /// offset  bytes  field
-///     24      4  flags: 1 has a mark, 2 has a name, 4 void, 8 stale
+///     24      4  flags: 1 has a mark, 2 has a name, 4 void, 8 stale, 16 has a floor
 ///     28      4  n
 ///     32      n  slots: 2 bytes for each, or a bitmap of all slots if n is 2,048
 ///            16  term: counter, tie
+///             8  floor, if it has one
 ///                the host's own name, if it has one
 ///            16  term of the mark, if there is one, and then:
 ///             4  step
@@ -63,10 +64,14 @@ impl EncodedStanding {
         let flags = flag(standing.mark.is_some(), HAS_MARK)
             | flag(standing.name.is_some(), HAS_NAME)
             | flag(standing.is_void, VOID)
-            | flag(standing.is_stale, STALE);
+            | flag(standing.is_stale, STALE)
+            | flag(standing.floor > 0, HAS_FLOOR);
         let mut out = Self(flags.to_le_bytes().to_vec());
         out.put_slots(slots);
         out.put_term(standing.term);
+        if standing.floor > 0 {
+            out.0.extend(standing.floor.to_le_bytes());
+        }
         standing.name.iter().for_each(|name| out.put_name(name));
         if let Some(mark) = &standing.mark {
             out.put_term(mark.term);
@@ -122,6 +127,9 @@ fn standing_in(bytes: &[u8]) -> Option<Standing> {
         is_stale: flags & STALE != 0,
         ..Standing::default()
     };
+    if flags & HAS_FLOOR != 0 {
+        standing.floor = u64::from_le_bytes(fields.array()?);
+    }
     if flags & HAS_NAME != 0 {
         standing.name = Some(fields.name()?);
     }
@@ -184,4 +192,5 @@ const HAS_MARK: u32 = 1;
 const HAS_NAME: u32 = 2;
 const VOID: u32 = 4;
 const STALE: u32 = 8;
-const FLAGS_MAX: u32 = HAS_MARK | HAS_NAME | VOID | STALE;
+const HAS_FLOOR: u32 = 16;
+const FLAGS_MAX: u32 = HAS_MARK | HAS_NAME | VOID | STALE | HAS_FLOOR;

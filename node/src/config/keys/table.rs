@@ -4,6 +4,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use crate::engine::store::Eviction;
 use proto::limits;
 
 use super::super::value::{Admission, IoDriver, LogFormat, LogLevel, Minority, Routing};
@@ -533,8 +534,41 @@ pub const KEYS: &[Key] = &[
         "memory_max",
         Some("1GiB"),
         size(64 << 10, 16 << 40, |c, v| c.memory_max = v),
-        "Memory for records; when it is full, writes are refused. Each shard gets an equal part, \
+        "Memory for records; when it is full, writes are refused or values evicted. Each shard gets an equal part, \
          which must be above 64KiB + value_max. The default is less if the cgroup has no room for it",
+    )),
+    dht(
+        "eviction",
+        Some("none"),
+        Kind::Word {
+            words: Eviction::WORDS,
+            set: |c, i| c.eviction = Eviction::ALL[i],
+        },
+        "The values that make room when memory_max is nearly used; the same for all members",
+    ),
+    live(dht(
+        "flush",
+        Some("refuse"),
+        Kind::Word {
+            words: &["refuse", "allow"],
+            set: |c, i| c.allows_flush = i == 1,
+        },
+        "Whether FLUSHDB and FLUSHALL work. They always do with `chordite dev`",
+    )),
+    live(dht(
+        "cross_slot_multi",
+        Some("split"),
+        Kind::Word {
+            words: &["split", "refuse"],
+            set: |c, i| c.splits_multi = i == 0,
+        },
+        "Whether a MULTI over several slots runs as one step for each, at resp_address",
+    )),
+    live(dht(
+        "slowlog_after",
+        Some("10ms"),
+        duration(Duration::ZERO, seconds(300), |c, v| c.slowlog_after = v),
+        "SLOWLOG lists the commands that have waited so long for their answers",
     )),
     live(dht(
         "requests_max",

@@ -10,7 +10,10 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
 use futures_util::future::try_join_all;
+use proto::key::DATABASES;
 use proto::key::Key;
+use proto::label::Kind;
+use proto::message::Edit;
 use proto::message::{Action, Answer, Change, Condition, Expiry, Request};
 use serde::Deserialize;
 use tokio::time::timeout;
@@ -33,20 +36,22 @@ pub(super) async fn list(
     query: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, Refusal> {
     let Query(ListQuery { cursor }) = query.map_err(bad_query)?;
+    let database = kv::database((cursor >> CURSOR_BITS) as u8)?;
     let found = keys::some(
         &node,
         ScanRequest {
-            cursor,
+            cursor: cursor % (1 << CURSOR_BITS),
             pattern: b"*".into(),
             count: 4_000,
-            is_own: false,
+            database,
+            ..ScanRequest::default()
         },
     )
     .await?;
     let named = found
         .names
         .iter()
-        .map(|name| (Key::from_name(name), &name[..]));
+        .map(|name| (Key::in_database(database, name), &name[..]));
     let mut out = Vec::new();
     for (key, name) in named.chain(found.unnamed.iter().map(|key| (*key, &[][..]))) {
         let name = if key.is_hashed() { name } else { &[] };
@@ -55,10 +60,13 @@ pub(super) async fn list(
             expiry_ms: 0,
             name,
             value: &[],
+            kind: Kind::String,
         }
         .write(&mut out);
     }
-    Ok(([("chordite-cursor", found.cursor.to_string())], out))
+    let cursor = u64::from((database + u8::from(found.cursor == 0)) % DATABASES) << CURSOR_BITS
+        | found.cursor;
+    Ok(([("chordite-cursor", cursor.to_string())], out))
 }
 
 /// `POST /backup`: the values of the first keys in the request, until a block is full.
@@ -78,16 +86,18 @@ pub(super) async fn read(
         )
         .await?;
         for (entry, answer) in next.iter().zip(answers) {
-            match answer {
-                _ if out.len() >= BLOCK_BYTES => break,
-                Answer::Value(found) => Entry {
+            if out.len() >= BLOCK_BYTES {
+                break;
+            }
+            if !matches!(answer, Answer::Absent(_)) {
+                let (kind, found) = answer.into_found().ok_or(NoAnswer::Late)?;
+                Entry {
+                    kind,
                     expiry_ms: found.expiry_ms,
                     value: &found.value,
                     ..*entry
                 }
-                .write(&mut out),
-                Answer::Absent(_) => {}
-                _ => return Err(NoAnswer::Late.into()),
+                .write(&mut out);
             }
             done += 1;
         }
@@ -124,7 +134,13 @@ fn write(entry: &Entry<'_>) -> Request<Vec<u8>> {
     };
     let request = Request::new(
         entry.key,
-        Action::Change(Change::put(Condition::Always, expiry, entry.value.to_vec())),
+        Action::Change(Change {
+            edit: match entry.kind {
+                Kind::String => Edit::Put,
+                Kind::Hash => Edit::PutHash,
+            },
+            ..Change::put(Condition::Always, expiry, entry.value.to_vec())
+        }),
     );
     if entry.name.is_empty() {
         request
@@ -161,3 +177,5 @@ const COUNT: &str = "chordite-count";
 /// Requests in progress at a time. Each read may bring a value of 1 MiB.
 const READS_MAX: usize = 64;
 const WRITES_MAX: usize = 256;
+/// The bits above these in a cursor are the database.
+const CURSOR_BITS: u32 = 56;

@@ -8,9 +8,9 @@ use proto::slot::SLOTS;
 use tokio::time::timeout;
 
 use crate::engine::operators::AdminRequest;
+use crate::engine::redis::reply;
 use crate::runtime::cluster::{Host, Range, SlotMap};
 use crate::runtime::front::resp::question::Part;
-use crate::runtime::front::resp::reply;
 use crate::runtime::node::{NoAnswer, Node};
 
 /// The map of the ring. If a silent node holds up a new one, the last one has to do.

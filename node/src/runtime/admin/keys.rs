@@ -1,5 +1,6 @@
 //! Lists and counts keys, for `/keys` and for SCAN, KEYS and DBSIZE. Core 0 takes the steps.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
 use axum::extract::rejection::QueryRejection;
@@ -26,6 +27,8 @@ pub(super) struct KeysQuery {
     #[serde(default)]
     cursor: u64,
     count: Option<u32>,
+    #[serde(default)]
+    db: u8,
 }
 
 /// `GET /keys`. A name that is not UTF-8 is an object with its bytes.
@@ -50,7 +53,8 @@ pub(super) async fn get(
             cursor: query.cursor,
             pattern,
             count,
-            is_own: false,
+            database: super::kv::database(query.db)?,
+            ..ScanRequest::default()
         },
     )
     .await?;
@@ -70,12 +74,10 @@ pub(super) async fn some(node: &Node, request: ScanRequest) -> Result<Listing, R
 }
 
 /// All names that match.
-pub(super) async fn all(node: &Node, pattern: Vec<u8>, is_own: bool) -> Result<Listing, Refusal> {
+pub(super) async fn all(node: &Node, scope: ScanRequest) -> Result<Listing, Refusal> {
     let request = ScanRequest {
-        cursor: 0,
-        pattern,
         count: ALL_NAMES_MAX + 1,
-        is_own,
+        ..scope
     };
     let found = collect(node, request, u32::MAX, ALL_MIB_MAX).await?;
     if found.cursor != 0 {
@@ -86,12 +88,31 @@ pub(super) async fn all(node: &Node, pattern: Vec<u8>, is_own: bool) -> Result<L
     Ok(found)
 }
 
-pub(super) async fn count(node: &Node, is_own: bool) -> Result<u64, Refusal> {
-    let request = ScanRequest {
-        is_own,
-        ..ScanRequest::default()
-    };
+pub(super) async fn count(node: &Node, request: ScanRequest) -> Result<u64, Refusal> {
     Ok(collect(node, request, 1, 1).await?.keys)
+}
+
+/// One of the first names from a random slot on.
+pub(super) async fn random(node: &Node, scope: ScanRequest) -> Result<Option<Vec<u8>>, Refusal> {
+    let number = RandomState::new().hash_one(0) as usize;
+    for first_slot in [(number >> 48) as u16, 0] {
+        let mut names = collect(
+            node,
+            ScanRequest {
+                first_slot,
+                count: 1,
+                ..scope.clone()
+            },
+            u32::MAX,
+            ALL_MIB_MAX,
+        )
+        .await?
+        .names;
+        if !names.is_empty() {
+            return Ok(Some(names.swap_remove(number % names.len())));
+        }
+    }
+    Ok(None)
 }
 
 /// Takes steps until the scan ends, enough names are there, or a limit is reached.

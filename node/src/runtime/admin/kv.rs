@@ -57,6 +57,9 @@ struct KeyQuery {
     ttl: Option<String>,
     watch: Option<String>,
     sha256: Option<String>,
+    #[serde(default)]
+    db: u8,
+    packed_hash: Option<String>,
 }
 
 type KeyQueryResult = Result<Query<KeyQuery>, QueryRejection>;
@@ -90,6 +93,10 @@ async fn read(
             }
             Ok((head, found.value).into_response())
         }
+        answer if answer.is_hash() => Err(Refusal(
+            StatusCode::CONFLICT,
+            "WRONGTYPE the key has a hash: read it with a Redis client".into(),
+        )),
         Answer::Absent(_) => Err(absent()),
         _ => Err(NoAnswer::Late.into()),
     }
@@ -124,10 +131,18 @@ async fn write(
         true => request,
         false => request.named(name_in(uri.path())),
     };
-    let stored = if conditions.is_empty() {
+    let edit = if is_on(query.packed_hash.as_deref()) {
+        Edit::PutHash
+    } else {
+        Edit::Put
+    };
+    let stored = if conditions.is_empty() && edit == Edit::Put {
         stored(ask(&node, named(Request::put(key, ttl_s, value))).await?)?
     } else {
-        let put = Change::put(Condition::Always, expiry(ttl_s), value);
+        let put = Change {
+            edit,
+            ..Change::put(Condition::Always, expiry(ttl_s), value)
+        };
         change_if(
             &node,
             |action| named(Request::new(key, action)),
@@ -328,7 +343,16 @@ fn absent() -> Refusal {
 }
 
 fn key_of(path: &str, query: &KeyQuery) -> Result<Key, Refusal> {
-    parse_key(&name_in(path), is_on(query.hex.as_deref()))
+    match is_on(query.hex.as_deref()) {
+        false if query.db != 0 => Ok(Key::in_database(database(query.db)?, &name_in(path))),
+        is_hex => parse_key(&name_in(path), is_hex),
+    }
+}
+
+pub(super) fn database(number: u8) -> Result<u8, Refusal> {
+    (number < proto::key::DATABASES)
+        .then_some(number)
+        .ok_or_else(|| bad("db is a number from 0 to 15"))
 }
 
 /// Whole seconds, at least one.

@@ -400,7 +400,7 @@ fn counters_of_copies() -> [Row; 6] {
 }
 
 #[rustfmt::skip]
-fn counters() -> [Row; 55] {
+fn counters() -> [Row; 58] {
     [
         ("api_connections", "Connections of clients accepted", None, |c| c.api.connections),
         ("resp_commands", "Commands of Redis clients", None, |c| c.api.commands),
@@ -414,6 +414,9 @@ fn counters() -> [Row; 55] {
         ("store_gets", "Reads of the store", None, |c| c.counters.gets),
         ("store_misses", "Reads that found nothing", None, |c| c.counters.gets - c.counters.hits),
         ("store_deletes", "Deletes applied to the store", None, |c| c.counters.deletes),
+        ("store_evicted", "Values evicted, without their copies", None, |c| c.counters.evicted),
+        ("api_split_transactions", "MULTIs run slot by slot", None, |c| c.api.split_transactions),
+        ("api_slow_subscribers", "Subscribers closed as too slow", None, |c| c.api.slow_subscribers),
         ("store_expired", "Records removed when they expired", None, |c| c.shard.expired),
         ("store_refused_full", "Puts refused at the memory cap", None, |c| c.shard.refused_full),
         ("tombstones_dropped", "Tombstones dropped early", None, |c| c.memory.dropped_tombstones),

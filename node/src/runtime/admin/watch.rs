@@ -1,18 +1,21 @@
-//! `/kv/KEY/watch`: tells a client each new value of a key as a server-sent event. The node asks
-//! the owner once a second, so a value that is replaced sooner is left out.
+//! `/kv/KEY/watch`: tells a client each new value of a key as a server-sent event. The owner pushes
+//! a notice of each write, and the node then reads the key. A value that is replaced before that is left out.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::runtime::front::subscribers;
+use crate::runtime::node::control::Call;
+use crate::runtime::node::wall_clock;
 use axum::body::Body;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::stream;
 use proto::key::Key;
-use proto::message::{Answer, Request};
-use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::sleep;
+use proto::message::Request;
+use tokio::sync::{Semaphore, SemaphorePermit, mpsc};
+use tokio::time::{Instant, timeout_at};
 
 use super::Refusal;
 use super::kv::{ask, tag};
@@ -26,6 +29,10 @@ struct Watcher {
     key: Key,
     /// The id of the last event that the client got: the ETag of the value, or `absent`.
     told: Option<String>,
+    /// The sender waits here until the core has it.
+    notices: (Option<mpsc::Sender<()>>, mpsc::Receiver<()>),
+    /// When the key is read without a notice: at its expiry, after an error, or in case one was lost.
+    read_at: Instant,
     /// The users when the stream began. If they change, the client has to ask again, because it may
     /// have lost its rights.
     users: Vec<User>,
@@ -40,7 +47,10 @@ pub(super) fn follow(node: Arc<Node>, key: Key, headers: &HeaderMap) -> Result<R
     })?;
     let told = headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let users = node.current().config.requirepass.clone();
+    let (sender, notices) = mpsc::channel(1);
     let watcher = Watcher {
+        notices: (Some(sender), notices),
+        read_at: Instant::now(),
         node,
         users,
         key,
@@ -65,20 +75,47 @@ impl Watcher {
         if self.node.current().config.requirepass != self.users {
             return None;
         }
-        let answer = ask(&self.node, Request::get(self.key)).await;
-        let found = match &answer {
-            Ok(Answer::Value(found)) => Some((tag(found.version), Some(&found.value[..]))),
-            Ok(Answer::Absent(_)) => Some(("absent".to_owned(), None)),
-            _ => None,
-        };
-        if let Some((id, value)) = found
-            && self.told.as_ref() != Some(&id)
-        {
-            return Some(event(self.told.insert(id), value));
+        if let (Some(sender), key) = (self.notices.0.take(), self.key) {
+            self.node
+                .ask(0, |reply| {
+                    Call::front(move |api| subscribers::watch(api, key, sender), reply)
+                })
+                .await
+                .ok()?;
         }
-        sleep(INTERVAL).await;
+        let comment_at = Instant::now() + INTERVAL;
+        while Instant::now() < comment_at {
+            match timeout_at(comment_at.min(self.read_at), self.notices.1.recv()).await {
+                Ok(notice) => notice?,
+                Err(_) if comment_at < self.read_at => break,
+                Err(_) => {}
+            }
+            if self.node.current().config.requirepass != self.users {
+                return None;
+            }
+            if let Some(event) = self.read().await {
+                return Some(event);
+            }
+        }
         // Only a write tells a client that has gone from one that has closed its sending side.
         Some(":\n\n".to_owned())
+    }
+
+    async fn read(&mut self) -> Option<String> {
+        let answer = ask(&self.node, Request::get(self.key)).await;
+        self.read_at = Instant::now() + INTERVAL;
+        let found = answer.ok()?.into_found();
+        let (id, value, expiry_ms) = match &found {
+            Some((_, found)) => (tag(found.version), Some(&found.value[..]), found.expiry_ms),
+            _ => ("absent".to_owned(), None, 0),
+        };
+        let left = Duration::from_millis(expiry_ms.wrapping_sub(1)).saturating_sub(wall_clock());
+        self.read_at = Instant::now() + left.clamp(INTERVAL / 10, INTERVAL * 15);
+        let event = match found {
+            Some((proto::label::Kind::Hash, _)) => format!("event: hash\ndata: \nid: {id}\n\n"),
+            _ => event(&id, value),
+        };
+        (self.told.replace(id) != self.told).then_some(event)
     }
 }
 

@@ -10,8 +10,8 @@ use super::connection::ApiConnection;
 use super::connections::ApiConnections;
 use super::dht::write_value;
 use super::ordered::{Form, Number};
-use super::resp::reply;
 use super::ticket::ApiTicket;
+use crate::engine::redis::reply;
 use crate::runtime::count::bump;
 use crate::runtime::limits::BYTES_PER_WORK;
 
@@ -30,6 +30,9 @@ impl ApiConnections {
         answer: &Answer<&[u8]>,
         answered: &mut Answered,
     ) {
+        if let Number::Task(number) = ticket.number {
+            return self.asks.answer(number, answer);
+        }
         if let Answer::Value(found) = answer {
             self.shell.spend(found.value.len() / BYTES_PER_WORK);
         }
@@ -39,6 +42,7 @@ impl ApiConnections {
             .is_none_or(|it| it.place != ticket.place)
         {
             self.end_answers(answered);
+            self.figures.set_time(self.shell.now());
             answered.0 = self.places.borrow().get_place(ticket.place).map(Rc::clone);
         }
         let Some(connection) = &answered.0 else {
@@ -66,6 +70,7 @@ impl ApiConnections {
                 self.counts.note_put(answer);
                 connection.queue.borrow_mut().end_write(number);
             }
+            Number::Task(_) => unreachable!("a task has got its answer"),
             Number::Part(number) => {
                 let counted = reply::counted(answer);
                 connection.queue.borrow_mut().end_part(number, counted);

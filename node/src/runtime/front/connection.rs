@@ -40,6 +40,8 @@ pub(crate) struct ApiConnection {
     /// The memory of its buffers, as a part of the core's limit.
     pub(super) memory: Part,
     received_bytes: Cell<usize>,
+    /// Bytes of its open transaction, and of messages that wait for the end of an answer.
+    pub(super) kept_bytes: Cell<usize>,
     /// `None` if the connection is not encrypted.
     tls_bytes: Cell<Option<usize>>,
     sending_bytes: Cell<usize>,
@@ -85,7 +87,7 @@ pub(crate) enum Served {
 /// The protocol that a client speaks.
 pub(crate) enum Protocol {
     Dht,
-    Resp(RefCell<Session>),
+    Resp(Box<RefCell<Session>>),
 }
 
 impl ApiConnection {
@@ -108,6 +110,7 @@ impl ApiConnection {
             requests: Part::of(&shell.requests),
             memory: Part::of(&shell.memory),
             received_bytes: Cell::default(),
+            kept_bytes: Cell::default(),
             tls_bytes: Cell::default(),
             sending_bytes: Cell::default(),
             blocked_since: Cell::default(),
@@ -213,7 +216,7 @@ impl ApiConnection {
         };
         let is_resting = rest >= rest_min;
         let is_idle = || self.queue.borrow().in_flight() == 0;
-        !self.is_ended.get() && is_client_due && is_resting && is_idle()
+        !self.is_ended.get() && is_client_due && is_resting && is_idle() && !self.is_subscriber()
     }
 
     /// Updates its parts of the limits that all connections share.
@@ -226,7 +229,7 @@ impl ApiConnection {
     /// Memory of the received requests and of the answers that are being sent.
     fn buffer_bytes(&self) -> usize {
         let tls_bytes = self.tls_bytes.get().unwrap_or(0);
-        self.received_bytes.get() + tls_bytes + self.sending_bytes.get()
+        self.received_bytes.get() + self.kept_bytes.get() + tls_bytes + self.sending_bytes.get()
     }
 
     /// Wakes the reader if it has paused.

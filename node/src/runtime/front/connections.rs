@@ -5,18 +5,22 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::asks::Asks;
+use super::meter::Figures;
+use super::subscribers::Subscribers;
+use crate::engine::redis::lua::Interpreter;
+use crate::engine::store::Eviction;
 use monoio::time;
-use proto::key::Key;
 use proto::lifetimes::Lifetimes;
 use proto::message::Answer;
+use proto::peer::NodeName;
 use proto::resp::Words;
 use proto::server_tls::ServerTls;
-use tokio::sync::oneshot;
 
 use super::batch::Head;
 use super::connection::{ApiConnection, Protocol};
 use super::resp::Session;
-use super::resp::question::{Question, write_reply};
+use super::resp::question::Question;
 use super::users::Users;
 use crate::config::Config;
 use crate::engine::request::AHEAD_MAX;
@@ -32,7 +36,7 @@ use crate::runtime::slots::Slots;
 
 /// All connections of a core's clients.
 pub(crate) struct ApiConnections {
-    pub(super) shell: Rc<Shell>,
+    pub(crate) shell: Rc<Shell>,
     /// How long the values of clients live.
     pub(super) lifetimes: Cell<Lifetimes>,
     pub(super) value_max: usize,
@@ -61,6 +65,15 @@ pub(crate) struct ApiConnections {
     /// Opened when the core stops to accept connections.
     pub(crate) closing: Gate,
     pub(crate) counts: ApiCounts,
+    pub(super) name: NodeName,
+    pub(super) asks: Asks,
+    pub(crate) subscribers: Subscribers,
+    pub(crate) figures: Rc<Figures>,
+    /// Checks the syntax of new scripts.
+    pub(super) interpreter: RefCell<Interpreter>,
+    pub(super) splits_multi: Cell<bool>,
+    pub(super) memory_max: Cell<u64>,
+    pub(super) eviction: Eviction,
 }
 
 /// The counts of clients' connections on one core.
@@ -81,6 +94,8 @@ pub(crate) struct ApiCounts {
     pub(crate) violations: Cell<u64>,
     /// Idle connections that were closed to make room for others.
     pub(crate) displaced: Cell<u64>,
+    /// Transactions that ran as one step for each slot.
+    pub(crate) split_transactions: Cell<u64>,
 }
 
 impl ApiCounts {
@@ -119,6 +134,14 @@ impl ApiConnections {
             closed: Notify::default(),
             closing: Gate::default(),
             counts: ApiCounts::default(),
+            name: config.advertise.clone(),
+            asks: Asks::default(),
+            subscribers: Subscribers::default(),
+            figures: Rc::new(Figures::new(config.slowlog_after)),
+            interpreter: RefCell::default(),
+            splits_multi: config.splits_multi.into(),
+            memory_max: config.memory_max.into(),
+            eviction: config.eviction,
         }
     }
 
@@ -127,6 +150,9 @@ impl ApiConnections {
     pub(crate) fn renew(&self, config: &Config, tls: Option<ServerTls>) {
         self.lifetimes.set(config.lifetimes());
         self.users.replace(Users::of(config));
+        self.figures.set_slow(config.slowlog_after);
+        self.splits_multi.set(config.splits_multi);
+        self.memory_max.set(config.memory_max);
         if let Some(trust) = tls.as_ref().and_then(ServerTls::trust)
             && self.tls.borrow().as_ref().and_then(ServerTls::trust) != Some(trust)
         {
@@ -153,29 +179,13 @@ impl ApiConnections {
     pub(super) fn new_session(&self, is_local: bool, is_cluster: bool) -> Session {
         let number = self.sessions.replace(self.sessions.get() + 1);
         let id = number << 8 | u64::from(self.shell.number);
-        Session::new(id + 1, &self.users(), is_local, is_cluster)
-    }
-
-    /// Waits for the reply to a question, and sends it as the answer with this number.
-    pub(super) fn expect_reply(
-        self: &Rc<Self>,
-        place: u32,
-        number: u32,
-        reply: oneshot::Receiver<Vec<u8>>,
-    ) {
-        let connections = Rc::clone(self);
-        self.shell.spawn(async move {
-            let reply = reply.await.ok();
-            let connection = connections.places.borrow().get_place(place).map(Rc::clone);
-            if let Some(connection) = connection {
-                let write = |_: &Key, form, out: &mut Vec<u8>| {
-                    write_reply(reply.as_deref(), form, out);
-                };
-                connection.queue.borrow_mut().end(number, write);
-                connections.go_on(&connection);
-                connections.shell.ready.note_room();
-            }
-        });
+        Session::new(
+            id + 1,
+            &self.users(),
+            is_local,
+            is_cluster,
+            self.shell.now().mono,
+        )
     }
 
     /// The usual length of values that were not found at once.

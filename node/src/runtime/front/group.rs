@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use crate::engine::redis::reply::{self, Shape};
 use crate::runtime::slots::Slots;
 
 /// The groups of a connection that have not ended.
@@ -38,6 +39,17 @@ struct Part {
     group: u32,
     is_read: bool,
     held_bytes: usize,
+}
+
+impl Group {
+    /// Writes the answer, after all parts have ended.
+    pub(crate) fn write(&self, shape: Shape, out: &mut Vec<u8>) {
+        match (&self.failure, shape) {
+            (Some(failure), _) => reply::error(out, &String::from_utf8_lossy(failure)),
+            (None, Shape::AllDone) => reply::ok(out),
+            (None, _) => reply::integer(out, self.sum.cast_signed()),
+        }
+    }
 }
 
 impl Groups {

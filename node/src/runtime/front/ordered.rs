@@ -13,12 +13,13 @@ mod known;
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use super::meter::{Meter, Start};
 use proto::key::Key;
 
 use self::known::{KnownAnswers, Run};
 use super::answer_bytes::AnswerBytes;
 use super::group::{Group, Groups};
-use super::resp::reply::Reply;
+use crate::engine::redis::reply::Reply;
 use crate::engine::request::Taker;
 use crate::engine::rewind::pop_and_rewind;
 use crate::runtime::limits::{
@@ -66,6 +67,8 @@ pub(crate) struct ApiQueue {
     write_bytes: usize,
     answer_bytes: AnswerBytes,
     is_finished: bool,
+    /// Only for Redis clients.
+    pub(super) meter: Option<Meter>,
     is_broken: bool,
 }
 
@@ -78,6 +81,8 @@ pub(crate) enum Number {
     Write(u32),
     /// A part of a group. All parts have one answer together.
     Part(u32),
+    /// A request of a task, which is not in the queue.
+    Task(u32),
 }
 
 /// How the answer to a request is written.
@@ -100,6 +105,7 @@ impl Form {
 }
 
 struct Asked {
+    start: Start,
     pipeline: u32,
     key: Key,
     form: Form,
@@ -223,6 +229,7 @@ impl ApiQueue {
         self.values_waiting += usize::from(form.has_value());
         self.write_bytes += held_bytes;
         self.asked.push_back(Asked {
+            start: self.meter.as_ref().map(Meter::start).unwrap_or_default(),
             pipeline: self.pipeline,
             key,
             form,
@@ -265,7 +272,7 @@ impl ApiQueue {
     fn end_group(&mut self, group: &Group) {
         self.end(group.answer, |_, form, out| {
             if let Form::Resp(reply) = form {
-                reply.write_group(group, out);
+                group.write(reply.shape, out);
             }
         });
     }
@@ -336,6 +343,9 @@ impl ApiQueue {
             if asked.form.has_value() {
                 self.answer_bytes.learn(out.len() - start);
             }
+        }
+        if let Some(meter) = &self.meter {
+            meter.end(asked.start, &asked.key);
         }
         self.waiting -= 1;
         self.reads_waiting -= usize::from(asked.is_read);

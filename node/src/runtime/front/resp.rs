@@ -3,29 +3,39 @@
 //! Commands on keys go through the core, like the requests of the DHT API. Commands about the whole
 //! node are questions that the admin thread answers.
 
-mod commands;
+pub(crate) mod clients;
+pub(crate) mod commands;
 mod describe;
 mod keys;
-mod options;
 mod oversize;
+mod pubsub;
 pub(crate) mod question;
-pub(crate) mod reply;
+mod scripts;
 mod server;
+mod task;
+mod transaction;
 
+pub(super) use pubsub::unsubscribe_all;
 pub(crate) use server::REDIS_VERSION;
 
 use std::io::Write as _;
 use std::net::TcpStream;
 use std::rc::Rc;
+use std::time::Duration;
 
+use self::pubsub::Subscriptions;
+use self::transaction::{Step, Transaction, Watches};
+use crate::engine::redis::args::{Args, NOT_WHOLE, wrong_count};
+use crate::engine::redis::program::Mode;
+use crate::engine::redis::{bulks, table};
 use proto::key::Key;
 use proto::message::{Answer, Request};
 use proto::resp::{self, Parse, Words};
 use proto::time::Now;
+use smallvec::SmallVec;
 
 use self::commands::{Access, Command};
 use self::oversize::Oversize;
-use self::reply::{Reply, Shape};
 use super::batch::{Dialect, Head, Slice};
 use super::connection::{ApiConnection, Protocol, Served};
 use super::connections::ApiConnections;
@@ -34,6 +44,7 @@ use super::ticket::{ApiTicket, Front};
 use super::users::{Role, Users};
 use crate::engine::core::Core;
 use crate::engine::owner::{LocalRead, Located, Prepared, whole_number};
+use crate::engine::redis::reply::{self, Reply, Shape};
 use crate::engine::request::{AtOnce, Taker, Ticket};
 use crate::runtime::cluster::Redirects;
 use crate::runtime::count::bump;
@@ -46,16 +57,25 @@ pub(crate) struct Session {
     next_bytes: usize,
     /// The number of the connection, the same for as long as it lives.
     id: u64,
-    /// The name that the client has given the connection.
-    name: Vec<u8>,
+    since: Duration,
+    /// The name and the version of its library.
+    library: [Vec<u8>; 2],
+    database: u8,
     is_resp3: bool,
     role: Option<Role>,
     /// Whether the client is on this host.
     is_local: bool,
     /// Only for clients of Redis Cluster. The node tells these which node has a key.
     redirects: Option<Redirects>,
-    /// Whether the client has begun a transaction, which was refused.
-    is_in_transaction: bool,
+    transaction: Option<Box<Transaction>>,
+    watches: Watches,
+    subscriptions: Subscriptions,
+    /// Messages that have come in the middle of an answer.
+    pushes: Vec<u8>,
+    /// Whether the next command has to wait for a task.
+    awaits_task: bool,
+    /// Whether the present command is answered, if it was tried as one step.
+    attempt: Option<bool>,
     /// The next word of a command with several keys, which has begun; 0 if there is none.
     next_word: usize,
     /// The group of that command.
@@ -71,6 +91,12 @@ enum Stop {
     Wait(Served),
     /// The command has failed with this text, which begins with the kind of error.
     Error(String),
+}
+
+impl From<String> for Stop {
+    fn from(text: String) -> Self {
+        Self::Error(text)
+    }
 }
 
 type Done = Result<(), Stop>;
@@ -98,20 +124,40 @@ struct Turn<'a> {
 }
 
 impl Session {
-    pub(super) fn new(id: u64, users: &Users, is_local: bool, is_cluster: bool) -> Self {
+    pub(super) fn new(
+        id: u64,
+        users: &Users,
+        is_local: bool,
+        is_cluster: bool,
+        since: Duration,
+    ) -> Self {
         Self {
             next_bytes: 0,
             id,
-            name: Vec::new(),
+            since,
+            library: Default::default(),
+            database: 0,
             is_resp3: false,
             role: users.initial_role(is_local),
             is_local,
             redirects: is_cluster.then(Redirects::default),
-            is_in_transaction: false,
+            transaction: None,
+            watches: Watches::None,
+            subscriptions: Subscriptions::default(),
+            pushes: Vec::new(),
+            awaits_task: false,
+            attempt: None,
             next_word: 0,
             group: None,
             begun: None,
             oversize: None,
+        }
+    }
+
+    /// A command was refused, so its transaction must not run.
+    fn spoil(&mut self) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.spoil();
         }
     }
 
@@ -172,6 +218,35 @@ impl ApiConnection {
         matches!(&self.protocol, Protocol::Resp(session) if session.borrow().role.is_some())
     }
 
+    pub(super) fn is_subscriber(&self) -> bool {
+        matches!(&self.protocol, Protocol::Resp(session) if !session.borrow().subscriptions.is_empty())
+    }
+
+    /// Sends a message to a subscriber, after the answers to its commands so far.
+    pub(super) fn push(&self, words: &[&[u8]]) {
+        let mut session = self.session();
+        let is_resp3 = session.is_resp3;
+        let write = |out: &mut Vec<u8>| {
+            reply::push(out, words.len(), is_resp3);
+            bulks::extend(out, words.iter().copied());
+        };
+        if session.next_word > 0 && session.group.is_none() {
+            write(&mut session.pushes);
+            self.kept_bytes.set(session.pushes.len());
+        } else {
+            self.queue.borrow_mut().answer_now(write);
+        }
+        self.account();
+        self.wake_writer();
+    }
+
+    fn session(&self) -> std::cell::RefMut<'_, Session> {
+        match &self.protocol {
+            Protocol::Resp(session) => session.borrow_mut(),
+            Protocol::Dht => unreachable!("only a Redis client has a session"),
+        }
+    }
+
     /// Ends a command that was waiting to go on, because the client sends nothing more.
     pub(super) fn end_command(&self) {
         if let Protocol::Resp(session) = &self.protocol
@@ -195,6 +270,7 @@ impl Session {
             return served;
         }
         self.next_bytes = 0;
+        connections.figures.set_time(slice.now);
         let (mut words, may_be_long) = (
             connections.words.borrow_mut(),
             buffer.unread().len() > RECEIVE_BYTES_MIN,
@@ -236,13 +312,17 @@ impl Dialect for Resp<'_> {
                 Parse::Violation(violation) => return Err(Err(violation)),
             },
         };
-        Ok((Key::from_name(words.get(bytes, 1)), length))
+        Ok((
+            Key::in_database(self.session.database, words.get(bytes, 1)),
+            length,
+        ))
     }
 
     #[inline(always)]
     fn must_pause(&self, slice: &Slice<'_>) -> bool {
         // A command that has begun has to end, however scarce memory is.
         slice.queue.is_full()
+            || self.session.awaits_task
             || self.session.group.is_none() && slice.connection.is_scarce(slice.queue)
     }
 
@@ -296,47 +376,118 @@ impl Dialect for Resp<'_> {
 impl<'a> Turn<'a> {
     /// Carries out the command. The error says why it has to wait, or that the session ends.
     fn finish(&mut self) -> Result<(), Served> {
-        match self.run() {
+        if self.words.is_empty() {
+            return Ok(());
+        }
+        let command = match self.command() {
+            Ok(command) => command,
+            Err(text) => {
+                self.session.spoil();
+                self.queue.answer_now(|out| reply::error(out, &text));
+                return Ok(());
+            }
+        };
+        let asked = self.queue.next_asked();
+        if let Some(meter) = &mut self.queue.meter {
+            meter.command = command.number;
+        }
+        match self.run(command) {
             Ok(()) => {}
             Err(Stop::Wait(served)) => return Err(served),
-            Err(Stop::Error(text)) => self.queue.answer_now(|out| reply::error(out, &text)),
+            Err(Stop::Error(text)) => drop(self.answer(|out| reply::error(out, &text))),
+        }
+        if let Some(meter) = &self.queue.meter {
+            meter.count(self.first_key, || self.queue.next_asked() == asked);
         }
         Ok(())
     }
 
-    fn run(&mut self) -> Done {
-        if self.words.is_empty() {
-            return Ok(());
-        }
-        let name = self.word(0);
-        let Some(command) = commands::find(name) else {
-            return Err(Stop::Error(self.unknown(name)));
-        };
-        if !command.takes(self.words.len()) {
-            let name = command.name;
-            let text = format!("ERR wrong number of arguments for '{name}' command");
-            return Err(Stop::Error(text));
-        }
+    /// The command, if the client may run it now.
+    #[inline(always)]
+    fn command(&self) -> Result<&'static Command, String> {
+        let command = commands::find(self.word(0)).ok_or_else(|| self.unknown(self.word(0)))?;
+        let name = command.name;
         match (self.session.role, command.access) {
-            (_, Access::Anyone) => {}
-            (None, _) => return error("NOAUTH Authentication required."),
+            _ if !table::takes(command.arity, self.words.len()) => Err(wrong_count(name)),
+            (None, Access::Role(_)) => Err("NOAUTH Authentication required.".into()),
             (Some(role), Access::Role(needed)) if role < needed => {
-                let name = command.name;
-                let text = format!("NOPERM this user may not run the '{name}' command");
-                return Err(Stop::Error(text));
+                Err(format!("NOPERM this user may not run the '{name}' command"))
             }
-            _ => {}
+            _ if self.session.transaction.is_some()
+                && (name.ends_with("subscribe") || matches!(name, "auth" | "hello")) =>
+            {
+                Err("ERR Command not allowed inside a transaction".into())
+            }
+            _ if self.is_listening()
+                && !name.ends_with("subscribe")
+                && !matches!(name, "ping" | "quit" | "reset") =>
+            {
+                Err(format!(
+                    "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+                ))
+            }
+            _ => Ok(command),
         }
-        let ends_transaction = || matches!(command.name, "exec" | "discard" | "reset" | "quit");
-        if self.session.is_in_transaction && !ends_transaction() {
-            return server::no_transactions();
+    }
+
+    /// Whether the connection is only for messages now.
+    #[inline(always)]
+    fn is_listening(&self) -> bool {
+        !self.session.subscriptions.is_empty() && !self.session.is_resp3
+    }
+
+    /// Selects a database. The keys of the batch belong to the old one, so the slice ends.
+    fn select(&mut self, database: u8) {
+        if std::mem::replace(&mut self.session.database, database) != database {
+            *self.work = SLICE_WORK.max(*self.work);
+        }
+    }
+
+    #[inline(always)]
+    fn all_words(&self) -> SmallVec<[&'a [u8]; 8]> {
+        (0..self.words.len())
+            .map(|index| self.word(index))
+            .collect()
+    }
+
+    const fn args<'w>(&self, words: &'w [&'w [u8]]) -> Args<'w> {
+        Args {
+            words,
+            wall_ms: self.now.wall_ms,
+        }
+    }
+
+    fn pattern(&self, index: usize) -> Result<Vec<u8>, String> {
+        self.args(&[self.word(index)]).pattern(0)
+    }
+
+    const fn mode(&self, may_write: bool) -> Mode {
+        Mode {
+            database: self.session.database,
+            is_resp3: self.session.is_resp3,
+            may_write,
+        }
+    }
+
+    #[inline(always)]
+    fn run(&mut self, command: &Command) -> Done {
+        if self.session.transaction.is_some() {
+            return match (command.on_keys, command.run) {
+                (None, Some(run)) => run(self),
+                _ => transaction::queue_command(self, command),
+            };
         }
         let is_read = command.access == Access::Role(Role::Read);
-        let begins = self.session.next_word == 0;
+        let begins = self.session.next_word == 0
+            && self.session.attempt.is_none()
+            && command.on_keys.is_some();
         if self.session.redirects.is_some() && is_read && begins && self.is_last {
             self.redirect(command)?;
         }
-        (command.run)(self)
+        match command.run {
+            Some(run) => run(self),
+            None => keys::run(self, command),
+        }
     }
 
     /// Tells a client of Redis Cluster if another node has the first key of its command.
@@ -380,7 +531,7 @@ impl<'a> Turn<'a> {
         if index == 1 {
             *self.first_key
         } else {
-            Key::from_name(self.word(index))
+            Key::in_database(self.session.database, self.word(index))
         }
     }
 
@@ -425,8 +576,13 @@ impl<'a> Turn<'a> {
         Form::Resp(self.reply(shape))
     }
 
-    /// Answers at once.
+    /// Answers at once, or at the end of the transaction.
     fn answer(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> Done {
+        if self.session.transaction.is_some() {
+            let mut out = Vec::new();
+            write(&mut out);
+            return transaction::queue(self, out.len(), |_| Step::Ready(out));
+        }
         self.queue.answer_now(write);
         Ok(())
     }
@@ -520,7 +676,9 @@ impl<'a> Turn<'a> {
     /// Checks whether a request may start now.
     #[inline(always)]
     fn admit(&mut self, request: &Request<&[u8]>) -> Done {
-        self.check_length(request.value_bytes())?;
+        if !request.is_call() {
+            self.check_length(request.value_bytes())?;
+        }
         let bytes = request.held_bytes();
         let is_reading = || self.queue.is_reading(&request.key) || self.queue.groups.are_reading();
         if request.is_write() && is_reading() {
@@ -573,8 +731,13 @@ impl<'a> Turn<'a> {
         let arguments = (1..self.words.len()).take(SHOWN_WORDS_MAX);
         let arguments = arguments.map(|index| format!("'{}' ", show(self.word(index))));
         let arguments: String = arguments.collect();
+        let hint = if commands::is_of_other_type(name) {
+            "(Chordite has strings and hashes, and no lists, sets, sorted sets or streams)"
+        } else {
+            ""
+        };
         let name = show(name);
-        format!("ERR unknown command '{name}', with args beginning with: {arguments}")
+        format!("ERR unknown command '{name}', with args beginning with: {arguments}{hint}")
     }
 }
 
@@ -584,8 +747,6 @@ fn error(text: &str) -> Done {
 
 /// Words of a command for which memory is kept.
 const WORDS_KEPT: usize = 64;
-
-const NOT_WHOLE: &str = "ERR value is not an integer or out of range";
 
 /// The most arguments, and the most bytes of each, that an error shows.
 const SHOWN_WORDS_MAX: usize = 8;

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use std::net::{SocketAddr, TcpStream};
 use std::rc::Rc;
 
+use super::meter::Meter;
 use monoio::time;
 
 use super::connection::{ApiConnection, Protocol, Served};
@@ -96,12 +97,18 @@ impl Acceptor for Door {
                 let is_local = from.ip().to_canonical().is_loopback();
                 let is_cluster = clients == Clients::RedisCluster;
                 let session = connections.new_session(is_local, is_cluster);
-                Protocol::Resp(RefCell::new(session))
+                Protocol::Resp(Box::new(RefCell::new(session)))
             }
         };
         match socket::open(stream, Purpose::Client, &shell.first_sends) {
             Ok((reader, writer, closer)) => {
                 let connection = connections.insert(Watchdog::new(closer), client, protocol);
+                connection.queue.borrow_mut().meter = connection.speaks_resp().then(|| Meter {
+                    figures: Rc::clone(&connections.figures),
+                    from,
+                    name: Vec::new(),
+                    command: u8::MAX,
+                });
                 let connections = Rc::clone(connections);
                 shell.spawn(live(connections, connection, from, (reader, writer)));
             }
@@ -155,6 +162,7 @@ async fn live(
     }
     connection.writer.notify();
     written.notified().await;
+    resp::unsubscribe_all(&connections, &connection);
     if end == End::Violation {
         bump(&connections.counts.violations, 1);
         linger(shell, &connection, &mut reader, &mut buffer).await;

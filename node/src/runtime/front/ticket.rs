@@ -40,6 +40,10 @@ impl Front {
                 place,
                 number: Number::Write(number),
             }),
+            KIND_PART if number & OF_TASK != 0 => Self::Api(ApiTicket {
+                place,
+                number: Number::Task(number & !OF_TASK),
+            }),
             KIND_PART => Self::Api(ApiTicket {
                 place,
                 number: Number::Part(number),
@@ -62,6 +66,10 @@ impl Front {
                 place,
                 number: Number::Part(number),
             }) => (KIND_PART, place, number),
+            Self::Api(ApiTicket {
+                place,
+                number: Number::Task(number),
+            }) => (KIND_PART, place, number | OF_TASK),
             Self::Operator(number) => (KIND_OPERATOR, number, number),
         };
         Ticket(kind << 62 | u64::from(place & PLACE_MASK) << 32 | u64::from(number))
@@ -72,6 +80,8 @@ const KIND_ASKED: u64 = 0;
 const KIND_WRITE: u64 = 1;
 const KIND_OPERATOR: u64 = 2;
 const KIND_PART: u64 = 3;
+/// Tells the request of a task from a part.
+pub(super) const OF_TASK: u32 = 1 << 31;
 const PLACE_MASK: u32 = (1 << 30) - 1;
 
 #[cfg(test)]

@@ -84,6 +84,7 @@ impl Transport for Connections {
                 );
                 self.api.end_answers(&mut answered);
             }
+            Output::Push(push) => self.api.subscribers.deliver(&self.shell, &push),
             Output::Later(ticket) => {
                 if let Front::Api(number) = Front::of(ticket) {
                     self.api.wait(number);

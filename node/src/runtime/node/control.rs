@@ -6,17 +6,16 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::runtime::front::connections::ApiConnections;
 use monoio::time;
 use proto::chord::Ring;
 use proto::id::Id;
 use proto::kademlia::{self, Kademlia};
-use proto::key::Key;
 use proto::message::health::ClockState;
 use proto::message::level::Level;
 use proto::message::scan::Tally;
 use proto::message::{Answer, LookupMode, Request, Summary};
 use proto::slot::Slot;
-use proto::time::Now;
 use tokio::sync::oneshot;
 
 use super::Current;
@@ -31,10 +30,8 @@ use crate::engine::operators::{AdminAnswer, AdminRequest};
 use crate::engine::replica::{CopiesReport, DoubtReport};
 use crate::engine::scan::ScanRequest;
 use crate::engine::shard::{Phase, ShardCounters, ShardMemory};
-use crate::engine::store::ScanCursor;
 use crate::engine::wal::log::{AppendError, LogReport};
 use crate::engine::wal::recovery::RecoveryReport;
-use crate::runtime::front::connections::ApiCounts;
 use crate::runtime::link::{Drain, LinkCounts};
 use crate::runtime::notify::race;
 use crate::runtime::shell::Shell;
@@ -48,13 +45,12 @@ pub(crate) enum Call {
     Request(Request<Vec<u8>>, oneshot::Sender<Answer<Vec<u8>>>),
     /// Look up the owner of a position.
     Lookup(Id, LookupMode, oneshot::Sender<Answer<Vec<u8>>>),
-    /// List some of the keys that the core serves, from a cursor on.
-    Keys(ScanCursor, oneshot::Sender<KeyPage>),
+    /// Look at the clients of the core, or add a watcher.
+    Front(FrontCall),
     /// Take a step of a scan.
     Scan(ScanRequest, oneshot::Sender<AdminAnswer>),
-    /// Count the values that the core serves: in one slot, or in all known ones. The answer for one
-    /// slot is `None` if it is in doubt.
-    Tally(Option<Slot>, oneshot::Sender<Option<Tally>>),
+    /// Count the values that the core serves in a slot; `None` if it is in doubt.
+    Tally(Slot, oneshot::Sender<Option<Tally>>),
     /// Ask a core of any host for its slots in doubt.
     Inquire(Inquiry, oneshot::Sender<AdminAnswer>),
     /// Report the levels of the node and its peers, perhaps after a command about them.
@@ -89,6 +85,25 @@ pub(crate) enum Call {
     Finish,
 }
 
+pub(crate) struct FrontCall(Box<OnFront>);
+
+type OnFront = dyn FnOnce(&Rc<ApiConnections>) + Send;
+
+impl std::fmt::Debug for FrontCall {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("FrontCall")
+    }
+}
+
+impl Call {
+    pub(crate) fn front<T: Send + 'static>(
+        look: impl FnOnce(&Rc<ApiConnections>) -> T + Send + 'static,
+        reply: oneshot::Sender<T>,
+    ) -> Self {
+        Self::Front(FrontCall(Box::new(|api| drop(reply.send(look(api))))))
+    }
+}
+
 /// The outcome of [`Call::Open`]. The error names the setting with the address that failed.
 pub(crate) type Opened = Result<(), (&'static str, io::Error)>;
 
@@ -119,14 +134,6 @@ impl Health {
             doubt: core.doubt_report(),
         }
     }
-}
-
-/// Some of the keys that a core serves.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct KeyPage {
-    pub(crate) keys: Vec<Key>,
-    /// Where the next page begins, unless this is the last one.
-    pub(crate) next: Option<ScanCursor>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -171,7 +178,7 @@ pub(crate) struct CoreReport {
     pub(crate) links: LinkReport,
 }
 
-/// A copy of [`ApiCounts`] for the admin thread.
+/// A copy of `ApiCounts` for the admin thread.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ApiReport {
     pub(crate) connections: u64,
@@ -182,6 +189,8 @@ pub(crate) struct ApiReport {
     pub(crate) failed_puts: u64,
     pub(crate) violations: u64,
     pub(crate) displaced: u64,
+    pub(crate) split_transactions: u64,
+    pub(crate) slow_subscribers: u64,
 }
 
 /// A copy of [`LinkCounts`] for the admin thread.
@@ -236,7 +245,7 @@ impl CoreReport {
                 buffers_bytes: shell.memory.taken(),
                 buffers_bytes_max: shell.buffers.equal_part(),
                 requests_used: shell.requests.taken(),
-                api: ApiReport::of(&api.counts),
+                api: ApiReport::of(api),
                 links_open: links.open(),
                 links: LinkReport::of(&links.counts),
             }
@@ -258,8 +267,16 @@ pub(crate) fn total_doubt<'a>(cores: impl IntoIterator<Item = &'a DoubtReport>) 
 }
 
 impl ApiReport {
-    fn of(counts: &ApiCounts) -> Self {
+    fn of(
+        ApiConnections {
+            counts,
+            subscribers,
+            ..
+        }: &ApiConnections,
+    ) -> Self {
         Self {
+            split_transactions: counts.split_transactions.get(),
+            slow_subscribers: subscribers.closed.get(),
             connections: counts.connections.get(),
             commands: counts.commands.get(),
             gets: counts.gets.get(),
@@ -308,9 +325,7 @@ pub(crate) async fn serve(
                 let ticket = pending.start(Waiting::Client(reply));
                 shell.input(|core, now| core.handle_lookup(ticket, target, mode, now));
             }
-            Call::Keys(from, reply) => {
-                let _ = reply.send(shell.input(|core, now| keys(core, from, now)));
-            }
+            Call::Front(FrontCall(call)) => call(&connections.api),
             Call::Scan(request, reply) => {
                 let ticket = pending.start(Waiting::Admin(reply));
                 shell.input(|core, now| core.handle_scan(ticket, request, now));
@@ -379,26 +394,9 @@ fn open(connections: &Rc<Connections>, listeners: Option<Listeners>) -> Opened {
     Ok(())
 }
 
-fn keys(core: &Core, from: ScanCursor, now: Now) -> KeyPage {
-    let mut keys = Vec::new();
-    let next = core.shard().store().scan(from, now.wall_ms, |record| {
-        if record.shown(now.wall_ms).is_some() && core.serves(&record.key) {
-            keys.push(record.key);
-        }
-    });
-    KeyPage { keys, next }
-}
-
-fn tally(core: &Core, slot: Option<Slot>) -> Option<Tally> {
-    if let Some(slot) = slot {
-        let is_own = core.router().owns(&slot.position()) && core.replica().share(slot).is_some();
-        return core.tally(slot).or((!is_own).then(Tally::default));
-    }
-    let served = Slot::all().filter_map(|slot| core.tally(slot));
-    Some(served.fold(Tally::default(), |sum, it| Tally {
-        values: sum.values + it.values,
-        expiring: sum.expiring + it.expiring,
-    }))
+fn tally(core: &Core, slot: Slot) -> Option<Tally> {
+    let is_own = core.router().owns(&slot.position()) && core.replica().share(slot).is_some();
+    core.tally_in(0, slot).or((!is_own).then(Tally::default))
 }
 
 /// Waits until all requests are answered and the links have sent the answers. It checks that at

@@ -26,13 +26,15 @@ pub(crate) enum Waiting {
 }
 
 impl Pending {
-    /// Registers a request and returns its ticket. Also removes the requests whose callers have
+    /// Registers a request and returns its ticket. Now and then it removes the requests whose callers have
     /// stopped waiting.
     pub(crate) fn start(&self, waiting: Waiting) -> Ticket {
         let number = self.next.get();
         self.next.set(number.wrapping_add(1));
         let mut all = self.waiting.borrow_mut();
-        all.retain(|_, waiting| !waiting.is_closed());
+        if number.is_multiple_of(256) {
+            all.retain(|_, waiting| !waiting.is_closed());
+        }
         all.insert(number, waiting);
         Front::Operator(number).ticket()
     }

@@ -12,6 +12,7 @@ pub(super) fn samples() -> Vec<Message<'static>> {
     let key = Key::from_name(NAME);
     let rank = Rank::of(key.slot(), &key);
     let copied = |name: Option<&[u8]>| Copied {
+        kind: Default::default(),
         entry: Entry {
             key,
             version: VERSION,
@@ -43,6 +44,8 @@ pub(super) fn samples() -> Vec<Message<'static>> {
             lost: vec![peer(7501, 0).name().clone(); 2],
         }),
         Message::Scan(Scan {
+            database: 0,
+            kind: Default::default(),
             from: rank,
             until: Rank::END,
             count: 10,

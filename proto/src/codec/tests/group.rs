@@ -9,6 +9,7 @@ const TERM: Term = Term { counter: 3, tie: 4 };
 pub(super) fn samples() -> Vec<Message<'static>> {
     let (clock, digest, at_ms, member) = (5, 6, 7, 8);
     let standing = Standing {
+        floor: 0,
         term: TERM,
         mark: Some(mark(7501..7503)),
         name: Some(peer(7501, 0).name().clone()),

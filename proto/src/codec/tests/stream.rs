@@ -18,6 +18,8 @@ pub(super) fn samples() -> [Message<'static>; 2] {
         },
     );
     let value = Streamed {
+        is_continued: false,
+        kind: Default::default(),
         slot: key.slot(),
         member: 3,
         mandate: Some(Mandate {

@@ -93,6 +93,7 @@ fn only_an_admin_takes_backups_and_expired_values_replace_nothing() {
     }
     let (file, mut block) = (node.plan.dir.join("old"), Vec::new());
     node::backup::Entry {
+        kind: Default::default(),
         key: proto::key::Key::from_name("k"),
         expiry_ms: 1,
         name: b"",

@@ -59,7 +59,7 @@ fn other_nodes_refuse_flushdb() {
     let node = Serve::single("redis", &[]);
     let mut client = connect(node.plan.resp());
     assert_eq!(run(&mut client, "SET a 1"), "OK");
-    let refused = "ERR only nodes that `chordite dev` has started can remove all values at once";
+    let refused = "ERR only nodes that `chordite dev` has started can remove all values at once, and those with `flush = allow`";
     for command in ["FLUSHDB", "FLUSHALL"] {
         assert_eq!(run(&mut client, command), refused);
     }

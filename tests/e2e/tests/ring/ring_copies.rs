@@ -160,6 +160,7 @@ fn repair_finds_a_value_that_only_a_copy_has() {
         end_ms: 0,
     };
     let apple = Copied {
+        kind: Default::default(),
         name: None,
         entry,
         expiry_ms: 0,

@@ -99,6 +99,7 @@ mod tests {
                 end_ms: 1_000,
             };
             let copied = Copied {
+                kind: Default::default(),
                 entry,
                 expiry_ms: 1_000,
                 value: (tag % 2 == 0).then(Vec::new),

@@ -45,6 +45,7 @@ impl World {
             if let Some(config) = self.setup.kademlia {
                 core.use_kademlia(config);
             }
+            core.set_eviction(self.setup.eviction);
             core.set_doubt_rules(self.setup.doubt);
             if self.hosts[node].is_founder {
                 core.restore_founder();

@@ -55,6 +55,9 @@ pub(super) fn check(run: &mut Run, healed: &[usize]) -> Result<(), String> {
 
 pub(super) fn request(cursor: u64) -> ScanRequest {
     ScanRequest {
+        database: 0,
+        first_slot: 0,
+        kind: Default::default(),
         cursor,
         pattern: b"*".to_vec(),
         count: 10,

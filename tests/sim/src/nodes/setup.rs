@@ -6,6 +6,7 @@ use std::time::Duration;
 use engine::core::CoreConfig;
 use engine::replica::{DoubtRules, ReplicaConfig};
 use engine::shard::ShardConfig;
+use engine::store::Eviction;
 use engine::wal::settings::{LogConfig, SyncPolicy};
 use proto::chord::{ChordConfig, Pace, RouterConfig};
 use proto::copy_rules::Zone;
@@ -57,6 +58,7 @@ pub struct Setup {
     pub log: Option<LogSetup>,
     /// Most bytes of records per core.
     pub memory_max: u64,
+    pub eviction: Eviction,
     /// Longest time a client waits for an answer.
     pub request_deadline: Duration,
     /// Most operations in progress per core.
@@ -119,6 +121,7 @@ impl Setup {
                 space_percent: 200,
             }),
             memory_max: 1 << 24,
+            eviction: Eviction::None,
             request_deadline: Duration::from_secs(5),
             operations_max: 1_000,
             operations_bytes_max: 1 << 20,

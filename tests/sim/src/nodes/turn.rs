@@ -173,6 +173,7 @@ impl World {
             }),
             // Only the connections of a real front have an order to keep.
             Output::Later(_) => {}
+            Output::Push(push) => self.pushes.push_back((from.node.into(), push)),
             Output::Admin { ticket, answer } => self.operated(from, ticket, answer),
             Output::Mail { to, parcel } => self.post(from, to, parcel),
             Output::Disk(job) => {

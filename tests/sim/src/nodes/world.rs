@@ -48,6 +48,8 @@ pub struct World {
     pub(super) answers: VecDeque<(usize, Ticket, Answer<Vec<u8>>)>,
     pub(super) node_events: VecDeque<NodeEvent>,
     pub(super) ring_changed: bool,
+    /// Messages for subscribers, each with its node.
+    pub(super) pushes: VecDeque<(usize, Vec<u8>)>,
     pub(super) digest: Option<Digest>,
     pub(super) doubts: BTreeMap<Slot, DoubtWatch>,
     watcher: Option<Watcher>,
@@ -120,6 +122,7 @@ impl World {
             net: Net::new(setup.nodes, setup.path),
             tally: Tally::default(),
             answers: VecDeque::new(),
+            pushes: VecDeque::new(),
             node_events: VecDeque::new(),
             ring_changed: false,
             digest: None,

@@ -1,6 +1,7 @@
 //! Checks the right of another host to make a request about a slot, and passes the request to the
 //! machine that it concerns.
 
+use crate::replica::floors;
 use proto::id::Id;
 use proto::mark::Term;
 use proto::message::ReplyTo;
@@ -66,6 +67,7 @@ impl SlotState {
                 }
             }
             Ask::List { after, at_ms } => {
+                cx.tell_floor(to);
                 let (entries, last) = records::page(cx.slot, (after, None), at_ms, cx.copies);
                 cx.host.reply(
                     to,
@@ -112,6 +114,11 @@ impl SlotState {
                 cx.copies.observe(clock);
                 if accept_term(mark.term, to, cx) {
                     self.follower.take_mark(asker, mark, copy, cx);
+                }
+            }
+            GroupAsk::Floor(floor) => {
+                if self.follower.is_live() && self.followed() == Some(from) {
+                    floors::inherit(floor, cx);
                 }
             }
             GroupAsk::Dismiss(term) => {

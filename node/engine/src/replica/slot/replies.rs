@@ -95,6 +95,7 @@ impl SlotState {
             Reply::Group(GroupReply::Held { holding, clock }) => {
                 self.take_held(from, is_current, *holding, clock, cx);
             }
+            Reply::Group(GroupReply::Floor(floor)) => self.repair.note_floor(from, round, floor),
             Reply::Group(reply) => self.take_group_reply(from, &reply, cx),
             reply if is_current => self.continue_session(from, &reply, cx),
             _ => {}
@@ -201,7 +202,7 @@ impl SlotState {
             .repair
             .handle_reply(from, reply, self.sending(cx.host), is_bound, cx)
         {
-            Ok(()) => drop(self.end_sessions(cx.host)),
+            Ok(()) => drop(self.end_sessions(cx)),
             // The slot is known without these records, and another claim would not make room.
             Err(_) if self.leadership.group().is_some() => {
                 self.repair.abort(from);

@@ -12,6 +12,7 @@ fn marked(counter: u64) -> Standing {
     let (name, term) = (NodeName::parse("a:1").unwrap(), Term { counter, tie: 3 });
     let group = [name.clone()].into();
     Standing {
+        floor: 0,
         term,
         mark: Some(Mark {
             term,

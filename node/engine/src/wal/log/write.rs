@@ -2,6 +2,7 @@
 //! segments that will be needed. A batch gets its place before its segment is ready, because its
 //! checksums depend on the segment.
 
+use crate::wal::entry::{ENTRY_BYTES_MAX, HEAD_BYTES, group_head};
 use proto::planted::{self, Bug};
 
 use super::{Log, SEAL_PAUSE, Seal, SealedSegment, Spare, Stall, Tail};
@@ -47,6 +48,27 @@ impl Log {
         }
         self.appended = open.push(entry);
         Ok(self.appended)
+    }
+
+    /// Begins a group. The caller then appends entries of exactly `inner_bytes`, which cannot fail.
+    pub(crate) fn begin_group(&mut self, inner_bytes: usize) -> Result<(), AppendError> {
+        let (bytes, segment_bytes) = (HEAD_BYTES + inner_bytes, self.config.segment_bytes);
+        self.refusal().map_or(Ok(()), Err)?;
+        if bytes > ENTRY_BYTES_MAX
+            || self.batch_bytes(bytes) + BLOCK_BYTES as u64 > u64::from(segment_bytes)
+        {
+            return Err(AppendError::TooLong {
+                bytes,
+                segment_bytes,
+            });
+        }
+        if !self.open.as_ref().is_some_and(|open| open.has_room(bytes)) {
+            self.next_batch(bytes)?;
+        }
+        let open = self.open.as_mut().expect("a batch was opened");
+        open.buffer
+            .extend(&group_head(inner_bytes, open.last.next()));
+        Ok(())
     }
 
     /// Closes the open batch, if there is one, and opens one with room for `bytes`.

@@ -1,9 +1,11 @@
 //! The table of all commands.
 
-use super::{Done, Turn, describe, keys, server};
+use super::{Done, Turn, clients, describe, keys, pubsub, scripts, server, transaction};
+use crate::engine::redis::table::{KEY_COMMANDS, KeyCommand};
 use crate::runtime::front::users::Role;
 
 /// A command of the Redis protocol.
+#[derive(Clone, Copy)]
 pub(super) struct Command {
     /// Its name in small letters.
     pub(super) name: &'static str,
@@ -13,7 +15,11 @@ pub(super) struct Command {
     /// −1 is the end of the command. All are 0 if there are no keys.
     pub(super) key_words: (i32, i32, i32),
     pub(super) access: Access,
-    pub(super) run: fn(&mut Turn<'_>) -> Done,
+    /// Its place in [`COMMANDS`].
+    pub(super) number: u8,
+    pub(super) on_keys: Option<&'static KeyCommand>,
+    /// A command on keys has one only for a way of its own outside transactions.
+    pub(super) run: Option<fn(&mut Turn<'_>) -> Done>,
 }
 
 /// The clients that may run a command.
@@ -80,13 +86,6 @@ impl Command {
     pub(super) const fn has_keys(&self) -> bool {
         self.key_words.0 != 0
     }
-
-    /// Whether the command may have so many words.
-    #[inline(always)]
-    pub(super) fn takes(&self, words: usize) -> bool {
-        let count = i32::try_from(words).unwrap_or(i32::MAX);
-        count == self.arity || self.arity < 0 && count >= -self.arity
-    }
 }
 
 const ANYONE: Access = Access::Anyone;
@@ -109,69 +108,114 @@ const fn command(
         arity,
         key_words,
         access,
-        run,
+        number: 0,
+        on_keys: None,
+        run: Some(run),
     }
 }
 
-/// All commands, in alphabetical order.
-pub(super) const COMMANDS: &[Command] = &[
-    command("append", 3, ONE_KEY, WRITE, keys::append),
+/// All commands: those of the engine, then the others.
+pub(super) const COMMANDS: &[Command] = &{
+    let (mut all, mut at) = ([OTHERS[0]; KEY_COMMANDS.len() + OTHERS.len()], 0);
+    while at < all.len() {
+        all[at] = if at < KEY_COMMANDS.len() {
+            on_keys(&KEY_COMMANDS[at])
+        } else {
+            OTHERS[at - KEY_COMMANDS.len()]
+        };
+        all[at].number = at as u8;
+        at += 1;
+    }
+    all
+};
+
+const fn on_keys(command: &'static KeyCommand) -> Command {
+    let KeyCommand {
+        name,
+        arity,
+        key_words,
+        is_write,
+        ..
+    } = *command;
+    Command {
+        name,
+        arity,
+        key_words,
+        access: if is_write { WRITE } else { READ },
+        number: 0,
+        on_keys: Some(command),
+        run: match name.as_bytes() {
+            b"get" => Some(keys::get),
+            b"mget" => Some(keys::mget),
+            b"mset" => Some(keys::mset),
+            b"del" | b"unlink" => Some(keys::del),
+            b"exists" | b"touch" => Some(keys::exists),
+            _ => None,
+        },
+    }
+}
+
+/// The name of the command with this number, and whether its second word is a key.
+pub(crate) fn name_of(number: u8) -> (&'static str, bool) {
+    COMMANDS
+        .get(usize::from(number))
+        .map_or(("NULL", false), |it| (it.name, it.key_words.0 == 1))
+}
+
+/// Whether an unknown command is one of Redis for lists, sets, sorted sets or streams.
+pub(super) fn is_of_other_type(name: &[u8]) -> bool {
+    const STARTS: &str = "lp lr li ll lm ls lt rp bl br bz sadd scard sdiff sinter sism smem smis smove sort spop srand srem sscan sunion z xa xc xd xg xi xl xp xr xt";
+    STARTS.split(' ').any(|start| {
+        name.get(..start.len())
+            .is_some_and(|it| it.eq_ignore_ascii_case(start.as_bytes()))
+    })
+}
+
+const OTHERS: &[Command] = &[
     command("asking", 1, NO_KEY, READ, server::okay),
     command("auth", -2, NO_KEY, ANYONE, server::auth),
-    command("client", -2, NO_KEY, READ, server::client),
+    command("client", -2, NO_KEY, READ, clients::client),
     command("cluster", -2, NO_KEY, READ, server::cluster),
     command("command", -1, NO_KEY, READ, describe::command),
     command("config", -2, NO_KEY, READ, server::config),
     command("dbsize", 1, NO_KEY, READ, server::dbsize),
-    command("decr", 2, ONE_KEY, WRITE, keys::decr),
-    command("decrby", 3, ONE_KEY, WRITE, keys::decrby),
-    command("del", -2, ALL_KEYS, WRITE, keys::del),
-    command("discard", 1, NO_KEY, READ, server::end_transaction),
+    command("discard", 1, NO_KEY, READ, transaction::discard),
     command("echo", 2, NO_KEY, READ, server::echo),
-    command("exec", 1, NO_KEY, READ, server::end_transaction),
-    command("exists", -2, ALL_KEYS, READ, keys::exists),
-    command("expire", -3, ONE_KEY, WRITE, keys::expire),
-    command("expireat", -3, ONE_KEY, WRITE, keys::expireat),
-    command("expiretime", 2, ONE_KEY, READ, keys::expiretime),
+    command("eval", -3, NO_KEY, READ, scripts::eval),
+    command("eval_ro", -3, NO_KEY, READ, scripts::eval),
+    command("evalsha", -3, NO_KEY, READ, scripts::eval),
+    command("evalsha_ro", -3, NO_KEY, READ, scripts::eval),
+    command("exec", 1, NO_KEY, READ, transaction::exec),
     command("flushall", -1, NO_KEY, ADMIN, server::flush),
     command("flushdb", -1, NO_KEY, ADMIN, server::flush),
-    command("get", 2, ONE_KEY, READ, keys::get),
-    command("getdel", 2, ONE_KEY, WRITE, keys::getdel),
-    command("getex", -2, ONE_KEY, WRITE, keys::getex),
-    command("getset", 3, ONE_KEY, WRITE, keys::getset),
     command("hello", -1, NO_KEY, ANYONE, server::hello),
     command("host:", -1, NO_KEY, ANYONE, server::not_redis),
-    command("incr", 2, ONE_KEY, WRITE, keys::incr),
-    command("incrby", 3, ONE_KEY, WRITE, keys::incrby),
-    command("incrbyfloat", 3, ONE_KEY, WRITE, keys::incrbyfloat),
     command("info", -1, NO_KEY, READ, server::info),
     command("keys", 2, NO_KEY, READ, server::keys),
-    command("mget", -2, ALL_KEYS, READ, keys::mget),
-    command("mset", -3, (1, -1, 2), WRITE, keys::mset),
-    command("multi", 1, NO_KEY, READ, server::multi),
-    command("persist", 2, ONE_KEY, WRITE, keys::persist),
-    command("pexpire", -3, ONE_KEY, WRITE, keys::pexpire),
-    command("pexpireat", -3, ONE_KEY, WRITE, keys::pexpireat),
-    command("pexpiretime", 2, ONE_KEY, READ, keys::pexpiretime),
+    command("multi", 1, NO_KEY, READ, transaction::multi),
     command("ping", -1, NO_KEY, READ, server::ping),
     command("post", -1, NO_KEY, ANYONE, server::not_redis),
-    command("psetex", 4, ONE_KEY, WRITE, keys::psetex),
-    command("pttl", 2, ONE_KEY, READ, keys::pttl),
+    command("psubscribe", -2, NO_KEY, READ, pubsub::subscribe),
+    command("publish", 3, NO_KEY, WRITE, pubsub::publish),
+    command("pubsub", -2, NO_KEY, READ, pubsub::pubsub),
+    command("punsubscribe", -1, NO_KEY, READ, pubsub::subscribe),
     command("quit", -1, NO_KEY, ANYONE, server::quit),
+    command("randomkey", 1, NO_KEY, READ, server::randomkey),
     command("readonly", 1, NO_KEY, READ, server::okay),
     command("readwrite", 1, NO_KEY, READ, server::okay),
     command("reset", 1, NO_KEY, ANYONE, server::reset),
     command("scan", -2, NO_KEY, READ, server::scan),
+    command("script", -2, NO_KEY, READ, scripts::script),
     command("select", 2, NO_KEY, READ, server::select),
-    command("set", -3, ONE_KEY, WRITE, keys::set),
-    command("setex", 4, ONE_KEY, WRITE, keys::setex),
-    command("setnx", 3, ONE_KEY, WRITE, keys::setnx),
-    command("strlen", 2, ONE_KEY, READ, keys::strlen),
+    command("slowlog", -2, NO_KEY, READ, server::slowlog),
+    command("spublish", 3, ONE_KEY, WRITE, pubsub::publish),
+    command("ssubscribe", -2, ALL_KEYS, READ, pubsub::subscribe),
+    command("subscribe", -2, NO_KEY, READ, pubsub::subscribe),
+    command("sunsubscribe", -1, ALL_KEYS, READ, pubsub::subscribe),
     command("time", 1, NO_KEY, READ, server::time),
-    command("touch", -2, ALL_KEYS, READ, keys::exists),
-    command("ttl", 2, ONE_KEY, READ, keys::ttl),
-    command("type", 2, ONE_KEY, READ, keys::kind),
-    command("unlink", -2, ALL_KEYS, WRITE, keys::del),
+    command("unsubscribe", -1, NO_KEY, READ, pubsub::subscribe),
+    command("unwatch", 1, NO_KEY, READ, transaction::unwatch),
+    command("watch", -2, ALL_KEYS, READ, transaction::watch),
 ];
 
 /// At least as long as the longest name.
@@ -183,13 +227,12 @@ mod tests {
 
     #[test]
     fn every_command_is_found() {
-        assert!(COMMANDS.is_sorted_by(|a, b| a.name < b.name));
         for command in COMMANDS {
             let capitals = command.name.to_ascii_uppercase();
-            let found = find(capitals.as_bytes()).map(|found| found.name);
-            assert_eq!(found, Some(command.name));
+            let found = find(capitals.as_bytes()).map(|found| found.number);
+            assert_eq!(found, Some(command.number));
         }
-        assert!(find(b"hset").is_none() && find(&[b'a'; 100]).is_none());
+        assert!(find(b"lpush").is_none() && find(&[b'a'; 100]).is_none());
     }
 
     #[test]

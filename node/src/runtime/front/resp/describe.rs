@@ -60,13 +60,18 @@ fn keys(turn: &mut Turn<'_>) -> Done {
     let Some(command) = commands::find(turn.word(2)) else {
         return error("ERR Invalid command specified");
     };
-    if !command.has_keys() {
+    let (is_script, words) = (command.name.starts_with("eval"), turn.all_words());
+    if !command.has_keys() && !is_script {
         return error("ERR The command has no key arguments");
     }
-    if !command.takes(count) {
+    if !crate::engine::redis::table::takes(command.arity, count) {
         return error("ERR Invalid number of arguments specified for command");
     }
-    let keys: Vec<_> = command.keys(count).map(|at| turn.word(at + 2)).collect();
+    let keys: Vec<_> = if is_script {
+        turn.args(&words[2..]).of_script()?[0].to_vec()
+    } else {
+        command.keys(count).map(|at| turn.word(at + 2)).collect()
+    };
     turn.answer(|out| {
         reply::array(out, keys.len());
         keys.iter().for_each(|key| reply::bulk(out, key));
@@ -127,6 +132,21 @@ fn label(out: &mut Vec<u8>, word: &str, is_resp3: bool) {
 /// The flag and the category of a command.
 const fn labels(command: &Command) -> (&'static str, &'static str) {
     match command.access {
+        _ if matches!(command.name.as_bytes(), [b'e', b'v', b'a', b'l', ..]) => {
+            ("movablekeys", "@scripting")
+        }
+        _ if matches!(
+            command.name.as_bytes(),
+            b"publish"
+                | b"pubsub"
+                | b"subscribe"
+                | b"psubscribe"
+                | b"unsubscribe"
+                | b"punsubscribe"
+        ) =>
+        {
+            ("pubsub", "@pubsub")
+        }
         Access::Anyone => ("fast", "@connection"),
         Access::Role(Role::Read) => ("readonly", "@read"),
         Access::Role(Role::Write) => ("write", "@write"),

@@ -53,6 +53,7 @@ impl Session {
             };
             queue.answer_now(|out| reply::error(out, &text));
             self.oversize = None;
+            self.spoil();
         }
         Some(Served::Slice)
     }

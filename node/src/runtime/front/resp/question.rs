@@ -3,16 +3,16 @@
 use proto::slot::Slot;
 use tokio::sync::oneshot;
 
-use super::reply::{self, Shape};
-use super::{Done, Served, Stop, Turn};
+use super::{Done, Turn};
+use crate::engine::redis::reply::{self};
 use crate::runtime::front::connections::ApiConnections;
-use crate::runtime::front::ordered::Form;
 
 /// A question, and the channel for the encoded reply.
 #[derive(Debug)]
 pub(crate) struct Question {
     pub(crate) about: About,
     pub(crate) is_resp3: bool,
+    pub(crate) database: u8,
     /// Whether a client of Redis Cluster asks.
     pub(crate) is_cluster: bool,
     pub(crate) reply: oneshot::Sender<Vec<u8>>,
@@ -32,13 +32,27 @@ pub(crate) enum About {
         cursor: u64,
         pattern: Vec<u8>,
         count: usize,
+        kind: Option<proto::label::Kind>,
     },
     /// The hosts of the ring and their slots.
     Cluster(Part),
     /// The number of values in a slot that this node has.
     SlotSize(Slot),
-    /// The removal of all values, on nodes that `chordite dev` has started.
-    Flush,
+    /// The removal of all values of the database, or of all databases.
+    Flush {
+        is_all: bool,
+    },
+    RandomKey,
+    Slowlog(Slowlog),
+    Clients(super::clients::Filter),
+}
+
+/// A subcommand of `SLOWLOG`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Slowlog {
+    Get(usize),
+    Len,
+    Reset,
 }
 
 /// A subcommand of `CLUSTER`.
@@ -54,23 +68,24 @@ pub(crate) enum Part {
 impl Turn<'_> {
     /// Passes a question to the admin thread. Its answer keeps its place among the others.
     pub(super) fn question(&mut self, about: About) -> Done {
-        // The answer may be long: a client has one at a time in progress.
-        if self.queue.in_flight() > 0 {
-            return Err(Stop::Wait(Served::Paused));
-        }
         let (sender, receiver) = oneshot::channel();
         let question = Question {
             about,
             is_resp3: self.session.is_resp3,
             is_cluster: self.session.redirects.is_some(),
             reply: sender,
+            database: self.session.database,
         };
-        if self.connections.questions.try_send(question).is_err() {
-            return Err(Stop::Wait(Served::Full));
+        self.alone(async |task, out| {
+            let _ = task.connections.questions.send_async(question).await;
+            match receiver.await {
+                Ok(reply) => out.extend(reply),
+                Err(_) => reply::error(out, "TRYAGAIN the node did not answer in time"),
+            }
+        })?;
+        if let Some(transaction) = &mut self.session.transaction {
+            transaction.end_phase();
         }
-        let number = self.queue.start(self.key(0), self.form(Shape::Raw), 0);
-        self.connections
-            .expect_reply(self.connection.place, number, receiver);
         Ok(())
     }
 }
@@ -84,18 +99,11 @@ impl ApiConnections {
         let question = Question {
             about: About::Cluster(Part::MyId),
             is_resp3: false,
+            database: 0,
             is_cluster: true,
             reply: oneshot::channel().0,
         };
         // If the queue is full, the client asks again.
         let _ = self.questions.try_send(question);
-    }
-}
-
-/// The reply if the admin thread has given none.
-pub(in crate::runtime::front) fn write_reply(reply: Option<&[u8]>, form: Form, out: &mut Vec<u8>) {
-    match (reply, form) {
-        (Some(reply), Form::Resp(_)) => out.extend_from_slice(reply),
-        _ => reply::error(out, "TRYAGAIN the node did not answer in time"),
     }
 }

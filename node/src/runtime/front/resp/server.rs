@@ -1,16 +1,26 @@
 //! Commands about the connection and the server.
 
+use super::transaction;
+use proto::label::Kind;
 use proto::slot::{SLOTS, Slot};
 
-use super::question::{About, Part};
-use super::reply;
+use super::question::{About, Part, Slowlog};
 use super::{Done, Served, Stop, Turn, error};
 use crate::engine::owner::whole_number;
+use crate::engine::redis::reply;
 use crate::engine::scan::glob;
 use crate::runtime::front::users::{DEFAULT_USER, Role};
 
 pub(super) fn ping(turn: &mut Turn<'_>) -> Done {
     match turn.words.len() {
+        1 | 2 if turn.is_listening() => {
+            let text = turn.word(1);
+            turn.answer(|out| {
+                reply::array(out, 2);
+                reply::bulk(out, b"pong");
+                reply::bulk(out, text);
+            })
+        }
         1 => turn.answer(|out| reply::simple(out, "PONG")),
         2 => echo(turn),
         _ => error("ERR wrong number of arguments for 'ping' command"),
@@ -28,28 +38,50 @@ pub(super) fn quit(turn: &mut Turn<'_>) -> Done {
 }
 
 pub(super) fn reset(turn: &mut Turn<'_>) -> Done {
-    turn.session.name.clear();
-    turn.session.is_in_transaction = false;
+    let task = turn.task();
+    transaction::end(turn);
+    turn.select(0);
+    super::clients::set_name(turn, Vec::new());
+    turn.session.subscriptions.clear(&task);
+    turn.session.watches = transaction::Watches::None;
     turn.session.is_resp3 = false;
     turn.session.role = turn.users.initial_role(turn.session.is_local);
     turn.answer(|out| reply::simple(out, "RESET"))
 }
 
 pub(super) fn select(turn: &mut Turn<'_>) -> Done {
-    match turn.number(1)? {
-        0 => turn.answer(reply::ok),
-        _ => error("ERR DB index is out of range"),
+    let database = turn.args(&[turn.word(1)]).database(0)?;
+    if database != 0 && turn.session.redirects.is_some() {
+        return error("ERR SELECT is not allowed in cluster mode");
     }
+    turn.select(database);
+    turn.answer(reply::ok)
 }
 
 pub(super) fn time(turn: &mut Turn<'_>) -> Done {
     let ms = turn.now.wall_ms;
-    let (seconds, micros) = (ms / 1000, ms % 1000 * 1000);
-    turn.answer(|out| {
-        reply::array(out, 2);
-        reply::bulk(out, seconds.to_string().as_bytes());
-        reply::bulk(out, micros.to_string().as_bytes());
-    })
+    turn.answer(|out| reply::time(out, ms))
+}
+
+pub(super) fn randomkey(turn: &mut Turn<'_>) -> Done {
+    turn.question(About::RandomKey)
+}
+
+pub(super) fn slowlog(turn: &mut Turn<'_>) -> Done {
+    let part = match (&turn.word(1).to_ascii_uppercase()[..], turn.words.len()) {
+        (b"GET", 2) => Slowlog::Get(10),
+        (b"GET", 3) if turn.number(2)? < -1 => {
+            return error("ERR count should be greater than or equal to -1");
+        }
+        (b"GET", 3) => Slowlog::Get(turn.number(2)?.try_into().unwrap_or(usize::MAX)),
+        (b"LEN", 2) => Slowlog::Len,
+        (b"RESET", 2) if turn.session.role < Some(Role::Admin) => {
+            return error("NOPERM only the role admin may reset the SLOWLOG");
+        }
+        (b"RESET", 2) => Slowlog::Reset,
+        (other, _) => return Err(unknown_part("SLOWLOG", other)),
+    };
+    turn.question(About::Slowlog(part))
 }
 
 pub(super) fn auth(turn: &mut Turn<'_>) -> Done {
@@ -113,7 +145,7 @@ pub(super) fn hello(turn: &mut Turn<'_>) -> Done {
     }
     turn.session.is_resp3 = is_resp3;
     if let Some(name) = name {
-        turn.session.name = name;
+        super::clients::set_name(turn, name);
     }
     let id = i64::try_from(turn.session.id).unwrap_or(i64::MAX);
     let is_cluster = turn.session.redirects.is_some();
@@ -138,7 +170,7 @@ pub(super) fn hello(turn: &mut Turn<'_>) -> Done {
 }
 
 /// Checks the name of a connection, which `CLIENT LIST` shows between spaces.
-fn checked_name(name: &[u8]) -> Result<Vec<u8>, Stop> {
+pub(super) fn checked_name(name: &[u8]) -> Result<Vec<u8>, Stop> {
     if name.len() > NAME_BYTES_MAX {
         let text = format!("ERR the name of a client has at most {NAME_BYTES_MAX} bytes");
         return Err(Stop::Error(text));
@@ -148,41 +180,6 @@ fn checked_name(name: &[u8]) -> Result<Vec<u8>, Stop> {
     is_good
         .then(|| name.to_vec())
         .ok_or_else(|| Stop::Error(why.into()))
-}
-
-pub(super) fn client(turn: &mut Turn<'_>) -> Done {
-    let (id, is_resp3) = (turn.session.id, turn.session.is_resp3);
-    let id = i64::try_from(id).unwrap_or(i64::MAX);
-    let count = turn.words.len();
-    match turn.word(1).to_ascii_uppercase().as_slice() {
-        b"ID" if count == 2 => turn.answer(|out| reply::integer(out, id)),
-        b"GETNAME" if count == 2 => {
-            let name = turn.session.name.clone();
-            turn.answer(|out| match &name[..] {
-                [] => reply::nil(out, is_resp3),
-                name => reply::bulk(out, name),
-            })
-        }
-        b"SETNAME" if count == 3 => {
-            turn.session.name = checked_name(turn.word(2))?;
-            turn.answer(reply::ok)
-        }
-        b"SETINFO" if count == 4 => {
-            let library = turn.is(2, "LIB-NAME").then(|| turn.word(3));
-            if let (Some(name), Some(redirects)) = (library, &mut turn.session.redirects) {
-                redirects.note_library(name, turn.now.mono);
-            }
-            turn.answer(reply::ok)
-        }
-        b"NO-EVICT" | b"NO-TOUCH" if count == 3 => turn.answer(reply::ok),
-        b"INFO" if count == 2 => {
-            let name = turn.session.name.escape_ascii().to_string();
-            let version = if is_resp3 { 3 } else { 2 };
-            let line = format!("id={id} name={name} db=0 resp={version}\n");
-            turn.answer(|out| reply::bulk(out, line.as_bytes()))
-        }
-        other => Err(unknown_part("CLIENT", other)),
-    }
 }
 
 pub(super) fn unknown_part(command: &str, part: &[u8]) -> Stop {
@@ -211,7 +208,7 @@ pub(super) fn config(turn: &mut Turn<'_>) -> Done {
             .iter()
             .any(|pattern| glob::matches(&pattern.to_ascii_lowercase(), name))
     };
-    let memory_max = turn.core.shard().memory().memory_max;
+    let memory_max = turn.connections.memory_max.get();
     let has_log = if turn.core.shard().has_log() {
         "yes"
     } else {
@@ -219,9 +216,20 @@ pub(super) fn config(turn: &mut Turn<'_>) -> Done {
     };
     let settings = [
         ("appendonly", has_log.to_owned()),
-        ("databases", "1".into()),
+        (
+            "databases",
+            if turn.session.redirects.is_some() {
+                1
+            } else {
+                proto::key::DATABASES
+            }
+            .to_string(),
+        ),
         ("maxmemory", memory_max.to_string()),
-        ("maxmemory-policy", "noeviction".into()),
+        (
+            "maxmemory-policy",
+            turn.connections.eviction.redis_name().into(),
+        ),
         ("save", String::new()),
     ];
     let shown: Vec<_> = settings
@@ -288,8 +296,12 @@ pub(super) fn dbsize(turn: &mut Turn<'_>) -> Done {
 
 pub(super) fn flush(turn: &mut Turn<'_>) -> Done {
     match turn.words.len() {
-        1 => turn.question(About::Flush),
-        2 if turn.is(1, "SYNC") || turn.is(1, "ASYNC") => turn.question(About::Flush),
+        1 => turn.question(About::Flush {
+            is_all: turn.is(0, "FLUSHALL"),
+        }),
+        2 if turn.is(1, "SYNC") || turn.is(1, "ASYNC") => turn.question(About::Flush {
+            is_all: turn.is(0, "FLUSHALL"),
+        }),
         _ => error("ERR syntax error"),
     }
 }
@@ -310,7 +322,7 @@ pub(super) fn scan(turn: &mut Turn<'_>) -> Done {
         .ok()
         .and_then(|text| text.parse().ok());
     let cursor = cursor.ok_or_else(|| Stop::Error("ERR invalid cursor".into()))?;
-    let (mut pattern, mut count, mut is_string) = (b"*".to_vec(), 10, true);
+    let (mut pattern, mut count, mut kind) = (b"*".to_vec(), 10, None);
     for index in (2..turn.words.len()).step_by(2) {
         if index + 1 >= turn.words.len() {
             return error("ERR syntax error");
@@ -321,11 +333,17 @@ pub(super) fn scan(turn: &mut Turn<'_>) -> Done {
                 Ok(wanted @ 1..) => count = wanted,
                 _ => return error("ERR syntax error"),
             },
-            b"TYPE" => is_string = turn.is(index + 1, "string"),
+            b"TYPE" => {
+                kind = Some(
+                    [("string", Kind::String), ("hash", Kind::Hash)]
+                        .into_iter()
+                        .find_map(|(name, kind)| turn.is(index + 1, name).then_some(kind)),
+                );
+            }
             _ => return error("ERR syntax error"),
         }
     }
-    if !is_string {
+    if kind == Some(None) {
         return turn.answer(|out| {
             reply::array(out, 2);
             reply::bulk(out, b"0");
@@ -333,30 +351,11 @@ pub(super) fn scan(turn: &mut Turn<'_>) -> Done {
         });
     }
     turn.question(About::Scan {
+        kind: kind.flatten(),
         cursor,
         pattern,
         count,
     })
-}
-
-/// Refuses to begin a transaction. Clients send its commands without waiting for this error, so all
-/// of them are refused, up to the end of the transaction.
-pub(super) fn multi(turn: &mut Turn<'_>) -> Done {
-    turn.session.is_in_transaction = true;
-    no_transactions()
-}
-
-/// Ends a transaction, none of whose commands was carried out.
-pub(super) fn end_transaction(turn: &mut Turn<'_>) -> Done {
-    turn.session.is_in_transaction = false;
-    no_transactions()
-}
-
-pub(super) fn no_transactions() -> Done {
-    error(
-        "ERR there are no transactions: use a pipeline without them (redis-py: \
-         pipeline(transaction=False))",
-    )
 }
 
 /// Other programs speak HTTP to this port by mistake, or because a web page makes a browser do so.

@@ -1,10 +1,10 @@
-//! Parses the options of commands.
+//! Parses the arguments of commands.
 
 use proto::limits::PATTERN_BYTES_MAX;
 use proto::message::Expiry;
 
-use super::{Stop, Turn};
-use crate::engine::store::record::TIME_MS_MAX;
+use super::outcome::whole_number;
+use crate::store::record::TIME_MS_MAX;
 
 /// The options of SET and GETEX.
 #[derive(Clone, Copy, Debug, Default)]
@@ -16,10 +16,61 @@ pub(super) struct Options {
     pub(super) returns_old: bool,
 }
 
-impl Turn<'_> {
+/// The words of a command, its name first.
+#[derive(Clone, Copy, Debug)]
+pub struct Args<'a> {
+    /// The words.
+    pub words: &'a [&'a [u8]],
+    /// The time of the command.
+    pub wall_ms: u64,
+}
+
+impl<'a> Args<'a> {
+    /// A word; empty if there are not so many.
+    #[must_use]
+    pub fn word(&self, index: usize) -> &'a [u8] {
+        self.words.get(index).copied().unwrap_or_default()
+    }
+
+    pub(super) fn is(&self, index: usize, text: &str) -> bool {
+        self.word(index).eq_ignore_ascii_case(text.as_bytes())
+    }
+
+    pub(super) fn number(&self, index: usize) -> Result<i64, String> {
+        whole_number(self.word(index)).ok_or_else(|| NOT_WHOLE.into())
+    }
+
+    /// A word that is the number of a database.
+    pub fn database(&self, index: usize) -> Result<u8, String> {
+        u8::try_from(self.number(index)?)
+            .ok()
+            .filter(|it| *it < proto::key::DATABASES)
+            .ok_or_else(|| "ERR DB index is out of range".into())
+    }
+
+    /// The keys and the further arguments of EVAL.
+    pub fn of_script(&self) -> Result<[&'a [&'a [u8]]; 2], String> {
+        let count =
+            usize::try_from(self.number(2)?).map_err(|_| "ERR Number of keys can't be negative")?;
+        Ok(self.words[3..]
+            .split_at_checked(count)
+            .ok_or("ERR Number of keys can't be greater than number of args")?
+            .into())
+    }
+
+    /// Checks that pairs follow from word `first` on.
+    pub fn has_pairs(&self, first: usize) -> Result<(), String> {
+        if (self.words.len() - first).is_multiple_of(2) {
+            return Ok(());
+        }
+        Err(wrong_count(
+            &String::from_utf8_lossy(self.word(0)).to_lowercase(),
+        ))
+    }
+
     /// Reads options from word `first` on. `name` is that of the command, for errors.
-    pub(super) fn options(&self, first: usize, name: &str) -> Result<Options, Stop> {
-        let syntax = || Stop::Error("ERR syntax error".into());
+    pub(super) fn options(&self, first: usize, name: &str) -> Result<Options, String> {
+        let syntax = || SYNTAX.to_owned();
         let mut options = Options::default();
         let mut index = first;
         let is_set = name == "set";
@@ -63,9 +114,9 @@ impl Turn<'_> {
         unit_ms: i64,
         is_relative: bool,
         name: &str,
-    ) -> Result<Expiry, Stop> {
+    ) -> Result<Expiry, String> {
         if index >= self.words.len() {
-            return Err(Stop::Error("ERR syntax error".into()));
+            return Err(SYNTAX.to_owned());
         }
         let time = self.time(index, unit_ms, is_relative, name)?;
         time.ok_or_else(|| invalid_time(name))
@@ -79,8 +130,8 @@ impl Turn<'_> {
         unit_ms: i64,
         is_relative: bool,
         name: &str,
-    ) -> Result<Option<Expiry>, Stop> {
-        let start_ms = if is_relative { self.now.wall_ms } else { 0 };
+    ) -> Result<Option<Expiry>, String> {
+        let start_ms = if is_relative { self.wall_ms } else { 0 };
         let ms = self.number(index)?.checked_mul(unit_ms);
         let ms = ms.filter(|ms| ms.checked_add_unsigned(start_ms).is_some());
         let ms = ms.ok_or_else(|| invalid_time(name))?;
@@ -93,16 +144,26 @@ impl Turn<'_> {
     }
 
     /// A word that is a pattern for names.
-    pub(super) fn pattern(&self, index: usize) -> Result<Vec<u8>, Stop> {
+    pub fn pattern(&self, index: usize) -> Result<Vec<u8>, String> {
         let pattern = self.word(index);
         if pattern.len() > PATTERN_BYTES_MAX {
             let text = format!("ERR a pattern has at most {PATTERN_BYTES_MAX} bytes");
-            return Err(Stop::Error(text));
+            return Err(text);
         }
         Ok(pattern.to_vec())
     }
 }
 
-fn invalid_time(name: &str) -> Stop {
-    Stop::Error(format!("ERR invalid expire time in '{name}' command"))
+fn invalid_time(name: &str) -> String {
+    format!("ERR invalid expire time in '{name}' command")
 }
+
+/// The error for a command with too few or too many words.
+#[must_use]
+pub fn wrong_count(name: &str) -> String {
+    format!("ERR wrong number of arguments for '{name}' command")
+}
+
+/// The error for a word that is no whole number.
+pub const NOT_WHOLE: &str = "ERR value is not an integer or out of range";
+pub(super) const SYNTAX: &str = "ERR syntax error";

@@ -2,21 +2,26 @@
 
 use proto::message::{Answer, Changed, Failed, FailureCode};
 
-use crate::runtime::front::group::Group;
+use super::program::Outcome;
 
 /// How the answer to a command is written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Reply {
-    pub(crate) shape: Shape,
+pub struct Reply {
+    /// The part that is shown.
+    pub shape: Shape,
     /// Whether the client has chosen version 3 of the protocol.
-    pub(crate) is_resp3: bool,
+    pub is_resp3: bool,
 }
 
 /// The part of an answer that a client sees.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Shape {
+pub enum Shape {
     /// The value, or nil.
     Value,
+    /// The same for MGET, where a hash is nil.
+    Listed,
+    /// The reply in the outcome of a program.
+    Program,
     /// `OK`, or nil if nothing was changed.
     Done,
     /// 1 if the key had or has a value that the command is about, else 0.
@@ -25,7 +30,7 @@ pub(crate) enum Shape {
     Integer,
     /// The length of the value.
     Length,
-    /// `string` or `none`.
+    /// `string`, `hash` or `none`.
     Type,
     /// The time until the value expires, in units of so many milliseconds.
     TimeLeft(u16),
@@ -41,17 +46,23 @@ pub(crate) enum Shape {
 
 impl Reply {
     /// Whether the reply may contain a long value.
-    pub(crate) const fn has_value(self) -> bool {
-        matches!(self.shape, Shape::Value | Shape::Raw)
+    pub const fn has_value(self) -> bool {
+        matches!(
+            self.shape,
+            Shape::Value | Shape::Listed | Shape::Program | Shape::Raw
+        )
     }
 
     /// Writes the answer to a request.
     #[inline]
-    pub(crate) fn write(self, answer: &Answer<&[u8]>, wall_ms: u64, out: &mut Vec<u8>) {
+    pub fn write(self, answer: &Answer<&[u8]>, wall_ms: u64, out: &mut Vec<u8>) {
         match answer {
             Answer::Failed(failed) => error(out, &reason(failed)),
             Answer::Value(found) => self.write_found(found.value, found.expiry_ms, wall_ms, out),
             Answer::Absent(_) => self.write_absent(out),
+            Answer::Changed(found) if answer.is_hash() => {
+                self.write_hash(found.expiry_ms, wall_ms, out);
+            }
             Answer::Stored(_) => match self.shape {
                 Shape::Count => integer(out, 1),
                 _ => ok(out),
@@ -63,9 +74,9 @@ impl Reply {
 
     /// Writes the answer to a read that has found a value.
     #[inline]
-    pub(crate) fn write_found(self, value: &[u8], expiry_ms: u64, wall_ms: u64, out: &mut Vec<u8>) {
+    pub fn write_found(self, value: &[u8], expiry_ms: u64, wall_ms: u64, out: &mut Vec<u8>) {
         match self.shape {
-            Shape::Value | Shape::Raw => bulk(out, value),
+            Shape::Listed | Shape::Program | Shape::Value | Shape::Raw => bulk(out, value),
             Shape::Length => integer(out, signed(value.len() as u64)),
             Shape::Type => simple(out, "string"),
             Shape::TimeLeft(_) | Shape::Expiry(_) if expiry_ms == 0 => integer(out, -1),
@@ -78,11 +89,27 @@ impl Reply {
         }
     }
 
+    /// Writes the answer to a read that has found a hash.
+    #[cold]
+    pub fn write_hash(self, expiry_ms: u64, wall_ms: u64, out: &mut Vec<u8>) {
+        match self.shape {
+            Shape::Value | Shape::Length => error(out, WRONG_TYPE),
+            Shape::Listed => nil(out, self.is_resp3),
+            Shape::Type => simple(out, "hash"),
+            _ => self.write_found(&[], expiry_ms, wall_ms, out),
+        }
+    }
+
     /// Writes the answer to a request that has found nothing.
     #[inline]
-    pub(crate) fn write_absent(self, out: &mut Vec<u8>) {
+    pub fn write_absent(self, out: &mut Vec<u8>) {
         match self.shape {
-            Shape::Value | Shape::Done | Shape::AllDone | Shape::Raw => nil(out, self.is_resp3),
+            Shape::Value
+            | Shape::Done
+            | Shape::Listed
+            | Shape::Program
+            | Shape::AllDone
+            | Shape::Raw => nil(out, self.is_resp3),
             Shape::Count | Shape::Length | Shape::Integer | Shape::Sum => integer(out, 0),
             Shape::Type => simple(out, "none"),
             Shape::TimeLeft(_) | Shape::Expiry(_) => integer(out, -2),
@@ -98,40 +125,29 @@ impl Reply {
                 out.extend_from_slice(value);
                 out.extend_from_slice(END);
             }
+            (Shape::Program, Some(bytes)) => Outcome::decode(bytes).write(out),
             (Shape::Length, _) => integer(out, i64::from(changed.value_bytes)),
             (Shape::Done, _) if changed.is_applied => ok(out),
             (Shape::Done, _) => nil(out, self.is_resp3),
             _ => integer(out, i64::from(changed.is_applied)),
         }
     }
-
-    /// Writes the answer to a group whose parts have all ended.
-    pub(crate) fn write_group(self, group: &Group, out: &mut Vec<u8>) {
-        match (&group.failure, self.shape) {
-            (Some(failure), _) => {
-                out.push(b'-');
-                out.extend_from_slice(failure);
-                out.extend_from_slice(END);
-            }
-            (None, Shape::AllDone) => ok(out),
-            (None, _) => integer(out, signed(group.sum)),
-        }
-    }
 }
 
 /// The count that a part adds to its group, or its error.
-pub(crate) fn counted(answer: &Answer<&[u8]>) -> Result<u64, Vec<u8>> {
+pub fn counted(answer: &Answer<&[u8]>) -> Result<u64, Vec<u8>> {
     match answer {
         Answer::Failed(failed) => Err(reason(failed).into_bytes()),
         Answer::Absent(_) => Ok(0),
-        Answer::Changed(changed) => Ok(u64::from(changed.is_applied)),
+        Answer::Changed(changed) => Ok(u64::from(changed.is_applied || answer.is_hash())),
         Answer::Stored(_) | Answer::Value(_) | Answer::Owner(_) => Ok(1),
     }
 }
 
 /// The text of an error. Its first word tells programs the kind of failure, as with Redis.
-fn reason(failed: &Failed) -> String {
+pub fn reason(failed: &Failed) -> String {
     let kind = match failed.code {
+        FailureCode::Invalid if failed.reason == WRONG_TYPE => return WRONG_TYPE.into(),
         FailureCode::Invalid => "ERR",
         FailureCode::Forbidden => "NOPERM",
         FailureCode::MemoryFull | FailureCode::StorageFull => "OOM",
@@ -141,35 +157,38 @@ fn reason(failed: &Failed) -> String {
         FailureCode::StorageFailed => "MISCONF",
         FailureCode::TooFewHosts => "NOREPLICAS",
     };
-    format!("{kind} {}", failed.reason.replace(['\r', '\n'], " "))
+    format!("{kind} {}", failed.reason)
 }
 
+/// `OK`.
 #[inline]
-pub(crate) fn ok(out: &mut Vec<u8>) {
+pub fn ok(out: &mut Vec<u8>) {
     out.extend_from_slice(b"+OK\r\n");
 }
 
 /// A short text without line breaks.
-pub(crate) fn simple(out: &mut Vec<u8>, text: &str) {
+pub fn simple(out: &mut Vec<u8>, text: &str) {
     out.push(b'+');
     out.extend_from_slice(text.as_bytes());
     out.extend_from_slice(END);
 }
 
-/// An error. `text` begins with its kind and has no line breaks.
-pub(crate) fn error(out: &mut Vec<u8>, text: &str) {
+/// An error. `text` begins with its kind.
+pub fn error(out: &mut Vec<u8>, text: &str) {
     out.push(b'-');
-    out.extend_from_slice(text.as_bytes());
+    out.extend_from_slice(text.replace(['\r', '\n'], " ").as_bytes());
     out.extend_from_slice(END);
 }
 
+/// No value.
 #[inline]
-pub(crate) fn nil(out: &mut Vec<u8>, is_resp3: bool) {
+pub fn nil(out: &mut Vec<u8>, is_resp3: bool) {
     out.extend_from_slice(if is_resp3 { b"_\r\n" } else { b"$-1\r\n" });
 }
 
+/// A whole number.
 #[inline]
-pub(crate) fn integer(out: &mut Vec<u8>, number: i64) {
+pub fn integer(out: &mut Vec<u8>, number: i64) {
     out.push(b':');
     if number < 0 {
         out.push(b'-');
@@ -177,8 +196,9 @@ pub(crate) fn integer(out: &mut Vec<u8>, number: i64) {
     digits(out, number.unsigned_abs());
 }
 
+/// Any bytes.
 #[inline]
-pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
+pub fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     out.reserve(bytes.len() + HEAD_BYTES_MAX);
     match u8::try_from(bytes.len()) {
         // Many values have a length of two digits.
@@ -196,7 +216,7 @@ pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// A text of several lines, which version 3 marks as readable.
-pub(crate) fn text(out: &mut Vec<u8>, text: &str, is_resp3: bool) {
+pub fn text(out: &mut Vec<u8>, text: &str, is_resp3: bool) {
     if is_resp3 {
         out.push(b'=');
         digits(out, text.len() as u64 + 4);
@@ -209,19 +229,41 @@ pub(crate) fn text(out: &mut Vec<u8>, text: &str, is_resp3: bool) {
 }
 
 /// The head of an array. Its items follow.
-pub(crate) fn array(out: &mut Vec<u8>, items: usize) {
+pub fn array(out: &mut Vec<u8>, items: usize) {
     out.push(b'*');
     digits(out, items as u64);
 }
 
+/// The head of a message that no command has asked for.
+pub fn push(out: &mut Vec<u8>, items: usize, is_resp3: bool) {
+    out.push(if is_resp3 { b'>' } else { b'*' });
+    digits(out, items as u64);
+}
+
+/// Some bytes, or nil.
+pub fn maybe(out: &mut Vec<u8>, bytes: Option<&[u8]>, is_resp3: bool) {
+    match bytes {
+        Some(bytes) => bulk(out, bytes),
+        None => nil(out, is_resp3),
+    }
+}
+
+/// The reply to TIME.
+pub fn time(out: &mut Vec<u8>, wall_ms: u64) {
+    array(out, 2);
+    for part in [wall_ms / 1000, wall_ms % 1000 * 1000] {
+        bulk(out, part.to_string().as_bytes());
+    }
+}
+
 /// The head of a set, which version 2 sends as an array.
-pub(crate) fn set(out: &mut Vec<u8>, items: usize, is_resp3: bool) {
+pub fn set(out: &mut Vec<u8>, items: usize, is_resp3: bool) {
     out.push(if is_resp3 { b'~' } else { b'*' });
     digits(out, items as u64);
 }
 
 /// The head of a map, which version 2 sends as an array. Each entry has two items.
-pub(crate) fn map(out: &mut Vec<u8>, entries: usize, is_resp3: bool) {
+pub fn map(out: &mut Vec<u8>, entries: usize, is_resp3: bool) {
     if is_resp3 {
         out.push(b'%');
         digits(out, entries as u64);
@@ -255,6 +297,9 @@ fn rounded(ms: u64, unit_ms: u16) -> i64 {
 fn signed(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
+
+/// The error for a value of another type.
+pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
 const END: &[u8] = b"\r\n";
 

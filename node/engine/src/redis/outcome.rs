@@ -1,5 +1,8 @@
 //! Computes the effect of a change on the record that its key has.
 
+use super::fields::Fields;
+use super::reply::WRONG_TYPE;
+use proto::label::Kind;
 use proto::message::{Change, Condition, Edit, Expiry, Failed, FailureCode};
 use rust_decimal::Decimal;
 
@@ -8,15 +11,15 @@ use crate::values::ShortValue;
 
 /// The result of a change.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Outcome {
+pub(crate) struct Outcome {
     /// Whether the condition held and there was something to change.
-    pub(super) is_applied: bool,
-    pub(super) effect: Effect,
+    pub(crate) is_applied: bool,
+    pub(crate) effect: Effect,
 }
 
 /// The effect on the record.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Effect {
+pub(crate) enum Effect {
     /// The record stays as it is.
     Nothing,
     /// The key gets this value, or without one the operand, and this expiry.
@@ -28,7 +31,7 @@ pub(super) enum Effect {
 /// The outcome of `change` at `wall_ms` for a key that has the value `found`. The error says why
 /// the change does not fit the value.
 #[inline(always)]
-pub(super) fn outcome(
+pub(crate) fn outcome(
     change: &Change<&[u8]>,
     found: Option<RecordRef<'_>>,
     value_max: usize,
@@ -40,6 +43,12 @@ pub(super) fn outcome(
         Expiry::After(ms) => wall_ms.saturating_add(ms).clamp(1, TIME_MS_MAX),
         Expiry::At(ms) => ms.clamp(1, TIME_MS_MAX),
     };
+    if found.is_some_and(|it| it.kind != Kind::String)
+        && (change.returned != proto::message::Returned::Nothing
+            || matches!(change.edit, Edit::Append | Edit::Add | Edit::AddFraction))
+    {
+        return Err(invalid(WRONG_TYPE.into()));
+    }
     let needs_value = matches!(change.edit, Edit::Keep | Edit::Delete);
     if !holds(change, found, expiry_ms) || needs_value && found.is_none() {
         return Ok(Outcome {
@@ -50,11 +59,15 @@ pub(super) fn outcome(
     let present = found.map_or(&[][..], |found| found.value);
     let value = match change.edit {
         Edit::Delete | Edit::Put => None,
+        Edit::PutHash if Fields::is_packed(change.operand) => None,
+        Edit::PutHash | Edit::Run | Edit::Query | Edit::Broker => {
+            return Err(invalid("the value is no packed hash".into()));
+        }
         Edit::Keep => Some(ShortValue::from_slice(present)),
 
         Edit::Append => Some([present, change.operand].concat().into()),
         Edit::Add => Some(sum(found, change.operand)?),
-        Edit::AddFraction => Some(fraction_sum(found, change.operand)?.into()),
+        Edit::AddFraction => Some(fraction_sum(found.map(|it| it.value), change.operand)?.into()),
     };
     let bytes = value.as_deref().unwrap_or(change.operand).len();
     let effect = match change.edit {
@@ -126,8 +139,8 @@ pub fn whole_number(text: &[u8]) -> Option<i64> {
 
 /// Adds two numbers with a fraction. Like Redis, it writes up to 17 decimals and no exponent. The
 /// sum is exact as long as it has at most 28 digits.
-fn fraction_sum(found: Option<RecordRef<'_>>, operand: &[u8]) -> Result<Vec<u8>, Failed> {
-    let present = found.map_or(&b"0"[..], |found| found.value);
+pub(super) fn fraction_sum(found: Option<&[u8]>, operand: &[u8]) -> Result<Vec<u8>, Failed> {
+    let present = found.unwrap_or(b"0");
     let numbers = fraction(present).zip(fraction(operand));
     let ((present, exact_present), (added, exact_added)) =
         numbers.ok_or_else(|| invalid("value is not a valid float".into()))?;
@@ -145,7 +158,7 @@ fn fraction_sum(found: Option<RecordRef<'_>>, operand: &[u8]) -> Result<Vec<u8>,
 
 /// Reads a number as a float, and exactly if it has few enough digits. The float decides whether
 /// the text is a number, because `Decimal` also takes `1_000`.
-fn fraction(text: &[u8]) -> Option<(f64, Option<Decimal>)> {
+pub(super) fn fraction(text: &[u8]) -> Option<(f64, Option<Decimal>)> {
     let text = std::str::from_utf8(text).ok()?;
     let float: f64 = text.parse().ok()?;
     let overflows = float.is_infinite() && text.bytes().any(|byte| byte.is_ascii_digit());
@@ -161,7 +174,7 @@ fn decimal(text: &str) -> Option<Decimal> {
     exact.or_else(|_| Decimal::from_scientific(text)).ok()
 }
 
-const fn invalid(reason: String) -> Failed {
+pub(crate) const fn invalid(reason: String) -> Failed {
     Failed {
         code: FailureCode::Invalid,
         reason,
@@ -179,6 +192,7 @@ mod tests {
     fn found(value: &[u8], expiry_ms: u64) -> Option<RecordRef<'_>> {
         let version = Version::default();
         Some(RecordRef {
+            kind: Default::default(),
             value,
             version,
             expiry_ms,

@@ -1,0 +1,198 @@
+//! The broker of messages. It keeps the subscriptions of all cores as leases, and sends each message
+//! once to each core that wants it.
+//!
+//! The server of [`HUB`] is the broker of all channels and patterns, so the messages of a publisher
+//! keep their order across channels. The broker of a key's changes is the server of that key.
+//!
+//! ```text
+//! lease    host, core, old token, new token, then topic and number of subscribers in turn → 1 or 0
+//! publish  topic, text                                                 → number of subscribers
+//! count    topics                                                      → subscribers of each
+//! list     a pattern with the sign of a topic                          → topics
+//! push     topic, text
+//! ```
+
+mod lease;
+mod topic;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use proto::key::Key;
+use proto::limits::PROGRAM_BYTES_MAX;
+use proto::message::{Edit, Failed, FailureCode, Request};
+use proto::peer::NodeName;
+
+pub use self::lease::{Lease, RENEWAL};
+pub use self::topic::{Topic, Topics};
+use crate::redis::bulks::{self, Bulks};
+use crate::redis::outcome::invalid;
+use crate::request::failure;
+use crate::scan::glob;
+
+/// The key whose server is the broker of channels.
+pub const HUB: Key = Key::from_bytes([0; _]);
+
+/// A call to the broker of channels.
+pub fn call<'a>(words: impl IntoIterator<Item = &'a [u8]>) -> Request<Vec<u8>> {
+    Request::call(HUB, Edit::Broker, bulks::pack(words))
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Broker {
+    /// By the key at which they were taken, and the host and core of the subscribers.
+    leases: BTreeMap<Key, BTreeMap<(NodeName, u8), Granted>>,
+    /// The first and the last of the calls at the hub that have followed each other closely.
+    calls: Option<(Duration, Duration)>,
+    swept_at: Duration,
+    pushes: VecDeque<(NodeName, u8, Vec<u8>)>,
+}
+
+#[derive(Debug, Default)]
+struct Granted {
+    token: u64,
+    until: Duration,
+    topics: Topics<u64>,
+}
+
+impl Broker {
+    /// `may_be_new` says that the ring has changed lately. A new broker then refuses calls as overloaded,
+    /// until the subscribers have had time to find it.
+    pub(crate) fn handle_call(
+        &mut self,
+        key: Key,
+        call: &[u8],
+        may_be_new: bool,
+        now: Duration,
+    ) -> Result<Vec<u8>, Failed> {
+        self.sweep(now);
+        let first = self
+            .calls
+            .filter(|(_, last)| now < *last + LEASE_TIME)
+            .map_or(now, |(first, _)| first);
+        if key == HUB {
+            self.calls = Some((first, now));
+        }
+        let mut words = Bulks(call);
+        let answer = match words.next().unwrap_or_default() {
+            b"lease" => vec![self.grant(key, words, now).is_some().into()],
+            _ if may_be_new && now < first + RENEWAL * 3 / 2 => {
+                return Err(failure(FailureCode::Overloaded));
+            }
+            b"publish" => self.publish(&key, words.0).to_le_bytes().to_vec(),
+            b"count" => words
+                .flat_map(|name| {
+                    self.all()
+                        .filter_map(|it| it.0.get(name))
+                        .fold(0, |sum: u64, it| sum.saturating_add(*it))
+                        .to_le_bytes()
+                })
+                .collect(),
+            _ => {
+                let [pattern] = words.array();
+                let found = self
+                    .all()
+                    .flat_map(|it| it.0.keys())
+                    .map(Topic::as_bytes)
+                    .filter(|it| glob::matches(pattern, it));
+                bulks::pack(std::collections::BTreeSet::from_iter(found))
+            }
+        };
+        if answer.len() > PROGRAM_BYTES_MAX {
+            return Err(invalid(
+                "too many channels match: give a narrower pattern".into(),
+            ));
+        }
+        Ok(answer)
+    }
+
+    /// Tells the watchers of a key that it is being written.
+    #[inline(always)]
+    pub(crate) fn handle_write(&mut self, key: &Key, now: Duration) {
+        if !self.leases.is_empty() {
+            self.tell_watchers(key, now);
+        }
+    }
+
+    /// The host has to send its topics again, and so learns that it may have missed messages.
+    pub(crate) fn handle_unreachable(&mut self, host: &NodeName) {
+        for leases in self.leases.values_mut() {
+            leases.retain(|(it, _), _| it != host);
+        }
+    }
+
+    pub(crate) fn poll_push(&mut self) -> Option<(NodeName, u8, Vec<u8>)> {
+        self.pushes.pop_front()
+    }
+
+    #[inline(never)]
+    fn tell_watchers(&mut self, key: &Key, now: Duration) {
+        self.sweep(now);
+        if self.leases.contains_key(key) {
+            self.publish(key, &bulks::pack([Topic::of_key(key).as_bytes()]));
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Topics<u64>> {
+        self.leases
+            .get(&HUB)
+            .into_iter()
+            .flat_map(BTreeMap::values)
+            .map(|it| &it.topics)
+    }
+
+    fn grant(&mut self, key: Key, mut words: Bulks<'_>, now: Duration) -> Option<()> {
+        let [host, core, old, new] = words.array();
+        let subscriber = (
+            NodeName::parse(str::from_utf8(host).ok()?).ok()?,
+            *core.first()?,
+        );
+        let lease = self
+            .leases
+            .entry(key)
+            .or_default()
+            .entry(subscriber)
+            .or_default();
+        match bulks::number(old) {
+            0 => lease.topics.0.clear(),
+            old if old == lease.token => {}
+            _ => return None,
+        }
+        (lease.token, lease.until) = (bulks::number(new), now + LEASE_TIME);
+        for [topic, count] in words.groups() {
+            match bulks::number(count) {
+                0 => lease.topics.0.remove(topic),
+                _ if lease.topics.0.len() >= 2 * Topic::PER_CORE_MAX => return None,
+                count => lease.topics.0.insert(Topic::from_bytes(topic), count),
+            };
+        }
+        Some(())
+    }
+
+    fn publish(&mut self, key: &Key, push: &[u8]) -> u64 {
+        let ([topic], mut receivers) = (Bulks(push).array(), 0u64);
+        for ((host, core), lease) in self.leases.get(key).into_iter().flatten() {
+            let before = receivers;
+            receivers = lease
+                .topics
+                .matching(topic)
+                .fold(before, |sum, (_, count)| sum.saturating_add(*count));
+            if receivers > before {
+                self.pushes.push_back((host.clone(), *core, push.to_vec()));
+            }
+        }
+        receivers
+    }
+
+    fn sweep(&mut self, now: Duration) {
+        if now >= self.swept_at + RENEWAL {
+            self.swept_at = now;
+            self.leases.retain(|_, leases| {
+                leases.retain(|_, it| now < it.until);
+                !leases.is_empty()
+            });
+        }
+    }
+}
+
+const LEASE_TIME: Duration = Duration::from_secs(5);

@@ -1,0 +1,113 @@
+//! A core's side of its lease at one broker. It sends only the changes, one request at a time. A
+//! broker that lacks the last token refuses them, and then gets all topics.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use proto::key::Key;
+use proto::message::{Answer, Changed, Edit, Request};
+use proto::peer::NodeName;
+
+use super::Topic;
+use crate::redis::bulks;
+
+/// The pause between two requests, while no topic changes.
+pub const RENEWAL: Duration = Duration::from_millis(200);
+
+/// The topics of one core at one broker.
+#[derive(Debug)]
+pub struct Lease {
+    home: Key,
+    host: NodeName,
+    core: u8,
+    /// The number of subscribers of each topic, and the numbers that the broker may not know.
+    counts: BTreeMap<Topic, u64>,
+    unsent: BTreeMap<Topic, u64>,
+    sent: BTreeMap<Topic, u64>,
+    /// The token that the broker has confirmed, or 0, and the last one that was sent.
+    token: u64,
+    last_token: u64,
+}
+
+impl Lease {
+    /// A lease without topics at the server of `home`. `seed` differs from that of earlier leases.
+    #[must_use]
+    pub const fn new(home: Key, host: NodeName, core: u8, seed: u64) -> Self {
+        Self {
+            home,
+            host,
+            core,
+            counts: BTreeMap::new(),
+            unsent: BTreeMap::new(),
+            sent: BTreeMap::new(),
+            token: 0,
+            last_token: seed,
+        }
+    }
+
+    /// Sets the number of subscribers of a topic.
+    pub fn set(&mut self, topic: &Topic, count: u64) {
+        self.unsent.insert(topic.clone(), count);
+        match count {
+            0 => self.counts.remove(topic),
+            _ => self.counts.insert(topic.clone(), count),
+        };
+    }
+
+    /// Whether all changes have gone into requests.
+    #[must_use]
+    pub fn is_sent(&self) -> bool {
+        self.unsent.is_empty()
+    }
+
+    /// Whether there are no subscribers.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.counts.is_empty()
+    }
+
+    /// Whether the next request begins the lease anew, so that messages may have been missed.
+    #[must_use]
+    pub const fn is_new(&self) -> bool {
+        self.token == 0
+    }
+
+    /// The next request. Pass its answer to [`Lease::handle_answer`] before another one.
+    pub fn request(&mut self) -> Request<Vec<u8>> {
+        self.last_token = self.last_token.wrapping_add(2) | 1;
+        let mut call = bulks::pack([
+            b"lease",
+            self.host.as_str().as_bytes(),
+            &[self.core],
+            &self.token.to_le_bytes(),
+            &self.last_token.to_le_bytes(),
+        ]);
+        while call.len() < proto::limits::VALUE_BYTES_MAX
+            && let Some((topic, count)) = self.unsent.pop_first()
+        {
+            bulks::extend(&mut call, [topic.as_bytes(), &count.to_le_bytes()]);
+            self.sent.insert(topic, count);
+        }
+        Request::call(self.home, Edit::Broker, call)
+    }
+
+    /// Returns whether the broker has taken the request.
+    pub fn handle_answer(&mut self, answer: &Answer<&[u8]>) -> bool {
+        let sent = std::mem::take(&mut self.sent);
+        match answer {
+            Answer::Changed(Changed {
+                value: Some([1]), ..
+            }) => {
+                self.token = self.last_token;
+                return true;
+            }
+            Answer::Failed(_) => {
+                for (topic, count) in sent {
+                    self.unsent.entry(topic).or_insert(count);
+                }
+            }
+            _ => (self.token, self.unsent) = (0, self.counts.clone()),
+        }
+        false
+    }
+}

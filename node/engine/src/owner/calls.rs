@@ -1,0 +1,215 @@
+//! Carries out programs and calls to the broker. The writes of a program become one entry of the log
+//! and of each stream, and its reply waits for all that it has read or written.
+
+use std::time::Duration;
+
+use proto::key::Key;
+use proto::message::{Action, Answer, Changed, Edit, Failed, FailureCode, Request, Route};
+use proto::time::Now;
+use proto::version::Version;
+
+use super::answers::refusal;
+use super::replies::{Until, Wanted};
+use super::txn::Txn;
+use super::{Owner, WATCH_TIME};
+use crate::redis::lua::{Budget, Interpreter, Stopwatch};
+use crate::redis::program::{Outcome, Runner};
+use crate::redis::view::{Abort, View, Write};
+use crate::request::{Terms, failure};
+use crate::store::record::Record;
+
+#[derive(Debug, Default)]
+pub(crate) struct Programs {
+    interpreter: Interpreter,
+    pub(crate) stopwatch: Option<Stopwatch>,
+    pub(crate) time_max: Duration,
+    /// Each program moves this on by more than its time, so that other work has its share of the core.
+    busy_until: Duration,
+}
+
+impl Programs {
+    pub(super) fn may_run(&self, now: Duration) -> bool {
+        self.busy_until <= now + self.time_max
+    }
+}
+
+/// The call has changed nothing, and can probably be carried out in a moment.
+pub(crate) struct NotNow;
+
+impl Owner {
+    /// Like [`Owner::handle_request`], for a call. `is_ring_new` says that the neighbours have changed lately.
+    pub(crate) fn handle_call(
+        &mut self,
+        terms: &Terms,
+        request: &Request<&[u8]>,
+        is_ring_new: bool,
+        now: Now,
+    ) -> Result<Option<Answer<&[u8]>>, NotNow> {
+        let Action::Change(call) = request.action else {
+            unreachable!("a call is a change")
+        };
+        let done = match call.edit {
+            Edit::Broker => self
+                .broker
+                .handle_call(
+                    request.key,
+                    call.operand,
+                    is_ring_new && !self.is_alone,
+                    now.mono,
+                )
+                .map(|answer| (answer, None)),
+            _ => match self.refusal(request, now) {
+                Some(failed) => Err(failed),
+                None if !self.has_room(0) => return Err(NotNow),
+                None => self.run(request, call.operand, now),
+            },
+        };
+        let (bytes, until) = match done {
+            Ok(done) => done,
+            Err(failed) if failed.code == FailureCode::Overloaded => return Err(NotNow),
+            Err(failed) => return Ok(Some(self.fail(terms, request.is_write(), failed, now))),
+        };
+        let held_bytes = bytes.len() + request.held_bytes();
+        let answer = Answer::Changed(Changed {
+            is_applied: true,
+            version: Version::default(),
+            expiry_ms: 0,
+            value_bytes: 0,
+            hosts: 1,
+            route: Route::default(),
+            value: Some(bytes.into()),
+        });
+        let Some(until) = until else {
+            if call.edit != Edit::Broker {
+                self.counters
+                    .count_answer(terms, request.is_write(), false, now);
+            }
+            return Ok(Some(self.seen.insert(answer).as_deref()));
+        };
+        self.wait(
+            until,
+            terms,
+            || {
+                if request.is_write() {
+                    Wanted::Written(answer)
+                } else {
+                    Wanted::Queried(Box::new(answer))
+                }
+            },
+            held_bytes,
+        );
+        Ok(None)
+    }
+
+    fn run(
+        &mut self,
+        request: &Request<&[u8]>,
+        program: &[u8],
+        now: Now,
+    ) -> Result<(Vec<u8>, Option<Until>), Failed> {
+        let (slot, programs) = (request.key.slot(), &mut self.programs);
+        let mut runner = Runner {
+            view: View::new(&self.shard, slot, self.config.value_max as usize, now),
+            interpreter: &mut programs.interpreter,
+            budget: Budget::new(programs.stopwatch, programs.time_max),
+            may_write: request.is_write(),
+        };
+        // Another host may have served the slot between two terms.
+        let (process, term) = (self.tie, self.shard.standing(slot).term.counter);
+        let outcome = runner.run(program, |key| {
+            format!(
+                "{process:x} {term:x} {:x}",
+                self.absences.number(key, now.mono)
+            )
+        });
+        programs.busy_until = programs.busy_until.max(now.mono) + runner.budget.used() * 3 / 2;
+        let outcome = match outcome {
+            Ok(outcome) => outcome,
+            Err(Abort::Refused(text)) => return Ok((Outcome::Failed(text).encode(), None)),
+            Err(Abort::Pending) => {
+                self.watched.fill(now.mono + WATCH_TIME);
+                return Err(failure(FailureCode::Overloaded));
+            }
+        };
+        let ([misses, hits], (keys, writes)) = (runner.view.reads, runner.view.finish());
+        self.store(request, &writes, now)?;
+        self.counters.gets += misses + hits;
+        self.counters.hits += hits;
+        let pending = |key: &Key| {
+            let probe = self.shard.prepare(key);
+            self.evictor.recency.touch(probe, now);
+            self.pending(probe, key)
+        };
+        Ok((
+            outcome.encode(),
+            keys.iter().filter_map(pending).max_by_key(|it| it.lsn()),
+        ))
+    }
+
+    fn store(
+        &mut self,
+        request: &Request<&[u8]>,
+        writes: &[Write],
+        now: Now,
+    ) -> Result<(), Failed> {
+        let (slot, mut records) = (request.key.slot(), Vec::new());
+        if writes.is_empty() {
+            return Ok(());
+        }
+        if !self.replica.may_write(|| slot) {
+            return Err(failure(FailureCode::TooFewHosts));
+        }
+        for write in writes {
+            let (request, probe) = (
+                Request {
+                    key: write.key,
+                    ..*request
+                },
+                self.shard.prepare(&write.key),
+            );
+            let mut txn = Txn::new(self, &request, probe, now);
+            let version = txn.next_version();
+            let mut record = match &write.value {
+                Some((kind, value)) => Record {
+                    kind: *kind,
+                    name: write.name.as_deref(),
+                    ..Record::new(write.key, version, write.expiry_ms, value)
+                },
+                None => Record::tombstone(write.key, version, 0),
+            };
+            if writes.len() == 1 {
+                return txn
+                    .write(&mut record)
+                    .map_err(|failed| self.wait_for_room(failed, record.content_bytes(), now));
+            }
+            txn.make_lasting(&mut record);
+            records.push(record);
+        }
+        let bytes = records
+            .iter()
+            .map(|it| it.content_bytes() + super::eviction::RECORD_BYTES)
+            .sum();
+        let lsns = self
+            .shard
+            .apply_group(&mut records, slot, now)
+            .map_err(|error| self.wait_for_room(refusal(&error), bytes, now))?;
+        for record in &records {
+            self.note_write(record, now);
+        }
+        if !self.is_alone && self.replica.is_replicated(slot) {
+            self.replica
+                .write_group(slot, &records, &lsns, &self.shard, now);
+        }
+        Ok(())
+    }
+
+    fn wait_for_room(&mut self, failed: Failed, bytes: usize, now: Now) -> Failed {
+        if failed.code == FailureCode::MemoryFull
+            && self.evictor.will_free(bytes, self.shard.store(), now.mono)
+        {
+            failure(FailureCode::Overloaded)
+        } else {
+            failed
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! Eviction. Only the server of a slot evicts, by a delete that goes to the log and to the holders.
+//!
+//! A core that is nearly full asks the servers of its records, itself among them, for their shares of
+//! the excess. Each of them chooses from a sample of the values that this core has copies of.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use proto::key::Key;
+use proto::message::Request;
+use proto::message::stream::Evict;
+use proto::peer::NodeName;
+use proto::slot::Slot;
+use proto::time::Now;
+
+use super::Owner;
+use super::recency::Recency;
+use super::txn::Txn;
+use crate::store::record::Record;
+use crate::store::{Eviction, ScanCursor, Store};
+use crate::wal::names::Lsn;
+
+#[derive(Debug, Default)]
+pub(super) struct Evictor {
+    pub(super) policy: Eviction,
+    pub(super) recency: Recency,
+    /// The places of the samples for demands and for victims.
+    cursors: [ScanCursor; 2],
+    /// The bytes of the longest write that has had to wait since the last demand.
+    needed: u64,
+    /// While memory is short: since when none was freed, and the number of removals by then.
+    stuck: Option<(Duration, u32)>,
+    demand_at: Duration,
+    floors_at: Duration,
+    /// Writes wait until then, because a holder is full.
+    held_until: Duration,
+    /// The last delete for each core of each host, in the log and in the streams.
+    rounds: BTreeMap<(NodeName, u8), (Lsn, u64)>,
+    /// For other hosts, each with a slot of its core.
+    pub(super) demands: Vec<(NodeName, Slot, Evict)>,
+}
+
+impl Evictor {
+    #[inline(always)]
+    pub(super) fn is_on(&self) -> bool {
+        self.policy != Eviction::None
+    }
+
+    /// Whether a write of so many bytes has to wait for evictions.
+    pub(super) fn must_wait(&mut self, bytes: usize, store: &Store, now: Duration) -> bool {
+        now < self.held_until
+            || excess(store, bytes as u64, HOLD_PERCENT) > 0 && self.will_free(bytes, store, now)
+    }
+
+    /// Asks for room for a write. Returns false if that has been in vain.
+    pub(super) fn will_free(&mut self, bytes: usize, store: &Store, now: Duration) -> bool {
+        self.needed = self.needed.max(bytes as u64);
+        self.is_on() && excess(store, self.needed, EVICT_PERCENT) > 0 && !self.is_stuck(now)
+    }
+
+    pub(super) fn poll_timeout(&self, store: &Store) -> Option<Duration> {
+        self.is_on().then(|| {
+            if excess(store, self.needed, EVICT_PERCENT) > 0 {
+                self.demand_at.min(self.floors_at)
+            } else {
+                self.floors_at
+            }
+        })
+    }
+
+    fn is_stuck(&self, now: Duration) -> bool {
+        self.stuck.is_some_and(|(since, _)| since + PATIENCE <= now)
+    }
+}
+
+pub(super) fn handle_timeout(owner: &mut Owner, now: Now) {
+    let Owner {
+        evictor,
+        shard,
+        replica,
+        ..
+    } = owner;
+    evictor.recency.fit(shard.store().len());
+    if evictor.floors_at <= now.mono {
+        evictor.floors_at = now.mono + FLOORS_INTERVAL;
+        if shard.is_serving() {
+            replica.log_floors(shard);
+        }
+        if evictor.demand_at + PATIENCE < now.mono {
+            evictor.stuck = None;
+            evictor.rounds.clear();
+        }
+    }
+    let store = shard.store();
+    if now.mono < evictor.demand_at || excess(store, evictor.needed, EVICT_PERCENT) == 0 {
+        return;
+    }
+    let needed = std::mem::take(&mut evictor.needed);
+    evictor.stuck = evictor
+        .stuck
+        .filter(|(_, moves)| *moves == store.moves())
+        .or(Some((now.mono, store.moves())));
+    evictor.demand_at =
+        now.mono + DEMAND_INTERVAL * if evictor.is_stuck(now.mono) { 25 } else { 1 };
+    let step = store.memory_max() / 50;
+    let bytes =
+        excess(store, needed, EVICT_PERCENT).clamp(step.min(DEMAND_BYTES_MIN), step + needed);
+    let is_urgent = excess(store, 0, HOLD_PERCENT) > 0;
+    if shard.is_serving() && owner.may_evict {
+        demand(owner, bytes, is_urgent, now);
+    }
+}
+
+/// Divides the bytes among the servers of a sample of this core's values.
+fn demand(owner: &mut Owner, bytes: u64, is_urgent: bool, now: Now) {
+    let (own, mut cursor, mut shares, mut total) = (
+        owner.replica.places().name.clone(),
+        owner.evictor.cursors[0],
+        BTreeMap::new(),
+        0,
+    );
+    sample(owner, &mut cursor, now, |record| {
+        let slot = record.key.slot();
+        let server = if owner.serves(|| slot) {
+            Some(&own)
+        } else {
+            owner.replica.share(slot).and_then(|it| it.followed())
+        };
+        if let Some(host) = server.filter(|_| total < SAMPLE_MIN) {
+            shares
+                .entry((host.clone(), slot.core(owner.replica.cores_of(host))))
+                .or_insert((slot, 0))
+                .1 += 1;
+            total += 1;
+        }
+        total == SAMPLE_MIN
+    });
+    owner.evictor.cursors[0] = cursor;
+    for ((host, _), (slot, share)) in shares {
+        let evict = Evict {
+            bytes: u32::try_from(bytes * share / total as u64).unwrap_or(u32::MAX),
+            cores: owner.config.cores,
+            is_urgent: is_urgent && host != own,
+        };
+        if host == own {
+            handle_demand(owner, &own, owner.config.core, evict, now);
+        } else {
+            owner.evictor.demands.push((host, slot, evict));
+        }
+    }
+}
+
+/// Evicts for a core of a host, unless that core has not seen the last evictions yet.
+pub(super) fn handle_demand(owner: &mut Owner, host: &NodeName, core: u8, evict: Evict, now: Now) {
+    let asker = (host.clone(), core);
+    let is_early = owner.evictor.rounds.get(&asker).is_some_and(|(lsn, sent)| {
+        owner.shard.committed() < owner.shard.appended().min(*lsn)
+            || owner.replica.is_lagging(host, *sent)
+    });
+    let evicted = owner.counters.evicted;
+    if !is_early && owner.evictor.is_on() && owner.may_evict {
+        for key in victims(owner, &asker, evict, now) {
+            let (request, probe) = (Request::delete(key), owner.shard.prepare(&key));
+            if owner.can_run(&request, probe, now)
+                && Txn::new(owner, &request, probe, now).delete().is_ok()
+            {
+                owner.counters.evicted += 1;
+            }
+        }
+    }
+    let has_evicted = owner.counters.evicted > evicted;
+    if has_evicted {
+        owner
+            .evictor
+            .rounds
+            .insert(asker, (owner.shard.appended(), owner.replica.last_sent()));
+    }
+    if evict.is_urgent && (is_early || has_evicted) {
+        owner.evictor.held_until = now.mono + 2 * DEMAND_INTERVAL;
+    }
+}
+
+fn victims(owner: &mut Owner, (host, core): &(NodeName, u8), evict: Evict, now: Now) -> Vec<Key> {
+    let (mut cursor, mut found, mut found_bytes, wanted) = (
+        owner.evictor.cursors[1],
+        Vec::new(),
+        0,
+        evict.bytes as usize,
+    );
+    let places = owner.replica.places();
+    let is_own = *host == places.name;
+    sample(owner, &mut cursor, now, |record| {
+        let slot = record.key.slot();
+        if owner.serves(|| slot)
+            && slot.core(evict.cores) == *core
+            && (is_own
+                || owner
+                    .shard
+                    .standing(slot)
+                    .mark
+                    .as_ref()
+                    .is_some_and(|it| it.names(host))
+                || places.holders(slot).contains(host)
+                || owner.is_heir(host, slot))
+        {
+            let probe = owner.shard.store().probe(&record.key);
+            let age = match owner.evictor.policy {
+                Eviction::VolatileTtl => u64::MAX - record.expiry_ms,
+                _ => owner.evictor.recency.idle_ms(probe, now).min(
+                    now.wall_ms
+                        .saturating_sub(record.version.wall_ms().saturating_sub(STAMP_LEAD_MS)),
+                ),
+            };
+            if owner.shard.last_write(probe, &record.key).is_none() {
+                let bytes = record.content_bytes() + RECORD_BYTES;
+                found_bytes += bytes;
+                found.push((Reverse(age), record.version.stamp, bytes, record.key));
+            }
+        }
+        found_bytes >= wanted * SAMPLES_PER_VICTIM && found.len() >= SAMPLE_MIN
+    });
+    owner.evictor.cursors[1] = cursor;
+    let (most, mut freed) = (found.len().div_ceil(SAMPLES_PER_VICTIM / 2), 0);
+    if most < found.len() {
+        found.select_nth_unstable(most);
+        found.truncate(most);
+    }
+    found.sort_unstable();
+    found
+        .into_iter()
+        .take_while(|it| {
+            freed += it.2;
+            freed - it.2 < wanted
+        })
+        .map(|it| it.3)
+        .collect()
+}
+
+/// Visits the next values that the policy may evict, until `visit` has enough, and each at most once.
+fn sample(
+    owner: &Owner,
+    cursor: &mut ScanCursor,
+    now: Now,
+    mut visit: impl FnMut(&Record<'_>) -> bool,
+) {
+    let (start, mut looks, mut has_enough, mut has_wrapped) = (cursor.place(), 0, false, false);
+    while !has_enough && looks < LOOKS_MAX && !(has_wrapped && cursor.place() >= start) {
+        let next = owner.shard.store().scan(*cursor, now.wall_ms, |record| {
+            looks += 1;
+            if record.value.is_some() && owner.evictor.policy.may_evict(record.expiry_ms) {
+                has_enough |= visit(record);
+            }
+        });
+        has_enough |= has_wrapped && next.is_none();
+        has_wrapped |= next.is_none();
+        *cursor = next.unwrap_or_default();
+    }
+}
+
+/// The bytes above a part of the cap, with a further write and the pages that it may need.
+fn excess(store: &Store, more: u64, percent: u64) -> u64 {
+    let cap = store.memory_max();
+    (store.bytes_used() + store.promised_growth() + more + (cap / 8).min(64 << 10))
+        .saturating_sub(cap / 100 * percent)
+}
+
+/// About the memory of a record besides its value and name.
+pub(super) const RECORD_BYTES: usize = 90;
+const EVICT_PERCENT: u64 = 90;
+const HOLD_PERCENT: u64 = 97;
+const DEMAND_INTERVAL: Duration = Duration::from_millis(4);
+/// Memory is freed in pages.
+const DEMAND_BYTES_MIN: u64 = 32 << 10;
+const FLOORS_INTERVAL: Duration = Duration::from_secs(1);
+/// Writes are refused when no record has gone for so long.
+const PATIENCE: Duration = Duration::from_secs(1);
+const SAMPLES_PER_VICTIM: usize = 10;
+const SAMPLE_MIN: usize = 64;
+const LOOKS_MAX: usize = 16 * 1024;
+/// The version tells the age of a value that another host has served so far. It may be ahead by this time.
+const STAMP_LEAD_MS: u64 = 1_000;

@@ -1,0 +1,19 @@
+//! The commands of Redis on keys. A gateway turns a simple command into one request. It sends all
+//! others, and transactions, to the owner as a [`program::Program`]. That runs against a view of
+//! one slot, and its writes are applied together afterwards.
+
+pub mod args;
+mod bits;
+pub mod bulks;
+mod call;
+pub(crate) mod fields;
+mod hashes;
+mod keys;
+pub mod lua;
+pub(crate) mod outcome;
+pub mod program;
+pub mod reply;
+pub mod simple;
+mod strings;
+pub mod table;
+pub(crate) mod view;

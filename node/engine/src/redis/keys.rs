@@ -1,0 +1,81 @@
+//! Commands on keys of any type.
+
+use super::args::SYNTAX;
+use super::call::{Call, Done, Fault};
+
+pub(super) fn del(call: &mut Call<'_, '_>) -> Done {
+    let mut count = 0;
+    for index in 1..call.args.words.len() {
+        count += usize::from(call.item(index)?.delete());
+    }
+    call.count(count)
+}
+
+pub(super) fn exists(call: &mut Call<'_, '_>) -> Done {
+    let mut count = 0;
+    for index in 1..call.args.words.len() {
+        count += usize::from(call.item(index)?.data.is_some());
+    }
+    call.count(count)
+}
+
+pub(super) fn rename(call: &mut Call<'_, '_>) -> Done {
+    give_name(call, true)?;
+    call.ok()
+}
+
+pub(super) fn renamenx(call: &mut Call<'_, '_>) -> Done {
+    let is_done = give_name(call, false)?;
+    call.count(is_done)
+}
+
+pub(super) fn copy(call: &mut Call<'_, '_>) -> Done {
+    let (args, mut database, mut replaces) = (call.args, call.mode.database, false);
+    let mut options = 3..args.words.len();
+    while let Some(index) = options.next() {
+        if args.is(index, "REPLACE") {
+            replaces = true;
+        } else {
+            database = args.database(
+                options
+                    .next()
+                    .filter(|_| args.is(index, "DB"))
+                    .ok_or(SYNTAX)?,
+            )?;
+        }
+    }
+    let is_done = copy_to(call, database, args.word(2), replaces)?;
+    call.count(is_done)
+}
+
+pub(super) fn move_to(call: &mut Call<'_, '_>) -> Done {
+    let is_done =
+        copy_to(call, call.args.database(2)?, call.args.word(1), false)? && call.item(1)?.delete();
+    call.count(is_done)
+}
+
+fn give_name(call: &mut Call<'_, '_>, replaces: bool) -> Result<bool, Fault> {
+    call.item(1)?.data.as_ref().ok_or("ERR no such key")?;
+    let name = call.args.word(2);
+    Ok(name != call.args.word(1)
+        && copy_to(call, call.mode.database, name, replaces)?
+        && call.item(1)?.delete())
+}
+
+fn copy_to(
+    call: &mut Call<'_, '_>,
+    database: u8,
+    name: &[u8],
+    replaces: bool,
+) -> Result<bool, Fault> {
+    if (database, name) == (call.mode.database, call.args.word(1)) {
+        return Err("ERR source and destination objects are the same".into());
+    }
+    let source = call.item(1)?;
+    let (data, expiry_ms) = (source.data.clone(), source.expiry_ms);
+    let target = call.view.item(database, name)?;
+    Ok(data
+        .filter(|_| replaces || target.data.is_none())
+        .map(|data| target.set(data, expiry_ms))
+        .is_some())
+}

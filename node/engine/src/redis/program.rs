@@ -1,0 +1,217 @@
+//! Programs: commands that the owner of a slot runs as one step. All lists are [`super::bulks`].
+//!
+//! ```text
+//! program   watches | scripts: hash, source, … | commands: mode, words, …
+//! watches   key, token, …; a key with an empty token asks for one
+//! outcome   status | messages: command, channel, text, … | replies, or the new watches
+//! ```
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use proto::key::Key;
+use proto::limits::PROGRAM_BYTES_MAX;
+use proto::message::{Answer, Edit, Request};
+
+use super::bulks::{self, Bulks};
+pub use super::call::Mode;
+use super::call::{self, Fault, check_reply};
+use super::lua::{Budget, Interpreter};
+use super::reply;
+pub use super::view::CROSS_SLOT;
+use super::view::{Abort, View};
+
+/// A program, as a gateway builds it.
+#[derive(Clone, Debug, Default)]
+pub struct Program {
+    /// The keys that must be unchanged.
+    pub watches: Vec<u8>,
+    /// The source of each script that an EVALSHA names.
+    pub scripts: BTreeMap<String, Arc<[u8]>>,
+    commands: Vec<u8>,
+    may_write: bool,
+}
+
+impl Program {
+    /// Adds a command.
+    pub fn push(&mut self, mode: Mode, words: &[&[u8]]) {
+        self.may_write |= mode.may_write;
+        bulks::extend(
+            &mut self.commands,
+            [
+                &[mode.database, mode.is_resp3.into(), mode.may_write.into()][..],
+                &bulks::pack(words.iter().copied()),
+            ],
+        );
+    }
+
+    /// Asks for a token that tells whether this key changes.
+    pub fn watch(&mut self, key: &Key) {
+        bulks::extend(&mut self.watches, [&key.as_bytes()[..], &[]]);
+    }
+
+    /// The request for the owner of `key`, or the error for a program that is too long.
+    pub fn request(&self, key: Key) -> Result<Request<Vec<u8>>, String> {
+        let scripts = bulks::pack(
+            self.scripts
+                .iter()
+                .flat_map(|(hash, source)| [hash.as_bytes(), source]),
+        );
+        let mut operand = bulks::pack([&self.watches[..], &scripts]);
+        operand.extend(&self.commands);
+        if operand.len() > PROGRAM_BYTES_MAX {
+            return Err(format!(
+                "ERR the commands of one step on a slot have at most {PROGRAM_BYTES_MAX} bytes: split them; nothing was changed"
+            ));
+        }
+        Ok(Request::call(
+            key,
+            if self.may_write {
+                Edit::Run
+            } else {
+                Edit::Query
+            },
+            operand,
+        ))
+    }
+}
+
+/// The result of a program.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    /// It has run.
+    Done {
+        /// The reply to each command.
+        replies: Vec<u8>,
+        /// The messages that the gateway has to publish.
+        messages: Vec<u8>,
+    },
+    /// A watched key has changed, so it has not run.
+    Conflict,
+    /// It has ended with this error, and without effect unless that is `TIMEOUT`.
+    Failed(String),
+}
+
+impl Outcome {
+    /// The outcome in the answer to a program.
+    #[must_use]
+    pub fn of(answer: &Answer<&[u8]>) -> Self {
+        match answer {
+            Answer::Failed(failed) => Self::Failed(reply::reason(failed)),
+            Answer::Changed(changed) => Self::decode(changed.value.unwrap_or_default()),
+            _ => Self::decode(&[]),
+        }
+    }
+
+    /// Writes the reply to a program of one command.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Done { replies, .. } if !replies.is_empty() => {
+                out.extend_from_slice(Bulks(replies).array::<1>()[0]);
+            }
+            Self::Failed(text) => reply::error(out, text),
+            _ => reply::error(out, MALFORMED),
+        }
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        match self {
+            Self::Done { replies, messages } => bulks::pack([&b"done"[..], messages, replies]),
+            Self::Conflict => bulks::pack([&b"conflict"[..]]),
+            Self::Failed(text) => bulks::pack([b"failed", text.as_bytes()]),
+        }
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Self {
+        match Bulks(bytes).array() {
+            [b"done", messages, replies] => Self::Done {
+                replies: replies.to_vec(),
+                messages: messages.to_vec(),
+            },
+            [b"conflict", ..] => Self::Conflict,
+            [b"failed", text, _] => Self::Failed(String::from_utf8_lossy(text).into()),
+            _ => Self::Failed(MALFORMED.into()),
+        }
+    }
+}
+
+/// The means with which an owner runs a program.
+pub(crate) struct Runner<'r, 's> {
+    pub(crate) view: View<'s>,
+    pub(crate) interpreter: &'r mut Interpreter,
+    pub(crate) budget: Budget,
+    pub(crate) may_write: bool,
+}
+
+impl Runner<'_, '_> {
+    /// `token` stands for the time since which an absent key has not been written.
+    pub(crate) fn run(
+        &mut self,
+        program: &[u8],
+        mut token: impl FnMut(Key) -> String,
+    ) -> Result<Outcome, Abort> {
+        let (mut program, mut replies, mut messages) = (Bulks(program), Vec::new(), Vec::new());
+        let [watches, scripts] = program.array();
+        for [key, seen] in Bulks(watches).groups() {
+            let key = Key::from_bytes(
+                key.try_into()
+                    .map_err(|_| Abort::limit("a watched key is malformed"))?,
+            );
+            let present = self
+                .view
+                .version(key)?
+                .map_or_else(|| token(key), |version| version.to_string());
+            if seen.is_empty() {
+                bulks::extend(&mut replies, [key.as_bytes(), present.as_bytes()]);
+            } else if seen != present.as_bytes() {
+                return Ok(Outcome::Conflict);
+            }
+            check_reply(replies.len())?;
+        }
+        for (turn, [mode, words]) in program.groups().enumerate() {
+            if turn % 8 == 7 {
+                self.budget.check()?;
+            }
+            let [database, is_resp3, may_write] = mode.try_into().unwrap_or_default();
+            let mode = Mode {
+                database: database % proto::key::DATABASES,
+                is_resp3: is_resp3 != 0,
+                may_write: may_write != 0 && self.may_write,
+            };
+            let words = Vec::from_iter(Bulks(words));
+            let done = match words[..] {
+                [b"evalsha", hash, ..] => {
+                    let source = Bulks(scripts)
+                        .groups()
+                        .find(|[name, _]| *name == hash)
+                        .unwrap_or_default()[1];
+                    self.interpreter.run(
+                        source,
+                        &words,
+                        mode,
+                        (&mut self.view, &mut messages),
+                        self.budget,
+                    )
+                }
+                _ => call::run(&words, mode, &mut self.view),
+            };
+            reply::bulk(&mut replies, &with_error(done)?);
+            check_reply(replies.len() + messages.len())?;
+        }
+        Ok(Outcome::Done { replies, messages })
+    }
+}
+
+/// The reply of a command, which may be an error.
+pub(super) fn with_error(done: Result<Vec<u8>, Fault>) -> Result<Vec<u8>, Abort> {
+    done.or_else(|fault| match fault {
+        Fault::Abort(abort) => Err(abort),
+        Fault::Error(text) => {
+            let mut out = Vec::new();
+            reply::error(&mut out, &text);
+            Ok(out)
+        }
+    })
+}
+
+const MALFORMED: &str = "TIMEOUT the answer of the owner is malformed";

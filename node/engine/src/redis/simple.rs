@@ -1,0 +1,172 @@
+//! The commands that are one read or one change of the key in their second word.
+
+use proto::message::{Change, Condition, Edit, Expiry, Returned};
+
+use super::args::Args;
+use super::reply::Shape;
+
+/// A simple command, parsed.
+#[derive(Clone, Copy, Debug)]
+pub enum Simple<'a> {
+    /// A read, and the form of its reply.
+    Read(Shape),
+    /// A change, and the form of its reply.
+    Change(Change<&'a [u8]>, Shape),
+    /// The [`increment`] by a number that is no word of the command.
+    Add(i64),
+}
+
+pub(super) type Parsed<'a> = Result<Simple<'a>, String>;
+
+/// Adds a whole number. Its reply has [`Shape::Integer`].
+#[must_use]
+pub const fn increment(digits: &[u8]) -> Change<&[u8]> {
+    Change {
+        edit: Edit::Add,
+        returned: Returned::New,
+        ..Change::put(Condition::Always, Expiry::Keep, digits)
+    }
+}
+
+pub(super) const fn add(digits: &[u8]) -> Parsed<'_> {
+    Ok(Simple::Change(increment(digits), Shape::Integer))
+}
+
+pub(super) fn decrby(args: Args<'_>) -> Parsed<'_> {
+    Ok(Simple::Add(
+        args.number(2)?
+            .checked_neg()
+            .ok_or("ERR decrement would overflow")?,
+    ))
+}
+
+pub(super) fn incrbyfloat(args: Args<'_>) -> Parsed<'_> {
+    Ok(Simple::Change(
+        Change {
+            edit: Edit::AddFraction,
+            ..increment(args.word(2))
+        },
+        Shape::Value,
+    ))
+}
+
+pub(super) fn append(args: Args<'_>) -> Parsed<'_> {
+    Ok(Simple::Change(
+        Change {
+            edit: Edit::Append,
+            ..Change::put(Condition::Always, Expiry::Keep, args.word(2))
+        },
+        Shape::Length,
+    ))
+}
+
+pub(super) fn set(args: Args<'_>) -> Parsed<'_> {
+    let options = args.options(3, "set")?;
+    let condition = match (options.only_if_absent, options.only_if_present) {
+        (true, _) => Condition::IsAbsent,
+        (_, true) => Condition::IsPresent,
+        _ => Condition::Always,
+    };
+    let put = Change::put(
+        condition,
+        options.expiry.unwrap_or(Expiry::Never),
+        args.word(2),
+    );
+    Ok(match options.returns_old {
+        true => Simple::Change(
+            Change {
+                returned: Returned::Old,
+                ..put
+            },
+            Shape::Value,
+        ),
+        false => Simple::Change(put, Shape::Done),
+    })
+}
+
+pub(super) fn setex<'a>(args: Args<'a>, unit_ms: i64, name: &str) -> Parsed<'a> {
+    Ok(Simple::Change(
+        Change::put(
+            Condition::Always,
+            args.expiry(2, unit_ms, true, name)?,
+            args.word(3),
+        ),
+        Shape::Done,
+    ))
+}
+
+pub(super) fn setnx(args: Args<'_>) -> Parsed<'_> {
+    Ok(Simple::Change(
+        Change::put(Condition::IsAbsent, Expiry::Never, args.word(2)),
+        Shape::Count,
+    ))
+}
+
+pub(super) fn getex(args: Args<'_>) -> Parsed<'_> {
+    match args.options(2, "getex")?.expiry {
+        Some(expiry) => get_and(Edit::Keep, expiry, &[]),
+        None => Ok(Simple::Read(Shape::Value)),
+    }
+}
+
+pub(super) const fn get_and(edit: Edit, expiry: Expiry, value: &[u8]) -> Parsed<'_> {
+    Ok(Simple::Change(
+        Change {
+            edit,
+            returned: Returned::Old,
+            ..Change::put(Condition::Always, expiry, value)
+        },
+        Shape::Value,
+    ))
+}
+
+pub(super) fn expire_if<'a>(condition: Condition, expiry: Expiry) -> Parsed<'a> {
+    Ok(Simple::Change(
+        Change {
+            edit: Edit::Keep,
+            ..Change::put(condition, expiry, &[][..])
+        },
+        Shape::Count,
+    ))
+}
+
+/// Changes the expiry. Unlike in SET, a time in the past is allowed, and deletes the value.
+pub(super) fn expire<'a>(
+    args: Args<'a>,
+    unit_ms: i64,
+    is_relative: bool,
+    name: &str,
+) -> Parsed<'a> {
+    let (mut nx, mut xx, mut gt, mut lt) = (false, false, false, false);
+    for index in 3..args.words.len() {
+        match args.word(index).to_ascii_uppercase().as_slice() {
+            b"NX" => nx = true,
+            b"XX" => xx = true,
+            b"GT" => gt = true,
+            b"LT" => lt = true,
+            _ => {
+                let other = args.word(index).escape_ascii();
+                return Err(format!("ERR Unsupported option {other}"));
+            }
+        }
+    }
+    let condition = match (nx, xx, gt, lt) {
+        (true, false, false, false) => Condition::HasNoExpiry,
+        (true, ..) => {
+            return Err(
+                "ERR NX and XX, GT or LT options at the same time are not compatible".into(),
+            );
+        }
+        (_, _, true, true) => {
+            return Err("ERR GT and LT options at the same time are not compatible".into());
+        }
+        // A value that does not expire never expires earlier.
+        (_, _, true, _) => Condition::ExpiresEarlier,
+        (_, true, _, true) => Condition::HasLaterExpiry,
+        (_, _, _, true) => Condition::ExpiresLater,
+        (_, true, ..) => Condition::HasExpiry,
+        _ => Condition::IsPresent,
+    };
+    let expiry = args.time(2, unit_ms, is_relative, name)?;
+    expire_if(condition, expiry.unwrap_or(Expiry::At(0)))
+}

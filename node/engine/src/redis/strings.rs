@@ -1,0 +1,72 @@
+//! Commands on several strings, and on parts of one.
+
+use std::ops::Range;
+
+use super::call::{Call, Done};
+use super::reply::{self, Shape};
+use super::view::Data;
+
+pub(super) fn mget(call: &mut Call<'_, '_>) -> Done {
+    reply::array(&mut call.out, call.args.words.len() - 1);
+    (1..call.args.words.len()).try_for_each(|index| call.read(index, Shape::Listed))
+}
+
+pub(super) fn mset(call: &mut Call<'_, '_>) -> Done {
+    call.args.has_pairs(1)?;
+    set_all(call)?;
+    call.ok()
+}
+
+pub(super) fn msetnx(call: &mut Call<'_, '_>) -> Done {
+    call.args.has_pairs(1)?;
+    let mut are_absent = true;
+    for index in (1..call.args.words.len()).step_by(2) {
+        are_absent &= call.item(index)?.data.is_none();
+    }
+    if are_absent {
+        set_all(call)?;
+    }
+    call.count(are_absent)
+}
+
+fn set_all(call: &mut Call<'_, '_>) -> Done {
+    for index in (1..call.args.words.len()).step_by(2) {
+        let value = call.args.word(index + 1).to_vec();
+        call.item(index)?.set(Data::String(value.into()), 0);
+    }
+    Ok(())
+}
+
+pub(super) fn getrange(call: &mut Call<'_, '_>) -> Done {
+    let (first, last, mut out) = (call.args.number(2)?, call.args.number(3)?, Vec::new());
+    let value = call
+        .string(1)?
+        .filter(|_| !is_reversed(first, last))
+        .unwrap_or_default();
+    reply::bulk(&mut out, &value[range(first, last, value.len())]);
+    call.out = out;
+    Ok(())
+}
+
+pub(super) fn setrange(call: &mut Call<'_, '_>) -> Done {
+    let start = usize::try_from(call.args.number(2)?).map_err(|_| "ERR offset is out of range")?;
+    let part = call.args.word(3);
+    if !part.is_empty() {
+        call.string_mut(start + part.len())?[start..][..part.len()].copy_from_slice(part);
+    }
+    let bytes = call.string(1)?.map_or(0, <[u8]>::len);
+    call.count(bytes)
+}
+
+/// The places from `first` to `last`. Negative ones count from the end, and stop at the start.
+pub(super) fn range(first: i64, last: i64, len: usize) -> Range<usize> {
+    let place = |at: i64| {
+        usize::try_from(at).unwrap_or_else(|_| len.saturating_sub(at.unsigned_abs() as usize))
+    };
+    let end = len.min(place(last) + 1);
+    place(first).min(end)..end
+}
+
+pub(super) const fn is_reversed(first: i64, last: i64) -> bool {
+    last < first && first < 0
+}

@@ -1,0 +1,173 @@
+//! The table of the commands on keys.
+
+use proto::message::{Condition, Edit, Expiry};
+
+use super::args::Args;
+use super::call::{Call, Done};
+use super::reply::Shape;
+use super::simple::{self, Parsed, Simple};
+use super::{bits, hashes, keys, strings};
+
+/// A command on keys.
+#[derive(Debug)]
+pub struct KeyCommand {
+    /// Its name in small letters.
+    pub name: &'static str,
+    /// The number of its words, or the least number if it is negative.
+    pub arity: i32,
+    /// The first and the last word that is a key, and the step. A last word of −1 is the end.
+    pub key_words: (i32, i32, i32),
+    /// Whether it may write.
+    pub is_write: bool,
+    pub(super) run: Run,
+}
+
+#[derive(Debug)]
+pub(super) enum Run {
+    Simple(fn(Args<'_>) -> Parsed<'_>),
+    AtOwner(fn(&mut Call<'_, '_>) -> Done),
+}
+
+impl KeyCommand {
+    /// Parses the command, if it is simple.
+    #[must_use]
+    #[inline]
+    pub fn parse<'a>(&self, args: Args<'a>) -> Option<Parsed<'a>> {
+        match self.run {
+            Run::Simple(parse) => Some(parse(args)),
+            Run::AtOwner(_) => None,
+        }
+    }
+}
+
+/// Whether a command of this arity may have so many words.
+#[must_use]
+#[inline]
+pub const fn takes(arity: i32, words: usize) -> bool {
+    let least = arity.unsigned_abs() as usize;
+    words == least || arity < 0 && words > least
+}
+
+/// All commands on keys.
+pub const KEY_COMMANDS: &[KeyCommand] = &[
+    simple("get", 2, READS, |_| Ok(Simple::Read(Shape::Value))),
+    simple("strlen", 2, READS, |_| Ok(Simple::Read(Shape::Length))),
+    simple("type", 2, READS, |_| Ok(Simple::Read(Shape::Type))),
+    simple("ttl", 2, READS, |_| Ok(Simple::Read(Shape::TimeLeft(1000)))),
+    simple("pttl", 2, READS, |_| Ok(Simple::Read(Shape::TimeLeft(1)))),
+    simple("expiretime", 2, READS, |_| {
+        Ok(Simple::Read(Shape::Expiry(1000)))
+    }),
+    simple("pexpiretime", 2, READS, |_| {
+        Ok(Simple::Read(Shape::Expiry(1)))
+    }),
+    simple("set", -3, WRITES, simple::set),
+    simple("setnx", 3, WRITES, simple::setnx),
+    simple("setex", 4, WRITES, |it| simple::setex(it, 1000, "setex")),
+    simple("psetex", 4, WRITES, |it| simple::setex(it, 1, "psetex")),
+    simple("getex", -2, WRITES, simple::getex),
+    simple("getset", 3, WRITES, |it| {
+        simple::get_and(Edit::Put, Expiry::Never, it.word(2))
+    }),
+    simple("getdel", 2, WRITES, |_| {
+        simple::get_and(Edit::Delete, Expiry::Keep, &[])
+    }),
+    simple("append", 3, WRITES, simple::append),
+    simple("incr", 2, WRITES, |_| simple::add(b"1")),
+    simple("decr", 2, WRITES, |_| simple::add(b"-1")),
+    simple("incrby", 3, WRITES, |it| {
+        it.number(2).and(simple::add(it.word(2)))
+    }),
+    simple("decrby", 3, WRITES, simple::decrby),
+    simple("incrbyfloat", 3, WRITES, simple::incrbyfloat),
+    simple("persist", 2, WRITES, |_| {
+        simple::expire_if(Condition::HasExpiry, Expiry::Never)
+    }),
+    simple("expire", -3, WRITES, |it| {
+        simple::expire(it, 1000, true, "expire")
+    }),
+    simple("pexpire", -3, WRITES, |it| {
+        simple::expire(it, 1, true, "pexpire")
+    }),
+    simple("expireat", -3, WRITES, |it| {
+        simple::expire(it, 1000, false, "expireat")
+    }),
+    simple("pexpireat", -3, WRITES, |it| {
+        simple::expire(it, 1, false, "pexpireat")
+    }),
+    at_owner("mget", -2, ALL, READS, strings::mget),
+    at_owner("mset", -3, PAIRS, WRITES, strings::mset),
+    at_owner("msetnx", -3, PAIRS, WRITES, strings::msetnx),
+    at_owner("getrange", 4, ONE, READS, strings::getrange),
+    at_owner("substr", 4, ONE, READS, strings::getrange),
+    at_owner("setrange", 4, ONE, WRITES, strings::setrange),
+    at_owner("del", -2, ALL, WRITES, keys::del),
+    at_owner("unlink", -2, ALL, WRITES, keys::del),
+    at_owner("exists", -2, ALL, READS, keys::exists),
+    at_owner("touch", -2, ALL, READS, keys::exists),
+    at_owner("rename", 3, TWO, WRITES, keys::rename),
+    at_owner("renamenx", 3, TWO, WRITES, keys::renamenx),
+    at_owner("copy", -3, TWO, WRITES, keys::copy),
+    at_owner("move", 3, ONE, WRITES, keys::move_to),
+    at_owner("getbit", 3, ONE, READS, bits::getbit),
+    at_owner("setbit", 4, ONE, WRITES, bits::setbit),
+    at_owner("bitcount", -2, ONE, READS, bits::bitcount),
+    at_owner("bitpos", -3, ONE, READS, bits::bitpos),
+    at_owner("bitop", -4, (2, -1, 1), WRITES, bits::bitop),
+    at_owner("bitfield", -2, ONE, WRITES, bits::bitfield),
+    at_owner("bitfield_ro", -2, ONE, READS, bits::bitfield),
+    at_owner("hset", -4, ONE, WRITES, hashes::hset),
+    at_owner("hmset", -4, ONE, WRITES, hashes::hset),
+    at_owner("hsetnx", 4, ONE, WRITES, hashes::hsetnx),
+    at_owner("hdel", -3, ONE, WRITES, hashes::hdel),
+    at_owner("hincrby", 4, ONE, WRITES, hashes::hincrby),
+    at_owner("hincrbyfloat", 4, ONE, WRITES, hashes::hincrbyfloat),
+    at_owner("hget", 3, ONE, READS, hashes::hget),
+    at_owner("hmget", -3, ONE, READS, hashes::hmget),
+    at_owner("hgetall", 2, ONE, READS, hashes::hgetall),
+    at_owner("hkeys", 2, ONE, READS, hashes::column::<0>),
+    at_owner("hvals", 2, ONE, READS, hashes::column::<1>),
+    at_owner("hlen", 2, ONE, READS, hashes::hlen),
+    at_owner("hexists", 3, ONE, READS, hashes::hexists),
+    at_owner("hstrlen", 3, ONE, READS, hashes::hstrlen),
+    at_owner("hrandfield", -2, ONE, READS, hashes::hrandfield),
+    at_owner("hscan", -3, ONE, READS, hashes::hscan),
+];
+
+const fn simple(
+    name: &'static str,
+    arity: i32,
+    is_write: bool,
+    parse: fn(Args<'_>) -> Parsed<'_>,
+) -> KeyCommand {
+    KeyCommand {
+        name,
+        arity,
+        key_words: ONE,
+        is_write,
+        run: Run::Simple(parse),
+    }
+}
+
+const fn at_owner(
+    name: &'static str,
+    arity: i32,
+    key_words: (i32, i32, i32),
+    is_write: bool,
+    run: fn(&mut Call<'_, '_>) -> Done,
+) -> KeyCommand {
+    KeyCommand {
+        name,
+        arity,
+        key_words,
+        is_write,
+        run: Run::AtOwner(run),
+    }
+}
+
+const READS: bool = false;
+const WRITES: bool = true;
+const ONE: (i32, i32, i32) = (1, 1, 1);
+const TWO: (i32, i32, i32) = (1, 2, 1);
+const ALL: (i32, i32, i32) = (1, -1, 1);
+const PAIRS: (i32, i32, i32) = (1, -1, 2);

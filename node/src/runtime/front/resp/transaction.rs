@@ -1,0 +1,399 @@
+//! MULTI, EXEC, DISCARD and WATCH. The queued commands become one program for each slot.
+
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Once;
+
+use futures_util::{StreamExt as _, stream};
+use proto::key::Key;
+use proto::limits::PROGRAM_BYTES_MAX;
+use proto::message::Request;
+use proto::slot::Slot;
+
+use super::commands::Command;
+use super::keys::common_key;
+use super::task::Task;
+use super::{Done, Turn, error};
+use crate::engine::redis::bulks::Bulks;
+use crate::engine::redis::program::{CROSS_SLOT, Outcome, Program};
+use crate::engine::redis::reply;
+use crate::runtime::count::bump;
+
+pub(super) struct Transaction {
+    /// A question about the ring, such as KEYS, ends a phase. There are none after a refused command.
+    phases: Vec<Phase>,
+    /// The database before MULTI.
+    database: u8,
+}
+
+#[derive(Default)]
+pub(super) struct Phase {
+    programs: BTreeMap<Slot, (Key, Program)>,
+    steps: Vec<Step>,
+}
+
+/// The source of a command's reply.
+pub(super) enum Step {
+    Ready(Vec<u8>),
+    /// The next reply of this slot's program.
+    Slot(Slot),
+    /// The next reply of each of these slots: MGET, MSET, DEL or EXISTS, key by key.
+    Parts(Vec<Slot>),
+    Job(BoxedJob),
+}
+
+type BoxedJob =
+    Box<dyn for<'a> FnOnce(&'a Task, &'a mut Vec<u8>) -> Pin<Box<dyn Future<Output = ()> + 'a>>>;
+
+#[derive(Default)]
+pub(super) enum Watches {
+    #[default]
+    None,
+    /// One of the keys, and the tokens of all.
+    Tokens(Key, Vec<u8>),
+    /// EXEC gets this error. After an error of WATCH itself, a pipeline would run unguarded.
+    Failed(String),
+}
+
+impl Transaction {
+    pub(super) fn spoil(&mut self) {
+        self.phases.clear();
+    }
+
+    pub(super) fn end_phase(&mut self) {
+        if !self.phases.is_empty() {
+            self.phases.push(Phase::default());
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.phases.iter().map(|it| it.steps.len()).sum()
+    }
+}
+
+impl Phase {
+    pub(super) fn program(&mut self, key: Key) -> &mut Program {
+        &mut self
+            .programs
+            .entry(key.slot())
+            .or_insert_with(|| (key, Program::default()))
+            .1
+    }
+}
+
+pub(super) fn multi(turn: &mut Turn<'_>) -> Done {
+    if turn.session.transaction.is_some() {
+        return refuse(turn, "ERR MULTI calls can not be nested");
+    }
+    turn.answer(reply::ok)?;
+    turn.session.transaction = Some(Box::new(Transaction {
+        phases: vec![Phase::default()],
+        database: turn.session.database,
+    }));
+    Ok(())
+}
+
+pub(super) fn discard(turn: &mut Turn<'_>) -> Done {
+    let (transaction, _) = end(turn).ok_or_else(|| "ERR DISCARD without MULTI".to_owned())?;
+    turn.select(transaction.database);
+    turn.answer(reply::ok)
+}
+
+pub(super) fn unwatch(turn: &mut Turn<'_>) -> Done {
+    if turn.session.transaction.is_none() {
+        turn.session.watches = Watches::None;
+    }
+    turn.answer(reply::ok)
+}
+
+pub(super) fn watch(turn: &mut Turn<'_>) -> Done {
+    if turn.session.transaction.is_some() {
+        return refuse(turn, "ERR WATCH inside MULTI is not allowed");
+    }
+    turn.await_earlier()?;
+    let (key, mut program) = (common_key(turn, 1..turn.words.len()), Program::default());
+    if key.is_err() && turn.session.redirects.is_some() {
+        return error(CROSS_SLOT);
+    }
+    (1..turn.words.len()).for_each(|index| program.watch(&turn.key(index)));
+    let before = std::mem::take(&mut turn.session.watches);
+    turn.alone(async move |task, out| {
+        let watches = async {
+            let key = key?;
+            let tokens = match before {
+                Watches::None => Vec::new(),
+                Watches::Tokens(_, tokens) if tokens.len() > PROGRAM_BYTES_MAX => {
+                    return Err("ERR too many keys are watched".into());
+                }
+                Watches::Tokens(other, tokens) if other.slot() == key.slot() => tokens,
+                Watches::Tokens(..) => return Err(CROSS_SLOT.into()),
+                Watches::Failed(why) => return Err(why),
+            };
+            Ok(Watches::Tokens(
+                key,
+                [tokens, replies(task.run(program.request(key)?).await)?].concat(),
+            ))
+        }
+        .await;
+        task.connection.session().watches = watches.unwrap_or_else(Watches::Failed);
+        reply::ok(out);
+    })
+}
+
+/// Queues a command on keys.
+pub(super) fn queue_command(turn: &mut Turn<'_>, command: &Command) -> Done {
+    let (words, mode) = (
+        turn.all_words(),
+        turn.mode(command.on_keys.is_some_and(|it| it.is_write)),
+    );
+    if command.key_words.2 == 2 {
+        turn.args(&words).has_pairs(1)?;
+    }
+    match common_key(turn, command.keys(words.len())) {
+        Ok(key) => queue(turn, 0, |phase| {
+            phase.program(key).push(mode, &words);
+            Step::Slot(key.slot())
+        }),
+        Err(why) if command.run.is_none() => refuse(turn, &why),
+        Err(_) => queue(turn, words.len() * STEP_BYTES, |phase| {
+            Step::Parts(
+                words[1..]
+                    .chunks(command.key_words.2 as usize)
+                    .map(|part| {
+                        let key = Key::in_database(mode.database, part[0]);
+                        phase.program(key).push(mode, &[&words[..1], part].concat());
+                        key.slot()
+                    })
+                    .collect(),
+            )
+        }),
+    }
+}
+
+/// Adds a step that takes `more_bytes` besides the words of its command.
+pub(super) fn queue(
+    turn: &mut Turn<'_>,
+    more_bytes: usize,
+    step: impl FnOnce(&mut Phase) -> Step,
+) -> Done {
+    let bytes = turn.connection.kept_bytes.get()
+        + STEP_BYTES
+        + more_bytes
+        + turn
+            .all_words()
+            .iter()
+            .map(|it| it.len() + 8)
+            .sum::<usize>();
+    if let Some(phase) = turn
+        .session
+        .transaction
+        .as_mut()
+        .and_then(|it| it.phases.last_mut())
+    {
+        if !has_room(turn.connections, bytes) {
+            turn.connection.kept_bytes.set(0);
+            return refuse(
+                turn,
+                "ERR the transaction exceeds 128 MiB or the room in buffers_max: split it",
+            );
+        }
+        let step = step(phase);
+        phase.steps.push(step);
+        turn.connection.kept_bytes.set(bytes);
+    }
+    turn.queue.answer_now(|out| reply::simple(out, "QUEUED"));
+    Ok(())
+}
+
+/// Refuses a command now, and with it its transaction.
+pub(super) fn refuse(turn: &mut Turn<'_>, why: &str) -> Done {
+    turn.session.spoil();
+    turn.queue.answer_now(|out| reply::error(out, why));
+    Ok(())
+}
+
+pub(super) fn end(turn: &mut Turn<'_>) -> Option<(Transaction, Watches)> {
+    turn.connection.kept_bytes.set(0);
+    Some((
+        *turn.session.transaction.take()?,
+        std::mem::take(&mut turn.session.watches),
+    ))
+}
+
+pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
+    turn.await_earlier()?;
+    let (transaction, watches) = end(turn).ok_or_else(|| "ERR EXEC without MULTI".to_owned())?;
+    let (database, is_resp3, count) = (
+        transaction.database,
+        turn.session.is_resp3,
+        transaction.len(),
+    );
+    let phases = plan(turn, transaction.phases, watches).inspect_err(|_| turn.select(database))?;
+    let is_whole = phases.iter().map(|it| it.0.len()).sum::<usize>() <= 1;
+    if !is_whole {
+        static TOLD: Once = Once::new();
+        TOLD.call_once(|| tracing::warn!("a MULTI has keys of several slots, so it is atomic only within each slot; `cross_slot_multi = refuse` forbids that"));
+        bump(&turn.connections.counts.split_transactions, 1);
+    }
+    turn.alone(async move |task, out| {
+        for (requests, steps) in phases {
+            let outcomes = run_all(task, requests, out.len()).await;
+            if let (true, [(_, outcome @ (Outcome::Conflict | Outcome::Failed(_)))]) =
+                (is_whole && out.is_empty(), &outcomes[..])
+            {
+                match outcome {
+                    Outcome::Conflict => {
+                        out.extend(if is_resp3 { &b"_\r\n"[..] } else { b"*-1\r\n" });
+                    }
+                    failed => failed.write(out),
+                }
+                task.connection.session().database = database;
+                break;
+            }
+            if out.is_empty() {
+                reply::array(out, count);
+            }
+            answer(task, steps, outcomes, out).await;
+        }
+        task.connection.kept_bytes.set(0);
+    })
+}
+
+type Planned = (Vec<Request<Vec<u8>>>, Vec<Step>);
+
+/// The requests and steps of each phase, unless the transaction is refused as a whole.
+fn plan(turn: &Turn<'_>, mut phases: Vec<Phase>, watches: Watches) -> Result<Vec<Planned>, String> {
+    let first = phases
+        .first_mut()
+        .ok_or("EXECABORT Transaction discarded because of previous errors.")?;
+    let may_split = match watches {
+        Watches::None => turn.connections.splits_multi.get() && turn.session.redirects.is_none(),
+        Watches::Tokens(key, tokens) => {
+            first.program(key).watches = tokens;
+            false
+        }
+        Watches::Failed(why) => return Err(why),
+    };
+    if !may_split && phases.iter().map(|it| it.programs.len()).sum::<usize>() > 1 {
+        return Err(CROSS_SLOT.into());
+    }
+    phases
+        .into_iter()
+        .map(|Phase { programs, steps }| {
+            Ok((
+                programs
+                    .into_values()
+                    .map(|(key, program)| program.request(key))
+                    .collect::<Result<_, String>>()?,
+                steps,
+            ))
+        })
+        .collect()
+}
+
+async fn run_all(
+    task: &Task,
+    requests: Vec<Request<Vec<u8>>>,
+    mut bytes: usize,
+) -> Vec<(Slot, Outcome)> {
+    let outcomes = stream::iter(requests)
+        .map(async |request| (request.key.slot(), task.run(request).await))
+        .buffer_unordered(SLOTS_AT_ONCE);
+    outcomes
+        .map(|(slot, outcome)| {
+            if let Outcome::Done { replies, .. } = &outcome {
+                if !has_room(&task.connections, bytes + replies.len()) {
+                    return (slot, Outcome::Failed(NO_ROOM.into()));
+                }
+                bytes += replies.len();
+                task.connection.kept_bytes.set(bytes);
+                task.connection.account();
+            }
+            (slot, outcome)
+        })
+        .collect()
+        .await
+}
+
+async fn answer(task: &Task, steps: Vec<Step>, outcomes: Vec<(Slot, Outcome)>, out: &mut Vec<u8>) {
+    let results = Vec::from_iter(outcomes.into_iter().map(|(slot, it)| (slot, replies(it))));
+    let mut lists = BTreeMap::from_iter(
+        results
+            .iter()
+            .map(|(slot, it)| (*slot, it.as_deref().map(Bulks).map_err(String::as_str))),
+    );
+    let mut next = |slot| {
+        lists
+            .get_mut(&slot)
+            .ok_or(LOST)?
+            .as_mut()
+            .map_err(|why| *why)?
+            .next()
+            .ok_or(LOST)
+    };
+    for step in steps {
+        let written = match step {
+            Step::Ready(reply) => {
+                out.extend(reply);
+                Ok(())
+            }
+            Step::Slot(slot) => next(slot).map(|reply| out.extend(reply)),
+            Step::Parts(slots) => merge(&Vec::from_iter(slots.into_iter().map(&mut next)), out),
+            Step::Job(_) if out.len() > BYTES_MAX => {
+                Err("ERR the replies of the transaction exceed 128 MiB")
+            }
+            Step::Job(job) => {
+                job(task, out).await;
+                Ok(())
+            }
+        };
+        written.unwrap_or_else(|why| reply::error(out, why));
+    }
+}
+
+/// Writes the reply of a command from those for each of its keys.
+fn merge<'a>(parts: &[Result<&[u8], &'a str>], out: &mut Vec<u8>) -> Result<(), &'a str> {
+    parts
+        .iter()
+        .filter_map(|it| it.err())
+        .max_by_key(|why| why.starts_with("TIMEOUT"))
+        .map_or(Ok(()), Err)?;
+    match parts.iter().flatten().next().copied().unwrap_or_default() {
+        [b':', ..] => reply::integer(
+            out,
+            parts.iter().filter(|it| **it == Ok(b":1\r\n")).count() as i64,
+        ),
+        [b'*', ..] => {
+            reply::array(out, parts.len());
+            parts
+                .iter()
+                .flatten()
+                .for_each(|it| out.extend(it.strip_prefix(b"*1\r\n").unwrap_or(it)));
+        }
+        other => out.extend(other),
+    }
+    Ok(())
+}
+
+fn replies(outcome: Outcome) -> Result<Vec<u8>, String> {
+    match outcome {
+        Outcome::Done { replies, .. } => Ok(replies),
+        Outcome::Failed(why) => Err(why),
+        Outcome::Conflict => Err(LOST.into()),
+    }
+}
+
+fn has_room(
+    connections: &crate::runtime::front::connections::ApiConnections,
+    bytes: usize,
+) -> bool {
+    bytes <= PROGRAM_BYTES_MAX || bytes <= BYTES_MAX && connections.shell.buffers.has_backlog_room()
+}
+
+/// The most bytes of a transaction's commands, and of its replies.
+const BYTES_MAX: usize = 128 << 20;
+/// About the memory of a queued command besides its words.
+const STEP_BYTES: usize = 64;
+const SLOTS_AT_ONCE: usize = 128;
+const NO_ROOM: &str = "TIMEOUT the command has run, but the replies of the transaction exceed 128 MiB or the room in buffers_max";
+const LOST: &str = "TIMEOUT the answer of the owner lacks this reply";
