@@ -1,0 +1,124 @@
+"""Python's caches and locks, with the settings of their READMEs.
+
+Usage: caches.py PORT PORT PORT, the Redis ports of three nodes.
+"""
+
+import sys
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+import flask
+import flask_caching
+import redis
+from django.conf import settings
+from django.core.cache import caches
+
+URLS = [f"redis://127.0.0.1:{port}" for port in sys.argv[1:]]
+# Enough keys that every node owns some.
+MANY = {f"item_{number}": number for number in range(100)}
+
+settings.configure(CACHES={
+    "default": {
+        "BACKEND": "django.core.cache.backends.redis.RedisCache",
+        "LOCATION": URLS[0],
+    },
+    "django-redis": {
+        "BACKEND": "django_redis.cache.RedisCache",
+        "LOCATION": f"{URLS[1]}/1",
+        "OPTIONS": {"CLIENT_CLASS": "django_redis.client.DefaultClient"},
+    },
+})
+
+
+class Libraries(unittest.TestCase):
+    def setUp(self):
+        # These look through a node that no cache is connected to.
+        self.db0 = redis.from_url(URLS[2])
+        self.db1 = redis.from_url(f"{URLS[2]}/1")
+        self.db0.flushall()
+
+    def test_django_sets_many_and_clears_only_its_database(self):
+        cache = caches["default"]
+        self.db1.set("other", "stays")
+        cache.set_many(MANY, timeout=600)
+        self.assertEqual(cache.get_many(MANY), MANY)
+        for key in MANY:
+            self.assertIn(self.db0.ttl(cache.make_key(key)), range(1, 601))
+        cache.clear()
+        self.assertEqual(cache.get_many(MANY), {})
+        self.assertEqual(self.db1.get("other"), b"stays")
+
+    def test_django_redis_writes_into_database_1(self):
+        caches["django-redis"].set("answer", 42)
+        self.assertEqual(self.db1.get(":1:answer"), b"42")
+        self.assertEqual(self.db0.keys(), [])
+
+    def test_django_redis_counts_from_four_threads(self):
+        # If its script fails, the library silently uses GET and SET.
+        cache = caches["django-redis"]
+        cache.set("count", 0)
+        with ThreadPoolExecutor(4) as threads:
+            counts = sorted(threads.map(cache.incr, ["count"] * 200))
+        self.assertEqual(counts, list(range(1, 201)))
+        self.assertRaises(ValueError, cache.incr, "absent")
+
+    def test_django_redis_deletes_by_pattern(self):
+        cache = caches["django-redis"]
+        cache.set_many({**MANY, "other": 1})
+        self.assertEqual(cache.delete_pattern("item_*"), len(MANY))
+        self.assertEqual(cache.keys("*"), ["other"])
+
+    def test_django_redis_locks(self):
+        cache = caches["django-redis"]
+        with cache.lock("job"):
+            self.assertFalse(cache.lock("job").acquire(blocking=False))
+        self.assertTrue(cache.lock("job").acquire(blocking=False))
+
+    def test_redis_py_runs_its_default_pipeline_over_many_slots(self):
+        pipeline = redis.from_url(URLS[0]).pipeline()
+        for key, number in MANY.items():
+            pipeline.set(key, number)
+        for key in MANY:
+            pipeline.incr(key)
+        counts = [number + 1 for number in MANY.values()]
+        self.assertEqual(pipeline.execute(), [True] * len(MANY) + counts)
+        self.assertEqual(list(map(int, self.db0.mget(MANY))), counts)
+
+    def test_redis_py_lets_only_the_holder_release_a_lock(self):
+        first, second, third = (
+            redis.from_url(url).lock("job", timeout=600, blocking=False)
+            for url in URLS
+        )
+        with first:
+            self.assertFalse(second.acquire())
+            first.extend(600)
+            self.assertGreater(self.db0.ttl("job"), 600)
+        self.assertTrue(second.acquire())
+        self.db0.expire("job", 0)
+        self.assertTrue(third.acquire())
+        self.assertRaises(redis.exceptions.LockNotOwnedError, second.release)
+        self.assertTrue(third.owned())
+
+    def test_flask_caching_keeps_a_view_until_it_is_cleared(self):
+        app = flask.Flask(__name__)
+        config = {"CACHE_TYPE": "RedisCache", "CACHE_REDIS_URL": URLS[0]}
+        cache = flask_caching.Cache(app, config=config)
+        pages = iter(["first", "second"])
+
+        @app.route("/")
+        @cache.cached(timeout=600)
+        def index():
+            return next(pages)
+
+        browser = app.test_client()
+        self.assertEqual(browser.get("/").text, "first")
+        self.assertEqual(browser.get("/").text, "first")
+        cache.set_many(MANY)
+        self.assertEqual(cache.get_dict(*MANY), MANY)
+        cache.clear()
+        self.assertEqual(self.db0.keys(), [])
+        self.assertEqual(browser.get("/").text, "second")
+
+
+if __name__ == "__main__":
+    unittest.main(argv=sys.argv[:1], verbosity=2)

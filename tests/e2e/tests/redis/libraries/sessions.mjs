@@ -1,0 +1,108 @@
+// Sessions, rate limits and messages of Node.js, with the settings of the libraries' READMEs.
+//
+// Usage: node sessions.mjs PORT PORT PORT, the Redis ports of three nodes.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer, get } from "node:http";
+import process from "node:process";
+import { json } from "node:stream/consumers";
+
+import { createAdapter } from "@socket.io/redis-adapter";
+import { RedisStore } from "connect-redis";
+import express from "express";
+import session from "express-session";
+import Redis from "ioredis";
+import { RateLimiterRedis, RateLimiterRes } from "rate-limiter-flexible";
+import { createClient } from "redis";
+import { Server } from "socket.io";
+import { io } from "socket.io-client";
+
+const nodes = process.argv.slice(2).map((port) => `redis://127.0.0.1:${port}`);
+const connect = (url) => createClient({ url }).connect();
+
+async function listen(server) {
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  return `http://127.0.0.1:${server.address().port}`;
+}
+
+async function startSite(node) {
+  const store = new RedisStore({ client: await connect(node), prefix: "myapp:" });
+  const app = express();
+  app.use(session({ store, resave: false, saveUninitialized: false, secret: "keyboard cat" }));
+  app.get("/", (request, response) => {
+    request.session.views = (request.session.views ?? 0) + 1;
+    response.json(request.session.views);
+  });
+  const url = await listen(createServer(app));
+  async function visit(cookie = "") {
+    const [response] = await once(get(url, { headers: { cookie } }), "response");
+    const views = await json(response);
+    return { views, cookie: response.headers["set-cookie"]?.[0].split(";")[0] };
+  }
+  return { store, visit };
+}
+
+async function sitesShareSessions() {
+  const [first, second, third] = await Promise.all(nodes.map(startSite));
+  const { cookie } = await first.visit();
+  assert.equal((await second.visit(cookie)).views, 2);
+  assert.equal((await third.visit(cookie)).views, 3);
+  await Promise.all(Array.from({ length: 30 }, () => first.visit()));
+  assert.equal((await second.store.all()).length, 31);
+  await third.store.clear();
+  assert.equal(await first.store.length(), 0);
+  assert.equal((await first.visit(cookie)).views, 1);
+}
+
+async function limitersShareOneLimit() {
+  const ioredis = new Redis(nodes[0], { enableOfflineQueue: false });
+  await once(ioredis, "ready");
+  const limit = { points: 10, duration: 600 };
+  const limiters = [
+    new RateLimiterRedis({ ...limit, storeClient: ioredis }),
+    new RateLimiterRedis({ ...limit, storeClient: await connect(nodes[1]), useRedisPackage: true }),
+  ];
+  const attempts = Array.from({ length: 40 }, (_, index) => limiters[index % 2].consume("user"));
+  const refused = (await Promise.allSettled(attempts)).filter((it) => it.status === "rejected");
+  for (const { reason } of refused) {
+    // An error of the store is a rejection too.
+    assert.ok(reason instanceof RateLimiterRes, reason);
+    assert.ok(reason.msBeforeNext > 0);
+  }
+  assert.equal(refused.length, 30);
+  assert.equal((await limiters[0].get("user")).consumedPoints, 40);
+  await limiters[0].delete("user");
+  assert.equal((await limiters[1].consume("user")).remainingPoints, 9);
+}
+
+async function startChat(node) {
+  const [publisher, subscriber] = await Promise.all([connect(node), connect(node)]);
+  const http = createServer();
+  const server = new Server(http, { adapter: createAdapter(publisher, subscriber) });
+  // The adapter does not wait for its subscriptions, but they are answered before this.
+  await subscriber.ping();
+  const guest = io(await listen(http));
+  await once(guest, "connect");
+  return { server, guest };
+}
+
+async function socketsAreReachedThroughOtherNodes() {
+  const chats = await Promise.all(nodes.map(startChat));
+  const ids = chats.map(({ guest }) => guest.id).sort();
+  for (const [index, { server }] of chats.entries()) {
+    const heard = chats.map(({ guest }) => once(guest, "news"));
+    server.emit("news", index);
+    assert.deepEqual(await Promise.all(heard), [[index], [index], [index]]);
+    // This waits for as many answers as PUBSUB NUMSUB counts.
+    const sockets = await server.fetchSockets();
+    assert.deepEqual(sockets.map(({ id }) => id).sort(), ids);
+  }
+}
+
+for (const test of [sitesShareSessions, limitersShareOneLimit, socketsAreReachedThroughOtherNodes]) {
+  await test();
+  process.stdout.write(`passed: ${test.name}\n`);
+}
+// The servers and connections would keep the program running.
+process.exit(0);
