@@ -406,6 +406,12 @@ pub(crate) struct Ack {
 }
 
 #[derive(Archive, Serialize)]
+pub(crate) struct Push<'a> {
+    #[rkyv(with = InlineAsBox)]
+    pub(crate) bytes: &'a [u8],
+}
+
+#[derive(Archive, Serialize)]
 pub(crate) struct Evict {
     pub(crate) bytes: u32,
     pub(crate) cores: u8,

@@ -7,7 +7,7 @@
 //! ```text
 //! lease    host, core, old token, new token, then topic and number of subscribers in turn → 1 or 0
 //! publish  topic, text                                                 → number of subscribers
-//! count    topics                                                      → subscribers of each
+//! count    a host or none, topics                                      → subscribers of each
 //! list     a pattern with the sign of a topic                          → topics
 //! push     topic, text
 //! ```
@@ -80,18 +80,21 @@ impl Broker {
                 return Err(failure(FailureCode::Overloaded));
             }
             b"publish" => self.publish(&key, words.0).to_le_bytes().to_vec(),
-            b"count" => words
-                .flat_map(|name| {
-                    self.all()
-                        .filter_map(|it| it.0.get(name))
-                        .fold(0, |sum: u64, it| sum.saturating_add(*it))
-                        .to_le_bytes()
-                })
-                .collect(),
+            b"count" => {
+                let [host] = words.array();
+                words
+                    .flat_map(|name| {
+                        self.of_host(host)
+                            .filter_map(|it| it.0.get(name))
+                            .fold(0, |sum: u64, it| sum.saturating_add(*it))
+                            .to_le_bytes()
+                    })
+                    .collect()
+            }
             _ => {
                 let [pattern] = words.array();
                 let found = self
-                    .all()
+                    .of_host(&[])
                     .flat_map(|it| it.0.keys())
                     .map(Topic::as_bytes)
                     .filter(|it| glob::matches(pattern, it));
@@ -133,12 +136,13 @@ impl Broker {
         }
     }
 
-    fn all(&self) -> impl Iterator<Item = &Topics<u64>> {
+    fn of_host(&self, host: &[u8]) -> impl Iterator<Item = &Topics<u64>> {
         self.leases
             .get(&HUB)
             .into_iter()
-            .flat_map(BTreeMap::values)
-            .map(|it| &it.topics)
+            .flatten()
+            .filter(move |((it, _), _)| host.is_empty() || it.as_str().as_bytes() == host)
+            .map(|(_, it)| &it.topics)
     }
 
     fn grant(&mut self, key: Key, mut words: Bulks<'_>, now: Duration) -> Option<()> {

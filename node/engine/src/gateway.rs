@@ -492,7 +492,7 @@ impl Gateway {
 
     /// Removes an operation. The next requests of its client on the key may begin then.
     #[inline(always)]
-    fn remove(&mut self, number: RequestId) {
+    pub(crate) fn remove(&mut self, number: RequestId) {
         if let Some((Some(line), is_write)) = self.operations.remove(number) {
             let begin = |next| self.outputs.push_back(Step::Begin(next));
             self.order.leave(line, number, is_write, begin);

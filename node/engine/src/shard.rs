@@ -368,7 +368,7 @@ impl Shard {
         self.keeps_expired = keeps;
     }
 
-    pub(crate) const fn set_cache(&mut self, is_cache: bool) {
+    pub(crate) fn set_cache(&mut self, is_cache: bool) {
         self.store.set_cache(is_cache);
     }
 

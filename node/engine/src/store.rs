@@ -89,10 +89,8 @@ pub struct Store {
     tombstones: u64,
     /// Tombstones that were dropped early, because they took too much memory.
     dropped_tombstones: u64,
-    /// The greatest stamp among them.
-    dropped_stamp: u64,
-    /// Whether floors stand in for dropped tombstones, so that fewer are kept.
-    is_cache: bool,
+    /// The greatest stamp among them for each slot. Only a cache has this table, and keeps fewer tombstones.
+    dropped_stamps: Vec<u64>,
     /// Bytes of all keys and values.
     payload_bytes: u64,
     /// Entries of the index that are reserved for writes in flight.
@@ -238,8 +236,7 @@ impl Store {
             graves: Wheel::new(),
             slots: Slots::new(LIST_RECORDS_MAX),
             tallies: vec![Vec::new(); usize::from(proto::key::DATABASES)],
-            dropped_stamp: 0,
-            is_cache: false,
+            dropped_stamps: Vec::new(),
             seed,
             memory_max: limits.memory_max,
             values: 0,

@@ -312,7 +312,10 @@ const WRONG_LINES: &[(&str, &str)] = &[
         "delay_jitter = 1",
         "delay_jitter = 1: too large; allowed: a duration from 0s to 250ms (units ms, s, m, h, d; plain numbers are seconds)",
     ),
-    ("round_trips = a:1", "round_trips = a:1: a name has no time"),
+    (
+        "round_trips = a:1",
+        "round_trips = a:1: a name has no time; allowed: HOST:PORT=TIME up to 1s, several separated by commas, or blank",
+    ),
     (
         "local_clients = maybe",
         "local_clients = maybe: not one of these; allowed: trusted | password",

@@ -141,6 +141,25 @@ fn since_boot() -> Duration {
 /// again.
 const WALL_CLOCK_PERIOD: Duration = Duration::from_millis(50);
 
+/// The processor time of this thread. To read it costs a system call, so it is estimated for a millisecond.
+pub(crate) fn thread_time() -> Duration {
+    thread_local!(static LAST: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) });
+    let now = Instant::now();
+    let (at, time) = LAST
+        .get()
+        .filter(|(at, _)| now - *at < Duration::from_millis(1))
+        .unwrap_or_else(|| {
+            (
+                now,
+                rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime)
+                    .try_into()
+                    .unwrap_or_default(),
+            )
+        });
+    LAST.set(Some((at, time)));
+    time + (now - at)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -295,7 +295,11 @@ fn launch(
         worker.run(&ready, &go);
         drop(lost);
     };
-    let spawned = thread::Builder::new().name(name).spawn(run);
+    let spawned = thread::Builder::new()
+        // Lua nests up to 200 calls of C, each with large buffers.
+        .stack_size(16 << 20)
+        .name(name)
+        .spawn(run);
     spawned.map_err(|error| system("starting a worker thread", error))
 }
 

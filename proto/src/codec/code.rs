@@ -124,7 +124,7 @@ mod tests {
         both_ways::<LookupFailure>(&[1, 2, 3, 4]);
         both_ways::<LookupMode>(&[0, 1, 2, 3]);
         both_ways::<Condition>(&[0, 1, 2, 3, 4, 5, 6, 7, 8]);
-        both_ways::<Edit>(&[0, 1, 2, 3, 4, 5]);
+        both_ways::<Edit>(&[0, 1, 2, 3, 4, 5, 6, 7, 8, 9]);
         both_ways::<Returned>(&[0, 1, 2]);
         both_ways::<FailureCode>(&[1, 2, 3, 4, 5, 6, 7, 8, 9, 10]);
     }

@@ -49,7 +49,7 @@ pub fn decode<'a>(
         kind::GET => body.get(),
         kind::PUT => body.put(),
         kind::VALUE => body.value(),
-        kind::PUSH => Ok(Message::Push(body.body)),
+        kind::PUSH => Ok(Message::Push(&body.root::<wire::ArchivedPush<'_>>()?.bytes)),
         kind::EVICT => body.fixed().map(|it: &wire::ArchivedEvict| {
             Message::Evict(Evict {
                 bytes: it.bytes.to_native(),

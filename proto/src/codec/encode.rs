@@ -75,7 +75,7 @@ fn append_body(out: &mut Vec<u8>, message: &Message<'_>) {
             };
             append(out, &clock);
         }
-        Message::Push(bytes) => out.extend_from_slice(bytes),
+        Message::Push(bytes) => append(out, &wire::Push { bytes }),
         Message::Evict(it) => append(
             out,
             &wire::Evict {

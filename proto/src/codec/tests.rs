@@ -307,6 +307,12 @@ fn samples() -> Vec<Message<'static>> {
     samples.extend(group::samples());
     samples.extend(stream::samples());
     samples.extend([
+        Message::Push(b"message"),
+        Message::Evict(crate::message::stream::Evict {
+            bytes: 7,
+            cores: 2,
+            is_urgent: true,
+        }),
         Message::FindNode(Id::from_bytes([0xa5; 32])),
         Message::Nodes(
             Peer::derive(&params(), &NodeName::parse("a:1").unwrap(), 0)
@@ -498,7 +504,7 @@ fn kinds_are_distinct() {
     let count = kinds.len();
     kinds.sort_unstable();
     kinds.dedup();
-    assert_eq!((count, kinds.len()), (53, 53));
+    assert_eq!((count, kinds.len()), (55, 55));
     for kind in 0..=255 {
         let known = kind::name(kind) != kind::name(0);
         assert_eq!(known, kinds.contains(&kind), "kind {kind}");

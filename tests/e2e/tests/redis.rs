@@ -1,8 +1,11 @@
 //! The Redis protocol with real clients, and the client that other tests use.
 
+mod applications;
 mod budgets;
 mod commands;
+mod differential;
 mod flush;
+mod libraries;
 mod node_clients;
 mod pipeline;
 mod redis_cluster;

@@ -11,3 +11,4 @@ mod kill_rounds;
 mod old_folders;
 mod power_cut;
 mod standings;
+mod transactions;

@@ -38,5 +38,6 @@ pub mod skip;
 pub mod socket;
 pub mod test_slots;
 pub mod usage;
+pub mod valkey;
 pub mod workdir;
 pub mod writer;

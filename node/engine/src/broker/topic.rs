@@ -105,8 +105,10 @@ impl<T> Topics<T> {
             .strip_prefix(&[Topic::CHANNEL])
             .into_iter()
             .flat_map(|name| {
-                self.with_sign(Topic::PATTERN)
-                    .filter(|(pattern, _)| glob::matches(pattern.name(), name))
+                self.with_sign(Topic::PATTERN).filter(|(pattern, _)| {
+                    name.is_empty() == pattern.name().is_empty()
+                        && glob::matches(pattern.name(), name)
+                })
             });
         self.0.get_key_value(topic).into_iter().chain(patterns)
     }

@@ -278,8 +278,32 @@ impl Core {
         }
     }
 
+    /// Serves a request that has waited in the gateway. A call that has to wait on keeps its place in its line.
+    fn serve_waiting(&mut self, number: RequestId, terms: &Terms, mut request: Request<&[u8]>) {
+        if !request.is_call() || self.owner.core_of(&mut request) != self.config.core {
+            self.gateway.remove(number);
+            self.serve(terms, &mut request, None, None);
+        } else if self.try_call(terms, &request) {
+            self.gateway.remove(number);
+        } else {
+            self.gateway.back_off(number, self.now);
+        }
+    }
+
     #[inline(never)]
     pub(super) fn serve_call(&mut self, terms: &Terms, request: &Request<&[u8]>) -> Taker {
+        if self.try_call(terms, request) {
+            return Taker::Shard;
+        }
+        let detour = if terms.asker.is_client() {
+            Detour::Retry(None)
+        } else {
+            Detour::Refuse(FailureCode::Overloaded)
+        };
+        self.take_detour(detour, *terms, *request)
+    }
+
+    fn try_call(&mut self, terms: &Terms, request: &Request<&[u8]>) -> bool {
         let is_ring_new =
             self.now.mono < self.ring_changed_at + 20 * self.config.copies.reach_timeout;
         match self
@@ -288,14 +312,9 @@ impl Core {
         {
             Ok(Some(answer)) => self.outbox.answer(terms.asker, answer),
             Ok(None) => self.tell_later(terms.asker, request),
-            Err(_) if terms.asker.is_client() => {
-                return self.take_detour(Detour::Retry(None), *terms, *request);
-            }
-            Err(_) => {
-                return self.take_detour(Detour::Refuse(FailureCode::Overloaded), *terms, *request);
-            }
+            Err(_) => return false,
         }
-        Taker::Shard
+        true
     }
 
     /// Passes on a request that this core does not serve now.
@@ -539,7 +558,7 @@ impl Core {
                     let router = &mut self.router;
                     let taken = self.gateway.hand_over(number, can_serve, router, self.now);
                     if let Some((terms, request)) = taken {
-                        self.serve(&terms, &mut request.borrowed(), None, None);
+                        self.serve_waiting(number, &terms, request.borrowed());
                     }
                 }
                 GatewayOutput::Answer(asker, answer) => {

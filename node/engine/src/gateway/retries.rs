@@ -72,7 +72,7 @@ impl Gateway {
         self.ask_owner(number, host, router, now);
     }
 
-    /// Removes a request that this node can serve by now, and returns it. If the node cannot, asks
+    /// Returns a request that this node can serve by now; the caller removes it. If the node cannot, asks
     /// the host that still serves the key, which `can_serve` names, or tries again after a pause.
     pub(crate) fn hand_over(
         &mut self,
@@ -98,12 +98,10 @@ impl Gateway {
             }
             return None;
         }
-        let taken = match &operation.task {
+        match &operation.task {
             Task::Request(request) => Some((operation.terms, request.clone())),
             Task::Lookup(_) => None,
-        };
-        self.remove(number);
-        taken
+        }
     }
 
     /// The peer does not own the key: looks again, from the second time on after a pause.
@@ -131,7 +129,7 @@ impl Gateway {
     }
 
     /// Waits before the next attempt, longer after each failure.
-    pub(super) fn back_off(&mut self, number: RequestId, now: Now) {
+    pub(crate) fn back_off(&mut self, number: RequestId, now: Now) {
         let Some(operation) = self.operations.get_mut(number) else {
             return;
         };

@@ -126,6 +126,7 @@ impl Owner {
         let outcome = match outcome {
             Ok(outcome) => outcome,
             Err(Abort::Refused(text)) => return Ok((Outcome::Failed(text).encode(), None)),
+            Err(Abort::Elsewhere(key)) => return Ok((Outcome::encode_elsewhere(&key), None)),
             Err(Abort::Pending) => {
                 self.watched.fill(now.mono + WATCH_TIME);
                 return Err(failure(FailureCode::Overloaded));

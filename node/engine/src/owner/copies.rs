@@ -407,8 +407,8 @@ impl Copies for Shard {
         self.apply_copied_group(records, slot, now)
     }
 
-    fn dropped_stamp(&self) -> u64 {
-        self.store().dropped_stamp()
+    fn dropped_stamp(&self, slot: Slot) -> u64 {
+        self.store().dropped_stamp(slot)
     }
 
     fn is_writing(&self, key: &Key) -> bool {

@@ -31,6 +31,8 @@ pub(super) struct Evictor {
     needed: u64,
     /// While memory is short: since when none was freed, and the number of removals by then.
     stuck: Option<(Duration, u32)>,
+    /// Whether the last sample had a value that may be evicted.
+    has_candidates: bool,
     demand_at: Duration,
     floors_at: Duration,
     /// Writes wait until then, because a holder is full.
@@ -99,7 +101,7 @@ pub(super) fn handle_timeout(owner: &mut Owner, now: Now) {
     let needed = std::mem::take(&mut evictor.needed);
     evictor.stuck = evictor
         .stuck
-        .filter(|(_, moves)| *moves == store.moves())
+        .filter(|(_, moves)| !evictor.has_candidates || *moves == store.moves())
         .or(Some((now.mono, store.moves())));
     evictor.demand_at =
         now.mono + DEMAND_INTERVAL * if evictor.is_stuck(now.mono) { 25 } else { 1 };
@@ -137,6 +139,7 @@ fn demand(owner: &mut Owner, bytes: u64, is_urgent: bool, now: Now) {
         total == SAMPLE_MIN
     });
     owner.evictor.cursors[0] = cursor;
+    owner.evictor.has_candidates = total > 0;
     for ((host, _), (slot, share)) in shares {
         let evict = Evict {
             bytes: u32::try_from(bytes * share / total as u64).unwrap_or(u32::MAX),

@@ -23,6 +23,7 @@ pub(super) fn setbit(call: &mut Call<'_, '_>) -> Done {
     let value = call.string_mut(at / 8 + 1)?;
     let old = get(value, at);
     set(value, at, bit == 1);
+    call.item(1)?.is_written |= old != (bit == 1);
     call.count(old)
 }
 
@@ -112,12 +113,16 @@ pub(super) fn bitfield(call: &mut Call<'_, '_>) -> Done {
             return Err("ERR BITFIELD_RO only supports the GET subcommand".into());
         }
         let value = call.string_mut(end.div_ceil(8))?;
+        let mut is_changed = false;
         for field in fields {
+            let old = field.get(value);
             match field.apply(value) {
                 Some(number) => reply::integer(&mut out, number as i64),
                 None => reply::nil(&mut out, is_resp3),
             }
+            is_changed |= old != field.get(value);
         }
+        call.item(1)?.is_written |= is_changed;
     } else {
         let value = call.string(1)?.unwrap_or_default();
         fields

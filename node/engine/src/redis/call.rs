@@ -65,7 +65,7 @@ pub(super) fn run(words: &[&[u8]], mode: Mode, view: &mut View<'_>) -> Result<Ve
         words,
         wall_ms: view.now.wall_ms,
     };
-    let command = KEY_COMMANDS.iter().find(|it| args.is(0, it.name)).ok_or_else(|| format!("ERR Unknown Redis command called from script: '{:.64}'; there are only strings and hashes", String::from_utf8_lossy(args.word(0))))?;
+    let command = KEY_COMMANDS.iter().find(|it| args.is(0, it.name)).ok_or_else(|| format!("ERR Unknown Redis command called from script: '{:.64}'; scripts have only the commands on strings and hashes", String::from_utf8_lossy(args.word(0))))?;
     if !takes(command.arity, words.len()) {
         return Err(wrong_count(command.name).into());
     }
@@ -110,6 +110,7 @@ impl<'s> Call<'_, 's> {
     }
 
     /// The string of the first key for writing, filled up with zeros to at least `bytes`.
+    /// The caller notes any other change.
     pub(super) fn string_mut(&mut self, bytes: usize) -> Result<&mut [u8], Fault> {
         self.string(1)?;
         if bytes > self.view.value_max {
@@ -120,11 +121,11 @@ impl<'s> Call<'_, 's> {
             .into());
         }
         let item = self.item(1)?;
-        item.is_written = true;
         let Data::String(value) = item.data.get_or_insert(Data::String(Cow::default())) else {
             unreachable!("the type was checked")
         };
         let value = value.to_mut();
+        item.is_written |= bytes > value.len();
         value.resize(bytes.max(value.len()), 0);
         Ok(value)
     }
@@ -136,7 +137,7 @@ impl<'s> Call<'_, 's> {
             .data
             .get_or_insert_with(|| Data::Hash(Fields::default()))
         {
-            Data::Hash(fields) => Ok(fields),
+            Data::Hash(fields) => Ok(fields.open()),
             Data::String(_) => Err(WRONG_TYPE.into()),
         }
     }

@@ -7,6 +7,8 @@ use super::bulks::{self, Bulks};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fields<'a> {
+    /// All of them, until [`Fields::open`].
+    packed: &'a [u8],
     pairs: Vec<Option<[Cow<'a, [u8]>; 2]>>,
     /// The place of each field, once there have been so many searches that it pays.
     index: Option<BTreeMap<Cow<'a, [u8]>, usize>>,
@@ -16,28 +18,35 @@ pub(crate) struct Fields<'a> {
 }
 
 impl<'a> Fields<'a> {
-    pub(super) fn unpack(packed: &'a [u8]) -> Self {
-        let pairs: Vec<_> = Bulks(packed)
-            .groups()
-            .map(|pair| Some(pair.map(Cow::Borrowed)))
-            .collect();
+    pub(super) fn new(packed: &'a [u8]) -> Self {
         Self {
-            len: pairs.len(),
+            packed,
             bytes: packed.len(),
-            pairs,
             ..Self::default()
         }
     }
 
+    /// Call this before any use of single fields.
+    pub(super) fn open(&mut self) -> &mut Self {
+        for pair in Bulks(std::mem::take(&mut self.packed)).groups() {
+            self.pairs.push(Some(pair.map(Cow::Borrowed)));
+            self.len += 1;
+        }
+        self
+    }
+
     pub(super) fn is_packed(bytes: &'a [u8]) -> bool {
-        let fields = Self::unpack(bytes);
-        fields.len > 0
+        let mut fields = Self::new(bytes);
+        fields.open().len > 0
             && fields.pack() == bytes
             && BTreeSet::from_iter(fields.iter().map(|it| it[0])).len() == fields.len
     }
 
     pub(super) fn pack(&self) -> Vec<u8> {
-        bulks::pack(self.iter().flatten())
+        let mut out = Vec::with_capacity(self.bytes);
+        out.extend(self.packed);
+        bulks::extend(&mut out, self.iter().flatten());
+        out
     }
 
     pub(super) const fn len(&self) -> usize {

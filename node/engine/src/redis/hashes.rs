@@ -192,7 +192,11 @@ pub(super) fn hscan(call: &mut Call<'_, '_>) -> Done {
         .ok()
         .and_then(|it| it.parse::<u64>().ok())
         .ok_or("ERR invalid cursor")?;
-    let mut options = 3..args.words.len();
+    let mut options = 3..if call.hash()?.len() == 0 {
+        0
+    } else {
+        args.words.len()
+    };
     while let Some(index) = options.next() {
         match &args.word(index).to_ascii_uppercase()[..] {
             b"MATCH" => pattern = args.pattern(options.next().ok_or(SYNTAX)?)?,

@@ -10,6 +10,7 @@ use std::time::Duration;
 use mlua::{
     Function, HookTriggers, Lua, LuaOptions, LuaString, StdLib, Table, Value, Variadic, VmState,
 };
+use proto::limits::NAME_BYTES_MAX;
 
 use super::args::Args;
 use super::call::{self, Fault, Mode, READ_ONLY, check_reply};
@@ -60,7 +61,10 @@ impl Budget {
 
 /// A Lua state with its compiled scripts. It is made at the first use, and anew when it has grown.
 #[derive(Debug, Default)]
-pub struct Interpreter(Option<State>);
+pub struct Interpreter {
+    state: Option<State>,
+    runs: u64,
+}
 
 #[derive(Debug)]
 struct State {
@@ -90,11 +94,11 @@ impl Interpreter {
         }
         let failed =
             |error: mlua::Error| format!("ERR Error compiling script (new function): {error}");
-        let kept = self.0.take().filter(|it| {
+        let kept = self.state.take().filter(|it| {
             it.compiled.len() < COMPILED_MAX && it.lua.used_memory() < MEMORY_BYTES_MAX / 4
         });
         let state = self
-            .0
+            .state
             .insert(kept.map_or_else(State::new, Ok).map_err(failed)?);
         if !state.compiled.contains_key(source) {
             // No bytecode begins with a space.
@@ -130,6 +134,9 @@ impl Interpreter {
         budget: Budget,
     ) -> Result<Vec<u8>, Fault> {
         let lists = Args { words, wall_ms: 0 }.of_script()?;
+        self.runs += 1;
+        let chance =
+            xxhash_rust::xxh3::xxh3_64_with_seed(&self.runs.to_le_bytes(), view.seed()) as u32;
         let (State { lua, run, .. }, script) = self.compile(source)?;
         let may_write = mode.may_write
             && !shebang(source).is_some_and(|line| line.windows(9).any(|it| it == b"no-writes"));
@@ -157,14 +164,19 @@ impl Interpreter {
             let [keys, rest] = lists.map(|list| {
                 lua.create_sequence_from(list.iter().map(|it| mlua::BString::from(*it)))
             });
-            run.call::<(bool, Value)>((script, command, keys?, rest?))
+            run.call::<(bool, Value)>((script, command, keys?, rest?, chance))
         });
         lua.remove_app_data::<Budget>();
         let why = match (lua.remove_app_data::<Abort>(), ended) {
             (Some(why), _) => why,
             (None, Ok((true, value))) => {
                 let mut out = Vec::new();
-                convert::to_reply(&value, [inner.is_resp3, mode.is_resp3], 0, &mut out)?;
+                convert::to_reply(
+                    &value,
+                    [inner.is_resp3, mode.is_resp3],
+                    (0, &mut { budget }),
+                    &mut out,
+                )?;
                 return Ok(out);
             }
             (None, Ok((false, error))) => {
@@ -177,7 +189,7 @@ impl Interpreter {
             }
             (None, Err(_)) => out_of_memory(),
         };
-        self.0
+        self.state
             .take_if(|it| it.lua.used_memory() > MEMORY_BYTES_MAX / 4);
         Err(why.into())
     }
@@ -226,7 +238,9 @@ fn helpers(lua: &Lua) -> mlua::Result<Table> {
     )?;
     helpers.set(
         "band",
-        lua.create_function(|_, (one, other): (f64, f64)| Ok((one as i64 & other as i64) as i32))?,
+        lua.create_function(|_, (one, other): (f64, f64)| {
+            Ok((one.round_ties_even() as i64 & other.round_ties_even() as i64) as i32)
+        })?,
     )?;
     helpers.set(
         "out_of_memory",
@@ -235,9 +249,9 @@ fn helpers(lua: &Lua) -> mlua::Result<Table> {
     helpers.set(
         "check_pattern",
         lua.create_function(
-            |lua, (text, pattern, start, how): (LuaString, LuaString, f64, String)| {
+            |lua, (text, pattern, start, how, added): (LuaString, LuaString, f64, String, usize)| {
                 let is_cheap =
-                    patterns::is_cheap(&text.as_bytes(), &pattern.as_bytes(), start as isize, &how);
+                    patterns::is_cheap(&text.as_bytes(), &pattern.as_bytes(), start as isize, &how, added);
                 is_cheap.then_some(()).ok_or_else(|| {
                     abort(
                         lua,
@@ -281,10 +295,15 @@ fn command(
         }
         (b"publish" | b"spublish", 3) if !mode.may_write => return Err(READ_ONLY.into()),
         (b"publish" | b"spublish", 3) => {
-            crate::broker::Topic::of_command(words[0], words[1])?;
+            if words[1].len() > NAME_BYTES_MAX || words[2].len() > view.value_max {
+                return Err(format!("ERR a channel has at most {NAME_BYTES_MAX} bytes, and a message {} (value_max)", view.value_max).into());
+            }
             bulks::extend(messages, words.iter().copied());
             check_reply(messages.len())?;
             reply::integer(&mut out, 0);
+        }
+        (name @ (b"ping" | b"echo" | b"time" | b"select" | b"publish" | b"spublish"), _) => {
+            return Err(super::args::wrong_count(&String::from_utf8_lossy(name)).into());
         }
         _ => return call::run(words, *mode, view),
     }
@@ -324,6 +343,6 @@ const MEMORY_BYTES_MAX: usize = 32 << 20;
 const SOURCE_BYTES_MAX: usize = 64 << 10;
 const COMPILED_MAX: usize = 256;
 /// One instruction may copy megabytes.
-const INSTRUCTIONS_PER_CHECK: u32 = 48;
+const INSTRUCTIONS_PER_CHECK: u32 = 16;
 /// Most levels of tables in a reply or in JSON.
 const DEPTH_MAX: usize = 128;

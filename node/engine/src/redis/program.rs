@@ -3,7 +3,7 @@
 //! ```text
 //! program   watches | scripts: hash, source, … | commands: mode, words, …
 //! watches   key, token, …; a key with an empty token asks for one
-//! outcome   status | messages: command, channel, text, … | replies, or the new watches
+//! outcome   status | for each command, its messages: name, channel, text, … | replies, or the new watches
 //! ```
 
 use std::collections::BTreeMap;
@@ -83,7 +83,7 @@ pub enum Outcome {
     Done {
         /// The reply to each command.
         replies: Vec<u8>,
-        /// The messages that the gateway has to publish.
+        /// The messages of each command, which the gateway has to publish.
         messages: Vec<u8>,
     },
     /// A watched key has changed, so it has not run.
@@ -112,6 +112,22 @@ impl Outcome {
             Self::Failed(text) => reply::error(out, text),
             _ => reply::error(out, MALFORMED),
         }
+    }
+
+    /// The key of another slot that has ended a program.
+    #[must_use]
+    pub fn elsewhere(answer: &Answer<&[u8]>) -> Option<Key> {
+        let Answer::Changed(changed) = answer else {
+            return None;
+        };
+        let [b"failed", _, key] = Bulks(changed.value?).array() else {
+            return None;
+        };
+        key.try_into().ok().map(Key::from_bytes)
+    }
+
+    pub(crate) fn encode_elsewhere(key: &Key) -> Vec<u8> {
+        bulks::pack([b"failed", CROSS_SLOT.as_bytes(), key.as_bytes()])
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -179,6 +195,7 @@ impl Runner<'_, '_> {
                 may_write: may_write != 0 && self.may_write,
             };
             let words = Vec::from_iter(Bulks(words));
+            let mut published = Vec::new();
             let done = match words[..] {
                 [b"evalsha", hash, ..] => {
                     let source = Bulks(scripts)
@@ -189,13 +206,14 @@ impl Runner<'_, '_> {
                         source,
                         &words,
                         mode,
-                        (&mut self.view, &mut messages),
+                        (&mut self.view, &mut published),
                         self.budget,
                     )
                 }
                 _ => call::run(&words, mode, &mut self.view),
             };
             reply::bulk(&mut replies, &with_error(done)?);
+            reply::bulk(&mut messages, &published);
             check_reply(replies.len() + messages.len())?;
         }
         Ok(Outcome::Done { replies, messages })

@@ -104,6 +104,14 @@ pub(super) fn setnx(args: Args<'_>) -> Parsed<'_> {
 
 pub(super) fn getex(args: Args<'_>) -> Parsed<'_> {
     match args.options(2, "getex")?.expiry {
+        Some(Expiry::Never) => Ok(Simple::Change(
+            Change {
+                edit: Edit::Keep,
+                returned: Returned::Old,
+                ..Change::put(Condition::HasExpiry, Expiry::Never, &[][..])
+            },
+            Shape::Value,
+        )),
         Some(expiry) => get_and(Edit::Keep, expiry, &[]),
         None => Ok(Simple::Read(Shape::Value)),
     }

@@ -53,6 +53,7 @@ pub(super) fn setrange(call: &mut Call<'_, '_>) -> Done {
     let part = call.args.word(3);
     if !part.is_empty() {
         call.string_mut(start + part.len())?[start..][..part.len()].copy_from_slice(part);
+        call.item(1)?.is_written = true;
     }
     let bytes = call.string(1)?.map_or(0, <[u8]>::len);
     call.count(bytes)

@@ -57,6 +57,8 @@ pub(crate) struct Write {
 pub(crate) enum Abort {
     /// The client gets this error.
     Refused(String),
+    /// This key has another slot.
+    Elsewhere(Key),
     /// Only the disk has the newest value of a key now.
     Pending,
 }
@@ -102,7 +104,7 @@ impl<'s> View<'s> {
             let item = self.items.entry(key).or_default();
             if item
                 .data
-                .take_if(|it| matches!(it, Data::Hash(fields) if fields.len() == 0))
+                .take_if(|it| matches!(it, Data::Hash(fields) if fields.packed_bytes() == 0))
                 .is_some()
             {
                 item.expiry_ms = 0;
@@ -164,7 +166,7 @@ impl<'s> View<'s> {
             Entry::Vacant(place) => place,
         };
         if key.slot() != self.slot {
-            return Err(Abort::Refused(CROSS_SLOT.into()));
+            return Err(Abort::Elsewhere(key));
         }
         let found = self
             .shard
@@ -173,7 +175,7 @@ impl<'s> View<'s> {
         Ok(place.insert(found.map_or_else(Item::default, |found| Item {
             data: Some(match found.kind {
                 Kind::String => Data::String(found.value.into()),
-                Kind::Hash => Data::Hash(Fields::unpack(found.value)),
+                Kind::Hash => Data::Hash(Fields::new(found.value)),
             }),
             expiry_ms: found.expiry_ms,
             version: Some(found.version),

@@ -1,11 +1,14 @@
 //! Floors stand in for the tombstones that a cache has no memory for.
 //!
-//! A copy's floor is the greatest stamp of a tombstone that its core has dropped while the copy had
+//! A copy's floor is the greatest stamp of a tombstone that it has dropped while it had
 //! all records. If the copy has no record of a key, a value up to the floor was deleted. A wrong
 //! guess only evicts a value, so the rule applies to those values that the policy may evict.
 
+use std::collections::BTreeMap;
+
+use proto::mark::Standing;
 use proto::message::copies::{Copied, Entry};
-use proto::slot::SlotSet;
+use proto::slot::{Slot, SlotSet};
 use proto::version::Version;
 
 use super::Copies;
@@ -19,34 +22,59 @@ pub(super) struct Floors {
     pub(super) eviction: Eviction,
     /// The slots that were live at the last look. Before the first, the log speaks for all of its groups.
     live: Option<SlotSet>,
+    /// The floors that have changed since the start.
+    exact: BTreeMap<Slot, u64>,
+    /// The log gets this bound of all floors, so that many slots have equal standings.
+    bound: u64,
 }
 
 impl Floors {
     /// Logs the floors that have risen.
     pub(super) fn log(&mut self, slots: &Slots, copies: &mut impl Copies) {
-        let (floor, live) = (
-            copies.dropped_stamp(),
-            slots.iter().filter(|(_, it)| it.follower.is_live()),
-        );
-        let live: SlotSet = live.map(|(slot, _)| slot).collect();
+        let live: SlotSet = slots
+            .iter()
+            .filter(|(_, it)| it.follower.is_live())
+            .map(|(slot, _)| slot)
+            .collect();
+        let mut unlogged = Vec::new();
         for (slot, _) in slots.iter() {
-            let standing = copies.standing(slot);
-            if standing.floor < floor
+            let (floor, standing) = (copies.dropped_stamp(slot), copies.standing(slot));
+            let is_complete = || {
+                self.live.as_ref().map_or_else(
+                    || standing.is_member(),
+                    |it| it.contains(slot) || live.contains(slot),
+                )
+            };
+            if floor > 0
                 && !standing.is_void
-                && standing.is_member()
-                && self
-                    .live
-                    .as_ref()
-                    .is_none_or(|it| it.contains(slot) || live.contains(slot))
+                && is_complete()
+                && self.raise(slot, floor, standing.floor)
             {
-                let standing = proto::mark::Standing {
-                    floor,
-                    ..standing.clone()
-                };
-                copies.set_standing(slot, standing);
+                unlogged.push(slot);
             }
         }
+        for slot in unlogged {
+            copies.set_standing(
+                slot,
+                Standing {
+                    floor: self.bound,
+                    ..copies.standing(slot).clone()
+                },
+            );
+        }
         self.live = Some(live);
+    }
+
+    /// The copy is removed.
+    pub(super) fn clear(&mut self, slot: Slot) {
+        self.exact.remove(&slot);
+    }
+
+    /// Returns whether the log has a lower floor.
+    fn raise(&mut self, slot: Slot, floor: u64, logged: u64) -> bool {
+        let exact = self.exact.entry(slot).or_insert(logged);
+        (*exact, self.bound) = (floor.max(*exact), floor.max(self.bound));
+        floor > logged
     }
 }
 
@@ -58,8 +86,13 @@ pub(super) fn own(cx: &Context<'_>) -> Option<u64> {
     }
     let is_rising =
         !standing.is_void && floors.live.as_ref().is_some_and(|it| it.contains(cx.slot));
-    Some(standing.floor.max(if is_rising {
-        cx.copies.dropped_stamp()
+    let floor = floors
+        .exact
+        .get(&cx.slot)
+        .copied()
+        .unwrap_or(standing.floor);
+    Some(floor.max(if is_rising {
+        cx.copies.dropped_stamp(cx.slot)
     } else {
         0
     }))
@@ -68,8 +101,10 @@ pub(super) fn own(cx: &Context<'_>) -> Option<u64> {
 
 /// This copy has all records of one with this floor.
 pub(super) fn inherit(floor: u64, cx: &mut Context<'_>) {
-    if floor > cx.standing().floor {
-        cx.log(|standing| standing.floor = floor);
+    let logged = cx.standing().floor;
+    if floor > 0 && cx.host.floors.0.raise(cx.slot, floor, logged) {
+        let bound = cx.host.floors.0.bound;
+        cx.log(|standing| standing.floor = bound);
     }
 }
 

@@ -493,6 +493,7 @@ impl Follower {
                     standing.is_void = standing.mark.is_some();
                     standing.floor = 0;
                 });
+                cx.host.floors.0.clear(cx.slot);
                 self.drop_records(cx);
             }
             Reply::Keep {

@@ -90,7 +90,7 @@ pub trait Copies {
         records.iter().try_for_each(|it| self.apply(it, slot, now))
     }
     /// The greatest stamp of a tombstone that was dropped before its end.
-    fn dropped_stamp(&self) -> u64 {
+    fn dropped_stamp(&self, _: Slot) -> u64 {
         0
     }
     /// Whether a record of this key is on its way to the disk.

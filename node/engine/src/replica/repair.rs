@@ -120,6 +120,10 @@ impl Repair {
     }
 
     pub(super) fn note_floor(&mut self, host: &NodeName, round: u32, floor: u64) {
+        // Since the merge, that copy has had only deletes of this host.
+        if !self.is_claim && self.has_merged(host, None) {
+            return;
+        }
         for session in self
             .sessions
             .iter_mut()

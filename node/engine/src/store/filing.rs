@@ -195,10 +195,10 @@ impl Store {
         }
         while (self.tombstones + 1) * TOMBSTONE_BYTES
             > self.memory_max
-                / if self.is_cache {
-                    CACHE_TOMBSTONES_PART
-                } else {
+                / if self.dropped_stamps.is_empty() {
                     TOMBSTONES_PART
+                } else {
+                    CACHE_TOMBSTONES_PART
                 }
             && self.drop_tombstone()
         {}
@@ -209,8 +209,7 @@ impl Store {
         if let Some(handle) = place.handle {
             self.unfile(place.hash, handle);
         }
-        self.dropped_stamp = self.dropped_stamp.max(record.version.stamp);
-        self.dropped_tombstones += 1;
+        self.note_dropped(&record.key, record.version.stamp);
         PutOutcome::Replaced
     }
 
@@ -235,16 +234,36 @@ impl Store {
         }
     }
 
-    pub(crate) const fn dropped_stamp(&self) -> u64 {
-        self.dropped_stamp
-    }
-
     pub(crate) const fn moves(&self) -> u32 {
         self.moves
     }
 
-    pub(crate) const fn set_cache(&mut self, is_cache: bool) {
-        self.is_cache = is_cache;
+    pub(crate) fn dropped_stamp(&self, slot: Slot) -> u64 {
+        self.dropped_stamps
+            .get(usize::from(slot.number()))
+            .copied()
+            .unwrap_or(0)
+    }
+
+    pub(crate) fn set_cache(&mut self, is_cache: bool) {
+        self.dropped_stamps.resize(
+            if is_cache {
+                proto::slot::SLOTS.into()
+            } else {
+                0
+            },
+            0,
+        );
+    }
+
+    fn note_dropped(&mut self, key: &Key, stamp: u64) {
+        self.dropped_tombstones += 1;
+        if let Some(greatest) = self
+            .dropped_stamps
+            .get_mut(usize::from(key.slot().number()))
+        {
+            *greatest = stamp.max(*greatest);
+        }
     }
 
     /// Drops tombstones to make room for a value. Returns false if there are none.
@@ -260,11 +279,9 @@ impl Store {
             return false;
         };
         let hash = self.hash(self.slab.slot(first).key());
-        self.dropped_stamp = self
-            .dropped_stamp
-            .max(self.slab.slot(first).version().stamp);
+        let Record { key, version, .. } = self.slab.slot(first).record();
+        self.note_dropped(&key, version.stamp);
         self.unfile(hash, first);
-        self.dropped_tombstones += 1;
         true
     }
 

@@ -381,7 +381,14 @@ impl<'a> Turn<'a> {
         }
         let command = match self.command() {
             Ok(command) => command,
-            Err(text) => {
+            Err(mut text) => {
+                if self.is(0, "EXEC") && text.starts_with("ERR ") {
+                    if let Some((transaction, _)) = transaction::end(self) {
+                        self.select(transaction.database);
+                    }
+                    self.session.watches = Watches::None;
+                    text.replace_range(..3, "EXECABORT Transaction discarded because of:");
+                }
                 self.session.spoil();
                 self.queue.answer_now(|out| reply::error(out, &text));
                 return Ok(());

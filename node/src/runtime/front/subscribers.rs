@@ -26,6 +26,8 @@ pub(crate) struct Subscribers {
     /// HTTP clients, which only learn that their key may have changed.
     watchers: RefCell<BTreeMap<Key, Vec<mpsc::Sender<()>>>>,
     leases: RefCell<BTreeMap<Key, Rc<Kept>>>,
+    /// The sum of [`weight`] over all subscriptions.
+    weight: Cell<usize>,
     pub(crate) closed: Cell<u64>,
 }
 
@@ -36,8 +38,14 @@ struct Kept {
 }
 
 impl Subscribers {
-    pub(super) fn topics_len(&self) -> usize {
-        self.clients.borrow().0.len()
+    pub(super) fn check_room(&self, topics: &[Topic]) -> Result<(), String> {
+        if self.weight.get() + topics.iter().map(weight).sum::<usize>() <= Topic::PER_CORE_MAX {
+            return Ok(());
+        }
+        Err(format!(
+            "ERR the clients of a core have at most {} subscriptions, and fewer with patterns or long names",
+            Topic::PER_CORE_MAX
+        ))
     }
 
     /// Passes on a broker's message, and closes the clients that are too far behind.
@@ -90,6 +98,13 @@ pub(super) fn set(
     topic: &Topic,
     is_in: bool,
 ) {
+    api.subscribers.weight.update(|sum| {
+        if is_in {
+            sum + weight(topic)
+        } else {
+            sum - weight(topic)
+        }
+    });
     let topics = &mut api.subscribers.clients.borrow_mut().0;
     let clients = topics.entry(topic.clone()).or_default();
     if is_in {
@@ -206,6 +221,16 @@ async fn keep(
             return;
         }
     }
+}
+
+/// Names take memory in several places, and the broker tries each pattern on each message.
+fn weight(topic: &Topic) -> usize {
+    (1 + topic.name().len() / 128)
+        * if topic.sign() == Topic::PATTERN {
+            10
+        } else {
+            1
+        }
 }
 
 const NO_PLACE: u32 = u32::MAX;

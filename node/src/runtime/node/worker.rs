@@ -12,7 +12,6 @@ use std::time::{Duration, Instant};
 use core_affinity::CoreId;
 use monoio::{FusionRuntime, time};
 use proto::message::level::Level;
-use rustix::time::{ClockId, clock_gettime};
 
 use super::Current;
 use super::connections::Connections;
@@ -221,11 +220,7 @@ fn configure(core: &mut Core, config: &Config) {
         core.use_kademlia(config.kademlia);
     }
     core.set_eviction(config.eviction);
-    core.set_stopwatch(|| {
-        clock_gettime(ClockId::ThreadCPUTime)
-            .try_into()
-            .unwrap_or_default()
-    });
+    core.set_stopwatch(crate::runtime::clock::thread_time);
     core.set_open(config.work().is_some());
     core.set_doubt_rules(config.doubt_rules());
     let is_blank = core.levels().own() == Level::Joining;

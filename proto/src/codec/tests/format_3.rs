@@ -22,7 +22,14 @@ pub(super) fn samples() -> Vec<Message<'static>> {
         value: Some(vec![1]),
         name: name.map(<[u8]>::to_vec),
     };
-    let records = vec![copied(None), copied(Some(NAME))];
+    let records = vec![
+        copied(None),
+        copied(Some(NAME)),
+        Copied {
+            kind: crate::label::Kind::Hash,
+            ..copied(None)
+        },
+    ];
     vec![
         Message::GetClock,
         Message::Clock(ClockReading {

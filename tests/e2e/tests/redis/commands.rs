@@ -99,19 +99,19 @@ const COMMANDS: &[(&str, &str)] = &[
     ("SET s v EX 0", "ERR invalid expire time in 'set' command"),
     ("SET s v EX", "ERR syntax error"),
     ("SELECT 0", "OK"),
-    ("SELECT 1", "ERR DB index is out of range"),
+    ("SELECT 16", "ERR DB index is out of range"),
     ("GET", "ERR wrong number of arguments for 'get' command"),
     ("CLIENT SETNAME me", "OK"),
     ("CLIENT GETNAME", "'me'"),
     ("COMMAND GETKEYS MSET a 1 b 2", "['a' 'b']"),
-    ("CONFIG GET databases", "['databases' '1']"),
+    ("CONFIG GET databases", "['databases' '16']"),
     (
         "FOO bar",
         "ERR unknown command 'FOO', with args beginning with: 'bar' ",
     ),
-    ("MULTI", NO_TRANSACTIONS),
-    ("SET s w", NO_TRANSACTIONS),
-    ("EXEC", NO_TRANSACTIONS),
+    ("MULTI", "OK"),
+    ("SET s w", "QUEUED"),
+    ("DISCARD", "OK"),
     ("SET s v", "OK"),
     ("DEL a b m n", "4"),
     ("KEYS *", "['s']"),
@@ -120,9 +120,6 @@ const COMMANDS: &[(&str, &str)] = &[
     ("DBSIZE", "1"),
     ("RESET", "RESET"),
 ];
-
-const NO_TRANSACTIONS: &str = "ERR there are no transactions: use a pipeline without them \
-                               (redis-py: pipeline(transaction=False))";
 
 #[test]
 fn commands_answer_as_those_of_redis() {
@@ -205,7 +202,9 @@ fn the_document_lists_all_commands() {
     let page = std::fs::read_to_string(binaries::workspace_dir().join("docs/CLIENTS.md"));
     let page = page.expect("a page");
     let rows = page.lines().filter(|line| line.starts_with("| "));
-    let rows = rows.skip_while(|line| !line.starts_with("| for |")).take(9);
+    let rows = rows
+        .skip_while(|line| !line.starts_with("| for |"))
+        .take(13);
     let words = rows.flat_map(|line| line.split('`').skip(1).step_by(2));
     let mut listed: Vec<String> = words.map(str::to_lowercase).collect();
     listed.sort();
@@ -215,7 +214,8 @@ fn the_document_lists_all_commands() {
         .query(&mut connect(node.plan.resp()));
     let mut commands: Vec<String> = commands.expect("a list");
     // These only explain why they are not served.
-    commands.retain(|name| !["discard", "exec", "multi", "post", "host:"].contains(&name.as_str()));
+    commands.retain(|name| !["post", "host:"].contains(&name.as_str()));
+    commands.sort();
     assert_eq!(listed, commands);
 }
 
@@ -434,7 +434,7 @@ with r.client() as c:
     assert c.client_id() > 0
 assert r.info("server")["redis_mode"] == "standalone"
 try:
-    r.execute_command("HSET", "h", "f", "v")
+    r.execute_command("LPUSH", "h", "f", "v")
 except redis.ResponseError as error:
     assert "unknown command" in str(error)
 print("ok")

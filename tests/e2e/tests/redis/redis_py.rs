@@ -70,6 +70,7 @@ fn pytest(folder: &Path, url: &str, protocol: &str) -> Finished {
         "tests/test_commands.py",
         "tests/test_pipeline.py",
         "tests/test_encoding.py",
+        "tests/test_lock.py",
     ];
     let rules = binaries::workspace_dir().join("tests/e2e/tests/redis/redis_py");
     let paths = [folder, &folder.join("site"), &rules];
@@ -124,7 +125,7 @@ fn info_has_every_number_that_redis_cli_stat_reads() {
     assert_eq!(run(&mut client, "SET a 1"), "OK");
     assert_eq!(
         run(&mut client, "CONFIG GET databases"),
-        "['databases' '1']"
+        "['databases' '16']"
     );
     let info: String = redis::cmd("INFO").query(&mut client).expect("a text");
     for field in [

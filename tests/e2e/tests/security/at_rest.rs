@@ -45,9 +45,8 @@ fn with_node(hosts: &Hosts, flags: &str, commands: &str) {
 }
 
 /// Enough batches that segments are compacted and reused, with a short and a long name.
-const WRITE: &str = "for i in $(seq 150); do echo SET SECRET SECRET$i; echo SET SECRET-name-of-more-than-32-bytes-$i x; done | redis-cli -p 7301";
-const READ: &str =
-    "same $(chordite get SECRET) SECRET150; same $(chordite keys 'SECRET*' | wc -l) 151";
+const WRITE: &str = "for i in $(seq 150); do echo SET SECRET SECRET$i; echo SET SECRET-name-of-more-than-32-bytes-$i x; done | sed '$a SELECT 1\\nMULTI\\nHSET {SECRET}1 SECRET SECRET\\nSET {SECRET}2 SECRET\\nEXEC' | redis-cli -p 7301";
+const READ: &str = "same $(chordite get SECRET) SECRET150; same $(chordite keys 'SECRET*' | wc -l) 151; same $(redis-cli -p 7301 -n 1 HGET {SECRET}1 SECRET) SECRET";
 const ONE: &str = "--set encryption_key_file=one.key";
 
 #[test]

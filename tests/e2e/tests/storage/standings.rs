@@ -68,7 +68,7 @@ fn term(shard: &Shard, group: usize) -> u64 {
     term
 }
 
-fn start(image: &DiskImage, sync: SyncPolicy, seed: u64) -> (Shard, SimDisk) {
+pub(super) fn start(image: &DiskImage, sync: SyncPolicy, seed: u64) -> (Shard, SimDisk) {
     let config = ShardConfig {
         memory_max: 1 << 24,
         tombstone_age_ms: 60_000,
@@ -96,7 +96,7 @@ fn start(image: &DiskImage, sync: SyncPolicy, seed: u64) -> (Shard, SimDisk) {
 }
 
 /// Completes one job, and starts the next ones.
-fn step(shard: &mut Shard, disk: &mut SimDisk, now: Now, dice: &mut Dice) {
+pub(super) fn step(shard: &mut Shard, disk: &mut SimDisk, now: Now, dice: &mut Dice) {
     if disk.in_flight() > 0 {
         shard.handle_disk(disk.complete(dice.index(disk.in_flight())), now);
     }

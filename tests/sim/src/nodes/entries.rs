@@ -22,8 +22,8 @@ impl World {
             Asked::Key(request) => request,
         };
         let request = request.borrowed();
-        match entry {
-            // HTTP.
+        match if request.is_call() { 0 } else { entry } {
+            // HTTP, and the tasks of Redis clients.
             0 => {
                 core.handle_request(ticket, request, now);
             }

@@ -1,6 +1,8 @@
 //! Tests of the simulator itself: a ring forms, acknowledged writes survive, faults take effect,
 //! and a seed always gives the same run.
 
+mod applications;
+
 use std::time::Duration;
 
 use engine::request::Ticket;

@@ -3,7 +3,7 @@
 use mlua::{Lua, Table, Value};
 use proto::resp::COMMAND_BYTES_MAX;
 
-use super::DEPTH_MAX;
+use super::{Budget, DEPTH_MAX};
 use crate::redis::call::{Fault, check_reply};
 use crate::redis::outcome::whole_number;
 use crate::redis::reply;
@@ -82,7 +82,7 @@ pub(super) fn from_reply(lua: &Lua, rest: &mut &[u8]) -> mlua::Result<Value> {
 pub(super) fn to_reply(
     value: &Value,
     resp3: [bool; 2],
-    depth: usize,
+    (depth, budget): (usize, &mut Budget),
     out: &mut Vec<u8>,
 ) -> Result<(), Abort> {
     match value {
@@ -98,7 +98,7 @@ pub(super) fn to_reply(
                 "a reply has at most {DEPTH_MAX} levels"
             )));
         }
-        Value::Table(table) => write_table(table, resp3, depth + 1, out)?,
+        Value::Table(table) => write_table(table, resp3, (depth + 1, budget), out)?,
         _ => reply::nil(out, resp3[1]),
     }
     check_reply(out.len())
@@ -107,15 +107,47 @@ pub(super) fn to_reply(
 fn write_table(
     table: &Table,
     resp3: [bool; 2],
-    depth: usize,
+    (depth, budget): (usize, &mut Budget),
     out: &mut Vec<u8>,
 ) -> Result<(), Abort> {
+    budget.check()?;
     let field = |name: &str| table.raw_get(name).unwrap_or(Value::Nil);
     if let Value::String(text) = field("err") {
         reply::error(out, &text.to_string_lossy());
     } else if let Value::String(text) = field("ok") {
         reply::simple(out, &text.to_string_lossy().replace(['\r', '\n'], " "));
-    } else if let Ok(number) = table.raw_get::<f64>("double") {
+    } else if let Value::String(digits) = field("big_number") {
+        let digits = digits.to_string_lossy().replace(['\r', '\n'], " ");
+        if resp3[1] {
+            out.extend(format!("({digits}\r\n").bytes());
+        } else {
+            reply::bulk(out, digits.as_bytes());
+        }
+    } else if let Some([Ok(Value::String(format)), Ok(Value::String(text))]) =
+        field("verbatim_string")
+            .as_table()
+            .map(|it| ["format", "string"].map(|name| it.raw_get(name)))
+    {
+        let (start, head) = (
+            out.len(),
+            format
+                .as_bytes()
+                .iter()
+                .chain(b"   ")
+                .take(3)
+                .chain(b":")
+                .filter(|_| resp3[1])
+                .copied()
+                .collect::<Vec<_>>(),
+        );
+        reply::bulk(out, &[&head, &*text.as_bytes()].concat());
+        if resp3[1] {
+            out[start] = b'=';
+        }
+    } else if let Some(number) = field("double")
+        .as_number()
+        .or(field("double").as_integer().map(|it| it as f64))
+    {
         if resp3[1] {
             out.extend(format!(",{number}\r\n").to_lowercase().bytes());
         } else {
@@ -134,7 +166,7 @@ fn write_table(
             count += 1;
             [key, value][..width]
                 .iter()
-                .try_for_each(|it| to_reply(it, resp3, depth, &mut body))?;
+                .try_for_each(|it| to_reply(it, resp3, (depth, budget), &mut body))?;
             check_reply(out.len() + body.len())?;
         }
         head(out, count, resp3[1]);
@@ -143,7 +175,7 @@ fn write_table(
         let (start, mut count, mut head) = (out.len(), 0, Vec::new());
         for item in table.sequence_values::<Value>().flatten() {
             count += 1;
-            to_reply(&item, resp3, depth, out)?;
+            to_reply(&item, resp3, (depth, budget), out)?;
         }
         reply::array(&mut head, count);
         out.splice(start..start, head);

@@ -1,13 +1,26 @@
-//! `cjson.encode` and `cjson.decode`. Encoding takes strings that are not UTF-8, as cjson does.
+//! `cjson.encode` and `cjson.decode`. They take strings that are not UTF-8, as cjson does.
 
+use crate::redis::view::Abort;
 use mlua::{Error, Lua, LuaString, Result, Table, Value};
 use serde_json::Value as Json;
 
 use super::DEPTH_MAX;
 
 pub(super) fn decode(lua: &Lua, text: &[u8]) -> Result<Value> {
-    check_length(text)?;
-    to_lua(lua, serde_json::from_slice(text).map_err(Error::runtime)?)
+    check_length(lua, text)?;
+    let bytes = text.utf8_chunks().flat_map(|it| {
+        it.valid().chars().chain(
+            it.invalid()
+                .iter()
+                .filter_map(|byte| char::from_u32(STAND_INS + u32::from(*byte))),
+        )
+    });
+    let valid = String::from_iter(bytes);
+    to_lua(
+        lua,
+        serde_json::from_str(&valid).map_err(Error::runtime)?,
+        valid.len() > text.len(),
+    )
 }
 
 pub(super) fn encode(lua: &Lua, value: &Value) -> Result<LuaString> {
@@ -16,23 +29,33 @@ pub(super) fn encode(lua: &Lua, value: &Value) -> Result<LuaString> {
     lua.create_string(out)
 }
 
-fn to_lua(lua: &Lua, json: Json) -> Result<Value> {
+fn to_lua(lua: &Lua, json: Json, has_stand_ins: bool) -> Result<Value> {
+    let string = |text: String| {
+        let mut bytes = Vec::new();
+        for sign in text.chars() {
+            match u8::try_from(u32::from(sign).wrapping_sub(STAND_INS)) {
+                Ok(byte) if has_stand_ins => bytes.push(byte),
+                _ => bytes.extend(sign.encode_utf8(&mut [0; 4]).bytes()),
+            }
+        }
+        lua.create_string(bytes)
+    };
     Ok(match json {
         Json::Null => Value::NULL,
         Json::Bool(it) => Value::Boolean(it),
         Json::Number(it) => Value::Number(it.as_f64().unwrap_or_default()),
-        Json::String(it) => Value::String(lua.create_string(it)?),
+        Json::String(it) => Value::String(string(it)?),
         Json::Array(items) => {
             let table = lua.create_table()?;
             for (index, item) in (1..).zip(items) {
-                table.raw_set(index, to_lua(lua, item)?)?;
+                table.raw_set(index, to_lua(lua, item, has_stand_ins)?)?;
             }
             Value::Table(table)
         }
         Json::Object(items) => {
             let table = lua.create_table()?;
             for (name, item) in items {
-                table.raw_set(name, to_lua(lua, item)?)?;
+                table.raw_set(string(name)?, to_lua(lua, item, has_stand_ins)?)?;
             }
             Value::Table(table)
         }
@@ -52,7 +75,7 @@ fn write(lua: &Lua, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()
         Value::Table(table) => write_table(lua, table, depth + 1, out)?,
         other => return Err(refusal(other.type_name())),
     }
-    check_length(out)
+    check_length(lua, out)
 }
 
 fn write_table(lua: &Lua, table: &Table, depth: usize, out: &mut Vec<u8>) -> Result<()> {
@@ -80,7 +103,7 @@ fn write_table(lua: &Lua, table: &Table, depth: usize, out: &mut Vec<u8>) -> Res
         out.extend((turn > 0).then_some(b','));
         quote(&text(lua, &key)?.as_bytes(), out);
         out.push(b':');
-        check_length(out)?;
+        check_length(lua, out)?;
         write(lua, &value, depth, out)?;
     }
     out.push(b'}');
@@ -104,10 +127,13 @@ fn quote(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-fn check_length(text: &[u8]) -> Result<()> {
-    (text.len() <= BYTES_MAX)
-        .then_some(())
-        .ok_or_else(|| Error::runtime(format!("JSON has at most {BYTES_MAX} bytes")))
+fn check_length(lua: &Lua, text: &[u8]) -> Result<()> {
+    (text.len() <= BYTES_MAX).then_some(()).ok_or_else(|| {
+        super::abort(
+            lua,
+            Abort::limit(format_args!("JSON has at most {BYTES_MAX} bytes")),
+        )
+    })
 }
 
 fn refusal(what: &str) -> Error {
@@ -115,3 +141,5 @@ fn refusal(what: &str) -> Error {
 }
 
 const BYTES_MAX: usize = proto::limits::VALUE_BYTES_MAX;
+/// For the parser, private characters from this one on stand in for bytes that are not UTF-8.
+const STAND_INS: u32 = 0x10_fe00;

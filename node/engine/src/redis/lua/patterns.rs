@@ -2,7 +2,13 @@
 //! interrupted, may take exponential time, and has no limit on its stack.
 
 /// Whether the function `how` of the string library ends soon. `start` is its third argument.
-pub(super) fn is_cheap(text: &[u8], pattern: &[u8], start: isize, how: &str) -> bool {
+pub(super) fn is_cheap(
+    text: &[u8],
+    pattern: &[u8],
+    start: isize,
+    how: &str,
+    replacement_bytes: usize,
+) -> bool {
     let finds_all = how.starts_with('g');
     let mut at = match start {
         _ if finds_all => 0,
@@ -32,6 +38,7 @@ pub(super) fn is_cheap(text: &[u8], pattern: &[u8], start: isize, how: &str) -> 
     }
     while at <= text.len() && search.steps < STEPS_MAX {
         let end = search.end_of(0, at);
+        search.steps += end.map_or(0, |_| replacement_bytes);
         if anchored.is_some() || end.is_some() && !finds_all {
             break;
         }

@@ -5,8 +5,8 @@ local command
 -- The text of an error. A lack of memory ends the script.
 local function message(why)
   local text = type(why) == "table" and rawget(why, "err") or why
-  if type(text) == "userdata" then
-    text = tostring(text):match("[^\n]*")
+  if type(text) == "userdata" and text ~= helpers.null then
+    text = tostring(text):match("[^\n]*"):gsub("^runtime error: ", "")
   end
   if text == "not enough memory" or text == "memory error: not enough memory" then
     helpers.out_of_memory()
@@ -19,16 +19,25 @@ local function caught(handler, is_done, ...)
     return true, ...
   end
   local why = message((...))
-  return false, handler and handler(why) or why
+  if handler then
+    why = handler(why)
+  end
+  return false, why
 end
 
 -- No hook runs inside a function of C, so those that can take long are checked first.
 for _, name in ipairs({ "find", "match", "gmatch", "gsub" }) do
   local original = string[name]
-  rawset(string, name, function(text, pattern, ...)
-    local start, is_plain = ...
-    helpers.check_pattern(text, pattern, tonumber(start) or 1, name == "find" and is_plain and "plain" or name)
-    return original(text, pattern, ...)
+  rawset(string, name, function(text, pattern, third, fourth)
+    local start, added = 1, 0
+    if name == "gsub" then
+      added = type(third) == "string" and #third or 0
+    elseif tonumber(third) then
+      start = math.max(-2 ^ 31, math.min(2 ^ 31, tonumber(third)))
+      third = start
+    end
+    helpers.check_pattern(text, pattern, start, name == "find" and fourth and "plain" or name, added)
+    return original(text, pattern, third, fourth)
   end)
 end
 local rep, sort, insert, original_unpack = string.rep, table.sort, table.insert, unpack
@@ -55,6 +64,18 @@ rawset(string, "dump", nil)
 rawset(string, "gfind", nil)
 getmetatable("").__metatable = false
 
+-- The generator of C is shared by all scripts, so each run has a Lehmer generator of its own.
+local seed
+rawset(math, "randomseed", function(number) seed = math.floor(number) % (2 ^ 31 - 2) + 1 end)
+rawset(math, "random", function(low, high)
+  seed = seed * 48271 % (2 ^ 31 - 1)
+  if not high then
+    low, high = low and 1, low
+  end
+  assert(not high or high - low >= 0, "interval is empty")
+  return high and math.floor(low + seed / 2 ^ 31 * (math.floor(high) - low + 1)) or seed / 2 ^ 31
+end)
+
 local band = helpers.band
 local function tobit(number) return band(number, -1) end
 local function folded(combine)
@@ -65,16 +86,23 @@ local function folded(combine)
     return tobit(result)
   end
 end
+local function lshift(number, count) return tobit(tobit(number) * 2 ^ band(count, 31)) end
+local function rshift(number, count) return tobit(math.floor(tobit(number) % 2 ^ 32 / 2 ^ band(count, 31))) end
+local function rol(number, count) return tobit(lshift(number, count) + rshift(rshift(number, 1), 31 - tobit(count))) end
 local bit = {
   tobit = tobit,
   band = folded(band),
   bor = folded(function(one, other) return one + other - band(one, other) end),
   bxor = folded(function(one, other) return one + other - 2 * band(one, other) end),
   bnot = function(number) return -1 - tobit(number) end,
-  lshift = function(number, count) return tobit(tobit(number) * 2 ^ (count % 32)) end,
-  rshift = function(number, count) return tobit(tobit(number) % 2 ^ 32 / 2 ^ (count % 32)) end,
-  arshift = function(number, count) return math.floor(tobit(number) / 2 ^ (count % 32)) end,
-  tohex = function(number, digits) return ("%08x"):format(tobit(number) % 2 ^ 32):sub(-(digits or 8)) end,
+  lshift = lshift, rshift = rshift, rol = rol,
+  ror = function(number, count) return rol(number, -tobit(count)) end,
+  arshift = function(number, count) return math.floor(tobit(number) / 2 ^ band(count, 31)) end,
+  bswap = function(number) return band(rol(number, 8), 0x00ff00ff) + band(rol(number, 24), 0xff00ff00) end,
+  tohex = function(number, digits)
+    digits = tobit(digits or 8)
+    return (digits < 0 and "%08X" or "%08x"):format(tobit(number) % 2 ^ 32):sub(math.max(1, 9 - math.abs(digits)))
+  end,
 }
 
 local redis = {
@@ -86,7 +114,11 @@ local redis = {
     end
     return reply
   end,
-  setresp = function(version) command("setresp", version) end,
+  setresp = function(version)
+    version = math.floor(version)
+    assert(version == 2 or version == 3, "RESP version must be 2 or 3.")
+    command("setresp", version)
+  end,
   status_reply = function(text) return { ok = text } end,
   error_reply = function(text) return { err = (text:find(" ") and "" or "ERR ") .. text:gsub("^-", "") } end,
   sha1hex = helpers.sha1hex,
@@ -133,8 +165,8 @@ local environment = {
   end,
 }
 
-return function(script, call, keys, arguments)
-  command = call
+return function(script, call, keys, arguments, chance)
+  command, seed = call, chance % (2 ^ 31 - 2) + 1
   local is_done, result = pcall(setfenv(script, setmetatable({ KEYS = keys, ARGV = arguments }, environment)))
   setfenv(script, {})
   if is_done then

@@ -145,7 +145,9 @@ impl RecordReport {
                 ..bare
             },
             Entry::Record(record) => Self {
-                kind: if record.value.is_some() {
+                kind: if record.kind == proto::label::Kind::Hash {
+                    "hash"
+                } else if record.value.is_some() {
                     "put"
                 } else {
                     "delete"

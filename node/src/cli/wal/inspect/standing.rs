@@ -13,6 +13,7 @@ pub(super) struct StandingReport {
     name: Option<String>,
     is_void: bool,
     is_stale: bool,
+    floor: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -38,6 +39,7 @@ impl StandingReport {
             name: standing.name.map(|name| name.to_string()),
             is_void: standing.is_void,
             is_stale: standing.is_stale,
+            floor: standing.floor,
         }
     }
 

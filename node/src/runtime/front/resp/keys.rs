@@ -109,8 +109,8 @@ fn in_one_step(turn: &mut Turn<'_>, step: usize, is_write: bool) -> Result<bool,
     };
     turn.alone(async move |task, out| {
   let outcome = task.run(request).await;
-  // A full disk takes only single deletes.
-  let is_declined = matches!(&outcome, Outcome::Failed(text) if text.starts_with("ERR") || text.starts_with("NOREPLICAS") || step == 1 && text.starts_with("OOM"));
+  // Only single writes are repeated after a failover, and a full disk takes only single deletes.
+  let is_declined = matches!(&outcome, Outcome::Failed(text) if ["ERR", "NOREPLICAS", "TIMEOUT"].iter().any(|it| text.starts_with(it)) || step == 1 && text.starts_with("OOM"));
   task.connection.session().attempt = Some(!is_declined);
   if !is_declined { outcome.write(out); }
  })?;

@@ -80,12 +80,8 @@ pub(super) fn subscribe(turn: &mut Turn<'_>) -> Done {
         _ => Topic::SHARD,
     };
     let (is_in, mut topics) = (!name.ends_with(b"unsubscribe"), topics(turn, 1, sign)?);
-    if is_in && turn.connections.subscribers.topics_len() + topics.len() > Topic::PER_CORE_MAX {
-        return Err(format!(
-            "ERR the clients of a core have at most {} channels and patterns",
-            Topic::PER_CORE_MAX
-        )
-        .into());
+    if is_in {
+        turn.connections.subscribers.check_room(&topics)?;
     }
     let (own, mut replies) = (&mut turn.session.subscriptions, Vec::new());
     let mut write = |topic: Option<&Topic>, own: &Subscriptions| {
@@ -148,7 +144,19 @@ pub(super) fn pubsub(turn: &mut Turn<'_>) -> Done {
     match (&part[..], turn.words.len()) {
         (b"NUMPAT", 2) => list(turn, vec![Topic::PATTERN, b'*']),
         (b"CHANNELS" | b"SHARDCHANNELS", 2) => list(turn, vec![sign, b'*']),
-        (b"CHANNELS" | b"SHARDCHANNELS", 3) => list(turn, [vec![sign], turn.pattern(2)?].concat()),
+        (b"CHANNELS" | b"SHARDCHANNELS", 3) => {
+            // In Redis, stars do not match an empty name.
+            let pattern = turn.pattern(2)?;
+            let has_only_stars = !pattern.is_empty() && pattern.iter().all(|it| *it == b'*');
+            list(
+                turn,
+                [
+                    &[sign][..],
+                    if has_only_stars { &b"?*"[..] } else { &pattern },
+                ]
+                .concat(),
+            )
+        }
         (b"NUMSUB" | b"SHARDNUMSUB", _) => {
             let topics = topics(turn, 2, sign)?;
             turn.alone(async move |task, out| match count(task, &topics).await {
@@ -176,12 +184,18 @@ fn list(turn: &mut Turn<'_>, pattern: Vec<u8>) -> Done {
 }
 
 async fn count(task: &Task, topics: &[Topic]) -> Result<Vec<u8>, String> {
+    // A client of Redis Cluster adds up the answers of all nodes.
+    let host = if task.connection.session().redirects.is_some() {
+        task.connections.name.as_str()
+    } else {
+        ""
+    };
     let mut out = Vec::new();
     reply::array(&mut out, 2 * topics.len());
     for some in topics.chunks(TOPICS_PER_CALL) {
         let counts = task
             .call_broker(
-                [&b"count"[..]]
+                [b"count", host.as_bytes()]
                     .into_iter()
                     .chain(some.iter().map(Topic::as_bytes)),
             )

@@ -8,15 +8,18 @@ use super::server::unknown_part;
 use super::transaction::{self, Step};
 use super::{Done, Turn, error};
 use crate::engine::redis::lua::sha1;
-use crate::engine::redis::program::Program;
+use crate::engine::redis::program::{Outcome, Program};
 use crate::engine::redis::reply;
 use crate::runtime::front::users::Role;
+use proto::message::Request;
 
 pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
     let (name, words) = (turn.word(0).to_ascii_lowercase(), turn.all_words());
     let keys = turn.args(&words).of_script()?[0].len();
     let key = match common_key(turn, 3..3 + keys) {
-        Ok(key) => key,
+        Ok(key) => transaction::any_key(turn)
+            .filter(|_| keys == 0)
+            .unwrap_or(key),
         Err(why) => return transaction::refuse(turn, &why),
     };
     let (hash, source) = match name.starts_with(b"evalsha") {
@@ -25,6 +28,12 @@ pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
         false => add(turn, words[1], &EVALUATED)?,
     };
     let mode = turn.mode(!name.ends_with(b"_ro") && turn.session.role >= Some(Role::Write));
+    let may_publish = words[3..]
+        .iter()
+        .any(|it| it.len() <= 8 && it.to_ascii_lowercase().ends_with(b"publish"))
+        || source
+            .windows(7)
+            .any(|it| it.eq_ignore_ascii_case(b"publish"));
     let push = |program: &mut Program| {
         program.push(
             mode,
@@ -41,8 +50,18 @@ pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
     let mut program = Program::default();
     push(&mut program);
     let request = program.request(key)?;
+    if keys == 0 {
+        return turn.alone(async move |task, out| {
+            // It runs in the slot of the first key that it uses.
+            let mut answer = task.ask(request.clone()).await;
+            if let Some(key) = Outcome::elsewhere(&answer.borrowed()) {
+                answer = task.ask(Request { key, ..request }).await;
+            }
+            task.conclude(answer).await.write(out);
+        });
+    }
     // Only the requests on one key keep their order, and a tag lets a script reach further keys.
-    if keys != 1 || words[3].contains(&b'{') {
+    if keys > 1 || may_publish || words[3].contains(&b'{') {
         return turn.alone(async |task, out| task.run(request).await.write(out));
     }
     let request = request.borrowed();

@@ -95,17 +95,21 @@ impl Task {
         self.conclude(self.ask(program).await).await
     }
 
-    /// Publishes the messages of a program, whose writes are stored now.
+    /// Publishes the messages of a single command, whose writes are stored now.
     pub(super) async fn conclude(&self, answer: Answer<Vec<u8>>) -> Outcome {
         let outcome = Outcome::of(&answer.borrowed());
         if let Outcome::Done { messages, .. } = &outcome {
-            for [command, channel, text] in Bulks(messages).groups() {
-                if self.publish(command, channel, text).await.is_err() {
-                    break;
-                }
-            }
+            self.publish_all(Bulks(messages).array::<1>()[0]).await;
         }
         outcome
+    }
+
+    pub(super) async fn publish_all(&self, messages: &[u8]) {
+        for [command, channel, text] in Bulks(messages).groups() {
+            if self.publish(command, channel, text).await.is_err() {
+                break;
+            }
+        }
     }
 
     pub(super) async fn publish(
@@ -141,7 +145,7 @@ impl Task {
         }
     }
 
-    async fn ask(&self, request: Request<Vec<u8>>) -> Answer<Vec<u8>> {
+    pub(super) async fn ask(&self, request: Request<Vec<u8>>) -> Answer<Vec<u8>> {
         self.connections
             .asks
             .ask(&self.connections.shell, self.connection.place, request)

@@ -23,7 +23,7 @@ pub(super) struct Transaction {
     /// A question about the ring, such as KEYS, ends a phase. There are none after a refused command.
     phases: Vec<Phase>,
     /// The database before MULTI.
-    database: u8,
+    pub(super) database: u8,
 }
 
 #[derive(Default)]
@@ -138,6 +138,15 @@ pub(super) fn watch(turn: &mut Turn<'_>) -> Done {
         task.connection.session().watches = watches.unwrap_or_else(Watches::Failed);
         reply::ok(out);
     })
+}
+
+/// A key of the open transaction, for a script that has none.
+pub(super) fn any_key(turn: &Turn<'_>) -> Option<Key> {
+    let programs = &turn.session.transaction.as_ref()?.phases.last()?.programs;
+    match turn.session.watches {
+        Watches::Tokens(key, _) => Some(key),
+        _ => Some(programs.values().next()?.0),
+    }
 }
 
 /// Queues a command on keys.
@@ -275,7 +284,7 @@ fn plan(turn: &Turn<'_>, mut phases: Vec<Phase>, watches: Watches) -> Result<Vec
         Watches::Failed(why) => return Err(why),
     };
     if !may_split && phases.iter().map(|it| it.programs.len()).sum::<usize>() > 1 {
-        return Err(CROSS_SLOT.into());
+        return Err(if phases.len() == 1 { CROSS_SLOT } else { "CROSSSLOT a command on the whole ring or node, such as KEYS, would split this transaction; nothing was changed" }.into());
     }
     phases
         .into_iter()
@@ -297,15 +306,20 @@ async fn run_all(
     mut bytes: usize,
 ) -> Vec<(Slot, Outcome)> {
     let outcomes = stream::iter(requests)
-        .map(async |request| (request.key.slot(), task.run(request).await))
+        .map(async |request| {
+            (
+                request.key.slot(),
+                Outcome::of(&task.ask(request).await.borrowed()),
+            )
+        })
         .buffer_unordered(SLOTS_AT_ONCE);
     outcomes
         .map(|(slot, outcome)| {
-            if let Outcome::Done { replies, .. } = &outcome {
+            if let Outcome::Done { replies, messages } = &outcome {
                 if !has_room(&task.connections, bytes + replies.len()) {
                     return (slot, Outcome::Failed(NO_ROOM.into()));
                 }
-                bytes += replies.len();
+                bytes += replies.len() + messages.len();
                 task.connection.kept_bytes.set(bytes);
                 task.connection.account();
             }
@@ -316,12 +330,16 @@ async fn run_all(
 }
 
 async fn answer(task: &Task, steps: Vec<Step>, outcomes: Vec<(Slot, Outcome)>, out: &mut Vec<u8>) {
-    let results = Vec::from_iter(outcomes.into_iter().map(|(slot, it)| (slot, replies(it))));
-    let mut lists = BTreeMap::from_iter(
-        results
-            .iter()
-            .map(|(slot, it)| (*slot, it.as_deref().map(Bulks).map_err(String::as_str))),
-    );
+    let mut lists = BTreeMap::from_iter(outcomes.iter().map(|(slot, it)| {
+        (
+            *slot,
+            match it {
+                Outcome::Done { replies, messages } => Ok(Bulks(replies).zip(Bulks(messages))),
+                Outcome::Failed(why) => Err(why.as_str()),
+                Outcome::Conflict => Err(LOST),
+            },
+        )
+    }));
     let mut next = |slot| {
         lists
             .get_mut(&slot)
@@ -337,8 +355,15 @@ async fn answer(task: &Task, steps: Vec<Step>, outcomes: Vec<(Slot, Outcome)>, o
                 out.extend(reply);
                 Ok(())
             }
-            Step::Slot(slot) => next(slot).map(|reply| out.extend(reply)),
-            Step::Parts(slots) => merge(&Vec::from_iter(slots.into_iter().map(&mut next)), out),
+            Step::Slot(slot) => {
+                let done = next(slot);
+                task.publish_all(done.unwrap_or_default().1).await;
+                done.map(|(reply, _)| out.extend(reply))
+            }
+            Step::Parts(slots) => merge(
+                &Vec::from_iter(slots.into_iter().map(|slot| Ok(next(slot)?.0))),
+                out,
+            ),
             Step::Job(_) if out.len() > BYTES_MAX => {
                 Err("ERR the replies of the transaction exceed 128 MiB")
             }

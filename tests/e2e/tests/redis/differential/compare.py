@@ -26,7 +26,7 @@ WORDS = {
     # Their sums are exact in binary too; only `sum` and SUM hold them.
     "float": [0, 3, "0.5", "-1.25", "2e2", ".5", "+1", "inf", "nan", "1 "],
     "field": ["f", "g", "fg", "", "\0\xff", "f" * 70],
-    "name": ["", "me", "a b", "\xff", "n" * 300],
+    "name": ["", "me", "a b", "\xff", "n" * 256],
     "db": [0, 0, 0, 1, 1, 15, 16],
     "type": ["u1", "u8", "i5", "i16", "u63", "i64", "i64", "u64"],
     "offset": [0, 3, 8, 61, "#0", "#2"],
@@ -315,7 +315,7 @@ class Run:
     def load(self, who):
         source, *rest = self.script()
         name = hashlib.sha1(source.encode()).hexdigest()
-        self.send(who, *self.random.sample([
+        self.send(who, ["SCRIPT", "FLUSH"], *self.random.sample([
             ["SCRIPT", "LOAD", source], ["SCRIPT", "EXISTS", name],
             ["EVALSHA", name, *rest], ["EVALSHA_RO", name.upper(), *rest],
             ["EVAL", source, self.pick(["-1", "x", "9"])]], 5))

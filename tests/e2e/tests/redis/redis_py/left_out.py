@@ -11,31 +11,22 @@ import pytest
 ERRORS = {
     r"unknown command": "Chordite does not have this command",
     r"unknown subcommand .* Try (CLIENT|COMMAND|CONFIG) HELP": "Chordite does not have this subcommand",
-    r"there are no transactions": "there are no transactions",
+    r"hash to the same slot": "its keys have different slots",
     r"settings are in the node's configuration file": "clients cannot change settings",
-    r"slowlog-log-slower-than": "there is no list of slow commands",
+    r"slowlog-log-slower-than": "clients cannot change settings",
 }
 
 LEFT_OUT = {
     "the client has no password to log in with": ["test_auth"],
-    "CLIENT INFO tells only the id, the name and the version of the protocol": [
-        "test_client_info",
-        "test_client_setinfo",
-    ],
     "CONFIG GET shows only a few settings": ["test_config_get", "test_config_get_multi_params"],
-    "there is only database 0": ["test_select", "test_copy_to_another_database"],
-    "there are fewer commands": [
-        "test_command",
-        "test_command_count",
-        "test_command_list",
-        "test_command_getkeys",
-    ],
+    "there are fewer commands": ["test_command_list"],
+    "there is no CLIENT KILL": ["test_client_kill_filter_by_laddr"],
     "its value has 5 MB": ["test_large_responses"],
     "there is no command ACL": ["test_exec_error_in_pipeline_redacts_credentials"],
 }
 
 # These connect to other servers, such as one at port 6379.
-NOT_RUN = ["test_client_setinfo_with_driver_info", "test_psync", "test_sync"]
+NOT_RUN = ["test_client_setinfo", "test_client_setinfo_with_driver_info", "test_psync", "test_sync"]
 
 
 def pytest_collection_modifyitems(items):
@@ -54,7 +45,7 @@ def pytest_collection_modifyitems(items):
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item, call):
     report = yield
-    if report.failed:
+    if report.failed and call.excinfo:
         for error, reason in ERRORS.items():
             if re.search(error, str(call.excinfo.value)):
                 report.outcome = "skipped"
