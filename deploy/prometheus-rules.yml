@@ -67,7 +67,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refuses writes: its disk is full or has failed, see /readyz"
       - alert: ChorditeTombstonesDropped
-        expr: increase(chordite_tombstones_dropped_total[15m]) > 0
+        expr: increase(chordite_tombstones_dropped_total[15m]) > 0 unless chordite_store_evicted_total > 0
         labels: {severity: warn}
         annotations:
           summary: "{{ $labels.instance }} has no room for tombstones: deleted values may come back"

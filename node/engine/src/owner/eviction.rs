@@ -2,6 +2,7 @@
 //!
 //! A core that is nearly full asks the servers of its records, itself among them, for their shares of
 //! the excess. Each of them chooses from a sample of the values that this core has copies of.
+//! A copy that is not in sync does not count: it may be full of values that are evicted already.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -197,15 +198,7 @@ fn victims(owner: &mut Owner, (host, core): &(NodeName, u8), evict: Evict, now: 
         let slot = record.key.slot();
         if owner.serves(|| slot)
             && slot.core(evict.cores) == *core
-            && (is_own
-                || owner
-                    .shard
-                    .standing(slot)
-                    .mark
-                    .as_ref()
-                    .is_some_and(|it| it.names(host))
-                || places.holders(slot).contains(host)
-                || owner.is_heir(host, slot))
+            && (is_own || owner.replica.is_in_sync(slot, host))
         {
             let probe = owner.shard.store().probe(&record.key);
             let age = match owner.evictor.policy {

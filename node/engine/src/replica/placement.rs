@@ -174,7 +174,7 @@ impl Placement {
     }
 
     /// The hosts that should have a copy, besides this one.
-    pub(crate) fn holders(&self, slot: Slot) -> Arc<[NodeName]> {
+    pub(super) fn holders(&self, slot: Slot) -> Arc<[NodeName]> {
         Arc::clone(
             self.stretch(slot)
                 .holders

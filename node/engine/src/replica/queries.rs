@@ -108,6 +108,12 @@ impl Replica {
         !is_shared && (self.host.config.copies < 2 || self.places().holders(slot).is_empty())
     }
 
+    pub(crate) fn is_in_sync(&self, slot: Slot, host: &NodeName) -> bool {
+        self.slots
+            .get(slot)
+            .is_some_and(|it| it.repair.is_in_sync(host))
+    }
+
     /// Whether no write waits for other hosts.
     #[must_use]
     pub fn is_quiet(&self) -> bool {

@@ -32,7 +32,10 @@ pub(super) async fn run(node: &Node) -> ServeError {
         if doubts.len() == node.cores.len() {
             doubt_log.look(total_doubt(&doubts));
         }
-        if dropped > told && Instant::now() >= tell_at {
+        if dropped > told
+            && node.current().config.eviction == crate::engine::store::Eviction::None
+            && Instant::now() >= tell_at
+        {
             tracing::warn!(
                 count = dropped - told,
                 "tombstones had no room, so deleted values may come back: raise memory_max"

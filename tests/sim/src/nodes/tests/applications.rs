@@ -265,7 +265,7 @@ fn messages_come_at_most_once_and_in_order_and_find_a_new_broker() {
                     lease.handle_answer(&answer.borrowed());
                 }
                 let topic = Topic::new(Topic::CHANNEL, format!("news{number}").as_bytes()).unwrap();
-                trial.ask(
+                let answer = trial.ask(
                     [broker::call([
                         b"publish",
                         topic.as_bytes(),
@@ -281,8 +281,14 @@ fn messages_come_at_most_once_and_in_order_and_find_a_new_broker() {
                 }
                 assert!(
                     last == number || trial.away == Some(0) || (5..10).contains(&(number % 20)),
-                    "{number} is lost"
+                    "{number} is lost at {:?} without {:?}: {answer:?}",
+                    trial.world.now(),
+                    trial.away
                 );
+                // A silent host is given up after three requests of up to 4 s.
+                if number % 20 == 9 {
+                    trial.world.run_for(seconds(12));
+                }
                 if number % 20 == 15 {
                     trial.heal();
                 }
