@@ -62,6 +62,7 @@ pub fn head(kind: Kind, name: &[u8]) -> [u8; HEAD_BYTES] {
 }
 
 /// Takes the label from the start of `bytes`: the type and the name.
+#[inline(always)]
 pub fn take<'a>(bytes: &mut &'a [u8]) -> Option<(Kind, Option<&'a [u8]>)> {
     let &[kind, 0, low, high] = bytes.split_off(..HEAD_BYTES)? else {
         return None;

@@ -107,11 +107,13 @@ impl<'a> Record<'a> {
     }
 
     /// Bytes of the record after its head.
+    #[inline(always)]
     pub(crate) fn body_bytes(&self) -> usize {
         self.content_bytes() + if self.has_end() { END_BYTES } else { 0 }
     }
 
     /// Bytes of the value and the label.
+    #[inline(always)]
     pub(crate) fn content_bytes(&self) -> usize {
         self.value.map_or(0, <[u8]>::len) + self.label_bytes()
     }
@@ -123,11 +125,10 @@ impl<'a> Record<'a> {
 
     #[inline(always)]
     fn label_bytes(&self) -> usize {
-        if self.has_label() {
-            label::HEAD_BYTES + self.name.map_or(0, <[u8]>::len)
-        } else {
-            0
-        }
+        self.name.map_or(
+            usize::from(self.kind != Kind::String) * label::HEAD_BYTES,
+            |name| label::HEAD_BYTES + name.len(),
+        )
     }
 
     const fn has_end(&self) -> bool {

@@ -207,6 +207,7 @@ impl<'a> Entry<'a> {
 
     /// Bytes of the entry in a log, with its padding.
     #[must_use]
+    #[inline(always)]
     pub fn padded_bytes(&self) -> usize {
         self.length().next_multiple_of(ALIGN_BYTES)
     }
@@ -221,6 +222,7 @@ impl<'a> Entry<'a> {
         }
     }
 
+    #[inline(always)]
     fn length(&self) -> usize {
         match self {
             Self::Commit(_) => COMMIT_BYTES,

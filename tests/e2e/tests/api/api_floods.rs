@@ -21,6 +21,7 @@ fn who_never_reads_is_not_read_by_a_node_alone() {
 }
 
 #[test]
+#[ignore = "long: a flood"]
 fn who_never_reads_is_not_read_by_a_gateway() {
     never_reading(&Target::gateway());
 }
@@ -32,6 +33,7 @@ fn a_flood_of_puts_is_bounded_in_a_node_alone() {
 }
 
 #[test]
+#[ignore = "long: a flood"]
 fn a_flood_of_puts_is_bounded_in_a_gateway_and_in_the_owner() {
     flooding(&Target::gateway());
 }

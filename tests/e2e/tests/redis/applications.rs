@@ -310,9 +310,17 @@ fn a_full_cache_takes_all_writes_and_keeps_what_is_read() {
     for batch in 0..240 {
         let mut pipeline = redis::pipe();
         for number in 0..50 {
-            pipeline.set_ex(50 * batch + number, &value, 9_999);
+            pipeline.set_ex(50 * batch + number, &value, 9_999).ignore();
         }
-        pipeline.get("hot").exec(client).unwrap();
+        // Programs that have to wait for room keep their order.
+        let counts: (i32, i32) = pipeline
+            .get("hot")
+            .ignore()
+            .hincr("count", "n", 1)
+            .hincr("count", "n", 1)
+            .query(client)
+            .unwrap();
+        assert_eq!(counts, (2 * batch + 1, 2 * batch + 2));
     }
     check(client, "MGET lasting hot cold", "['1' '1' nil]");
     deadline::until("each value is there or counted", secs(20), || {
@@ -321,7 +329,7 @@ fn a_full_cache_takes_all_writes_and_keeps_what_is_read() {
             .iter()
             .map(|it| info(it.resp, "evicted_keys"))
             .sum();
-        (run(client, "DBSIZE") == (12_003 - evicted).to_string()).then_some(())
+        (run(client, "DBSIZE") == (12_004 - evicted).to_string()).then_some(())
     });
     let refusal = (0..500).find_map(|number| {
         client

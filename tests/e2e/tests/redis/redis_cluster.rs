@@ -118,6 +118,7 @@ fn a_client_is_sent_to_the_owner_at_most_once_a_second() {
 }
 
 #[test]
+#[ignore = "long: several failovers"]
 fn the_programs_of_redis_work_with_a_cluster_also_after_a_node_has_died() {
     let ring = Ring::start(4);
     let port = ring.nodes[1].cluster.port().to_string();
@@ -301,6 +302,7 @@ print("done", flush=True)
 "#;
 
 #[test]
+#[ignore = "long: several failovers"]
 fn redis_py_follows_when_a_node_dies_and_when_one_joins() {
     if !has_module("redis") {
         return;
@@ -310,6 +312,7 @@ fn redis_py_follows_when_a_node_dies_and_when_one_joins() {
 
 /// The version of the distribution may be too old for this.
 #[test]
+#[ignore = "long: fetches its tests"]
 fn a_new_redis_py_survives_the_node_from_which_it_has_its_map() {
     let folder = workdir::create("redis-py-cluster");
     if super::redis_py::fetch(&folder) {

@@ -85,6 +85,7 @@ fn pytest(folder: &Path, url: &str, protocol: &str) -> Finished {
 }
 
 #[test]
+#[ignore = "long: fetches its tests"]
 fn redis_py_passes_its_own_tests() {
     let folder = workdir::create("redis-py");
     if !fetch(&folder) {

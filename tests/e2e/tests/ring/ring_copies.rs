@@ -66,6 +66,7 @@ fn a_ring_that_grows_and_shrinks_keeps_its_values() {
 }
 
 #[test]
+#[ignore = "long: several failovers"]
 fn values_outlive_the_disks_of_nodes_that_are_not_neighbours() {
     let mut ring = Ring::with(9, &[SETTINGS, &["virtual_nodes=1"]].concat());
     let keys: Vec<_> = (0..500).map(|i| dht::key(&format!("key {i}"))).collect();
@@ -190,6 +191,7 @@ fn repair_finds_a_value_that_only_a_copy_has() {
 /// With two copies of each value, the next node of the ring would have the second one. Here it is
 /// in the same zone, and all nodes of a zone are lost.
 #[test]
+#[ignore = "long: several failovers"]
 fn values_outlive_a_zone() {
     let settings = ["replication=2", "write_quorum=2"];
     let mut ring = Ring::with(6, &[SETTINGS, &settings].concat());

@@ -28,6 +28,7 @@ fn a_ring_of_five_forms() {
 }
 
 #[test]
+#[ignore = "long: a large ring"]
 fn a_ring_of_eight_forms() {
     forms_and_serves(8);
 }

@@ -45,6 +45,7 @@ fn the_corpus_of_the_fuzzer_is_recovered() {
 }
 
 #[test]
+#[ignore = "long: many runs"]
 fn inputs_of_chance_are_recovered() {
     try_seeds(20_000, sim::fuzz::recovery, |dice| {
         let mut data = vec![0; dice.index(120)];

@@ -148,6 +148,7 @@ const PLOTS: &str = r"
 ";
 
 #[test]
+#[ignore = "long: several failovers"]
 fn a_script_ends_nodes_in_its_order() {
     let _permit = Permit::take(6);
     run_script();

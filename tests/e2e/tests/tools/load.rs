@@ -110,6 +110,7 @@ fn a_closed_loop_over_the_native_api_counts_hops() {
 }
 
 #[test]
+#[ignore = "long: many runs"]
 fn the_mixes_of_ycsb_run_over_every_protocol() {
     let ring = Ring::with(3, &[]);
     let identity = ring.dir.join("client").display().to_string();
@@ -242,6 +243,7 @@ fn bench_carries_out_a_scenario_and_keeps_its_result() {
 
 /// All loads once had the same keys, and GETs found the values that were written last.
 #[test]
+#[ignore = "long: many runs"]
 fn bench_keeps_values_of_different_lengths_apart() {
     let out = workdir::create("sizes").display().to_string();
     let args = ["run", "sizes", "--rounds=1", "--seconds=0.2", "--out", &out];

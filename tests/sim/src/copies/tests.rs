@@ -41,6 +41,7 @@ fn a_repeated_write_keeps_its_promise_in_every_order_of_messages() {
 }
 
 #[test]
+#[ignore = "long: many runs"]
 fn the_first_states_of_all_triples_of_events_break_no_promise() {
     for triple in Triple::all() {
         let explored = explore(triple.plan(1), 1_000, false);

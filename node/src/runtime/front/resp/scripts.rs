@@ -28,12 +28,7 @@ pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
         false => add(turn, words[1], &EVALUATED)?,
     };
     let mode = turn.mode(!name.ends_with(b"_ro") && turn.session.role >= Some(Role::Write));
-    let may_publish = words[3..]
-        .iter()
-        .any(|it| it.len() <= 8 && it.to_ascii_lowercase().ends_with(b"publish"))
-        || source
-            .windows(7)
-            .any(|it| it.eq_ignore_ascii_case(b"publish"));
+    let is_confined = keys == 1 && is_confined(&source, &words[3..]);
     let push = |program: &mut Program| {
         program.push(
             mode,
@@ -60,8 +55,7 @@ pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
             task.conclude(answer).await.write(out);
         });
     }
-    // Only the requests on one key keep their order, and a tag lets a script reach further keys.
-    if keys > 1 || may_publish || words[3].contains(&b'{') {
+    if !is_confined {
         return turn.alone(async |task, out| task.run(request).await.write(out));
     }
     let request = request.borrowed();
@@ -74,6 +68,20 @@ pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
         task.conclude(answer.await).await.write(out);
     });
     Ok(())
+}
+
+/// Whether a script seems to use only its one key, and so keeps its order without waiting for other
+/// commands. It would need a tag to reach a further key.
+fn is_confined(source: &[u8], arguments: &[&[u8]]) -> bool {
+    let literals = source
+        .split(|it| *it == b'\n')
+        .flat_map(|line| line.split(|it| b"'\"".contains(it)).skip(1).step_by(2));
+    literals.chain(arguments.iter().copied()).all(|text| {
+        !text.contains(&b'{')
+            && !text
+                .last_chunk::<7>()
+                .is_some_and(|it| it.eq_ignore_ascii_case(b"publish"))
+    })
 }
 
 pub(super) fn script(turn: &mut Turn<'_>) -> Done {

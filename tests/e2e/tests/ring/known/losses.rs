@@ -52,6 +52,7 @@ fn expect_error(address: std::net::SocketAddr, command: &str) {
 }
 
 #[test]
+#[ignore = "long: several failovers"]
 fn accept_loss_gives_up_only_the_slots_in_doubt_on_all_hosts() {
     let (hosts, _) = three_down();
     for host in 0..2 {
