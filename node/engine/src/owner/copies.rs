@@ -394,6 +394,7 @@ fn slot_of(request: RequestId) -> Slot {
 }
 
 impl Copies for Shard {
+    #[inline(always)]
     fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError> {
         self.apply_copy(record, slot, now).map(|_| ())
     }

@@ -23,7 +23,7 @@ impl Replica {
     }
 
     /// Whether this host answers for a slot, and its writes concern other hosts.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn is_replicated(&mut self, slot: Slot) -> bool {
         (self.is_serving(slot) || self.is_in_doubt(|| slot))
             && !self
@@ -35,6 +35,7 @@ impl Replica {
 
     /// Sends a write to the holders. This host serves the slot, and has appended the record with
     /// this lsn. Ends in a [`super::ReplicaOutput::Stored`] or [`super::ReplicaOutput::Unknown`].
+    #[inline(always)]
     pub fn write(
         &mut self,
         slot: Slot,
@@ -272,16 +273,8 @@ impl Replica {
             name: mandate.and(streamed.name),
             ..unstreamed(streamed)
         };
-        let apply = |copies: &mut dyn Copies| {
-            copies.observe(record.version.stamp.max(mandate.map_or(0, |it| it.clock)));
-            match group {
-                [_] => copies.apply(&record, slot, now).is_ok(),
-                _ => copies
-                    .apply_all(group.iter().map(unstreamed).collect(), slot, now)
-                    .is_ok(),
-            }
-        };
-        if is_admitted && apply(copies) {
+        let stamp = record.version.stamp.max(mandate.map_or(0, |it| it.clock));
+        if is_admitted && apply(copies, &record, group, stamp, now) {
             return true;
         }
         // The reason for a refusal goes to the sender's slot.
@@ -289,7 +282,7 @@ impl Replica {
         let (asker, mut is_stored) = ((from, ReplyTo { request, ..to }), false);
         self.step(slot, copies, now, |state, cx| {
             if state.admit_stream(asker, streamed.member, mandate, cx) {
-                is_stored = !is_admitted && apply(cx.copies);
+                is_stored = !is_admitted && apply(cx.copies, &record, group, stamp, now);
                 if !is_stored {
                     state.refuse_record(asker, cx);
                 }
@@ -303,4 +296,21 @@ impl Replica {
         }
         is_stored
     }
+}
+
+/// `first` is the first record of the group.
+#[inline(always)]
+fn apply(
+    copies: &mut (impl Copies + ?Sized),
+    first: &Record<'_>,
+    group: &[Streamed<'_>],
+    stamp: u64,
+    now: Now,
+) -> bool {
+    copies.observe(stamp);
+    match group {
+        [only] => copies.apply(first, only.slot, now),
+        _ => copies.apply_all(group.iter().map(unstreamed).collect(), group[0].slot, now),
+    }
+    .is_ok()
 }

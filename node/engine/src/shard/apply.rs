@@ -2,6 +2,7 @@
 //! key has if it has a higher version. Otherwise it changes nothing.
 
 use proto::key::Key;
+use proto::label::Kind;
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -254,7 +255,19 @@ impl Shard {
             _ => return Err(WriteError::NotOpen),
         };
         self.stamp = self.stamp.max(record.version.stamp);
-        let lsn = match log.append(&Entry::Record(*record), self.stamp) {
+        // Most records have no label, and the compiler leaves out its code for them.
+        let appended = match record.has_label() {
+            false => log.append(
+                &Entry::Record(Record {
+                    name: None,
+                    kind: Kind::String,
+                    ..*record
+                }),
+                self.stamp,
+            ),
+            true => log.append(&Entry::Record(*record), self.stamp),
+        };
+        let lsn = match appended {
             Ok(lsn) => lsn,
             Err(error) => {
                 promise.into_iter().for_each(|it| self.store.release(it));
@@ -274,6 +287,7 @@ impl Shard {
     }
 
     /// The version and the end of a key's newest record, committed or not.
+    #[inline(always)]
     pub(crate) fn newest(&self, probe: Probe, key: &Key, now: Now) -> Option<Newest> {
         let last = self.in_flight.last(probe.hash(), key);
         let held = || self.store.newest(&self.store.place(probe, key), now);

@@ -218,6 +218,7 @@ impl ApiQueue {
     }
 
     /// Adds a request that is about to start. It holds `held_bytes` of a value until it ends.
+    #[inline(always)]
     pub(crate) fn start(&mut self, key: Key, form: Form, held_bytes: usize) -> u32 {
         self.push_asked(key, form, false, held_bytes)
     }
