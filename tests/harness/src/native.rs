@@ -38,6 +38,13 @@ impl Own {
     /// A node or a client called `name` in the ring called `ring`.
     #[must_use]
     pub fn new(pems: Pems, ring: &str, name: &NodeName, role: Role) -> Self {
+        let is_kademlia = role == Role::Node
+            && std::env::var("CHORDITE_ROUTING").is_ok_and(|it| it == "kademlia");
+        let routing = if is_kademlia {
+            proto::kademlia::FEATURE_KADEMLIA
+        } else {
+            0
+        };
         let params = circle::params(ring);
         Self {
             pems,
@@ -46,7 +53,7 @@ impl Own {
                 name: name.clone(),
                 params,
                 copies: CopyRules::default(),
-                features: proto::message::level::FEATURE_FORMAT_3,
+                features: proto::message::level::FEATURE_FORMAT_3 | routing,
             },
         }
     }

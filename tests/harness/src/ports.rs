@@ -1,12 +1,12 @@
 //! Ports for the nodes under test. They lie below the range from which the kernel chooses ports for
 //! outgoing connections, so that a killed node finds its port free when it restarts.
 //!
-//! A test program locks a file to reserve a block of ports, and hands them out in turn. So test
-//! programs that run at the same time do not collide.
+//! A test program reserves a block of ports with an abstract socket, and hands them out in turn. So
+//! test programs that run at the same time do not collide, also those of different users.
 
-use std::env;
-use std::fs::{self, File};
 use std::net::TcpListener;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::{Mutex, OnceLock};
 
 /// Finds `count` successive free ports and returns the first.
@@ -33,23 +33,21 @@ struct Block {
     next: u16,
     end: u16,
     /// Keeps the block locked while the process lives.
-    _lock: File,
+    _lock: UnixDatagram,
 }
 
 fn block() -> &'static Mutex<Block> {
     static BLOCK: OnceLock<Mutex<Block>> = OnceLock::new();
     BLOCK.get_or_init(|| {
-        let folder = env::temp_dir().join("chordite-test-ports");
-        fs::create_dir_all(&folder).expect("the folder for temporary files is writable");
         for start in (FIRST..LAST).step_by(usize::from(BLOCK_PORTS)) {
-            let file = File::create(folder.join(start.to_string())).expect("a lock file");
-            if file.try_lock().is_ok() {
+            let name = SocketAddr::from_abstract_name(format!("chordite-test-ports-{start}"));
+            if let Ok(lock) = UnixDatagram::bind_addr(&name.expect("a short name")) {
                 let end = start + BLOCK_PORTS;
                 return Mutex::new(Block {
                     start,
                     next: start,
                     end,
-                    _lock: file,
+                    _lock: lock,
                 });
             }
         }
