@@ -241,13 +241,13 @@ impl Owner {
                 self.marking.handle_empty_log();
             }
             self.shard = Shard::with_encrypted_log(self.config.shard, log, encryption, files);
-            self.shard.set_cache(self.evictor.is_on());
+            self.shard.set_eviction(self.evictor.policy);
         }
     }
 
     pub(crate) fn set_eviction(&mut self, policy: Eviction) {
         self.evictor.policy = policy;
-        self.shard.set_cache(self.evictor.is_on());
+        self.shard.set_eviction(self.evictor.policy);
         self.replica.set_eviction(policy);
         if self.evictor.is_on() {
             self.evictor.recency.fit(0);

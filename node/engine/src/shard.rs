@@ -25,7 +25,7 @@ use self::in_flight::InFlight;
 pub(super) use self::in_flight::Last;
 use self::standings::Standings;
 use super::store::record::RecordRef;
-use super::store::{Probe, PutError, Segments, Store, StoreLimits, Swept};
+use super::store::{Eviction, Probe, PutError, Segments, Store, StoreLimits, Swept};
 use super::wal::cipher::Encryption;
 use super::wal::disk::{DiskDone, DiskJob};
 use super::wal::log::{AppendError, Dropped, Log, LogReport};
@@ -368,8 +368,8 @@ impl Shard {
         self.keeps_expired = keeps;
     }
 
-    pub(crate) fn set_cache(&mut self, is_cache: bool) {
-        self.store.set_cache(is_cache);
+    pub(crate) fn set_eviction(&mut self, policy: Eviction) {
+        self.store.set_eviction(policy);
     }
 
     /// Changes the memory cap. It removes no records.

@@ -12,6 +12,7 @@ mod lists;
 #[cfg(test)]
 mod model;
 mod origin;
+mod pins;
 mod policy;
 mod prefetch;
 mod promise;
@@ -39,6 +40,7 @@ use self::filing::due_s;
 use self::index::Index;
 pub use self::leaves::KeyRange;
 pub(crate) use self::origin::{Origin, Segments};
+use self::pins::Pins;
 pub use self::policy::Eviction;
 pub use self::prefetch::prefetch;
 pub(crate) use self::prefetch::{prefetch_start, prefetch_whole};
@@ -91,6 +93,8 @@ pub struct Store {
     dropped_tombstones: u64,
     /// The greatest stamp among them for each slot. Only a cache has this table, and keeps fewer tombstones.
     dropped_stamps: Vec<u64>,
+    /// Only a cache with a volatile policy has them. They do not count towards the cap.
+    pins: Option<Pins>,
     /// Bytes of all keys and values.
     payload_bytes: u64,
     /// Entries of the index that are reserved for writes in flight.
@@ -237,6 +241,7 @@ impl Store {
             slots: Slots::new(LIST_RECORDS_MAX),
             tallies: vec![Vec::new(); usize::from(proto::key::DATABASES)],
             dropped_stamps: Vec::new(),
+            pins: None,
             seed,
             memory_max: limits.memory_max,
             values: 0,

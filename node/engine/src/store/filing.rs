@@ -15,7 +15,7 @@ use super::record::{
 };
 use super::slab::{Handle, Slab, SlabCursor};
 use super::wheel::Wheel;
-use super::{Newest, Origin, Probe, PutError, PutOutcome, Store, check_length};
+use super::{Eviction, Newest, Origin, Probe, PutError, PutOutcome, Store, check_length};
 
 /// The place of a key's record, or the key's hash if it has none. It is valid until the store
 /// changes.
@@ -245,7 +245,11 @@ impl Store {
             .unwrap_or(0)
     }
 
-    pub(crate) fn set_cache(&mut self, is_cache: bool) {
+    pub(crate) fn set_eviction(&mut self, policy: Eviction) {
+        let is_cache = policy != Eviction::None;
+        if is_cache && !policy.may_evict(0) {
+            self.pins.get_or_insert_default();
+        }
         self.dropped_stamps.resize(
             if is_cache {
                 proto::slot::SLOTS.into()
@@ -273,12 +277,38 @@ impl Store {
         dropped.count() > 0
     }
 
-    /// Drops the tombstone that ends first. Returns false if there is none.
+    #[cold]
+    fn pin(&mut self, hash: u64, key: Key, now: Now) {
+        if let Some(pins) = &mut self.pins
+            && let Some((hash, key)) = pins.insert(hash, key, self.memory_max)
+            && let Some(unpinned) = self.find(hash, &key)
+            && self.slab.slot(unpinned).is_tombstone()
+        {
+            self.move_grave(unpinned, due_s(self.slab.slot(unpinned).end_ms(), now));
+        }
+    }
+
+    fn move_grave(&mut self, handle: Handle, due_s: u64) {
+        self.graves.unlink(&mut self.slab, handle);
+        self.graves.link(&mut self.slab, handle, due_s);
+    }
+
+    /// Drops the tombstone that ends first, but a pinned one only if there is no other. Returns false
+    /// if there is none.
     fn drop_tombstone(&mut self) -> bool {
-        let Some(first) = self.graves.first() else {
-            return false;
+        let (hash, first) = loop {
+            let Some(first) = self.graves.first() else {
+                return false;
+            };
+            let hash = self.hash(self.slab.slot(first).key());
+            if self.pins.as_ref().is_some_and(|pins| pins.contains(hash)) {
+                // It becomes the first record of the last bucket.
+                self.move_grave(first, u64::MAX);
+            }
+            if self.graves.first() == Some(first) {
+                break (hash, first);
+            }
         };
-        let hash = self.hash(self.slab.slot(first).key());
         let Record { key, version, .. } = self.slab.slot(first).record();
         self.note_dropped(&key, version.stamp);
         self.unfile(hash, first);
@@ -318,6 +348,9 @@ impl Store {
         }
         if !stays {
             self.schedule(at, record, now);
+        }
+        if self.pins.is_some() && old_expiry_ms == 0 && record.expiry_ms != 0 {
+            self.pin(hash, record.key, now);
         }
         *self.count_mut(was_tombstone) -= 1;
         *self.count_mut(is_tombstone) += 1;

@@ -462,3 +462,30 @@ fn a_name_is_kept_beside_values_of_any_length_and_counted_in_its_slot() {
         (Tally::default(), 0)
     );
 }
+
+#[test]
+fn a_volatile_cache_keeps_the_latest_tombstones_of_values_without_expiry() {
+    let (mut store, now) = (store(4 << 20), Now::default());
+    store.set_eviction(Eviction::VolatileLru);
+    for number in 0..30_000 {
+        let expiry_ms = if number % 10 == 0 { 0 } else { 90_000 };
+        store.put(&record(number, 1, expiry_ms, b"x"), now).unwrap();
+        store.put(&tombstone(number, 2, 60_000), now).unwrap();
+    }
+    for number in (0..30_000).step_by(10).map(|it| 29_990 - it).take(1024) {
+        assert_eq!(
+            store.put(&record(number, 1, 0, b"x"), now),
+            Ok(PutOutcome::Stale)
+        );
+    }
+    store.advance(
+        Now {
+            mono: std::time::Duration::from_secs(100),
+            wall_ms: 100_000,
+        },
+        usize::MAX,
+    );
+    assert!(store.tombstones <= 1024, "those that lost their pins end");
+    fill(&mut store, 100);
+    assert_eq!(store.tombstones, 0, "a value is worth more");
+}

@@ -252,6 +252,43 @@ fn an_eviction_brings_no_older_value_back() {
 }
 
 #[test]
+fn evictions_do_not_displace_the_tombstone_of_a_value_without_expiry() {
+    const LIFETIME_S: u32 = 14 * 86_400;
+    let cache = |setup: &mut Setup| {
+        (setup.eviction, setup.memory_max) =
+            (Eviction::ALL[2 + setup.seed as usize / 2 % 2], 512 << 10);
+    };
+    let flood = |trial: &mut Trial, from: usize| {
+        for first in (from..from + 2_400).step_by(40) {
+            trial.ask(
+                (first..first + 40).map(|it| Request::put(key(it), LIFETIME_S, vec![2; 500])),
+                false,
+            );
+        }
+    };
+    trials(cache, |trial| {
+        trial.ask((0..48).map(|it| Request::put(key(it), 0, vec![1])), false);
+        trial.world.run_for(seconds(1));
+        flood(trial, 48);
+        trial.fail();
+        trial.world.run_for(seconds(20));
+        let deletes = (0..16).map(|it| Request::delete(key(it)));
+        let puts = (16..32).map(|it| Request::put(key(it), LIFETIME_S, vec![2]));
+        trial.ask(deletes.chain(puts), false);
+        flood(trial, 3_000);
+        trial.heal();
+        for (number, answer) in trial
+            .ask((0..48).map(|it| Request::get(key(it))), false)
+            .iter()
+            .enumerate()
+        {
+            let is_first = matches!(answer, Some(Answer::Value(found)) if found.value == [1]);
+            assert_eq!(is_first, number >= 32, "key {number}: {answer:?}");
+        }
+    });
+}
+
+#[test]
 fn messages_come_at_most_once_and_in_order_and_find_a_new_broker() {
     trials(
         |_| {},
