@@ -9,7 +9,7 @@
 //! publish  topic, text                                                 → number of subscribers
 //! count    a host or none, topics                                      → subscribers of each
 //! list     a pattern with the sign of a topic                          → topics
-//! push     topic, text
+//! push     topic, text, token of the lease
 //! ```
 
 mod lease;
@@ -174,7 +174,7 @@ impl Broker {
     }
 
     fn publish(&mut self, key: &Key, push: &[u8]) -> u64 {
-        let ([topic], mut receivers) = (Bulks(push).array(), 0u64);
+        let ([topic, text], mut receivers) = (Bulks(push).array(), 0u64);
         for ((host, core), lease) in self.leases.get(key).into_iter().flatten() {
             let before = receivers;
             receivers = lease
@@ -182,7 +182,11 @@ impl Broker {
                 .matching(topic)
                 .fold(before, |sum, (_, count)| sum.saturating_add(*count));
             if receivers > before {
-                self.pushes.push_back((host.clone(), *core, push.to_vec()));
+                self.pushes.push_back((
+                    host.clone(),
+                    *core,
+                    bulks::pack([topic, text, &lease.token.to_le_bytes()]),
+                ));
             }
         }
         receivers

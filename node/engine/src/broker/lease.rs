@@ -9,7 +9,7 @@ use proto::message::{Answer, Changed, Edit, Request};
 use proto::peer::NodeName;
 
 use super::Topic;
-use crate::redis::bulks;
+use crate::redis::bulks::{self, Bulks};
 
 /// The pause between two requests, while no topic changes.
 pub const RENEWAL: Duration = Duration::from_millis(200);
@@ -27,6 +27,8 @@ pub struct Lease {
     /// The token that the broker has confirmed, or 0, and the last one that was sent.
     token: u64,
     last_token: u64,
+    /// The token with which the lease last began anew.
+    first_token: u64,
 }
 
 impl Lease {
@@ -42,6 +44,7 @@ impl Lease {
             sent: BTreeMap::new(),
             token: 0,
             last_token: seed,
+            first_token: seed,
         }
     }
 
@@ -72,9 +75,20 @@ impl Lease {
         self.token == 0
     }
 
+    /// Whether a push comes from the present broker. That of an earlier one may have been overtaken.
+    #[must_use]
+    pub fn covers(&self, push: &[u8]) -> bool {
+        let [_, _, token] = Bulks(push).array();
+        bulks::number(token).wrapping_sub(self.first_token)
+            <= self.last_token.wrapping_sub(self.first_token)
+    }
+
     /// The next request. Pass its answer to [`Lease::handle_answer`] before another one.
     pub fn request(&mut self) -> Request<Vec<u8>> {
         self.last_token = self.last_token.wrapping_add(2) | 1;
+        if self.is_new() {
+            self.first_token = self.last_token;
+        }
         let mut call = bulks::pack([
             b"lease",
             self.host.as_str().as_bytes(),
@@ -109,5 +123,40 @@ impl Lease {
             _ => (self.token, self.unsent) = (0, self.counts.clone()),
         }
         false
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::broker::{Broker, HUB};
+
+    #[test]
+    fn a_late_push_of_an_earlier_broker_is_dropped() {
+        let topic = Topic::new(Topic::CHANNEL, b"news").unwrap();
+        let mut lease = Lease::new(HUB, NodeName::parse("a:1").unwrap(), 0, u64::MAX - 4);
+        let [old, new] = [(); 2].map(|()| {
+            lease.set(&topic, 1);
+            let proto::message::Action::Change(change) = lease.request().action else {
+                panic!("a call is a change")
+            };
+            let mut broker = Broker::default();
+            for call in [
+                change.operand,
+                bulks::pack([b"publish", topic.as_bytes(), b"text"]),
+            ] {
+                broker
+                    .handle_call(HUB, &call, false, Duration::ZERO)
+                    .unwrap();
+            }
+            broker.poll_push().unwrap().2
+        });
+        assert!(!lease.covers(&old) && lease.covers(&new));
+        lease.token = lease.last_token;
+        lease.request();
+        assert!(
+            !lease.covers(&old) && lease.covers(&new),
+            "a renewal changes neither"
+        );
     }
 }

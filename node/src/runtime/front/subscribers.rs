@@ -55,6 +55,14 @@ impl Subscribers {
         if topic == Topic::of_key(&topic.home()) {
             return self.wake(&topic.home());
         }
+        if !self
+            .leases
+            .borrow()
+            .get(&HUB)
+            .is_some_and(|it| it.lease.borrow().covers(push))
+        {
+            return;
+        }
         for (wanted, clients) in self.clients.borrow().matching(topic.as_bytes()) {
             let words: &[&[u8]] = match wanted.sign() {
                 Topic::PATTERN => &[b"pmessage", wanted.name(), topic.name(), text],

@@ -311,7 +311,12 @@ fn messages_come_at_most_once_and_in_order_and_find_a_new_broker() {
                     number % 20 == 5,
                 );
                 trial.world.run_for(RENEWAL);
-                for (node, push) in trial.world.pushes.drain(..) {
+                for (node, push) in trial
+                    .world
+                    .pushes
+                    .drain(..)
+                    .filter(|(_, push)| lease.covers(push))
+                {
                     let got = bulks::number(Bulks(&push).array::<2>()[1]);
                     assert!(node == 0 && got > last, "{got} after {last}");
                     last = got;
@@ -322,9 +327,12 @@ fn messages_come_at_most_once_and_in_order_and_find_a_new_broker() {
                     trial.world.now(),
                     trial.away
                 );
-                // A silent host is given up after three requests of up to 4 s.
-                if number % 20 == 9 {
-                    trial.world.run_for(seconds(12));
+                // A silent host is given up after three requests of up to 4 s. A node goes on renewing meanwhile.
+                let until = trial.world.now() + seconds(12);
+                while number % 20 == 9 && trial.world.now() < until {
+                    let answer = trial.ask([lease.request()], false).remove(0).unwrap();
+                    lease.handle_answer(&answer.borrowed());
+                    trial.world.run_for(RENEWAL);
                 }
                 if number % 20 == 15 {
                     trial.heal();
