@@ -94,7 +94,7 @@ pub struct Store {
     /// The greatest stamp among them for each slot. Only a cache has this table, and keeps fewer tombstones.
     dropped_stamps: Vec<u64>,
     /// Only a cache with a volatile policy has them. They do not count towards the cap.
-    pins: Option<Pins>,
+    pins: Option<Box<Pins>>,
     /// Bytes of all keys and values.
     payload_bytes: u64,
     /// Entries of the index that are reserved for writes in flight.
@@ -437,7 +437,10 @@ impl Store {
         let now_s = now.mono.as_secs();
         let mut expired = 0;
         for _ in 0..budget {
-            let popped = self.wheel.pop(&mut self.slab, now_s);
+            let popped = self
+                .wheel
+                .pop(&mut self.slab, now_s)
+                .or_else(|| self.pins.as_mut()?.graves.pop(&mut self.slab, now_s));
             let Some(handle) = popped.or_else(|| self.graves.pop(&mut self.slab, now_s)) else {
                 let has_more = false;
                 return Swept { expired, has_more };
@@ -450,9 +453,13 @@ impl Store {
             let (segment, leaves_tombstone) = (slot.segment(), !is_forgotten(end_ms, now.wall_ms));
             let is_kept = is_in_use(probe, &key) || leaves_tombstone && sought.contains(segment);
             if !is_forgotten(expiry_ms, now.wall_ms) || is_kept {
-                let turned_s = self.wheel.now_s().max(self.graves.now_s());
+                let turned_s = self
+                    .wheel
+                    .now_s()
+                    .max(self.graves.now_s())
+                    .max(self.pinned_graves().map_or(0, Wheel::now_s));
                 let due_s = due_s(expiry_ms, now).max(turned_s + 1);
-                self.wheel_mut(is_tombstone).link(handle, due_s);
+                self.wheel_mut(is_tombstone, handle).link(due_s);
                 continue;
             }
             self.remove_unlinked(probe.hash, handle);
@@ -591,7 +598,11 @@ impl Store {
     /// The second of the monotonic clock in which [`Store::advance`] may next find something to do.
     #[must_use]
     pub fn next_sweep_s(&self) -> Option<u64> {
-        let due = [self.wheel.next_s(), self.graves.next_s()];
+        let due = [
+            self.wheel.next_s(),
+            self.graves.next_s(),
+            self.pinned_graves().and_then(Wheel::next_s),
+        ];
         due.into_iter().flatten().min()
     }
 

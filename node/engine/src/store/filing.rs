@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::digest::Outline;
 use super::index::Index;
+use super::pins::Pins;
 use super::promise::Before;
 use super::record::{
     HEAD_BYTES, Record, SLOT_LINKS, WHEEL_LINKS, forgotten_at, is_forgotten, keeps_bucket,
@@ -248,7 +249,7 @@ impl Store {
     pub(crate) fn set_eviction(&mut self, policy: Eviction) {
         let is_cache = policy != Eviction::None;
         if is_cache && !policy.may_evict(0) {
-            self.pins.get_or_insert_default();
+            self.pins.get_or_insert_with(|| Box::new(Pins::new()));
         }
         self.dropped_stamps.resize(
             if is_cache {
@@ -277,38 +278,40 @@ impl Store {
         dropped.count() > 0
     }
 
+    /// Pins a key that has a value. The oldest pins go if there are too many.
     #[cold]
-    fn pin(&mut self, hash: u64, key: Key, now: Now) {
-        if let Some(pins) = &mut self.pins
-            && let Some((hash, key)) = pins.insert(hash, key, self.memory_max)
-            && let Some(unpinned) = self.find(hash, &key)
-            && self.slab.slot(unpinned).is_tombstone()
-        {
-            self.move_grave(unpinned, due_s(self.slab.slot(unpinned).end_ms(), now));
+    fn pin(&mut self, key: Key, now: Now) {
+        let Some(mut pins) = self.pins.take() else {
+            return;
+        };
+        pins.insert(key);
+        while let Some(key) = pins.pop_surplus(self.memory_max) {
+            if let Some(handle) = self.find(self.hash(key.as_bytes()), &key)
+                && self.slab.slot(handle).is_tombstone()
+            {
+                let due_s = due_s(self.slab.slot(handle).end_ms(), now);
+                pins.graves.unlink(&mut self.slab, handle);
+                self.graves.link(&mut self.slab, handle, due_s);
+            }
         }
+        self.pins = Some(pins);
     }
 
-    fn move_grave(&mut self, handle: Handle, due_s: u64) {
-        self.graves.unlink(&mut self.slab, handle);
-        self.graves.link(&mut self.slab, handle, due_s);
+    pub(super) fn pinned_graves(&self) -> Option<&Wheel> {
+        self.pins.as_ref().map(|it| &it.graves)
     }
 
     /// Drops the tombstone that ends first, but a pinned one only if there is no other. Returns false
     /// if there is none.
     fn drop_tombstone(&mut self) -> bool {
-        let (hash, first) = loop {
-            let Some(first) = self.graves.first() else {
-                return false;
-            };
-            let hash = self.hash(self.slab.slot(first).key());
-            if self.pins.as_ref().is_some_and(|pins| pins.contains(hash)) {
-                // It becomes the first record of the last bucket.
-                self.move_grave(first, u64::MAX);
-            }
-            if self.graves.first() == Some(first) {
-                break (hash, first);
-            }
+        let Some(first) = self
+            .graves
+            .first()
+            .or_else(|| self.pinned_graves()?.first())
+        else {
+            return false;
         };
+        let hash = self.hash(self.slab.slot(first).key());
         let Record { key, version, .. } = self.slab.slot(first).record();
         self.note_dropped(&key, version.stamp);
         self.unfile(hash, first);
@@ -340,7 +343,10 @@ impl Store {
         let (was_tombstone, is_tombstone) = (old.value.is_none(), record.value.is_none());
         let stays = was_tombstone == is_tombstone && keeps_bucket(old_expiry_ms, record.expiry_ms);
         if !stays && old_expiry_ms != 0 {
-            self.wheel_mut(was_tombstone).unlink(handle);
+            self.wheel_mut(was_tombstone, handle).unlink();
+        }
+        if self.pins.is_some() && old_expiry_ms == 0 && record.expiry_ms != 0 {
+            self.pin(record.key, now);
         }
         let mut at = handle;
         if !self.slab.overwrite(handle, record) {
@@ -348,9 +354,6 @@ impl Store {
         }
         if !stays {
             self.schedule(at, record, now);
-        }
-        if self.pins.is_some() && old_expiry_ms == 0 && record.expiry_ms != 0 {
-            self.pin(hash, record.key, now);
         }
         *self.count_mut(was_tombstone) -= 1;
         *self.count_mut(is_tombstone) += 1;
@@ -377,7 +380,7 @@ impl Store {
         self.slots.relink(&mut self.slab, new);
         if is_linked {
             self.slab.write_links(new, WHEEL_LINKS, wheel_links);
-            self.wheel_mut(record.value.is_none()).relink(new);
+            self.wheel_mut(record.value.is_none(), new).relink();
         }
         let is_replaced = self.index.replace(hash, old.0, new.0);
         assert!(is_replaced, "a record that was found is in the index");
@@ -428,7 +431,7 @@ impl Store {
         let slot = self.slab.slot(handle);
         if slot.expiry_ms() != 0 {
             let is_tombstone = slot.is_tombstone();
-            self.wheel_mut(is_tombstone).unlink(handle);
+            self.wheel_mut(is_tombstone, handle).unlink();
         }
         self.remove_unlinked(hash, handle);
     }
@@ -461,26 +464,31 @@ impl Store {
         assert!(is_replaced, "a record that is held is in the index");
         self.slots.relink(&mut self.slab, moved.to);
         if is_linked {
-            self.wheel_mut(is_tombstone).relink(moved.to);
+            self.wheel_mut(is_tombstone, moved.to).relink();
         }
     }
 
     fn schedule(&mut self, handle: Handle, record: &Record<'_>, now: Now) {
         if record.expiry_ms != 0 {
             let due_s = due_s(record.expiry_ms, now);
-            self.wheel_mut(record.value.is_none()).link(handle, due_s);
+            self.wheel_mut(record.value.is_none(), handle).link(due_s);
         }
     }
 
     /// The wheel that a value or a tombstone is in, with the slab that has its links.
-    pub(super) fn wheel_mut(&mut self, is_tombstone: bool) -> WheelMut<'_> {
-        let wheel = if is_tombstone {
-            &mut self.graves
-        } else {
+    pub(super) fn wheel_mut(&mut self, is_tombstone: bool, handle: Handle) -> WheelMut<'_> {
+        let wheel = if !is_tombstone {
             &mut self.wheel
+        } else if let Some(pins) = &mut self.pins
+            && pins.contains(&Key::from_bytes(*self.slab.slot(handle).key()))
+        {
+            &mut pins.graves
+        } else {
+            &mut self.graves
         };
         WheelMut {
             wheel,
+            handle,
             slab: &mut self.slab,
         }
     }
@@ -504,23 +512,24 @@ impl Store {
     }
 }
 
-/// A wheel and the slab that its records lie in.
+/// A record, its wheel, and the slab that it lies in.
 pub(super) struct WheelMut<'a> {
     wheel: &'a mut Wheel,
+    handle: Handle,
     slab: &'a mut Slab,
 }
 
 impl WheelMut<'_> {
-    pub(super) fn link(self, handle: Handle, due_s: u64) {
-        self.wheel.link(self.slab, handle, due_s);
+    pub(super) fn link(self, due_s: u64) {
+        self.wheel.link(self.slab, self.handle, due_s);
     }
 
-    fn unlink(self, handle: Handle) {
-        self.wheel.unlink(self.slab, handle);
+    fn unlink(self) {
+        self.wheel.unlink(self.slab, self.handle);
     }
 
-    fn relink(self, to: Handle) {
-        self.wheel.relink(self.slab, to);
+    fn relink(self) {
+        self.wheel.relink(self.slab, self.handle);
     }
 }
 

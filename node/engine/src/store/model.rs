@@ -92,8 +92,10 @@ impl Run {
     /// A run with `memory_max` bytes for records.
     fn new(memory_max: u64) -> Self {
         let memory_max = memory_max + SLOT_LISTS_BYTES;
+        let mut store = Store::new(StoreLimits { memory_max }, 42);
+        store.pins = Some(Box::new(super::pins::Pins::new()));
         Self {
-            store: Store::new(StoreLimits { memory_max }, 42),
+            store,
             model: BTreeMap::new(),
             now: Now::at_ms(1_000_000_000),
             has_stepped: false,
@@ -342,7 +344,14 @@ impl Run {
         assert_eq!(payload, store.payload_bytes());
         let [values, tombstones] = linked;
         assert_eq!(store.wheel.handles(&store.slab), values);
-        assert_eq!(store.graves.handles(&store.slab), tombstones);
+        let mut graves = store.graves.handles(&store.slab);
+        graves.extend(
+            store
+                .pinned_graves()
+                .into_iter()
+                .flat_map(|it| it.handles(&store.slab)),
+        );
+        assert_eq!(graves, tombstones);
         assert_eq!(tombstones.len() as u64, store.tombstones());
         let slots = 0..usize::from(SLOTS_USED);
         assert_eq!(store.slots.handles(&store.slab, slots), handles);

@@ -7,30 +7,43 @@ use std::collections::BTreeMap;
 
 use proto::key::Key;
 
-#[derive(Default)]
+use super::wheel::Wheel;
+
 pub(super) struct Pins {
-    /// The turn of each key, by its hash.
-    turns: BTreeMap<u64, u64>,
-    keys: BTreeMap<u64, (u64, Key)>,
+    /// Has the tombstones of the pinned keys, in place of the store's wheel.
+    pub(super) graves: Wheel,
+    turns: BTreeMap<Key, u64>,
+    keys: BTreeMap<u64, Key>,
 }
 
 impl Pins {
-    pub(super) fn contains(&self, hash: u64) -> bool {
-        self.turns.contains_key(&hash)
+    pub(super) fn new() -> Self {
+        Self {
+            graves: Wheel::new(),
+            turns: BTreeMap::new(),
+            keys: BTreeMap::new(),
+        }
     }
 
-    /// Returns the oldest key with its hash, if that loses its pin.
-    pub(super) fn insert(&mut self, hash: u64, key: Key, memory_max: u64) -> Option<(u64, Key)> {
+    pub(super) fn contains(&self, key: &Key) -> bool {
+        self.turns.contains_key(key)
+    }
+
+    pub(super) fn insert(&mut self, key: Key) {
         let turn = self.keys.last_key_value().map_or(0, |(last, _)| last + 1);
-        self.keys.insert(turn, (hash, key));
-        if let Some(earlier) = self.turns.insert(hash, turn) {
+        self.keys.insert(turn, key);
+        if let Some(earlier) = self.turns.insert(key, turn) {
             self.keys.remove(&earlier);
         }
+    }
+
+    /// Removes the oldest pin if there are too many for a cap.
+    pub(super) fn pop_surplus(&mut self, memory_max: u64) -> Option<Key> {
         if self.keys.len() as u64 <= memory_max / CAP_BYTES_PER_PIN {
             return None;
         }
         let (_, oldest) = self.keys.pop_first()?;
-        self.turns.remove(&oldest.0);
+        self.turns.remove(&oldest);
         Some(oldest)
     }
 }

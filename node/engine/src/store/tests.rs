@@ -485,7 +485,5 @@ fn a_volatile_cache_keeps_the_latest_tombstones_of_values_without_expiry() {
         },
         usize::MAX,
     );
-    assert!(store.tombstones <= 1024, "those that lost their pins end");
-    fill(&mut store, 100);
-    assert_eq!(store.tombstones, 0, "a value is worth more");
+    assert_eq!(store.tombstones, 0, "pinned tombstones end too");
 }
