@@ -288,6 +288,7 @@ impl Store {
         while let Some(key) = pins.pop_surplus(self.memory_max) {
             if let Some(handle) = self.find(self.hash(key.as_bytes()), &key)
                 && self.slab.slot(handle).is_tombstone()
+                && self.slab.slot(handle).expiry_ms() != 0
             {
                 let due_s = due_s(self.slab.slot(handle).end_ms(), now);
                 pins.graves.unlink(&mut self.slab, handle);

@@ -487,3 +487,16 @@ fn a_volatile_cache_keeps_the_latest_tombstones_of_values_without_expiry() {
     );
     assert_eq!(store.tombstones, 0, "pinned tombstones end too");
 }
+
+#[test]
+fn a_value_is_worth_more_than_a_pinned_tombstone() {
+    let (mut store, now) = (store(4 << 20), Now::default());
+    store.set_eviction(Eviction::VolatileLru);
+    for number in 1_000_000..1_000_500 {
+        store.put(&record(number, 1, 0, b"x"), now).unwrap();
+        store.put(&tombstone(number, 2, 60_000), now).unwrap();
+    }
+    assert_eq!(store.tombstones, 500);
+    fill(&mut store, 100);
+    assert_eq!(store.tombstones, 0);
+}
