@@ -91,7 +91,9 @@ pub struct Store {
     tombstones: u64,
     /// Tombstones that were dropped early, because they took too much memory.
     dropped_tombstones: u64,
-    /// The greatest stamp among them for each slot. Only a cache has this table, and keeps fewer tombstones.
+    /// The greatest stamp among them.
+    dropped_stamp: u64,
+    /// The same for each slot. Only a cache has this table, and keeps fewer tombstones.
     dropped_stamps: Vec<u64>,
     /// Only a cache with a volatile policy has them. They do not count towards the cap.
     pins: Option<Box<Pins>>,
@@ -240,6 +242,7 @@ impl Store {
             graves: Wheel::new(),
             slots: Slots::new(LIST_RECORDS_MAX),
             tallies: vec![Vec::new(); usize::from(proto::key::DATABASES)],
+            dropped_stamp: 0,
             dropped_stamps: Vec::new(),
             pins: None,
             seed,

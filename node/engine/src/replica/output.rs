@@ -89,7 +89,7 @@ pub trait Copies {
     ) -> Result<(), WriteError> {
         records.iter().try_for_each(|it| self.apply(it, slot, now))
     }
-    /// The greatest stamp of a tombstone that was dropped before its end.
+    /// No tombstone of the slot with a greater stamp was dropped before its end.
     fn dropped_stamp(&self, _: Slot) -> u64 {
         0
     }

@@ -305,6 +305,7 @@ impl Repair {
         is_bound: bool,
         cx: &mut Context<'_>,
     ) -> Result<(), WriteError> {
+        let is_repeated = self.were_dropped(from, records, cx);
         for copied in records {
             cx.copies.observe(copied.entry.version.stamp);
             match is_bound {
@@ -316,12 +317,31 @@ impl Repair {
             self.taken = Some(cx.copies.appended());
         }
         if !self.is_claim && !records.is_empty() {
-            // The other holders may lack these records.
-            self.in_sync.clear();
             let others = self.sessions.iter_mut().filter(|it| it.host != *from);
-            others.for_each(|it| it.is_outdated = true);
+            if is_repeated {
+                others.for_each(|it| it.pass_on(records));
+            } else {
+                // The other holders may lack these records.
+                self.in_sync.clear();
+                others.for_each(|it| it.is_outdated = true);
+            }
         }
         Ok(())
+    }
+
+    /// Whether these are tombstones that this host has had before, and that hide none of its values.
+    /// At the cap, each comparison brings some: as news, they would keep the copies out of sync for ever.
+    fn were_dropped(&self, from: &NodeName, records: &[&Copied], cx: &Context<'_>) -> bool {
+        // The value of a third host may be on its way to the disk while the session is outdated.
+        self.has_merged(from, None)
+            && self.session(from).is_some_and(|it| !it.is_outdated)
+            && records.iter().map(|it| record_of(it)).all(|record| {
+                let mut has_value = record.value.is_some();
+                cx.copies.find(cx.slot, &record.key, &mut |own| {
+                    has_value |= own.value.is_some();
+                });
+                !has_value && record.version.stamp <= cx.copies.dropped_stamp(cx.slot)
+            })
     }
 
     /// Records that this host has appended for another one count like those of its claim.

@@ -216,6 +216,14 @@ impl SyncSession {
         self.ask(Stage::Pushing, in_term(sending.mandate, ask), cx);
     }
 
+    /// Sends those of the tombstones whose keys are being fetched: the other host may have their values.
+    pub(super) fn pass_on(&mut self, tombstones: &[&Copied]) {
+        let wanted = tombstones
+            .iter()
+            .filter(|it| self.wanted.binary_search(&it.entry.key).is_ok());
+        self.to_send.extend(wanted.copied().cloned());
+    }
+
     fn turn_page(&mut self, cx: &mut Context<'_>) {
         self.range = (self.range.1, None);
         match self.range.0 {

@@ -243,7 +243,7 @@ impl Store {
         self.dropped_stamps
             .get(usize::from(slot.number()))
             .copied()
-            .unwrap_or(0)
+            .unwrap_or(self.dropped_stamp)
     }
 
     pub(crate) fn set_eviction(&mut self, policy: Eviction) {
@@ -263,6 +263,7 @@ impl Store {
 
     fn note_dropped(&mut self, key: &Key, stamp: u64) {
         self.dropped_tombstones += 1;
+        self.dropped_stamp = self.dropped_stamp.max(stamp);
         if let Some(greatest) = self
             .dropped_stamps
             .get_mut(usize::from(key.slot().number()))

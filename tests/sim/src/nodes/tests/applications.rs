@@ -30,7 +30,8 @@ fn key(number: usize) -> Key {
 
 fn trials(change: impl Fn(&mut Setup), run: impl Fn(&mut Trial)) {
     let seeds = std::env::var("CHORDITE_SEEDS").map_or(4, |it| it.parse::<u64>().unwrap() / 5);
-    for seed in 0..seeds {
+    let only = std::env::var(harness::rounds::SEED).map(|it| it.parse::<u64>().unwrap());
+    for seed in only.map_or(0..seeds, |it| it..it + 1) {
         println!("seed {seed}");
         let mut dice = Dice::new(seed);
         let mut setup = Setup::new(seed, 3 + dice.index(2));
@@ -340,4 +341,35 @@ fn messages_come_at_most_once_and_in_order_and_find_a_new_broker() {
             }
         },
     );
+}
+
+#[test]
+fn copies_that_have_dropped_different_tombstones_get_in_sync() {
+    let small = |setup: &mut Setup| {
+        (setup.eviction, setup.memory_max) =
+            (Eviction::ALL[setup.seed as usize / 2 % 2], 512 << 10);
+    };
+    trials(small, |trial| {
+        for first in (0..4_000).step_by(100) {
+            if first == 2_000 {
+                trial.fail();
+                trial.world.run_for(seconds(8));
+            }
+            let keys = (first..first + 100).map(key);
+            trial.ask(
+                keys.clone().map(|it| Request::put(it, 3_600, vec![1])),
+                false,
+            );
+            trial.ask(keys.map(Request::delete), false);
+        }
+        trial.heal();
+        for answer in trial.ask((0..TAGS).map(|it| Request::get(key(it))), false) {
+            assert!(matches!(answer, Some(Answer::Absent(_))), "{answer:?}");
+        }
+        let Setup { nodes, cores, .. } = *trial.world.setup();
+        for (node, core) in (0..nodes).flat_map(|node| (0..cores).map(move |core| (node, core))) {
+            let report = trial.world.core(node, core).unwrap().copies_report();
+            assert_eq!(report.incomplete(), 0, "node {node}: {report:?}");
+        }
+    });
 }
