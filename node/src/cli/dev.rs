@@ -155,7 +155,7 @@ impl Dev {
             ))
         };
         let text = input::text(file.as_ref()).map_err(|error| wrong(error.to_string()))?;
-        let table = RoundTrips::parse(&text).map_err(wrong)?;
+        let table = RoundTrips::parse(&text, self.nodes.into()).map_err(wrong)?;
         if table.0.len() < self.nodes.into() {
             return Err(wrong(format!(
                 "it has {} rows for {} nodes",
