@@ -291,7 +291,7 @@ impl Kademlia {
         } else if self.upkeep.take_if(|it| *it == number).is_none() {
             let converged = lookup.finish();
             self.counts.lookups += 1;
-            self.counts.rounds += converged.path.len() as u64;
+            self.counts.rounds += converged.rounds as u64;
             self.outputs
                 .push_back(KademliaOutput::Done(number, converged));
         } else if lookup.target == self.me.id() {

@@ -22,6 +22,8 @@ pub struct Converged {
     pub closest: Vec<Peer>,
     /// The nodes that led to the closest one, and that one: one for each round.
     pub path: Vec<Peer>,
+    /// The rounds that the goal took. The k closest nodes may take more than the path.
+    pub rounds: usize,
     /// All nodes that were asked, by round.
     pub queries: Vec<Query>,
 }
@@ -175,9 +177,14 @@ impl Lookup {
             has_answered: (it.state != State::Asked).then_some(it.state == State::Answered),
         }));
         queries.sort_by_key(|it| it.round);
+        let rounds = match self.goal {
+            Goal::Nearest => path.len(),
+            Goal::Closest => queries.last().map_or(0, |it| it.round.into()),
+        };
         Converged {
             closest,
             path,
+            rounds,
             queries,
         }
     }

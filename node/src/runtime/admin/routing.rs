@@ -139,7 +139,7 @@ pub(super) async fn trace(
         },
     });
     let rounds = Rounds {
-        rounds: trace.converged.path.len(),
+        rounds: trace.converged.rounds,
         queries: queries.collect(),
         closest: (goal == Goal::Closest).then(|| {
             trace

@@ -36,7 +36,7 @@ pub fn check(net: &mut RingNet, k: usize, lookups: u32) -> (f64, f64) {
                 .map(Peer::id)
                 .eq(closest.iter().copied()),
         );
-        rounds += found.path.len();
+        rounds += found.rounds;
     }
     (
         100.0 * f64::from(exact) / f64::from(lookups),
@@ -112,6 +112,14 @@ mod tests {
             strict_timers: true,
             ..Plan::production(seed)
         }
+    }
+
+    #[test]
+    #[ignore = "long: 10,000 nodes"]
+    fn lookups_are_exact_and_their_rounds_grow_with_the_logarithm() {
+        let gates = chapter(10_000).gates;
+        println!("{gates:#?}");
+        assert!(gates.len() == 5 && gates.iter().all(Gate::is_met));
     }
 
     #[test]
