@@ -15,7 +15,7 @@ pub fn sessions(rows: &[Row]) -> Chapter {
     let mut table = Table::new("churn", ABOUT, &COLUMNS);
     for row in rows {
         let (costs, kademlia) = (&row.costs, &row.kademlia_costs);
-        table.row(cells(row, "Chord", &row.retried, &row.single, costs));
+        table.row(cells(row, "Chordite", &row.retried, &row.single, costs));
         if row.setting.model {
             let (retried, single) = (&row.kademlia, &row.kademlia_single);
             table.row(cells(row, "Kademlia", retried, single, kademlia));
