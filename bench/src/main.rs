@@ -233,6 +233,11 @@ fn carry_out(command: Command) -> Result<()> {
                 return run::overlays::run(&options);
             }
             let (result, folder) = run::scenario(&scenario, &options)?;
+            let results = workspace_dir().join("results");
+            if folder.canonicalize()?.parent() == results.canonicalize().ok().as_deref() {
+                // The page of all results names the latest run of each scenario.
+                story::write(&results)?;
+            }
             print!("{}", report::full_page(&result, &folder)?);
             let (missed, judged) = (result.misses(), result.judged());
             if judged > 0 {

@@ -32,11 +32,14 @@ pub(crate) fn run<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T>
     builder.uring_builder(uring()).build()?.block_on(work)
 }
 
-/// The io_uring setup that the programs of this crate share.
+/// The io_uring setup that the programs of this crate share. Its flags need Linux 6.1.
 pub(crate) fn uring() -> io_uring::Builder {
     let mut uring = io_uring::IoUring::builder();
     uring.setup_single_issuer().setup_defer_taskrun();
-    uring
+    match uring.build(1) {
+        Err(error) if error.kind() == io::ErrorKind::InvalidInput => io_uring::IoUring::builder(),
+        _ => uring,
+    }
 }
 
 async fn echo(mut stream: TcpStream) {

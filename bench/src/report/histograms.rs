@@ -127,7 +127,6 @@ impl Sums {
     fn figures(&self) -> Figures {
         let all = self.0.get(&None).map(Percentiles::of);
         let mut figures = all.as_ref().map(measure::percentiles).unwrap_or_default();
-        figures.extend(all.map(|it| (Measure::P99OverP50, it.p99_us / it.p50_us)));
         for (kind, sum) in self.kinds() {
             let (p50, p99) = match kind {
                 "get" => (Measure::GetP50, Measure::GetP99),
