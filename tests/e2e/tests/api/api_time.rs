@@ -127,6 +127,10 @@ fn an_idle_connection_is_kept_for_a_minute() {
 #[test]
 fn the_api_listens_on_ipv6_and_on_host_names() {
     for host in ["[::1]", "localhost"] {
+        if let Err(why) = std::net::TcpListener::bind(format!("{host}:0")) {
+            harness::skip::because(format_args!("this machine lacks {host}: {why}"));
+            continue;
+        }
         let mut plan = Plan::local("hosts");
         plan.host = host.to_owned();
         plan.write(&Authority::create("hosts"));

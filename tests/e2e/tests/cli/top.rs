@@ -3,7 +3,7 @@
 use std::fs;
 use std::io::{PipeWriter, Write as _, pipe};
 use std::num::NonZero;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use harness::deadline::{self, secs};
 use harness::process::{self, Process};
@@ -21,7 +21,8 @@ struct Terminal {
 
 impl Terminal {
     /// Before and after the command, the shell prints the settings of the terminal.
-    fn start(admin: &str) -> Self {
+    fn start(admin: &str) -> Option<Self> {
+        let script = harness::skip::find("script")?;
         let pid = workdir::create("top").join("pid");
         let line = format!(
             "stty rows 24 cols 80; stty -g; sh -c 'echo $$ > {}; exec {} top {admin}'; \
@@ -31,10 +32,10 @@ impl Terminal {
         );
         let (input, keys) = pipe().expect("a pipe");
         let args = ["-q", "-e", "-f", "-c", &line, "/dev/null"];
-        let script = Process::start_with(Path::new("script"), &args, |command| {
+        let script = Process::start_with(&script, &args, |command| {
             command.stdin(input).env("TERM", "xterm-256color");
         });
-        Self { script, keys, pid }
+        Some(Self { script, keys, pid })
     }
 
     /// The text on the screen.
@@ -79,7 +80,9 @@ impl Terminal {
 fn the_live_view_follows_a_node_and_gives_the_terminal_back() {
     let mut node = Serve::single("live", &["zone = rack-7"]);
     let (name, admin) = (node.plan.name().to_string(), node.plan.admin().to_string());
-    let mut terminal = Terminal::start(&admin);
+    let Some(mut terminal) = Terminal::start(&admin) else {
+        return;
+    };
     terminal.wait_for(&[
         &name,
         "ring live  1 host  ideal",
@@ -103,7 +106,9 @@ fn the_live_view_follows_a_node_and_gives_the_terminal_back() {
 #[test]
 fn other_nodes_show_their_own_figures_and_a_signal_ends_the_view() {
     let ring = Ring::with(3, &[]);
-    let terminal = Terminal::start(&ring.nodes[1].admin.to_string());
+    let Some(terminal) = Terminal::start(&ring.nodes[1].admin.to_string()) else {
+        return;
+    };
     terminal.wait_for(&["3 hosts"]);
     let rows = || {
         let screen = terminal.screen();
@@ -124,7 +129,9 @@ fn other_nodes_show_their_own_figures_and_a_signal_ends_the_view() {
 #[test]
 fn the_command_line_changes_values_and_looks_up_keys() {
     let node = Serve::single("prompt", &[]);
-    let mut terminal = Terminal::start(&node.plan.admin().to_string());
+    let Some(mut terminal) = Terminal::start(&node.plan.admin().to_string()) else {
+        return;
+    };
     terminal.wait_for(&["records 0 "]);
     for (line, shown) in [
         (":put fruit a quince", "records 1 "),

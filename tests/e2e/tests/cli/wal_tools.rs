@@ -512,6 +512,9 @@ fn wal_reshard_killed_at_any_moment_loses_nothing() {
 
 #[test]
 fn wal_reshard_without_room_leaves_all_as_it_was() {
+    let Some(prlimit) = harness::skip::find("prlimit") else {
+        return;
+    };
     let plan = plan("full", 1);
     let node = start(&plan);
     fill(&node, 0..200);
@@ -524,7 +527,7 @@ fn wal_reshard_without_room_leaves_all_as_it_was() {
     let (chordite, ini) = (binaries::chordite(), plan.ini_path());
     let (chordite, ini) = (chordite.display().to_string(), ini.display().to_string());
     let args = ["--fsize=1048576", &chordite, "serve", "-c", &ini];
-    let refused = Process::finish(Path::new("prlimit"), &args, secs(30));
+    let refused = Process::finish(&prlimit, &args, secs(30));
     expect(&refused, 6, &["rewriting the log", "the disk is full"]);
     let left = names(&data(&plan));
     let generations: Vec<_> = left

@@ -22,7 +22,9 @@ pub(super) fn fetch(folder: &Path, packages: &[&str]) -> bool {
     let folder = folder.to_str().expect("a folder of ours");
     let install = ["npm", "install", "--prefix", folder];
     let quiet = ["--no-audit", "--no-fund", "--ignore-scripts"];
-    let args = [&install[..], &quiet, packages].concat();
+    // Without a network, npm has to give up before the deadline.
+    let brief = ["--fetch-retries=1", "--fetch-timeout=30000"];
+    let args = [&install[..], &quiet, &brief, packages].concat();
     let fetched = Process::finish("/usr/bin/env".as_ref(), &args, secs(180));
     let is_fetched = fetched.code == Some(0);
     let error = fetched.stderr;

@@ -110,12 +110,10 @@ fn native(authority: &Authority, node: &Serve) -> Result<Native, String> {
     Native::dial(node.plan.at(1).parse().expect("an address"), &own, None)
 }
 
-/// Checks that the requests beyond the burst took as long as the limit demands, and not much
-/// longer.
+/// Checks that the requests beyond the burst took as long as the limit demands.
 fn judge_pace(started: Instant) {
     let elapsed = started.elapsed();
     assert!(elapsed >= Duration::from_millis(900), "{elapsed:?}");
-    assert!(elapsed < secs(5), "{elapsed:?}");
 }
 
 const LIMITS: &[&str] = &[

@@ -56,7 +56,7 @@ fn a_disk_that_takes_writes_in_parts_loses_nothing() {
         return;
     }
     let _permit = Permit::take(UNITS);
-    for driver in DRIVERS {
+    for driver in drivers() {
         let shown = PassThrough::create(&workdir::create("backing"));
         let data = shown.path().join("data");
         let mut node = Durable::create("parts", &data, &[SETTINGS, &[driver, ALWAYS]].concat());
@@ -85,7 +85,7 @@ fn a_disk_that_keeps_silent_holds_up_nobody_who_reads() {
         return;
     }
     let _permit = Permit::whole_machine();
-    for driver in DRIVERS {
+    for driver in drivers() {
         let shown = PassThrough::create(&workdir::create("backing"));
         let data = shown.path().join("data");
         let settings = [SETTINGS, &[driver, ALWAYS, "request_deadline = 1s"]].concat();
@@ -122,7 +122,7 @@ fn ext4_breaks(refusals: &[&str], spoil: impl Fn(&Disk, &Mount), mend: impl Fn(&
         return;
     }
     let _permit = Permit::take(UNITS);
-    for driver in DRIVERS {
+    for driver in drivers() {
         let memory = Mount::tmpfs("128m");
         let image = memory.path().join("image");
         let disk = RefCell::new(Disk::with(&image, 96 << 20, "errors=remount-ro"));
@@ -147,7 +147,7 @@ fn pass_through_breaks(fault: Fault, fsync: &str) {
         return;
     }
     let _permit = Permit::take(UNITS);
-    for driver in DRIVERS {
+    for driver in drivers() {
         let shown = PassThrough::create(&workdir::create("backing"));
         let data = shown.path().join("data");
         let mend = || {
@@ -228,7 +228,10 @@ fn writer(seed: u64) -> Writer {
     Writer::new(&format!("breaker{seed}"), mix, seed)
 }
 
-const DRIVERS: [&str; 2] = ["io_driver = io_uring", "io_driver = epoll"];
+fn drivers() -> [&'static str; 2] {
+    [super::on_io_uring(), "io_driver = epoll"]
+}
+
 const SETTINGS: &[&str] = &["segment_bytes = 1MiB", "value_max = 64KiB"];
 const ALWAYS: &str = "fsync = always";
 const UNITS: usize = 8;

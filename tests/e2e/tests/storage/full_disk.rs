@@ -25,7 +25,7 @@ fn a_full_tmpfs_refuses_writes_until_there_is_room() {
     }
     let _permit = Permit::take(UNITS);
     let memory = Mount::tmpfs("64m");
-    fill(&memory, "io_driver = io_uring");
+    fill(&memory, super::on_io_uring());
 }
 
 #[test]
@@ -69,9 +69,9 @@ fn fill_after_copy(kind: &str, bytes: u64) {
     }
     let _permit = Permit::take(UNITS);
     for settings in [
-        ["io_driver = io_uring", "fsync = always"],
+        [super::on_io_uring(), "fsync = always"],
         ["io_driver = epoll", "fsync = always"],
-        ["io_driver = io_uring", "fsync = interval(10)"],
+        [super::on_io_uring(), "fsync = interval(10)"],
     ] {
         let memory = Mount::tmpfs("330m");
         let disk = match Mount::of_kind(kind, &memory.path().join("image"), bytes) {
@@ -141,7 +141,7 @@ fn a_limit_on_file_sizes_does_not_kill_the_node() {
         return;
     };
     let _permit = Permit::take(UNITS);
-    for driver in ["io_driver = io_uring", "io_driver = epoll"] {
+    for driver in [super::on_io_uring(), "io_driver = epoll"] {
         let data = workdir::create("limited");
         let mut node = Durable::create("limited", &data, &[SETTINGS, &[driver]].concat());
         node.launch_under(prlimit, &["--fsize=196608"]);

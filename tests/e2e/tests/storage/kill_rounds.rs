@@ -14,13 +14,13 @@ use harness::writer::{Mix, Writer};
 
 #[test]
 fn nothing_is_lost_when_one_core_on_io_uring_is_killed() {
-    let node = kill_rounds("uring1", &[&["shards = 1", "io_driver = io_uring"]]);
+    let node = kill_rounds("uring1", &[&["shards = 1", super::on_io_uring()]]);
     judge_log(&node);
 }
 
 #[test]
 fn nothing_is_lost_when_two_cores_on_io_uring_are_killed() {
-    let node = kill_rounds("uring2", &[&["shards = 2", "io_driver = io_uring"]]);
+    let node = kill_rounds("uring2", &[&["shards = 2", super::on_io_uring()]]);
     judge_log(&node);
 }
 
@@ -41,7 +41,7 @@ fn nothing_is_lost_when_two_cores_on_epoll_are_killed() {
 fn nothing_is_lost_when_the_number_of_cores_changes_between_kills() {
     let choices: &[&[&str]] = &[
         &["shards = 1", "io_driver = epoll"],
-        &["shards = 2", "io_driver = io_uring"],
+        &["shards = 2", super::on_io_uring()],
         &["shards = 3", "io_driver = epoll"],
     ];
     kill_rounds("cores", choices);
@@ -52,8 +52,8 @@ fn nothing_is_lost_when_the_number_of_cores_changes_between_kills() {
 fn nothing_is_lost_when_a_node_that_does_not_sync_is_killed() {
     let choices: &[&[&str]] = &[
         &["fsync = never", "io_driver = epoll"],
-        &["fsync = interval(5)", "io_driver = io_uring"],
-        &["fsync = never", "io_driver = io_uring"],
+        &["fsync = interval(5)", super::on_io_uring()],
+        &["fsync = never", super::on_io_uring()],
         &["fsync = interval(5)", "io_driver = epoll"],
     ];
     let node = kill_rounds("unsynced", choices);

@@ -32,7 +32,15 @@ fn nothing_acknowledged_is_lost_in_a_power_cut() {
     let _permit = Permit::whole_machine();
     let seed = rounds::seed("power_cut");
     let mut dice = Dice::new(seed);
-    for (variant, settings) in VARIANTS.iter().enumerate() {
+    let variants: &[&[&str]] = &[
+        &["shards = 1", super::on_io_uring()],
+        &["shards = 2", "io_driver = epoll"],
+        &[
+            "shards = 1",
+            "encryption_key = thirty-two-bytes-of-a-test-key-1",
+        ],
+    ];
+    for (variant, settings) in variants.iter().enumerate() {
         for cache in [Cache::None, Cache::Volatile] {
             let mut stack = Stack::create(cache);
             let name = format!("cut{variant}");
@@ -42,7 +50,7 @@ fn nothing_acknowledged_is_lost_in_a_power_cut() {
                 &[settings, SETTINGS].concat(),
             );
             let mut writers = writers(seed);
-            let rounds = rounds::count(20).div_ceil(2 * VARIANTS.len() as u64);
+            let rounds = rounds::count(20).div_ceil(2 * variants.len() as u64);
             for _ in 0..rounds {
                 node.start();
                 durable::verify(&mut writers, &node);
@@ -212,14 +220,6 @@ fn writers(seed: u64) -> Vec<Writer> {
         .collect()
 }
 
-const VARIANTS: &[&[&str]] = &[
-    &["shards = 1", "io_driver = io_uring"],
-    &["shards = 2", "io_driver = epoll"],
-    &[
-        "shards = 1",
-        "encryption_key = thirty-two-bytes-of-a-test-key-1",
-    ],
-];
 /// Small segments: power cuts also hit the moments when one begins or ends, and each start finds
 /// room for a new one on the small disk.
 const SETTINGS: &[&str] = &[
