@@ -259,7 +259,11 @@ impl Config {
             Routing::Chord => 0,
             Routing::Kademlia => FEATURE_KADEMLIA,
         };
-        FEATURE_FORMAT_3 | feature_streams(self.shards) | majority | routing
+        FEATURE_FORMAT_3
+            | feature_streams(self.shards)
+            | majority
+            | routing
+            | self.eviction.features()
     }
 
     /// Whether the node chooses the value of `key`.

@@ -34,6 +34,18 @@ impl Eviction {
         }
     }
 
+    /// The bits of `Hello::features` of a node with this policy.
+    #[must_use]
+    pub const fn features(self) -> u64 {
+        (self as u64) << FEATURES_SHIFT
+    }
+
+    /// The name of the policy of a node with these features.
+    #[must_use]
+    pub const fn word_of(features: u64) -> &'static str {
+        Self::WORDS[(features >> FEATURES_SHIFT) as usize % Self::WORDS.len()]
+    }
+
     pub(crate) const fn may_evict(self, expiry_ms: u64) -> bool {
         match self {
             Self::None => false,
@@ -42,3 +54,7 @@ impl Eviction {
         }
     }
 }
+
+/// The lower bits tell the format, `minority` and `routing`.
+const FEATURES_SHIFT: u32 = 3;
+const _: () = assert!(Eviction::WORDS.len() == 1 << 2, "a policy has two bits");

@@ -20,6 +20,7 @@ use super::send_queue::SendQueue;
 use super::sent_bytes::SentBytes;
 use super::{Links, dial_back};
 use crate::engine::request::AHEAD_MAX;
+use crate::engine::store::Eviction;
 use crate::runtime::count::bump;
 use crate::runtime::deadlines::Watchdog;
 use crate::runtime::limits::{
@@ -306,8 +307,11 @@ impl PeerLink {
         });
         // One link of the node is enough to compare the settings.
         if shell.number == 0 && is_dialled {
-            let own = links.config.borrow().hello().copies;
-            for (setting, own, theirs) in own.differences(&hello.copies) {
+            let own = links.config.borrow().hello().clone();
+            let mut differences = own.copies.differences(&hello.copies);
+            let [own, theirs] = [own.features, hello.features].map(Eviction::word_of);
+            differences.extend((own != theirs).then(|| ("eviction", own.into(), theirs.into())));
+            for (setting, own, theirs) in differences {
                 shell.warn(setting, |_| {
                     let peer = &hello.name;
                     tracing::warn!(

@@ -71,6 +71,17 @@ fn nodes_with_other_settings_of_copies_warn_each_other() {
 }
 
 #[test]
+fn nodes_with_another_eviction_warn_each_other() {
+    let (first, authority, plan) = pair("eviction");
+    let plan = plan.set("eviction = volatile-ttl");
+    plan.write(&authority);
+    let second = plan.start();
+    let warning = "eviction should be the same on all nodes";
+    first.wait_log(&[warning, "own=\"none\"", "theirs=\"volatile-ttl\""]);
+    second.wait_log(&[warning, "own=\"volatile-ttl\"", "theirs=\"none\""]);
+}
+
+#[test]
 fn a_node_of_another_authority_is_refused() {
     let (first, _, plan) = pair("authority");
     plan.write(&Authority::create("other"));
