@@ -46,6 +46,8 @@ pub(crate) struct Broker {
     calls: Option<(Duration, Duration)>,
     swept_at: Duration,
     pushes: VecDeque<(NodeName, u8, Vec<u8>)>,
+    /// The hosts whose links lag behind. A message for one of them waits at its publisher's node.
+    pub(crate) congested: Vec<NodeName>,
 }
 
 #[derive(Debug, Default)]
@@ -77,6 +79,9 @@ impl Broker {
         let answer = match words.next().unwrap_or_default() {
             b"lease" => vec![self.grant(key, words, now).is_some().into()],
             _ if may_be_new && now < first + RENEWAL * 3 / 2 => {
+                return Err(failure(FailureCode::Overloaded));
+            }
+            b"publish" if self.is_congested(&key, words.0) => {
                 return Err(failure(FailureCode::Overloaded));
             }
             b"publish" => self.publish(&key, words.0).to_le_bytes().to_vec(),
@@ -171,6 +176,17 @@ impl Broker {
             };
         }
         Some(())
+    }
+
+    fn is_congested(&self, key: &Key, push: &[u8]) -> bool {
+        let [topic] = Bulks(push).array();
+        self.leases
+            .get(key)
+            .into_iter()
+            .flatten()
+            .any(|((host, _), lease)| {
+                self.congested.contains(host) && lease.topics.matching(topic).next().is_some()
+            })
     }
 
     fn publish(&mut self, key: &Key, push: &[u8]) -> u64 {

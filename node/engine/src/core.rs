@@ -269,6 +269,12 @@ impl Core {
         self.owner.handle_unreachable(name, now);
     }
 
+    /// The peers to which this core's links have many messages left to send. No more are published to
+    /// their subscribers until a later call leaves them out.
+    pub fn handle_congestion(&mut self, peers: Vec<NodeName>) {
+        self.owner.broker.congested = peers;
+    }
+
     /// Notes the zone of a host, which it tells when a link to it is up.
     pub fn handle_zone(&mut self, name: &NodeName, zone: Zone, now: Now) {
         self.now = now;

@@ -57,6 +57,8 @@ pub(crate) struct Links {
     /// With Kademlia, which dials ever new nodes: the links beyond which idle ones are closed.
     kept_max: Option<usize>,
     unreachable: RefCell<Vec<NodeName>>,
+    /// Whether a dialled link may be congested.
+    is_congested: Cell<bool>,
     /// Opens when no further link is accepted or dialled.
     pub(crate) closing: Gate,
     /// Counters for the metrics.
@@ -115,6 +117,7 @@ impl Links {
             gone: Notify::default(),
             dialled: RefCell::default(),
             unreachable: RefCell::default(),
+            is_congested: Cell::default(),
             closing: Gate::default(),
             counts: LinkCounts::default(),
         }
@@ -154,7 +157,8 @@ impl Links {
                 } else {
                     LINK_DIALLING_BYTES_MAX
                 };
-                return link.send(self, frames, limit);
+                link.send(self, frames, limit);
+                return self.is_congested.update(|it| it || link.is_congested());
             }
             Some(Dialled::Down { until, .. }) if now < *until => {
                 return self.unreachable.borrow_mut().push(to);
@@ -165,6 +169,14 @@ impl Links {
         let links_max = shell.connections_max.dialled;
         if dialled.len() >= links_max {
             dialled.retain(|_, dialled| dialled.is_needed(now));
+        }
+        if dialled.len() >= links_max {
+            shell.warn("dialled links full", |left_out| {
+                tracing::warn!(
+                    peer = %to, links_max, left_out,
+                    "this core has all the links that the limit on open files allows, so the peer counts as unreachable: raise that limit"
+                );
+            });
         }
         if self.closing.is_open() || dialled.len() >= links_max {
             return self.unreachable.borrow_mut().push(to);
@@ -238,6 +250,19 @@ impl Links {
         if let Some(link) = self.accepted.borrow().get(number) {
             link.answer(self, frames);
         }
+    }
+
+    /// The peers whose links lag behind; `None` if there were none at the last call either.
+    pub(crate) fn poll_congestion(&self) -> Option<Vec<NodeName>> {
+        self.is_congested.get().then(|| {
+            let dialled = self.dialled.borrow();
+            let congested = dialled
+                .iter()
+                .filter(|(_, it)| matches!(it, Dialled::Link(link) if link.is_congested()));
+            let peers = Vec::from_iter(congested.map(|(name, _)| name.clone()));
+            self.is_congested.set(!peers.is_empty());
+            peers
+        })
     }
 
     /// Sends the frames of this turn. Call this at its end.

@@ -190,10 +190,15 @@ impl Owner {
             .iter()
             .map(|it| it.content_bytes() + super::eviction::RECORD_BYTES)
             .sum();
+        let expired = records
+            .iter()
+            .filter(|it| self.shard.has_expired(&it.key, now))
+            .count();
         let lsns = self
             .shard
             .apply_group(&mut records, slot, now)
             .map_err(|error| self.wait_for_room(refusal(&error), bytes, now))?;
+        self.counters.expired += expired as u64;
         for record in &records {
             self.note_write(record, now);
         }

@@ -29,6 +29,9 @@ pub(super) fn delete(txn: &mut Txn<'_>) -> Reply {
 
 #[inline(always)]
 pub(super) fn change(change: &Change<&[u8]>, txn: &mut Txn<'_>) -> Reply {
+    if change.returned == Returned::Old {
+        txn.count_get()?;
+    }
     let found = txn.get()?;
     let outcome = outcome::outcome(change, found, txn.value_max(), txn.wall_ms())?;
     let mut returned = found

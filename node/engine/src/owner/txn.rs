@@ -58,6 +58,14 @@ impl<'a> Txn<'a> {
         found.ok_or_else(|| failure(FailureCode::Overloaded))
     }
 
+    /// Counts a hit or a miss, for a write that returns the old value.
+    #[cold]
+    pub(super) fn count_get(&mut self) -> Result<(), Failed> {
+        let is_hit = self.get()?.is_some();
+        self.owner.counters.count_get(is_hit);
+        Ok(())
+    }
+
     pub(super) fn exists(&self) -> bool {
         let (shard, key) = (&self.owner.shard, &self.request.key);
         shard.last_write(self.probe, key).map_or_else(
@@ -143,7 +151,13 @@ impl<'a> Txn<'a> {
         let owner = &mut *self.owner;
         let applied = owner
             .shard
-            .apply_prepared(self.probe, record, self.request.slot, self.now)
+            .apply_prepared(
+                self.probe,
+                record,
+                self.request.slot,
+                self.now,
+                &mut owner.counters.expired,
+            )
             .map_err(|error| refusal(&error))?;
         owner.note_write(record, self.now);
         if record.value.is_some() {

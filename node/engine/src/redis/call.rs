@@ -196,6 +196,7 @@ impl<'s> Call<'_, 's> {
                 kind,
             }
         });
+        let is_hit = found.is_some();
         let outcome =
             outcome(change, found, value_max, wall_ms).map_err(|failed| reply::reason(&failed))?;
         let new = match &outcome.effect {
@@ -229,6 +230,7 @@ impl<'s> Call<'_, 's> {
             }
             Effect::Put(_, expiry_ms) => item.set(Data::String(new.to_vec().into()), expiry_ms),
         }
+        self.view.reads[usize::from(is_hit)] += u64::from(change.returned == Returned::Old);
         Ok(())
     }
 }

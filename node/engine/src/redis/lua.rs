@@ -180,12 +180,9 @@ impl Interpreter {
                 return Ok(out);
             }
             (None, Ok((false, error))) => {
-                return Err(format!(
-                    "{:.4096} script: {}",
-                    error.to_string().unwrap_or_default(),
-                    sha1(source)
-                )
-                .into());
+                let text = error.as_string().map(LuaString::to_string_lossy);
+                let text = text.unwrap_or_default();
+                return Err(format!("{text:.4096} script: {}", sha1(source)).into());
             }
             (None, Err(_)) => out_of_memory(),
         };

@@ -29,10 +29,11 @@ impl Shard {
         slot: Option<Slot>,
         now: Now,
     ) -> Result<Applied, WriteError> {
-        self.apply_prepared(self.store.probe(&record.key), record, slot, now)
+        self.apply_prepared(self.store.probe(&record.key), record, slot, now, &mut 0)
     }
 
-    /// Like [`Shard::apply`], for a key that was hashed already.
+    /// Like [`Shard::apply`], for a key that was hashed already. `expired` counts a value that the
+    /// record replaces between its expiry and the sweep.
     #[inline(always)]
     pub(crate) fn apply_prepared(
         &mut self,
@@ -40,6 +41,7 @@ impl Shard {
         record: &Record<'_>,
         slot: Option<Slot>,
         now: Now,
+        expired: &mut u64,
     ) -> Result<Applied, WriteError> {
         debug_assert_eq!(probe.hash(), self.store.probe(&record.key).hash());
         let place = self.store.place(probe, &record.key);
@@ -51,7 +53,12 @@ impl Shard {
         {
             self.append(probe, record, slot, Some(promise))
         } else {
-            self.take(place, record, slot, now)
+            let is_expired = self.is_unswept(&place, &record.key, now);
+            let applied = self.take(place, record, slot, now);
+            if is_expired && applied.is_ok() {
+                *expired += 1;
+            }
+            applied
         };
         if let Err(error) = &applied {
             self.counters.count_refusal(error);
@@ -192,6 +199,19 @@ impl Shard {
         let applied = self.apply(record, Some(slot), now);
         self.store.set_memory_max(memory_max);
         applied
+    }
+
+    /// Whether the newest record of a key is a value that has expired and waits for the sweep.
+    pub(crate) fn has_expired(&self, key: &Key, now: Now) -> bool {
+        self.is_unswept(&self.store.place(self.store.probe(key), key), key, now)
+    }
+
+    #[inline(always)]
+    fn is_unswept(&self, place: &Place, key: &Key, now: Now) -> bool {
+        self.store.has_expired(place, now)
+            && !self
+                .in_flight
+                .contains(self.store.probe_of(place).hash(), key)
     }
 
     /// Applies any record. Its key is at `place`.

@@ -71,6 +71,15 @@ impl Store {
         })
     }
 
+    /// Whether the key has a value that has expired.
+    #[inline(always)]
+    pub(crate) fn has_expired(&self, place: &Place, now: Now) -> bool {
+        place.handle.is_some_and(|handle| {
+            let slot = self.slab.slot(handle);
+            super::record::is_expired(slot.expiry_ms(), now.wall_ms) && !slot.is_tombstone()
+        })
+    }
+
     /// Whether the key has the version of `record` or a newer one.
     #[inline]
     pub(super) fn has_newer(&self, place: &Place, record: &Record<'_>, now: Now) -> bool {

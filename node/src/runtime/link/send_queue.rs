@@ -12,6 +12,8 @@ use crate::runtime::limits::LINK_CHUNK_BYTES;
 pub(crate) struct SendQueue {
     chunks: VecDeque<Vec<u8>>,
     bytes: usize,
+    /// The part of them that are messages for subscribers. A short queue is not searched for these.
+    push_bytes: usize,
 }
 
 impl SendQueue {
@@ -21,6 +23,9 @@ impl SendQueue {
             return;
         }
         self.bytes += frames.len();
+        if self.bytes > LINK_CHUNK_BYTES {
+            self.push_bytes += push_bytes(&frames);
+        }
         // To copy many bytes costs more than a send of their own.
         let is_long = frames.len() >= LINK_CHUNK_BYTES / 4;
         if (is_long || self.chunks.is_empty()) && frames.len() <= LINK_CHUNK_BYTES {
@@ -37,6 +42,9 @@ impl SendQueue {
     pub(crate) fn pop(&mut self) -> Option<Vec<u8>> {
         let chunk = self.chunks.pop_front()?;
         self.bytes -= chunk.len();
+        if self.push_bytes > 0 {
+            self.push_bytes = self.push_bytes.saturating_sub(push_bytes(&chunk));
+        }
         Some(chunk)
     }
 
@@ -45,6 +53,7 @@ impl SendQueue {
         self.chunks.iter_mut().for_each(&mut edit);
         self.chunks.retain(|chunk| !chunk.is_empty());
         self.bytes = self.chunks.iter().map(Vec::len).sum();
+        self.push_bytes = self.chunks.iter().map(|chunk| push_bytes(chunk)).sum();
     }
 
     fn append(&mut self, frames: &[u8]) {
@@ -60,6 +69,17 @@ impl SendQueue {
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
+
+    /// Bytes of messages for subscribers that wait to be sent, less at most one chunk.
+    pub(crate) fn push_bytes(&self) -> usize {
+        self.push_bytes
+    }
+}
+
+fn push_bytes(frames: &[u8]) -> usize {
+    let frames = codec::frames(frames).map_while(Result::ok);
+    let pushes = frames.filter(|frame| frame.header.kind == codec::kind::PUSH);
+    pushes.map(|frame| frame.bytes.len()).sum()
 }
 
 #[cfg(test)]
@@ -76,6 +96,21 @@ mod tests {
         assert_eq!(queue.bytes(), 4);
         assert_eq!(queue.pop(), Some(b"abcd".to_vec()));
         assert_eq!((queue.pop(), queue.bytes()), (None, 0));
+    }
+
+    #[test]
+    fn messages_for_subscribers_are_counted_until_they_have_left() {
+        let value = &[7; LINK_CHUNK_BYTES][..];
+        let put = Message::Request(Request::put(Key::from_name("key"), 1, value));
+        let mut queue = SendQueue::default();
+        let [_, push, _] = [&put, &Message::Push(value), &put].map(|message| {
+            let mut frame = Vec::new();
+            codec::encode(&mut frame, RequestId(1), message);
+            queue.push(frame.clone());
+            frame.len()
+        });
+        let left = std::iter::from_fn(|| queue.pop().map(|_| queue.push_bytes()));
+        assert_eq!(Vec::from_iter(left), [push, 0, 0]);
     }
 
     #[test]

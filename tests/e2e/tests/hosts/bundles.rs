@@ -45,6 +45,30 @@ fn init_can_be_repeated_and_refuses_what_would_split_a_ring() {
 }
 
 #[test]
+fn the_bundles_of_a_cache_evict_and_allow_a_flush() {
+    if !namespace::are_available() || skip::find("redis-cli").is_none() {
+        return;
+    }
+    let _permit = Permit::take(3);
+    let hosts = Hosts::new("cache", 3);
+    hosts.sh("chordite init --cache 10.77.0.1 10.77.0.2 10.77.0.3");
+    let _nodes = [0, 1, 2].map(|host| hosts.serve(host, &hosts.switch.address(host)));
+    for host in 0..3 {
+        hosts.run(host, &hosts.dir, "chordite ready --level --wait 90s");
+    }
+    hosts.sh(r#"
+        export REDISCLI_AUTH=$(cat chordite-ring/password)
+        redis() { redis-cli --tls --cacert chordite-ring/10.77.0.1/ca.pem -h 10.77.0.2 -p 7301 "$@"; }
+        same "$(redis CONFIG GET maxmemory-policy | xargs)" 'maxmemory-policy allkeys-lru'
+        for database in 0 1; do
+          same "$(redis -n $database MSET $(seq 200))" OK
+        done
+        same "$(redis -n 1 FLUSHDB) $(redis -n 1 DBSIZE) $(redis DBSIZE)" 'OK 0 100'
+        same "$(redis FLUSHALL) $(redis DBSIZE)" 'OK 0'
+    "#);
+}
+
+#[test]
 fn the_doctor_names_a_port_that_peers_cannot_reach() {
     if !namespace::are_available() {
         return;

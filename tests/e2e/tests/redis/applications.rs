@@ -11,6 +11,7 @@ use harness::serve::Serve;
 use harness::{binaries, http, workdir};
 use proto::id::Id;
 use redis::{Commands as _, Connection, InfoDict};
+use rustix::process::Signal;
 
 use crate::redis::{connect, run};
 
@@ -66,6 +67,19 @@ fn transactions_are_atomic_within_a_slot(ring: &Ring) {
     check(one, "MULTI; SET a 1; LPUSH a 1; EXEC", "EXECABORT");
     check(one, "EXISTS a b", "0");
     check(one, "EVAL return(redis.call('exists','a')) 0", "0");
+    for (commands, expected) in [
+        (
+            "EVAL return(1) 0; PING; SET a 7; EVAL return(redis.call('getdel','a')) 0",
+            "[1 PONG OK '7']",
+        ),
+        (
+            "EVAL return(redis.call('incr','b')) 0; EVAL return(redis.call('del','b')) 0",
+            "[1 1]",
+        ),
+    ] {
+        let client = &mut connect(ring.nodes[0].cluster);
+        check(client, &format!("MULTI; {commands}; EXEC"), expected);
+    }
     for (between, expected) in [
         ("SET a 1; DEL a", "nil"),
         ("SET {a}b 1", "[1]"),
@@ -153,7 +167,8 @@ fn a_watcher_gets_each_value(ring: &Ring) {
     expect("event: absent");
 }
 
-fn data_and_subscriptions_outlive_the_broker(ring: &Ring) {
+/// The node that serves slot 0.
+fn broker(ring: &Ring) -> usize {
     let is_broker = |at: &usize| {
         run(&mut connect(ring.nodes[*at].cluster), "SET '' 1") == "OK"
             && run(
@@ -161,7 +176,11 @@ fn data_and_subscriptions_outlive_the_broker(ring: &Ring) {
                 "CLUSTER COUNTKEYSINSLOT 0",
             ) == "1"
     };
-    let broker = (0..3).find(is_broker).unwrap();
+    (0..ring.nodes.len()).find(is_broker).unwrap()
+}
+
+fn data_and_subscriptions_outlive_the_broker(ring: &Ring) {
+    let broker = broker(ring);
     let [publisher, subscriber] = &mut [1, 2].map(|at| connect(ring.nodes[(broker + at) % 3].resp));
     let mut subscriber = subscriber.as_pubsub();
     subscriber.psubscribe("news*").unwrap();
@@ -252,6 +271,7 @@ fn scripts_keep_to_their_limits_and_roles() {
         fails(&format!("return {name}"), "nonexistent global");
     }
     fails("\x1bLuaQ", "compiling");
+    fails("error('bad \\255 byte')", "bad \u{fffd} byte");
     fails("string.len = nil", "readonly");
     fails(
         "local function f() ('a'):gsub('a', f) end f()",
@@ -273,6 +293,94 @@ fn scripts_keep_to_their_limits_and_roles() {
     assert!(run(client, "SLOWLOG GET 1").contains("['EXISTS'"));
     assert!(run(client, "CLIENT LIST").contains(" name=me "));
     assert!(run(client, "INFO commandstats").contains("cmdstat_auth:calls=2,"));
+}
+
+#[test]
+fn info_counts_every_expiry_and_the_reads_of_writes() {
+    let node = Serve::single("info", &[]);
+    let (address, client) = (node.plan.resp(), &mut connect(node.plan.resp()));
+    check(
+        client,
+        "GETSET a 1; GETEX a; SET a 2 GET; MULTI; GETDEL a; GETDEL a; EXEC",
+        "['2' nil]",
+    );
+    assert_eq!(
+        ["keyspace_hits", "keyspace_misses"].map(|it| info(address, it)),
+        [3, 2]
+    );
+
+    check(
+        client,
+        "PSETEX a 1 1; PSETEX {b}1 1 1; PSETEX {b}2 1 1; PSETEX c 1 1",
+        "OK",
+    );
+    deadline::until("all have expired", secs(20), || {
+        (run(client, "EXISTS c") == "0").then_some(())
+    });
+    check(
+        client,
+        "INCR a; INCR a; MULTI; INCR {b}1; INCR {b}2; EXEC",
+        "[1 1]",
+    );
+    deadline::until("the sweep has come", secs(20), || {
+        (run(client, "DBSIZE") == "3").then_some(())
+    });
+    assert_eq!(info(address, "expired_keys"), 4);
+}
+
+/// The request for each slot has its own copy of a script, and those copies were not counted.
+#[test]
+fn the_scripts_of_a_transaction_count_towards_its_limit() {
+    let node = Serve::single("sources", &[]);
+    let client = &mut connect(node.plan.resp());
+    let source = format!("return 1 --{}", "x".repeat(60_000));
+    let hash: String = redis::cmd("SCRIPT")
+        .arg("LOAD")
+        .arg(source)
+        .query(client)
+        .unwrap();
+    let mut transaction = |tag: &str| {
+        let mut pipeline = redis::pipe();
+        pipeline.cmd("MULTI");
+        for key in 0..5_000 {
+            pipeline
+                .cmd("EVALSHA")
+                .arg(&hash)
+                .arg(1)
+                .arg(format!("{tag}{key}"));
+        }
+        pipeline.cmd("DISCARD").exec(client)
+    };
+    assert_eq!(transaction("{one}"), Ok(()));
+    let refusal = transaction("many").unwrap_err().to_string();
+    assert!(refusal.contains("exceeds 128 MiB"), "{refusal}");
+}
+
+/// The broker queued all messages for a host, however far its link lagged behind.
+#[test]
+fn a_publisher_waits_while_the_link_to_a_subscriber_lags() {
+    let ring = Ring::with(2, &["shards=1", "reach_timeout=5s", "request_deadline=1s"]);
+    let broker = broker(&ring);
+    let [publisher, subscriber] = &mut [0, 1].map(|at| connect(ring.nodes[(broker + at) % 2].resp));
+    let mut subscriber = subscriber.as_pubsub();
+    subscriber.subscribe("news").unwrap();
+    let mut publish = |number: u8| publisher.publish::<_, _, u8>("news", vec![number; 1 << 20]);
+    deadline::until("the broker has settled", secs(30), || publish(0).ok());
+    ring.pause(1 - broker);
+    let sent = (1..64)
+        .take_while(|number| publish(*number) == Ok(1))
+        .count() as u8;
+    ring.signal(1 - broker, Signal::CONT);
+    assert!((4..32).contains(&sent), "{sent} MiB were queued");
+    for number in 0..=sent {
+        assert_eq!(
+            subscriber.get_message().unwrap().get_payload_bytes()[0],
+            number
+        );
+    }
+    deadline::until("the link has caught up", secs(30), || {
+        (publish(0) == Ok(1)).then_some(())
+    });
 }
 
 #[test]

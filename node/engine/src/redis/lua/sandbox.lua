@@ -123,6 +123,9 @@ local redis = {
   error_reply = function(text) return { err = (text:find(" ") and "" or "ERR ") .. text:gsub("^-", "") } end,
   sha1hex = helpers.sha1hex,
   replicate_commands = function() return true end,
+  -- Every write reaches the log and all copies.
+  set_repl = function() end,
+  REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
   -- The log of a node contains no values.
   log = function() end,
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,

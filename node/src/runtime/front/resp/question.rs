@@ -83,9 +83,7 @@ impl Turn<'_> {
                 Err(_) => reply::error(out, "TRYAGAIN the node did not answer in time"),
             }
         })?;
-        if let Some(transaction) = &mut self.session.transaction {
-            transaction.end_phase();
-        }
+        super::transaction::end_phase(self);
         Ok(())
     }
 }

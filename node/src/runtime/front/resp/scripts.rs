@@ -5,29 +5,29 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use super::keys::common_key;
 use super::server::unknown_part;
-use super::transaction::{self, Step};
+use super::task::Task;
+use super::transaction;
 use super::{Done, Turn, error};
 use crate::engine::redis::lua::sha1;
 use crate::engine::redis::program::{Outcome, Program};
 use crate::engine::redis::reply;
 use crate::runtime::front::users::Role;
-use proto::message::Request;
+use proto::message::{Answer, Request};
 
 pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
     let (name, words) = (turn.word(0).to_ascii_lowercase(), turn.all_words());
     let keys = turn.args(&words).of_script()?[0].len();
     let key = match common_key(turn, 3..3 + keys) {
-        Ok(key) => transaction::any_key(turn)
-            .filter(|_| keys == 0)
-            .unwrap_or(key),
+        Ok(key) => key,
         Err(why) => return transaction::refuse(turn, &why),
     };
-    let (hash, source) = match name.starts_with(b"evalsha") {
+    let script = match name.starts_with(b"evalsha") {
         true => find(words[1])
             .ok_or_else(|| "NOSCRIPT No matching script. Please use EVAL.".to_owned())?,
         false => add(turn, words[1], &EVALUATED)?,
     };
     let mode = turn.mode(!name.ends_with(b"_ro") && turn.session.role >= Some(Role::Write));
+    let (hash, source) = script.clone();
     let is_confined = keys == 1 && is_confined(&source, &words[3..]);
     let push = |program: &mut Program| {
         program.push(
@@ -37,21 +37,14 @@ pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
         program.scripts.insert(hash, source);
     };
     if turn.session.transaction.is_some() {
-        return transaction::queue(turn, 0, |phase| {
-            push(phase.program(key));
-            Step::Slot(key.slot())
-        });
+        return transaction::queue_script(turn, (keys > 0).then_some(key), &script, push);
     }
     let mut program = Program::default();
     push(&mut program);
     let request = program.request(key)?;
     if keys == 0 {
         return turn.alone(async move |task, out| {
-            // It runs in the slot of the first key that it uses.
-            let mut answer = task.ask(request.clone()).await;
-            if let Some(key) = Outcome::elsewhere(&answer.borrowed()) {
-                answer = task.ask(Request { key, ..request }).await;
-            }
+            let answer = ask_keyless(task, request).await;
             task.conclude(answer).await.write(out);
         });
     }
@@ -70,14 +63,26 @@ pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
     Ok(())
 }
 
+/// Runs scripts without keys in the slot of the first key that they use.
+pub(super) async fn ask_keyless(task: &Task, request: Request<Vec<u8>>) -> Answer<Vec<u8>> {
+    let answer = task.ask(request.clone()).await;
+    match Outcome::elsewhere(&answer.borrowed()) {
+        Some(key) => task.ask(Request { key, ..request }).await,
+        None => answer,
+    }
+}
+
 /// Whether a script seems to use only its one key, and so keeps its order without waiting for other
-/// commands. It would need a tag to reach a further key.
+/// commands. It would need a tag or another database to reach a further key.
 fn is_confined(source: &[u8], arguments: &[&[u8]]) -> bool {
     let literals = source
         .split(|it| *it == b'\n')
         .flat_map(|line| line.split(|it| b"'\"".contains(it)).skip(1).step_by(2));
     literals.chain(arguments.iter().copied()).all(|text| {
         !text.contains(&b'{')
+            && !["select", "move", "copy"]
+                .iter()
+                .any(|it| text.eq_ignore_ascii_case(it.as_bytes()))
             && !text
                 .last_chunk::<7>()
                 .is_some_and(|it| it.eq_ignore_ascii_case(b"publish"))
@@ -113,7 +118,8 @@ pub(super) fn script(turn: &mut Turn<'_>) -> Done {
     }
 }
 
-type Script = (String, Arc<[u8]>);
+/// The hash and the source.
+pub(super) type Script = (String, Arc<[u8]>);
 
 /// It is emptied when it is full. Clients load a script again after NOSCRIPT.
 struct Cache {

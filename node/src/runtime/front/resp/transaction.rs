@@ -12,6 +12,7 @@ use proto::slot::Slot;
 
 use super::commands::Command;
 use super::keys::common_key;
+use super::scripts::{self, Script};
 use super::task::Task;
 use super::{Done, Turn, error};
 use crate::engine::redis::bulks::Bulks;
@@ -30,6 +31,8 @@ pub(super) struct Transaction {
 pub(super) struct Phase {
     programs: BTreeMap<Slot, (Key, Program)>,
     steps: Vec<Step>,
+    /// The only program has nothing but scripts without keys, so any slot will do for it.
+    is_keyless: bool,
 }
 
 /// The source of a command's reply.
@@ -60,19 +63,23 @@ impl Transaction {
         self.phases.clear();
     }
 
-    pub(super) fn end_phase(&mut self) {
-        if !self.phases.is_empty() {
-            self.phases.push(Phase::default());
-        }
-    }
-
     pub(super) fn len(&self) -> usize {
         self.phases.iter().map(|it| it.steps.len()).sum()
     }
 }
 
 impl Phase {
-    pub(super) fn program(&mut self, key: Key) -> &mut Program {
+    fn program(&mut self, key: Key) -> &mut Program {
+        if std::mem::take(&mut self.is_keyless)
+            && let Some((_, (_, program))) = self.programs.pop_first()
+        {
+            self.programs.insert(key.slot(), (key, program));
+            for step in &mut self.steps {
+                if let Step::Slot(slot) = step {
+                    *slot = key.slot();
+                }
+            }
+        }
         &mut self
             .programs
             .entry(key.slot())
@@ -102,6 +109,7 @@ pub(super) fn discard(turn: &mut Turn<'_>) -> Done {
 pub(super) fn unwatch(turn: &mut Turn<'_>) -> Done {
     if turn.session.transaction.is_none() {
         turn.session.watches = Watches::None;
+        turn.connection.kept_bytes.set(0);
     }
     turn.answer(reply::ok)
 }
@@ -135,17 +143,58 @@ pub(super) fn watch(turn: &mut Turn<'_>) -> Done {
             ))
         }
         .await;
+        if let Ok(Watches::Tokens(_, tokens)) = &watches {
+            task.connection.kept_bytes.set(tokens.len());
+        }
         task.connection.session().watches = watches.unwrap_or_else(Watches::Failed);
         reply::ok(out);
     })
 }
 
-/// A key of the open transaction, for a script that has none.
-pub(super) fn any_key(turn: &Turn<'_>) -> Option<Key> {
-    let programs = &turn.session.transaction.as_ref()?.phases.last()?.programs;
-    match turn.session.watches {
+/// Queues a script, which `push` adds to its program. One without keys joins the transaction's others.
+pub(super) fn queue_script(
+    turn: &mut Turn<'_>,
+    key: Option<Key>,
+    (hash, source): &Script,
+    push: impl FnOnce(&mut Program),
+) -> Done {
+    let transaction = turn.session.transaction.as_ref();
+    let phase = transaction.and_then(|it| it.phases.last());
+    let key = key.or_else(|| match turn.session.watches {
         Watches::Tokens(key, _) => Some(key),
-        _ => Some(programs.values().next()?.0),
+        _ => Some(
+            phase
+                .filter(|it| !it.is_keyless)?
+                .programs
+                .values()
+                .next()?
+                .0,
+        ),
+    });
+    let (is_keyless, key) = (key.is_none(), key.unwrap_or_else(|| Key::from_name("eval")));
+    // The request of each slot has its own copy of the source.
+    let has_source = phase
+        .and_then(|it| it.programs.get(&key.slot()))
+        .is_some_and(|(_, it)| it.scripts.contains_key(hash));
+    let bytes = if has_source {
+        0
+    } else {
+        source.len() + MAP_BYTES
+    };
+    queue(turn, bytes, |phase| {
+        push(phase.program(key));
+        phase.is_keyless = is_keyless;
+        Step::Slot(key.slot())
+    })
+}
+
+/// Lets the later commands of an open transaction wait for the earlier ones.
+pub(super) fn end_phase(turn: &mut Turn<'_>) {
+    if let Some(transaction) = &mut turn.session.transaction
+        && !transaction.phases.is_empty()
+    {
+        transaction.phases.push(Phase::default());
+        turn.connection.kept_bytes.update(|it| it + MAP_BYTES);
     }
 }
 
@@ -231,6 +280,7 @@ pub(super) fn end(turn: &mut Turn<'_>) -> Option<(Transaction, Watches)> {
 
 pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
     turn.await_earlier()?;
+    let queued_bytes = turn.connection.kept_bytes.get();
     let (transaction, watches) = end(turn).ok_or_else(|| "ERR EXEC without MULTI".to_owned())?;
     let (database, is_resp3, count) = (
         transaction.database,
@@ -238,15 +288,21 @@ pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
         transaction.len(),
     );
     let phases = plan(turn, transaction.phases, watches).inspect_err(|_| turn.select(database))?;
-    let is_whole = phases.iter().map(|it| it.0.len()).sum::<usize>() <= 1;
+    let is_whole = phases.iter().map(|it| it.requests.len()).sum::<usize>() <= 1;
     if !is_whole {
         static TOLD: Once = Once::new();
         TOLD.call_once(|| tracing::warn!("a MULTI has keys of several slots, so it is atomic only within each slot; `cross_slot_multi = refuse` forbids that"));
         bump(&turn.connections.counts.split_transactions, 1);
     }
+    turn.connection.kept_bytes.set(queued_bytes);
     turn.alone(async move |task, out| {
-        for (requests, steps) in phases {
-            let outcomes = run_all(task, requests, out.len()).await;
+        for Planned {
+            requests,
+            steps,
+            is_keyless,
+        } in phases
+        {
+            let outcomes = run_all(task, requests, is_keyless, [queued_bytes, out.len()]).await;
             if let (true, [(_, outcome @ (Outcome::Conflict | Outcome::Failed(_)))]) =
                 (is_whole && out.is_empty(), &outcomes[..])
             {
@@ -268,7 +324,11 @@ pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
     })
 }
 
-type Planned = (Vec<Request<Vec<u8>>>, Vec<Step>);
+struct Planned {
+    requests: Vec<Request<Vec<u8>>>,
+    steps: Vec<Step>,
+    is_keyless: bool,
+}
 
 /// The requests and steps of each phase, unless the transaction is refused as a whole.
 fn plan(turn: &Turn<'_>, mut phases: Vec<Phase>, watches: Watches) -> Result<Vec<Planned>, String> {
@@ -288,14 +348,15 @@ fn plan(turn: &Turn<'_>, mut phases: Vec<Phase>, watches: Watches) -> Result<Vec
     }
     phases
         .into_iter()
-        .map(|Phase { programs, steps }| {
-            Ok((
-                programs
-                    .into_values()
+        .map(|phase| {
+            let programs = phase.programs.into_values();
+            Ok(Planned {
+                requests: programs
                     .map(|(key, program)| program.request(key))
                     .collect::<Result<_, String>>()?,
-                steps,
-            ))
+                steps: phase.steps,
+                is_keyless: phase.is_keyless,
+            })
         })
         .collect()
 }
@@ -303,14 +364,17 @@ fn plan(turn: &Turn<'_>, mut phases: Vec<Phase>, watches: Watches) -> Result<Vec
 async fn run_all(
     task: &Task,
     requests: Vec<Request<Vec<u8>>>,
-    mut bytes: usize,
+    is_keyless: bool,
+    [queued_bytes, mut bytes]: [usize; 2],
 ) -> Vec<(Slot, Outcome)> {
     let outcomes = stream::iter(requests)
         .map(async |request| {
-            (
-                request.key.slot(),
-                Outcome::of(&task.ask(request).await.borrowed()),
-            )
+            let slot = request.key.slot();
+            let answer = match is_keyless {
+                true => scripts::ask_keyless(task, request).await,
+                false => task.ask(request).await,
+            };
+            (slot, Outcome::of(&answer.borrowed()))
         })
         .buffer_unordered(SLOTS_AT_ONCE);
     outcomes
@@ -320,7 +384,7 @@ async fn run_all(
                     return (slot, Outcome::Failed(NO_ROOM.into()));
                 }
                 bytes += replies.len() + messages.len();
-                task.connection.kept_bytes.set(bytes);
+                task.connection.kept_bytes.set(queued_bytes + bytes);
                 task.connection.account();
             }
             (slot, outcome)
@@ -419,6 +483,8 @@ fn has_room(
 const BYTES_MAX: usize = 128 << 20;
 /// About the memory of a queued command besides its words.
 const STEP_BYTES: usize = 64;
+/// About the memory of a map of programs or of scripts with one entry.
+const MAP_BYTES: usize = 1024;
 const SLOTS_AT_ONCE: usize = 128;
 const NO_ROOM: &str = "TIMEOUT the command has run, but the replies of the transaction exceed 128 MiB or the room in buffers_max";
 const LOST: &str = "TIMEOUT the answer of the owner lacks this reply";

@@ -8,7 +8,9 @@ use proto::codec;
 
 use super::{FRAME_LOAD, PeerLink, Side};
 use crate::runtime::count::bump;
-use crate::runtime::limits::{LINGER_DEADLINE, LINK_OUTPUT_BYTES_MAX, LINK_USER_TIMEOUT};
+use crate::runtime::limits::{
+    LINGER_DEADLINE, LINK_OUTPUT_BYTES_MAX, LINK_PUSH_BYTES_MAX, LINK_USER_TIMEOUT,
+};
 use crate::runtime::link::Links;
 use crate::runtime::link::end::LinkEnd;
 use crate::runtime::notify::Notify;
@@ -39,6 +41,10 @@ impl PeerLink {
             self.set_end(LinkEnd::Stuck);
             self.cut();
         }
+    }
+
+    pub(crate) fn is_congested(&self) -> bool {
+        self.queue.borrow().push_bytes() > LINK_PUSH_BYTES_MAX
     }
 
     /// The time of the last send, if all requests have been answered or given up since.
