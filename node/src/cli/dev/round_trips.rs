@@ -26,11 +26,9 @@ impl RoundTrips {
         let skipped = usize::from(labels.has_column);
         if labels.has_row {
             let head = sheet.rows.remove(0).cells;
-            // R writes no corner.
-            let has_corner = sheet
-                .rows
-                .first()
-                .is_some_and(|row| row.cells[0] != head[0]);
+            // R writes no corner, so its rows are longer than the labels.
+            let has_corner =
+                head[0].is_empty() || sheet.rows.iter().all(|row| row.cells.len() <= head.len());
             let names = &head[usize::from(labels.has_column && has_corner)..];
             while sheet.rows.len() > names.len() && sheet.rows.pop_if(|it| it.is_note()).is_some() {
             }
@@ -191,6 +189,9 @@ mod tests {
             "0,1,2\n0,10,20\n10,0,30\n20,30,0",
             "a,0,10,20\nb,10,0,30\nc,20,30,0",
             ",a,b,c\na (east),0,10,20\nb,10,0,30\nc,20,30,0",
+            "a.1,b,c\na 1,0,10,20\nb,10,0,30\nc,20,30,0",
+            "0,0,1,2\n0,0,10,20\n1,10,0,30\n2,20,30,0",
+            "0;9.812;20\n10;0;30\n20;30;0",
             "a\nb,10\nc,20,30",
             "a,b,c\na,0,10,20\nb,10,0,30\nc,20,30,0",
             "0,1,2,3\n1,0,10,20\n2,10,0,30\n3,20,30,0",

@@ -54,11 +54,12 @@ impl Sheet {
         Ok(Self { rows, thousands })
     }
 
-    /// Whether a cell may mean about one as well as about a thousand, such as `1,000`.
+    /// Whether a cell may mean about one as well as about a thousand, such as `1,000`. Several
+    /// thousands are no plausible round trip.
     pub(super) fn is_ambiguous(&self, cell: &str) -> bool {
         digits(cell)
             .split_once(self.thousands)
-            .is_some_and(|(whole, rest)| whole.len() == 1 && whole != "0" && rest.len() == 3)
+            .is_some_and(|(whole, rest)| whole == "1" && rest.len() == 3)
     }
 }
 
