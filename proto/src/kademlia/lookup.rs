@@ -179,7 +179,10 @@ impl Lookup {
         queries.sort_by_key(|it| it.round);
         let rounds = match self.goal {
             Goal::Nearest => path.len(),
-            Goal::Closest => queries.last().map_or(0, |it| it.round.into()),
+            Goal::Closest => queries
+                .iter()
+                .rfind(|it| it.has_answered.is_some())
+                .map_or(0, |it| it.round.into()),
         };
         Converged {
             closest,
