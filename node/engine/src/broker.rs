@@ -33,6 +33,10 @@ use crate::scan::glob;
 /// The key whose server is the broker of channels.
 pub const HUB: Key = Key::from_bytes([0; _]);
 
+/// Bytes of messages that the link to a host queues before their publishers have to wait. Other frames
+/// need no such limit, because their senders wait for answers.
+pub const BACKLOG_BYTES_MAX: usize = 4 << 20;
+
 /// A call to the broker of channels.
 pub fn call<'a>(words: impl IntoIterator<Item = &'a [u8]>) -> Request<Vec<u8>> {
     Request::call(HUB, Edit::Broker, bulks::pack(words))
@@ -46,8 +50,8 @@ pub(crate) struct Broker {
     calls: Option<(Duration, Duration)>,
     swept_at: Duration,
     pushes: VecDeque<(NodeName, u8, Vec<u8>)>,
-    /// The hosts whose links lag behind. A message for one of them waits at its publisher's node.
-    pub(crate) congested: Vec<NodeName>,
+    /// The hosts whose links lag behind, with the bytes of their queued messages.
+    pub(crate) congested: BTreeMap<NodeName, usize>,
 }
 
 #[derive(Debug, Default)]
@@ -180,12 +184,16 @@ impl Broker {
 
     fn is_congested(&self, key: &Key, push: &[u8]) -> bool {
         let [topic] = Bulks(push).array();
+        // Publishers do not queue, so a short message needs room that long ones cannot take.
+        let is_short = push.len() <= BACKLOG_BYTES_MAX / 256;
+        let bytes_max = BACKLOG_BYTES_MAX << u8::from(is_short);
         self.leases
             .get(key)
             .into_iter()
             .flatten()
             .any(|((host, _), lease)| {
-                self.congested.contains(host) && lease.topics.matching(topic).next().is_some()
+                self.congested.get(host).is_some_and(|it| *it > bytes_max)
+                    && lease.topics.matching(topic).next().is_some()
             })
     }
 

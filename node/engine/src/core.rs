@@ -11,6 +11,7 @@ mod exchange;
 mod frames;
 mod lazy;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::redis::lua::Stopwatch;
@@ -269,9 +270,9 @@ impl Core {
         self.owner.handle_unreachable(name, now);
     }
 
-    /// The peers to which this core's links have many messages left to send. No more are published to
-    /// their subscribers until a later call leaves them out.
-    pub fn handle_congestion(&mut self, peers: Vec<NodeName>) {
+    /// The bytes of messages on each of this core's links that has more than
+    /// [`crate::broker::BACKLOG_BYTES_MAX`] left to send. They count until the next call.
+    pub fn handle_congestion(&mut self, peers: BTreeMap<NodeName, usize>) {
         self.owner.broker.congested = peers;
     }
 

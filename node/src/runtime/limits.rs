@@ -145,10 +145,6 @@ pub(crate) const LINK_DIALLING_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Bytes of queued answers on an accepted link at which the node stops reading its requests.
 pub(crate) const LINK_OUTPUT_BYTES_PAUSE: usize = 2 * 1024 * 1024;
 
-/// Bytes of messages for subscribers that a link queues before their publishers have to wait. Other
-/// frames need no such limit, because their senders wait for answers.
-pub(crate) const LINK_PUSH_BYTES_MAX: usize = 4 * 1024 * 1024;
-
 /// Bytes queued on a link above which its peer has to make progress: otherwise it counts as stuck
 /// and the link is closed.
 pub(crate) const LINK_OUTPUT_BYTES_MAX: usize = 64 * 1024 * 1024;

@@ -2,7 +2,7 @@
 //! Besides, the core has one link of its own to each peer, dialled when there is something to send.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::net::{SocketAddr, TcpStream};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -158,7 +158,9 @@ impl Links {
                     LINK_DIALLING_BYTES_MAX
                 };
                 link.send(self, frames, limit);
-                return self.is_congested.update(|it| it || link.is_congested());
+                return self
+                    .is_congested
+                    .update(|it| it || link.congestion().is_some());
             }
             Some(Dialled::Down { until, .. }) if now < *until => {
                 return self.unreachable.borrow_mut().push(to);
@@ -253,13 +255,13 @@ impl Links {
     }
 
     /// The peers whose links lag behind; `None` if there were none at the last call either.
-    pub(crate) fn poll_congestion(&self) -> Option<Vec<NodeName>> {
+    pub(crate) fn poll_congestion(&self) -> Option<BTreeMap<NodeName, usize>> {
         self.is_congested.get().then(|| {
             let dialled = self.dialled.borrow();
-            let congested = dialled
-                .iter()
-                .filter(|(_, it)| matches!(it, Dialled::Link(link) if link.is_congested()));
-            let peers = Vec::from_iter(congested.map(|(name, _)| name.clone()));
+            let peers = BTreeMap::from_iter(dialled.iter().filter_map(|(name, it)| match it {
+                Dialled::Link(link) => Some((name.clone(), link.congestion()?)),
+                Dialled::Down { .. } => None,
+            }));
             self.is_congested.set(!peers.is_empty());
             peers
         })

@@ -386,7 +386,7 @@ impl<'a> Turn<'a> {
                     if let Some((transaction, _)) = transaction::end(self) {
                         self.select(transaction.database);
                     }
-                    self.session.watches = Watches::None;
+                    transaction::end_watches(self);
                     text.replace_range(..3, "EXECABORT Transaction discarded because of:");
                 }
                 self.session.spoil();

@@ -176,7 +176,9 @@ fn broker(ring: &Ring) -> usize {
                 "CLUSTER COUNTKEYSINSLOT 0",
             ) == "1"
     };
-    (0..ring.nodes.len()).find(is_broker).unwrap()
+    deadline::until("slot 0 has a server", secs(30), || {
+        (0..ring.nodes.len()).find(is_broker)
+    })
 }
 
 fn data_and_subscriptions_outlive_the_broker(ring: &Ring) {
@@ -365,7 +367,9 @@ fn a_publisher_waits_while_the_link_to_a_subscriber_lags() {
     let mut subscriber = subscriber.as_pubsub();
     subscriber.subscribe("news").unwrap();
     let mut publish = |number: u8| publisher.publish::<_, _, u8>("news", vec![number; 1 << 20]);
-    deadline::until("the broker has settled", secs(30), || publish(0).ok());
+    deadline::until("the broker has settled", secs(30), || {
+        (publish(0) == Ok(1)).then_some(())
+    });
     ring.pause(1 - broker);
     let sent = (1..64)
         .take_while(|number| publish(*number) == Ok(1))

@@ -43,7 +43,7 @@ pub(super) fn reset(turn: &mut Turn<'_>) -> Done {
     turn.select(0);
     super::clients::set_name(turn, Vec::new());
     turn.session.subscriptions.clear(&task);
-    turn.session.watches = transaction::Watches::None;
+    transaction::end_watches(turn);
     turn.session.is_resp3 = false;
     turn.session.role = turn.users.initial_role(turn.session.is_local);
     turn.answer(|out| reply::simple(out, "RESET"))

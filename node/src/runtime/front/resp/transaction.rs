@@ -108,10 +108,15 @@ pub(super) fn discard(turn: &mut Turn<'_>) -> Done {
 
 pub(super) fn unwatch(turn: &mut Turn<'_>) -> Done {
     if turn.session.transaction.is_none() {
-        turn.session.watches = Watches::None;
-        turn.connection.kept_bytes.set(0);
+        end_watches(turn);
     }
     turn.answer(reply::ok)
+}
+
+/// Call this outside a transaction.
+pub(super) fn end_watches(turn: &mut Turn<'_>) {
+    turn.session.watches = Watches::None;
+    turn.connection.kept_bytes.set(0);
 }
 
 pub(super) fn watch(turn: &mut Turn<'_>) -> Done {
@@ -182,6 +187,8 @@ pub(super) fn queue_script(
         source.len() + MAP_BYTES
     };
     queue(turn, bytes, |phase| {
+        // Only a key moves the earlier steps, which takes a pass over them.
+        phase.is_keyless &= !is_keyless;
         push(phase.program(key));
         phase.is_keyless = is_keyless;
         Step::Slot(key.slot())
@@ -271,11 +278,9 @@ pub(super) fn refuse(turn: &mut Turn<'_>, why: &str) -> Done {
 }
 
 pub(super) fn end(turn: &mut Turn<'_>) -> Option<(Transaction, Watches)> {
+    let transaction = turn.session.transaction.take()?;
     turn.connection.kept_bytes.set(0);
-    Some((
-        *turn.session.transaction.take()?,
-        std::mem::take(&mut turn.session.watches),
-    ))
+    Some((*transaction, std::mem::take(&mut turn.session.watches)))
 }
 
 pub(super) fn exec(turn: &mut Turn<'_>) -> Done {

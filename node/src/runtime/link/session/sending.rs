@@ -7,10 +7,9 @@ use std::time::Duration;
 use proto::codec;
 
 use super::{FRAME_LOAD, PeerLink, Side};
+use crate::engine::broker::BACKLOG_BYTES_MAX;
 use crate::runtime::count::bump;
-use crate::runtime::limits::{
-    LINGER_DEADLINE, LINK_OUTPUT_BYTES_MAX, LINK_PUSH_BYTES_MAX, LINK_USER_TIMEOUT,
-};
+use crate::runtime::limits::{LINGER_DEADLINE, LINK_OUTPUT_BYTES_MAX, LINK_USER_TIMEOUT};
 use crate::runtime::link::Links;
 use crate::runtime::link::end::LinkEnd;
 use crate::runtime::notify::Notify;
@@ -43,8 +42,9 @@ impl PeerLink {
         }
     }
 
-    pub(crate) fn is_congested(&self) -> bool {
-        self.queue.borrow().push_bytes() > LINK_PUSH_BYTES_MAX
+    /// The bytes of the queued messages for subscribers, if they are too many.
+    pub(crate) fn congestion(&self) -> Option<usize> {
+        Some(self.queue.borrow().push_bytes()).filter(|it| *it > BACKLOG_BYTES_MAX)
     }
 
     /// The time of the last send, if all requests have been answered or given up since.
@@ -97,6 +97,10 @@ impl PeerLink {
             && let Some(chunk) = queue.pop()
         {
             machine.seal_frames(&chunk);
+            if links.is_congested.get() {
+                // The broker learns of the room at the end of a turn.
+                links.shell.turn.notify();
+            }
         }
         if self.is_ending() && queue.bytes() == 0 && machine.failure().is_none() {
             machine.close();
