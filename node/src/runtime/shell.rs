@@ -5,6 +5,7 @@
 //! leave in one send. The clock is read once, and again for messages of other nodes and cores.
 
 use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
@@ -261,6 +262,11 @@ impl Shell {
         let result = hand(&mut core, now);
         self.take_correction(&core);
         result
+    }
+
+    /// Unlike an input, this reads no clock. At the end of a turn that would begin the next one, for ever.
+    pub(crate) fn tell_congestion(&self, peers: BTreeMap<NodeName, usize>) {
+        self.core.borrow_mut().handle_congestion(peers);
     }
 
     /// Carries out the core's outputs at once, without waiting for the end of the turn.

@@ -108,7 +108,7 @@ impl Transport for Connections {
     fn flush(&self) {
         self.links.flush();
         if let Some(peers) = self.links.poll_congestion() {
-            self.shell.input(|core, _| core.handle_congestion(peers));
+            self.shell.tell_congestion(peers);
         }
     }
 
