@@ -53,12 +53,9 @@ impl Shard {
         {
             self.append(probe, record, slot, Some(promise))
         } else {
-            let is_expired = self.is_unswept(&place, &record.key, now);
-            let applied = self.take(place, record, slot, now);
-            if is_expired && applied.is_ok() {
-                *expired += 1;
-            }
-            applied
+            let before = *expired;
+            self.take(place, record, slot, now, expired)
+                .inspect_err(|_| *expired = before)
         };
         if let Err(error) = &applied {
             self.counters.count_refusal(error);
@@ -203,15 +200,9 @@ impl Shard {
 
     /// Whether the newest record of a key is a value that has expired and waits for the sweep.
     pub(crate) fn has_expired(&self, key: &Key, now: Now) -> bool {
-        self.is_unswept(&self.store.place(self.store.probe(key), key), key, now)
-    }
-
-    #[inline(always)]
-    fn is_unswept(&self, place: &Place, key: &Key, now: Now) -> bool {
-        self.store.has_expired(place, now)
-            && !self
-                .in_flight
-                .contains(self.store.probe_of(place).hash(), key)
+        let probe = self.store.probe(key);
+        self.store.has_expired(&self.store.place(probe, key), now)
+            && !self.in_flight.contains(probe.hash(), key)
     }
 
     /// Applies any record. Its key is at `place`.
@@ -222,6 +213,7 @@ impl Shard {
         record: &Record<'_>,
         slot: Option<Slot>,
         now: Now,
+        expired: &mut u64,
     ) -> Result<Applied, WriteError> {
         if !self.is_serving() {
             return Err(WriteError::NotOpen);
@@ -229,9 +221,19 @@ impl Shard {
         check_length(record)?;
         let probe = self.store.probe_of(&place);
         let last = self.in_flight.last(probe.hash(), &record.key);
-        let newest = last.map(|last| last.newest);
+        let newest = match last {
+            Some(last) => Some(last.newest),
+            None => {
+                // Both read the same slot, which the compiler then finds only once.
+                let newest = self.store.newest(&place, now);
+                if self.store.has_expired(&place, now) {
+                    *expired += 1;
+                }
+                newest
+            }
+        };
         let mut record = *record;
-        if let Some(newest) = newest.or_else(|| self.store.newest(&place, now)) {
+        if let Some(newest) = newest {
             if newest.outranks(&Newest::of(&record)) {
                 return Ok(Applied::Stale);
             }
