@@ -4,6 +4,8 @@
 //! and `chordite://RING/HOST:PORT?role=client` for a client, and HOST again as a SAN of type DNS
 //! name or IP address, without wildcards. [`read`] accepts any bytes and checks no signature: `tls`
 //! verifies that a CA of the ring has signed the certificate.
+//!
+//! The brackets of an IPv6 address in the URI may be percent-encoded, as RFC 3986 demands in a path.
 
 #![cfg_attr(
     not(test),
@@ -249,7 +251,12 @@ fn parse_uri(uri: &str) -> Result<CertIdentity, IdentityError> {
     if !RingParams::is_ring_name(ring) {
         return Err(bad("the ring's name is not valid".into()));
     }
-    let name = NodeName::parse(name).map_err(|error| bad(error.to_string()))?;
+    let name = name
+        .to_ascii_lowercase()
+        .replace("%5b", "[")
+        .replace("%5d", "]")
+        .replace("%3a", ":");
+    let name = NodeName::parse(&name).map_err(|error| bad(error.to_string()))?;
     Ok(CertIdentity {
         ring: ring.to_owned(),
         name,

@@ -79,7 +79,6 @@ impl TlsSetup {
         )?));
         let clients = Trust::of(&pems.ca_certs, false, chain.first())?;
         let servers = Arc::new(RingServerVerifier {
-            roots: Arc::new(roots(&clients.authorities)?),
             trust: clients.clone(),
             provider: provider.clone(),
         });
@@ -201,7 +200,6 @@ pub(crate) fn is_for_host(cert: &CertificateDer<'_>, host: &ServerName<'_>) -> b
 /// allowed for servers. The host name is checked after the handshake.
 #[derive(Debug)]
 struct RingServerVerifier {
-    roots: Arc<RootCertStore>,
     trust: Arc<Trust>,
     provider: Arc<CryptoProvider>,
 }
@@ -218,12 +216,12 @@ impl RingServerVerifier {
         }
         verify_server_cert_signed_by_trust_anchor(
             &ParsedCertificate::try_from(leaf)?,
-            &self.roots,
+            &self.trust.anchors,
             intermediates,
             now,
             self.provider.signature_verification_algorithms.all,
         )
-        .map_err(|error| stranger(leaf, error))?;
+        .map_err(|error| self.trust.refusal(leaf, intermediates, error))?;
         self.trust.revoked.check(leaf, intermediates)
     }
 }

@@ -12,8 +12,12 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, SignatureScheme};
-use x509_parser::prelude::{CertificateRevocationList, FromDer as _, X509Certificate};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme,
+};
+use x509_parser::prelude::{
+    CertificateRevocationList, FromDer as _, ParsedExtension, X509Certificate,
+};
 
 use super::{CA_CERTIFICATE, authorities, provider, roots, stranger, unusable};
 use crate::identity::{self, IdentityError};
@@ -27,6 +31,11 @@ pub type Chain = Vec<CertificateDer<'static>>;
 pub struct Trust {
     pub(super) authorities: Vec<CertificateDer<'static>>,
     pub(super) revoked: Revoked,
+    /// The authorities at which a chain may end. A peer need not show an intermediate one that is
+    /// among them, so the revoked ones are left out.
+    pub(super) anchors: Arc<RootCertStore>,
+    /// The authorities that are revoked, or below a revoked one.
+    withdrawn: Chain,
     verifier: Arc<dyn ClientCertVerifier>,
     /// Whether the handshake names the CAs, so that a client can choose among its certificates.
     has_hints: bool,
@@ -50,15 +59,26 @@ impl Trust {
         own: Option<&CertificateDer<'_>>,
     ) -> Result<Arc<Self>, IdentityError> {
         let authorities = authorities(pems)?;
+        let all = Arc::new(roots(&authorities)?);
+        let revoked = Revoked::read(&pems.join(&b'\n'))?.unwrap_or_default();
+        let (withdrawn, valid) = revoked.partition(&authorities);
+        let anchors = Arc::new(roots(&valid)?);
+        // rustls builds no verifier without an anchor. `verify_client_cert` then refuses all.
         let verifier = WebPkiClientVerifier::builder_with_provider(
-            Arc::new(roots(&authorities)?),
+            if anchors.is_empty() {
+                all
+            } else {
+                anchors.clone()
+            },
             Arc::new(provider()),
         );
         Ok(Arc::new(Self {
             verifier: verifier
                 .build()
                 .map_err(|error| unusable(CA_CERTIFICATE, &error))?,
-            revoked: Revoked::read(&pems.join(&b'\n'))?.unwrap_or_default(),
+            revoked,
+            anchors,
+            withdrawn,
             difficulty: own
                 .filter(|own| authorities.iter().eq([*own]))
                 .and_then(|own| Proof::of(own))
@@ -74,6 +94,20 @@ impl Trust {
         chain.split_first().is_some_and(|(leaf, rest)| {
             self.verify_client_cert(leaf, rest, UnixTime::now()).is_ok()
         })
+    }
+
+    /// The reason to give for a chain that has failed with `error`.
+    pub(super) fn refusal(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        error: rustls::Error,
+    ) -> rustls::Error {
+        let top = intermediates.last().map_or(&leaf[..], |cert| cert);
+        if self.withdrawn.iter().any(|ca| names_issuer(top, ca)) {
+            return CertificateError::Revoked.into();
+        }
+        stranger(leaf, error)
     }
 }
 
@@ -118,6 +152,22 @@ impl Revoked {
         self.0.is_subset(&other.0)
     }
 
+    /// The authorities that are revoked or have only such issuers, and the others.
+    fn partition(&self, authorities: &[CertificateDer<'static>]) -> (Chain, Chain) {
+        let (mut withdrawn, mut valid): (Chain, Chain) = authorities
+            .iter()
+            .cloned()
+            .partition(|ca| self.contains(ca));
+        let is_below = |cert: &[u8], all: &Chain| all.iter().any(|ca| names_issuer(cert, ca));
+        while let Some(index) = valid
+            .iter()
+            .position(|ca| is_below(ca, &withdrawn) && !is_below(ca, &valid))
+        {
+            withdrawn.push(valid.remove(index));
+        }
+        (withdrawn, valid)
+    }
+
     pub(super) fn check(
         &self,
         leaf: &CertificateDer<'_>,
@@ -128,6 +178,28 @@ impl Revoked {
         }
         Ok(())
     }
+}
+
+/// Whether `cert` names `authority` as its issuer, also by the id of its key if both have one.
+fn names_issuer(cert: &[u8], authority: &[u8]) -> bool {
+    let [Ok((_, cert)), Ok((_, authority))] = [cert, authority].map(X509Certificate::from_der)
+    else {
+        return false;
+    };
+    let named = cert
+        .iter_extensions()
+        .find_map(|it| match it.parsed_extension() {
+            ParsedExtension::AuthorityKeyIdentifier(id) => id.key_identifier.as_ref(),
+            _ => None,
+        });
+    let own = authority
+        .iter_extensions()
+        .find_map(|it| match it.parsed_extension() {
+            ParsedExtension::SubjectKeyIdentifier(id) => Some(id),
+            _ => None,
+        });
+    cert.issuer().as_raw() == authority.subject().as_raw()
+        && named.zip(own).is_none_or(|(named, own)| named == own)
 }
 
 /// A long serial number is unique without its issuer. Ours follow from the key, so a revocation also
@@ -161,10 +233,13 @@ impl ClientCertVerifier for Trust {
         if self.difficulty.is_some() {
             return Ok(ClientCertVerified::assertion());
         }
+        if self.anchors.is_empty() {
+            return Err(CertificateError::Revoked.into());
+        }
         let verified = self
             .verifier
             .verify_client_cert(end_entity, intermediates, now)
-            .map_err(|error| stranger(end_entity, error))?;
+            .map_err(|error| self.refusal(end_entity, intermediates, error))?;
         self.revoked.check(end_entity, intermediates)?;
         Ok(verified)
     }
