@@ -25,11 +25,13 @@ use thiserror::Error;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::whole_file::{self, PRIVATE, PUBLIC};
-pub use revocation::{Keep, copy_trust, revoke};
+pub use revocation::{Keep, copy_trust, export, is_revoked, revoke};
 pub use work::{WORK_DAYS, Work, work};
 
 /// The authority's certificate, in its own folder and in that of every identity.
 pub const CA_CERT_FILE: &str = "ca.pem";
+/// The certificates of [`CA_CERT_FILE`] without its revocation lists, for applications.
+pub const APP_CA_FILE: &str = "app-ca.pem";
 /// The authority's private key.
 pub const CA_KEY_FILE: &str = "ca-key.pem";
 /// An identity's private key.
@@ -71,7 +73,7 @@ pub enum CaError {
     Certificate(#[from] rcgen::Error),
 }
 
-/// Makes a new authority in `dir`: [`CA_CERT_FILE`] and [`CA_KEY_FILE`].
+/// Makes a new authority in `dir`: [`CA_CERT_FILE`], [`APP_CA_FILE`] and [`CA_KEY_FILE`].
 pub fn init(dir: &Path) -> Result<(), CaError> {
     refuse_existing(dir, &[CA_CERT_FILE, CA_KEY_FILE])?;
     create_folder(dir)?;
@@ -82,7 +84,8 @@ pub fn init(dir: &Path) -> Result<(), CaError> {
         &issuer.key().serialize_pem(),
         PRIVATE,
     )?;
-    write_new(&dir.join(CA_CERT_FILE), &issuer.pem(), PUBLIC)
+    write_new(&dir.join(CA_CERT_FILE), &issuer.pem(), PUBLIC)?;
+    export(dir)
 }
 
 /// Makes an intermediate authority in `out`: [`CA_KEY_FILE`], its own [`CERT_FILE`], and the root's
@@ -106,7 +109,8 @@ pub fn delegate(dir: &Path, out: &Path, expires: SystemTime) -> Result<(), CaErr
     create_folder(out)?;
     write_new(&out.join(CA_KEY_FILE), &key.serialize_pem(), PRIVATE)?;
     write_new(&out.join(CERT_FILE), &chain, PUBLIC)?;
-    copy_trust(dir, out, Keep::Revocations)
+    copy_trust(dir, out, Keep::Revocations)?;
+    export(out)
 }
 
 fn authority(name: &str, levels_below: u8, expires: SystemTime) -> CertificateParams {
@@ -144,12 +148,24 @@ pub fn issue_with_hosts(
 /// Issues a new certificate for the identity in `out`, with the same key, and replaces the old one.
 /// A running node notices the new file and uses it.
 pub fn renew(dir: &Path, out: &Path, expires: SystemTime) -> Result<Subject, CaError> {
+    renew_with_hosts(dir, out, &[], expires)
+}
+
+/// Like [`renew`], and adds further names or addresses to the certificate.
+pub fn renew_with_hosts(
+    dir: &Path,
+    out: &Path,
+    further: &[String],
+    expires: SystemTime,
+) -> Result<Subject, CaError> {
     let (cert_file, key_file) = (out.join(CERT_FILE), out.join(KEY_FILE));
     let old = first_certificate(&cert_file)?;
     let own = identity::read(&old).map_err(|error| unusable(&cert_file, error))?;
-    let hosts = identity::inspect(&old)
+    let mut hosts = identity::inspect(&old)
         .map_err(|error| unusable(&cert_file, error))?
         .hosts;
+    hosts.retain(|host| !further.contains(host));
+    hosts.extend_from_slice(further);
     let key =
         tls::public_key(read(&key_file)?.as_bytes()).map_err(|error| unusable(&key_file, error))?;
     let subject = Subject {
@@ -171,6 +187,16 @@ pub fn renew(dir: &Path, out: &Path, expires: SystemTime) -> Result<Subject, CaE
 
 /// The contents of the certificate for `subject`.
 fn leaf(subject: &Subject, hosts: &[String]) -> Result<CertificateParams, CaError> {
+    // Java drops all names of a certificate if the path of its URI has brackets.
+    let uri = identity::uri(&subject.ring, &subject.name, subject.role);
+    leaf_with_uri(subject, hosts, uri.replace('[', "%5B").replace(']', "%5D"))
+}
+
+fn leaf_with_uri(
+    subject: &Subject,
+    hosts: &[String],
+    uri: String,
+) -> Result<CertificateParams, CaError> {
     let mut all = vec![subject.name.host().to_owned()];
     all.extend(
         hosts
@@ -182,7 +208,6 @@ fn leaf(subject: &Subject, hosts: &[String]) -> Result<CertificateParams, CaErro
     params
         .distinguished_name
         .push(DnType::CommonName, subject.name.as_str());
-    let uri = identity::uri(&subject.ring, &subject.name, subject.role);
     params.subject_alt_names.push(SanType::URI(uri.try_into()?));
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = match subject.role {
@@ -388,7 +413,9 @@ mod tests {
             .unwrap()
             .value
             .general_names;
-        assert!(names.contains(&GeneralName::URI("chordite://test/[::1]:7501?role=client")));
+        assert!(names.contains(&GeneralName::URI(
+            "chordite://test/%5B::1%5D:7501?role=client"
+        )));
         assert!(
             names
                 .iter()

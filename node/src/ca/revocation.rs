@@ -9,8 +9,8 @@ use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams};
 use x509_parser::prelude::{CertificateRevocationList, FromDer as _};
 
 use super::{
-    Authority, CA_CERT_FILE, CA_DAYS, CLOCK_TOLERANCE, CaError, certificate, first_certificate,
-    in_days, read, replace, sections, show, unusable,
+    APP_CA_FILE, Authority, CA_CERT_FILE, CA_DAYS, CLOCK_TOLERANCE, CaError, certificate,
+    first_certificate, in_days, read, replace, sections, show, unusable,
 };
 
 /// Adds the certificate in `file` to the list of the authority in `dir`. Serial numbers follow from
@@ -36,6 +36,7 @@ pub fn revoke(dir: &Path, file: &Path) -> Result<bool, CaError> {
         ));
     }
     if authority.revoked.contains(&der) {
+        export(dir)?;
         return Ok(false);
     }
     let entry = |serial: &[u8], revocation_time| RevokedCertParams {
@@ -71,7 +72,29 @@ pub fn revoke(dir: &Path, file: &Path) -> Result<bool, CaError> {
         &ca_file,
         &(show(&kept) + &list.signed_by(&authority.issuer)?.pem()?),
     )?;
+    export(dir)?;
     Ok(true)
+}
+
+/// Whether the `ca.pem` in `dir` revokes the certificate in `file`.
+pub fn is_revoked(dir: &Path, file: &Path) -> Result<bool, CaError> {
+    let ca_file = dir.join(CA_CERT_FILE);
+    match revoked(&ca_file, &read(&ca_file)?)? {
+        Some(list) => Ok(list.contains(&first_certificate(file)?)),
+        None => Ok(false),
+    }
+}
+
+/// Writes [`APP_CA_FILE`] from the `ca.pem` in `dir`. Java reads no file that has a revocation list.
+pub fn export(dir: &Path) -> Result<(), CaError> {
+    let file = dir.join(CA_CERT_FILE);
+    let text = read(&file)?;
+    let (mut all, revoked) = (
+        sections(&file, &text)?,
+        revoked(&file, &text)?.unwrap_or_default(),
+    );
+    all.retain(|it| it.tag() == "CERTIFICATE" && !revoked.contains(it.contents()));
+    replace(&dir.join(APP_CA_FILE), &show(&all))
 }
 
 /// The parts of a `ca.pem` that stay when it is updated.

@@ -19,7 +19,7 @@ use super::{address, print};
 /// Make a ring's certificate authority and issue identities
 #[derive(Subcommand, Debug)]
 pub(crate) enum Ca {
-    /// Make an authority: ca.pem and ca-key.pem
+    /// Make an authority: ca.pem for nodes, app-ca.pem for applications, and ca-key.pem
     Init {
         /// The folder of the authority
         dir: PathBuf,
@@ -124,7 +124,7 @@ impl Ca {
                 ca::init(&dir)?;
                 let dir = dir.display();
                 let said = format!(
-                    "wrote {dir}/ca.pem, and {dir}/ca-key.pem, which signs every identity: keep it \
+                    "wrote {dir}/ca.pem for nodes, {dir}/app-ca.pem for applications, and {dir}/ca-key.pem, which signs every identity: keep it \
                      secret"
                 );
                 (said, json)
@@ -199,7 +199,7 @@ impl Ca {
                 let (identity, dir) = (identity.display(), dir.display());
                 (
                     format!(
-                        "{identity} {state}: copy {dir}/ca.pem to every node, joined with those of other authorities of the ring"
+                        "{identity} {state}: copy {dir}/ca.pem to every node, joined with those of other authorities of the ring. Applications use {dir}/app-ca.pem"
                     ),
                     json,
                 )
