@@ -14,8 +14,7 @@ pub fn fetch(address: SocketAddr, path: &str) -> io::Result<String> {
 /// Sends a request without a body and returns the body of the answer. Any status other than 200 is
 /// an error.
 pub fn ask(address: SocketAddr, method: &str, path: &str) -> io::Result<String> {
-    let request = format!("{method} {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    let reply = harness::http::ask(address, &request, PATIENCE)?;
+    let reply = harness::http::request(address, method, path, "", PATIENCE)?;
     match reply.status {
         200 => Ok(reply.body),
         status => Err(io::Error::other(format!(

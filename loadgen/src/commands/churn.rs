@@ -42,6 +42,7 @@ pub fn run(
     interrupt: &Arc<AtomicBool>,
 ) -> Result<Outcome, RunError> {
     let course = arguments.course()?;
+    http_client::password::Bearer::from_environment().map_err(|it| SetupError(it.to_string()))?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

@@ -1,6 +1,5 @@
 //! Parses the command line into a plan and reports every mistake in it before anything starts.
 
-use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -10,7 +9,7 @@ use proto::message::LookupMode;
 
 use crate::SetupError;
 use crate::commands::find_max::Limit;
-use crate::plan::credentials::{Credentials, PASSWORD_VARIABLE};
+use crate::plan::credentials::Credentials;
 use crate::plan::{Confirm, Data, Load, Mix, Plan, Protocol, Target};
 use crate::quantity::{count, duration, rate, share};
 use crate::workload::keyspace::{KeyPicker, Popularity};
@@ -386,7 +385,7 @@ impl RunArgs {
         }
         let mut plan = self.load.plan(protocol, names, command)?;
         plan.tls_ca = self.tls_ca.clone();
-        let password = std::env::var_os(PASSWORD_VARIABLE).map(OsStringExt::into_vec);
+        let password = http_client::password::from_environment();
         plan.credentials = Credentials::new(&plan.protocol, self.user.clone(), password)?;
         plan.is_direct = self.direct;
         if self.incr {

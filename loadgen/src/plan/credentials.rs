@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+pub(crate) use http_client::password::VARIABLE as PASSWORD_VARIABLE;
+
 use crate::plan::Protocol;
 
 #[derive(Clone)]
@@ -37,6 +39,3 @@ impl fmt::Debug for Credentials {
             .finish_non_exhaustive()
     }
 }
-
-/// The password is not a flag, because the command line is copied into the report.
-pub(crate) const PASSWORD_VARIABLE: &str = "CHORDITE_PASSWORD";

@@ -34,6 +34,7 @@ impl Browser {
         };
         let arguments = ["--headless=new", "--no-sandbox", "--disable-gpu"];
         let wanted = json!({ "capabilities": { "alwaysMatch": {
+            "acceptInsecureCerts": true,
             "goog:chromeOptions": { "args": arguments },
             "goog:loggingPrefs": { "browser": "ALL" },
         }}});
@@ -147,14 +148,7 @@ impl Browser {
     }
 
     fn ask(&self, method: &str, path: &str, body: &Value) -> Result<Value, String> {
-        let body = body.to_string();
-        let request = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\
-             Content-Length: {}\r\n\r\n{body}",
-            self.address,
-            body.len()
-        );
-        let reply = http::ask(self.address, &request, secs(60));
+        let reply = http::request(self.address, method, path, &body.to_string(), secs(60));
         let reply = reply.map_err(|error| error.to_string())?;
         let value = reply.json()["value"].take();
         if reply.status == 200 {

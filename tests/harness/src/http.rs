@@ -1,5 +1,5 @@
-//! A minimal HTTP/1.1 client for the tests. Each request has its own connection. The body ends
-//! after the length that the server tells, or when the server closes the connection.
+//! HTTP for tests. [`get`] and [`request`] use the programs' client. [`send`] and [`ask`] put the
+//! caller's own bytes on the wire, which may be a request that no client would form.
 
 use std::io::{self, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -25,8 +25,27 @@ impl Reply {
 
 /// Sends a GET for `path` to `addr` and waits at most `limit` for the whole answer.
 pub fn get(addr: SocketAddr, path: &str, limit: Duration) -> io::Result<Reply> {
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {addr}\r\nConnection: close\r\n\r\n");
-    ask(addr, &request, limit)
+    request(addr, "GET", path, "", limit)
+}
+
+/// Like [`get`], with any method and a body.
+pub fn request(
+    addr: SocketAddr,
+    method: &str,
+    path: &str,
+    body: &str,
+    limit: Duration,
+) -> io::Result<Reply> {
+    let response = http_client::Client::new(addr, limit).ask(method, path, body.as_bytes())?;
+    let mut head = format!("{:?} {}", response.version(), response.status());
+    for (name, value) in response.headers() {
+        head += &format!("\r\n{name}: {}", String::from_utf8_lossy(value.as_bytes()));
+    }
+    Ok(Reply {
+        status: response.status().as_u16(),
+        head,
+        body: String::from_utf8_lossy(response.body()).into_owned(),
+    })
 }
 
 /// Sends a request such as `PUT /kv/fruit`; `rest` follows the first lines of its head. Panics if

@@ -3,9 +3,8 @@
 use std::io;
 use std::net::SocketAddr;
 
-use hyper::body::Bytes;
-use hyper::header::{ETAG, HeaderValue};
-use hyper::{Method, StatusCode};
+use http_client::header::{ETAG, HeaderValue};
+use http_client::{Bytes, Method, StatusCode};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use hyper::{Method, StatusCode};
+use http_client::{Method, StatusCode};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 

@@ -11,17 +11,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use http_body_util::{BodyExt as _, Full};
-use hyper::body::Bytes;
-use hyper::client::conn::http1;
-use hyper::{Method, Request, Response, StatusCode, header};
-use hyper_util::rt::TokioIo;
+use http_client::password::{self, Bearer};
+use http_client::{Bytes, Client, Method, Request, Response, StatusCode, header};
 use proto::id::Id;
 use proto::peer::NodeName;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::lookup_host;
 use tokio::process;
 use tokio::time::{sleep, timeout};
 
@@ -170,7 +167,10 @@ pub(super) struct Node {
 impl Node {
     /// The address for Redis clients, if it is known and needs no password.
     pub(super) fn open_resp(&self) -> Option<SocketAddr> {
-        self.resp.parse().ok().filter(|_| password().is_none())
+        self.resp
+            .parse()
+            .ok()
+            .filter(|_| password::from_environment().is_none())
     }
 }
 
@@ -463,41 +463,16 @@ pub(super) async fn send(
     tag: Option<header::HeaderValue>,
     body: Bytes,
 ) -> io::Result<Response<Bytes>> {
-    let exchange = async {
-        let stream = TcpStream::connect(server).await?;
-        let handshake = http1::handshake(TokioIo::new(stream)).await;
-        let (mut sender, connection) = handshake.map_err(io::Error::other)?;
-        tokio::spawn(connection);
-        let mut request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header(header::HOST, server.to_string());
-        if let Some(tag) = tag {
-            request = request.header(header::IF_MATCH, tag);
-        }
-        if let Some(password) = password() {
-            request = request.header(header::AUTHORIZATION, format!("Bearer {password}"));
-        }
-        let request = request.body(Full::new(body)).map_err(io::Error::other)?;
-        let answer = sender
-            .send_request(request)
-            .await
-            .map_err(io::Error::other)?;
-        let (head, body) = answer.into_parts();
-        let body = body.collect().await.map_err(io::Error::other)?;
-        Ok(Response::from_parts(head, body.to_bytes()))
-    };
-    let result = timeout(ANSWER_MAX, exchange).await;
-    result
-        .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-        .map_err(|error: io::Error| {
-            let why = format!("http://{server}{path}: {error}");
-            io::Error::new(error.kind(), why)
-        })
-}
-
-fn password() -> Option<String> {
-    std::env::var("CHORDITE_PASSWORD").ok()
+    let password = Bearer::from_environment().map_err(io::Error::other)?;
+    let client = Client::new(server, ANSWER_MAX).with_password(password);
+    let mut request = Request::builder().method(method).uri(path);
+    if let Some(tag) = tag {
+        request = request.header(header::IF_MATCH, tag);
+    }
+    client.send(request, body).await.map_err(|error| {
+        let error = io::Error::from(error);
+        io::Error::new(error.kind(), format!("http://{server}{path}: {error}"))
+    })
 }
 
 pub(super) const POLL: Duration = Duration::from_millis(100);

@@ -52,18 +52,19 @@ fn the_sources_follow_the_house_style() {
 #[test]
 fn crates_depend_on_each_other_only_as_the_design_allows() {
     // The criterion benches measure pieces of both, hence the development dependencies.
-    let arrows: [(&str, &[&str], &[&str]); 9] = [
+    let arrows: [(&str, &[&str], &[&str]); 10] = [
         ("node/input", &[], &[]),
         ("proto", &[], &[]),
+        ("node/http", &["input", "proto"], &[]),
         ("node/engine", &["proto"], &[]),
-        ("node", &["engine", "input", "proto"], &[]),
-        ("loadgen", &["input", "proto"], &[]),
+        ("node", &["engine", "http_client", "input", "proto"], &[]),
+        ("loadgen", &["http_client", "input", "proto"], &[]),
         (
             "bench",
             &["harness", "input", "loadgen"],
             &["node", "proto"],
         ),
-        ("tests/harness", &["proto"], &[]),
+        ("tests/harness", &["http_client", "proto"], &[]),
         (
             "tests/sim",
             &["engine", "harness", "input", "loadgen", "node", "proto"],
@@ -413,7 +414,15 @@ fn internal(manifest: &str, section: &str) -> Vec<&'static str> {
             .any(|line| line.split(['.', '=', ' ']).next() == Some(name))
     };
     [
-        "bench", "engine", "harness", "input", "loadgen", "node", "proto", "sim",
+        "bench",
+        "engine",
+        "harness",
+        "http_client",
+        "input",
+        "loadgen",
+        "node",
+        "proto",
+        "sim",
     ]
     .into_iter()
     .filter(named)
