@@ -145,11 +145,16 @@ impl ApiConnections {
         }
     }
 
-    /// Applies new lifetimes to later PUTs, new users to later commands that log in, and new
-    /// certificates to later connections. Closes clients that `client_ca` no longer trusts.
+    /// Applies new lifetimes to later PUTs, and new certificates to later connections. Closes
+    /// clients that have lost their password or role, and those that `client_ca` no longer trusts.
     pub(crate) fn renew(&self, config: &Config, tls: Option<ServerTls>) {
         self.lifetimes.set(config.lifetimes());
         self.users.replace(Users::of(config));
+        for connection in self.places.borrow().iter() {
+            if connection.has_lost_rights(&self.users()) {
+                connection.end();
+            }
+        }
         self.figures.set_slow(config.slowlog_after);
         self.splits_multi.set(config.splits_multi);
         self.memory_max.set(config.memory_max);

@@ -41,7 +41,7 @@ use super::connection::{ApiConnection, Protocol, Served};
 use super::connections::ApiConnections;
 use super::ordered::{ApiQueue, Form, Number, load};
 use super::ticket::{ApiTicket, Front};
-use super::users::{Role, Users};
+use super::users::{Role, User, Users};
 use crate::engine::core::Core;
 use crate::engine::owner::{LocalRead, Located, Prepared, whole_number};
 use crate::engine::redis::reply::{self, Reply, Shape};
@@ -63,6 +63,8 @@ pub(crate) struct Session {
     database: u8,
     is_resp3: bool,
     role: Option<Role>,
+    /// The user that has logged in, if one has.
+    login: Option<Rc<User>>,
     /// Whether the client is on this host.
     is_local: bool,
     /// Only for clients of Redis Cluster. The node tells these which node has a key.
@@ -139,6 +141,7 @@ impl Session {
             database: 0,
             is_resp3: false,
             role: users.initial_role(is_local),
+            login: None,
             is_local,
             redirects: is_cluster.then(Redirects::default),
             transaction: None,
@@ -216,6 +219,14 @@ impl ApiConnection {
     /// Whether this is a Redis client that has logged in, or needs no password.
     pub(super) fn is_logged_in(&self) -> bool {
         matches!(&self.protocol, Protocol::Resp(session) if session.borrow().role.is_some())
+    }
+
+    /// Whether `users` would give this client a lower role than it has, or none.
+    pub(super) fn has_lost_rights(&self, users: &Users) -> bool {
+        self.speaks_resp() && {
+            let session = self.session();
+            users.role_now(session.login.as_deref(), session.is_local) < session.role
+        }
     }
 
     pub(super) fn is_subscriber(&self) -> bool {

@@ -326,7 +326,7 @@ async fn serve_received(
 ) -> Option<End> {
     let shell = &connections.shell;
     let mut is_called = false;
-    loop {
+    while !connection.has_ended() {
         match connection.serve(connections, buffer, is_called) {
             Served::All => return None,
             served @ (Served::Slice | Served::Full) => {
@@ -360,10 +360,8 @@ async fn serve_received(
             Served::Violation => return Some(End::Violation),
             Served::Finished => return Some(End::Finished),
         }
-        if connection.has_ended() {
-            return Some(End::Broken);
-        }
     }
+    Some(End::Broken)
 }
 
 /// Sets the deadline for a message that has arrived only in part. It counts from the message's

@@ -1,19 +1,19 @@
 //! Checks the passwords of clients of the Redis protocol.
 
 use std::net::IpAddr;
+use std::rc::Rc;
 
 use proto::id::Id;
 
 use crate::config::Config;
-use crate::config::users::User;
-pub(super) use crate::config::users::{DEFAULT_USER, Role};
+pub(super) use crate::config::users::{DEFAULT_USER, Role, User};
 
 /// The users that may log in.
-pub(super) struct Users(Vec<User>);
+pub(super) struct Users(Vec<Rc<User>>);
 
 impl Users {
     pub(super) fn of(config: &Config) -> Self {
-        Self(config.requirepass.clone())
+        Self(config.requirepass.iter().cloned().map(Rc::new).collect())
     }
 
     /// Whether no password is set.
@@ -33,11 +33,20 @@ impl Users {
         self.0.is_empty() && !address.to_canonical().is_loopback()
     }
 
-    /// The role of a user, if the password is right.
-    pub(super) fn log_in(&self, name: &[u8], password: &[u8]) -> Option<Role> {
-        let password = Id::digest(&[password]);
-        let is_it = |user: &&User| user.name.as_bytes() == name && user.password == password;
-        self.0.iter().find(is_it).map(|user| user.role)
+    /// The user with this name, if the password is right.
+    pub(super) fn log_in(&self, name: &[u8], password: &[u8]) -> Option<Rc<User>> {
+        self.find(name, Id::digest(&[password])).cloned()
+    }
+
+    /// The role that a client would get now, if it logged in as it did before a reload.
+    pub(super) fn role_now(&self, login: Option<&User>, is_local: bool) -> Option<Role> {
+        let user = login.and_then(|it| self.find(it.name.as_bytes(), it.password));
+        user.map(|it| it.role).or(self.initial_role(is_local))
+    }
+
+    fn find(&self, name: &[u8], password: Id) -> Option<&Rc<User>> {
+        let mut users = self.0.iter();
+        users.find(|user| user.name.as_bytes() == name && user.password == password)
     }
 }
 
@@ -58,13 +67,16 @@ mod tests {
             [true, false].map(|it| users.initial_role(it)),
             [Some(Role::Admin), None]
         );
-        users.0.push(User {
+        users.0.push(Rc::new(User {
             name: "ann".into(),
             role: Role::Read,
             password: Id::digest(&[b"secret"]),
-        });
+        }));
         assert!(!users.refuses(other) && users.initial_role(true).is_none());
-        assert_eq!(users.log_in(b"ann", b"secret"), Some(Role::Read));
+        assert_eq!(
+            users.log_in(b"ann", b"secret").map(|it| it.role),
+            Some(Role::Read)
+        );
         assert_eq!(users.log_in(b"ann", b"other"), None);
         assert_eq!(users.log_in(b"default", b"secret"), None);
     }

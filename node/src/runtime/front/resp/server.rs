@@ -45,6 +45,7 @@ pub(super) fn reset(turn: &mut Turn<'_>) -> Done {
     turn.session.subscriptions.clear(&task);
     transaction::end_watches(turn);
     turn.session.is_resp3 = false;
+    turn.session.login = None;
     turn.session.role = turn.users.initial_role(turn.session.is_local);
     turn.answer(|out| reply::simple(out, "RESET"))
 }
@@ -103,10 +104,12 @@ fn log_in(turn: &mut Turn<'_>, name: &[u8], password: &[u8]) -> Done {
     // While no password is set, the default user takes any.
     let open = turn.users.initial_role(turn.session.is_local);
     let open = open.filter(|_| name == DEFAULT_USER.as_bytes());
-    let Some(role) = turn.users.log_in(name, password).or(open) else {
+    let login = turn.users.log_in(name, password);
+    let Some(role) = login.as_ref().map(|user| user.role).or(open) else {
         return error("WRONGPASS invalid username-password pair or user is disabled.");
     };
     turn.session.role = Some(role);
+    turn.session.login = login;
     Ok(())
 }
 
