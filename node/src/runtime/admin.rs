@@ -68,17 +68,20 @@ pub(super) fn router(node: Arc<Node>) -> Router {
         .with_state(node)
 }
 
-/// The pages at `http_address`.
+/// The pages at `http_address` while it lacks TLS or a password.
 pub(super) fn values_router(node: Arc<Node>) -> Router {
     Router::new()
         .route("/livez", get(livez))
         .route("/kv/{*key}", kv::methods())
         .route("/keys", get(keys::get))
         .route("/openapi.json", get(openapi))
-        .fallback(async || no_page("/kv/{key} /keys /openapi.json /livez"))
+        .fallback(async || no_page(VALUES_PAGES))
         .method_not_allowed_fallback(wrong_method)
         .with_state(node)
 }
+
+const VALUES_PAGES: &str = "/kv/{key} /keys /openapi.json /livez, and with `client_cert` and \
+                            `requirepass` also the pages for operators";
 
 /// An error response: the status and one line of text.
 pub(super) struct Refusal(pub(super) StatusCode, pub(super) String);

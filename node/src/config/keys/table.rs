@@ -193,7 +193,7 @@ pub const KEYS: &[Key] = &[
         Kind::OptionalAddress {
             set: |c, v| c.http_address = v,
         },
-        "One more address for values over HTTP, without the pages for operators",
+        "One more address for values over HTTP; with client_cert and requirepass, for operators too",
     ),
     live(dht(
         "admin_hosts",

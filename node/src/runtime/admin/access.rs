@@ -7,7 +7,7 @@ use proto::id::Id;
 use super::Refusal;
 use super::own_hosts::OwnHosts;
 use crate::config::Config;
-use crate::config::users::{Role, User};
+use crate::config::users::Role;
 use crate::runtime::rate_limits::Service;
 
 /// The parts of a request that decide its rights.
@@ -15,29 +15,85 @@ use crate::runtime::rate_limits::Service;
 pub(super) struct Asked<'a> {
     /// Whether the client runs on this host.
     pub(super) is_local: bool,
+    /// Whether the pages for operators are served at `http_address`, where they need a role.
+    pub(super) is_guarded: bool,
     pub(super) method: &'a Method,
     pub(super) path: &'a str,
     pub(super) headers: &'a HeaderMap,
 }
 
-/// Checks the rights of a client of this service.
-pub(super) fn check(service: Service, config: &Config, asked: &Asked<'_>) -> Result<(), Refusal> {
-    let users = &config.requirepass;
-    let role = match password(asked.headers) {
-        // No page of another site knows a password.
-        Some(password) if !users.is_empty() => Some(role_of(users, password)?),
-        _ => {
-            refuse_other_sites(config, asked)?;
-            // The unit of systemd reloads without the password.
-            role_without_password(service, users, asked)
-                .filter(|_| config.trusts_local_clients || asked.path == "/reload")
+/// The role with which a request was admitted. A reload may withdraw it.
+#[derive(Debug)]
+pub(super) struct Grant {
+    sender: Sender,
+    role: Role,
+}
+
+impl Grant {
+    pub(super) fn holds(&self, config: &Config) -> bool {
+        self.sender.role(config, config.trusts_local_clients) >= Some(self.role)
+    }
+}
+
+/// The facts about a client from which its role follows.
+#[derive(Debug)]
+struct Sender {
+    service: Service,
+    is_local: bool,
+    password: Option<Id>,
+}
+
+impl Sender {
+    fn of(service: Service, asked: &Asked<'_>) -> Self {
+        // The client of a proxy on this host may be anywhere.
+        let is_passed_on = PROXY_HEADERS
+            .iter()
+            .any(|it| asked.headers.contains_key(it));
+        Self {
+            service,
+            is_local: asked.is_local && !is_passed_on,
+            password: password(asked.headers).map(|it| Id::digest(&[it])),
         }
-    };
+    }
+
+    /// The greatest role among the users with the client's password. Operators on this host need no
+    /// password, if `may_omit_password`.
+    fn role(&self, config: &Config, may_omit_password: bool) -> Option<Role> {
+        let (users, is_admin) = (&config.requirepass, self.service == Service::Admin);
+        match self.password {
+            Some(password) if !users.is_empty() => {
+                let known = users.iter().filter(|user| user.password == password);
+                known.map(|user| user.role).max()
+            }
+            _ if !may_omit_password => None,
+            _ if self.is_local && (is_admin || users.is_empty()) => Some(Role::Admin),
+            _ => (is_admin && users.is_empty()).then_some(Role::Write),
+        }
+    }
+}
+
+/// Checks the rights of a client of this service. Returns the grant on which the answer depends.
+pub(super) fn check(
+    service: Service,
+    config: &Config,
+    asked: &Asked<'_>,
+) -> Result<Option<Grant>, Refusal> {
+    let (users, sender) = (&config.requirepass, Sender::of(service, asked));
+    // The unit of systemd reloads without the password.
+    let is_reload = asked.path == "/reload";
+    let role = sender.role(config, config.trusts_local_clients || is_reload);
+    // No page of another site knows a password.
+    if sender.password.is_none() || users.is_empty() {
+        refuse_other_sites(config, asked)?;
+    } else if role.is_none() {
+        return Err(unauthorized("no user in `requirepass` has this password"));
+    }
     let Some(needed) = needed(asked) else {
-        return Ok(());
+        return Ok(None);
     };
     match role {
-        Some(role) if role >= needed => Ok(()),
+        // A reload that removes its sender's password is still answered.
+        Some(role) if role >= needed => Ok((!is_reload).then_some(Grant { sender, role })),
         Some(role) => Err(forbidden(&format!(
             "this needs the role {}, and the client has the role {}",
             needed.name(),
@@ -53,31 +109,17 @@ pub(super) fn check(service: Service, config: &Config, asked: &Asked<'_>) -> Res
     }
 }
 
-/// The role of a client that has sent no password. Operators on this host need none.
-fn role_without_password(service: Service, users: &[User], asked: &Asked<'_>) -> Option<Role> {
-    // The client of a proxy on this host may be anywhere.
-    let is_passed_on = PROXY_HEADERS
-        .iter()
-        .any(|it| asked.headers.contains_key(it));
-    let is_local = asked.is_local && !is_passed_on;
-    let is_admin = service == Service::Admin;
-    if is_local && (is_admin || users.is_empty()) {
-        Some(Role::Admin)
-    } else {
-        (is_admin && users.is_empty()).then_some(Role::Write)
-    }
-}
-
-/// The role that a request needs, if it needs one.
+/// The role that a request needs, if it needs one. A new action needs `admin` without an entry here.
 fn needed(asked: &Asked<'_>) -> Option<Role> {
     let is_read = matches!(*asked.method, Method::GET | Method::HEAD);
     match (
         asked.path.starts_with("/kv/") || asked.path == "/keys",
         is_read,
     ) {
-        _ if asked.path == "/backup" => Some(Role::Admin),
+        _ if asked.path.starts_with("/backup") => Some(Role::Admin),
         (true, true) => Some(Role::Read),
         (true, false) => Some(Role::Write),
+        (false, true) if asked.is_guarded && !OPEN_PAGES.contains(&asked.path) => Some(Role::Read),
         (false, true) => None,
         (false, false) => Some(Role::Admin),
     }
@@ -105,14 +147,6 @@ fn password(headers: &HeaderMap) -> Option<&[u8]> {
     is_bearer.then(|| password.trim_ascii())
 }
 
-/// The greatest role among the users with this password.
-fn role_of(users: &[User], password: &[u8]) -> Result<Role, Refusal> {
-    let password = Id::digest(&[password]);
-    let known = users.iter().filter(|user| user.password == password);
-    let role = known.map(|user| user.role).max();
-    role.ok_or_else(|| unauthorized("no user in `requirepass` has this password"))
-}
-
 fn forbidden(why: &str) -> Refusal {
     Refusal(StatusCode::FORBIDDEN, why.to_owned())
 }
@@ -120,6 +154,9 @@ fn forbidden(why: &str) -> Refusal {
 fn unauthorized(why: &str) -> Refusal {
     Refusal(StatusCode::UNAUTHORIZED, why.to_owned())
 }
+
+/// These pages tell nothing about a ring.
+const OPEN_PAGES: [&str; 3] = ["/", "/livez", "/openapi.json"];
 
 const SCHEME: &str = "Bearer ";
 
@@ -133,6 +170,7 @@ const PROXY_HEADERS: [HeaderName; 3] = [
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::users::User;
 
     /// The status of a refusal, or 200. `asked` is a method and a path, and `sent` are headers.
     fn status(
@@ -149,6 +187,7 @@ mod tests {
         }
         let asked = Asked {
             is_local,
+            is_guarded: false,
             method: &asked.0,
             path: asked.1,
             headers: &headers,

@@ -5,9 +5,9 @@ use std::convert::Infallible;
 use std::io;
 use std::net::{self, IpAddr};
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use axum::body::HttpBody as _;
 use axum::http::{Request, StatusCode, header};
@@ -28,7 +28,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
-use super::access::{self, Asked};
+use super::access::{self, Asked, Grant};
 use super::{questions, router, values_router};
 use crate::runtime::limits::{
     ACCEPT_PAUSE, ADMIN_CONNECTIONS_MAX, ADMIN_PEER_DEADLINE, LINGER_DEADLINE, PLACE_PAUSE,
@@ -40,15 +40,12 @@ use crate::runtime::rate_limits::{Client, RateLimits, Service};
 pub(crate) async fn serve(node: Arc<Node>, listeners: Vec<(Service, net::TcpListener)>) {
     tokio::spawn(questions::serve(Arc::clone(&node)));
     let servers = listeners.into_iter().map(|(service, listener)| {
-        let router = match service {
-            Service::Admin => router(Arc::clone(&node)),
-            _ => values_router(Arc::clone(&node)),
-        };
         let server = Server {
             service,
             node: Arc::clone(&node),
             limits: Arc::clone(&node.rate_limits),
-            pages: TowerToHyperService::new(router),
+            pages: TowerToHyperService::new(router(Arc::clone(&node))),
+            values: TowerToHyperService::new(values_router(Arc::clone(&node))),
         };
         server.accept(listener)
     });
@@ -62,6 +59,23 @@ struct Server {
     node: Arc<Node>,
     limits: Arc<RateLimits>,
     pages: TowerToHyperService<axum::Router>,
+    values: TowerToHyperService<axum::Router>,
+}
+
+/// The client of one connection.
+struct Visitor {
+    is_local: bool,
+    has_tls: bool,
+    /// The rate limits of its address.
+    client: Option<Client>,
+    /// The grant of its latest request.
+    grant: Mutex<Option<Grant>>,
+}
+
+impl Visitor {
+    fn grant(&self) -> MutexGuard<'_, Option<Grant>> {
+        self.grant.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// A connection as the accepting task sees it.
@@ -144,9 +158,15 @@ impl Server {
     ) -> io::Result<()> {
         SockRef::from(&stream).set_tcp_user_timeout(Some(ADMIN_PEER_DEADLINE))?;
         let own = stream.local_addr()?.ip();
-        let is_local = from == own || from.to_canonical().is_loopback();
         let clients = self.node.current().identity.clients.clone();
-        if let Some(clients) = clients.filter(|_| self.service == Service::Http) {
+        let clients = clients.filter(|_| self.service == Service::Http);
+        let visitor = Visitor {
+            is_local: from == own || from.to_canonical().is_loopback(),
+            has_tls: clients.is_some(),
+            client,
+            grant: Mutex::default(),
+        };
+        if let Some(clients) = clients {
             let stream = tokio::select! {
                 stream = timeout(ADMIN_PEER_DEADLINE, secure(stream, &clients.tls)) => stream??,
                 () = seat.wanted.notified() => return Ok(()),
@@ -160,13 +180,15 @@ impl Server {
             tokio::select! {
                 biased;
                 () = self.distrust(Some(clients.tls), chain) => {}
-                () = self.converse(stream, is_local, client, seat) => {}
+                () = self.withdrawal(&visitor) => {}
+                () = self.converse(stream, &visitor, seat) => {}
             }
         } else {
             tokio::select! {
                 biased;
                 () = self.distrust(None, Chain::new()), if self.service == Service::Http => {}
-                () = self.converse(stream, is_local, client, seat) => {}
+                () = self.withdrawal(&visitor) => {}
+                () = self.converse(stream, &visitor, seat) => {}
             }
         }
         Ok(())
@@ -191,18 +213,29 @@ impl Server {
         }
     }
 
+    /// Waits until a reload removes the client's password or lowers its role.
+    async fn withdrawal(&self, visitor: &Visitor) {
+        let holds = |grant: &Grant| grant.holds(&self.node.current().config);
+        loop {
+            let renewed = self.node.renewed.notified();
+            if !visitor.grant().as_ref().is_none_or(holds) {
+                return;
+            }
+            renewed.await;
+        }
+    }
+
     async fn converse(
         &self,
         mut stream: impl AsyncRead + AsyncWrite + Unpin,
-        is_local: bool,
-        client: Option<Client>,
+        visitor: &Visitor,
         seat: Arc<Seat>,
     ) {
-        let (server, seat, client) = (self, &seat, client.as_ref());
+        let (server, seat) = (self, &seat);
         let answer = service_fn(|request| async move {
             seat.has_asked.store(true, Relaxed);
             seat.is_busy.store(true, Relaxed);
-            let answer = server.answer(is_local, client, request).await?;
+            let answer = server.answer(visitor, request).await?;
             let has_end = answer.body().size_hint().exact().is_some();
             seat.is_busy.store(!has_end, Relaxed);
             Ok::<_, Infallible>(answer)
@@ -235,11 +268,10 @@ impl Server {
 
     async fn answer(
         &self,
-        is_local: bool,
-        client: Option<&Client>,
+        visitor: &Visitor,
         request: Request<Incoming>,
     ) -> Result<Response, Infallible> {
-        if let Some(Err(wait)) = client.map(|client| client.take(1)) {
+        if let Some(Err(wait)) = visitor.client.as_ref().map(|client| client.take(1)) {
             let seconds = wait.as_secs() + 1;
             let head = [(header::RETRY_AFTER, seconds.to_string())];
             let why = "your address sends more requests than `requests_per_second` allows\n";
@@ -251,16 +283,24 @@ impl Server {
             let why = "the only transfer coding that this node knows is `chunked`\n";
             return Ok((StatusCode::NOT_IMPLEMENTED, head, why).into_response());
         }
+        let current = self.node.current();
+        let is_guarded = visitor.has_tls && !current.config.requirepass.is_empty();
         let asked = Asked {
-            is_local,
+            is_local: visitor.is_local,
+            is_guarded,
             method: request.method(),
             path: request.uri().path(),
             headers: request.headers(),
         };
-        if let Err(refusal) = access::check(self.service, &self.node.current().config, &asked) {
-            return Ok(refusal.into_response());
+        match access::check(self.service, &current.config, &asked) {
+            Ok(grant) => *visitor.grant() = grant,
+            Err(refusal) => return Ok(refusal.into_response()),
         }
-        self.pages.call(request).await
+        if is_guarded || self.service == Service::Admin {
+            self.pages.call(request).await
+        } else {
+            self.values.call(request).await
+        }
     }
 }
 

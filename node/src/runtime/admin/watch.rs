@@ -19,7 +19,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Refusal;
 use super::kv::{ask, tag};
-use crate::config::users::User;
 use crate::runtime::limits::WATCHERS_MAX;
 use crate::runtime::node::Node;
 
@@ -33,9 +32,6 @@ struct Watcher {
     notices: (Option<mpsc::Sender<()>>, mpsc::Receiver<()>),
     /// When the key is read without a notice: at its expiry, after an error, or in case one was lost.
     read_at: Instant,
-    /// The users when the stream began. If they change, the client has to ask again, because it may
-    /// have lost its rights.
-    users: Vec<User>,
     _place: SemaphorePermit<'static>,
 }
 
@@ -46,13 +42,11 @@ pub(super) fn follow(node: Arc<Node>, key: Key, headers: &HeaderMap) -> Result<R
         Refusal(StatusCode::SERVICE_UNAVAILABLE, why)
     })?;
     let told = headers.get("last-event-id").and_then(|id| id.to_str().ok());
-    let users = node.current().config.requirepass.clone();
     let (sender, notices) = mpsc::channel(1);
     let watcher = Watcher {
         notices: (Some(sender), notices),
         read_at: Instant::now(),
         node,
-        users,
         key,
         told: told.map(str::to_owned),
         _place,
@@ -72,9 +66,6 @@ impl Watcher {
     /// An event if the key has another value than the client knows, and otherwise a comment after a
     /// pause. Returns `None` at the end of the stream.
     async fn next(&mut self) -> Option<String> {
-        if self.node.current().config.requirepass != self.users {
-            return None;
-        }
         if let (Some(sender), key) = (self.notices.0.take(), self.key) {
             self.node
                 .ask(0, |reply| {
@@ -89,9 +80,6 @@ impl Watcher {
                 Ok(notice) => notice?,
                 Err(_) if comment_at < self.read_at => break,
                 Err(_) => {}
-            }
-            if self.node.current().config.requirepass != self.users {
-                return None;
             }
             if let Some(event) = self.read().await {
                 return Some(event);

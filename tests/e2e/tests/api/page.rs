@@ -178,6 +178,33 @@ fn the_page_asks_for_a_password_and_keeps_it() {
 
 #[test]
 #[ignore = "long: a browser"]
+fn the_page_at_the_tls_port_shows_the_ring_after_the_password() {
+    let Some(browser) = Browser::start() else {
+        return;
+    };
+    let (port, hash) = (harness::ports::reserve(1), Id::digest(&[b"secret"]));
+    let settings = format!("http_address = 127.0.0.1:{port}\nrequirepass = ann:read:{hash}");
+    let _node = Serve::single(
+        "far",
+        &[&settings, "client_cert = cert.pem", "client_key = key.pem"],
+    );
+    browser.open(&format!("https://127.0.0.1:{port}/"));
+    wait_for(
+        &browser,
+        "the page asks",
+        "return document.getElementById('login').open",
+    );
+    browser.write("#password", "secret");
+    browser.click("#enter");
+    wait_for(
+        &browser,
+        "the ring",
+        "return document.body.innerText.includes('ring far')",
+    );
+}
+
+#[test]
+#[ignore = "long: a browser"]
 fn the_page_shows_slots_in_doubt_until_their_hosts_are_back() {
     let Some(browser) = Browser::start() else {
         return;
