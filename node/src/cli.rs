@@ -14,6 +14,7 @@ mod client;
 mod dev;
 mod doctor;
 mod duration;
+mod endpoint;
 mod failure;
 mod http;
 mod init;

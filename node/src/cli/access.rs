@@ -1,5 +1,6 @@
 //! `chordite get`, `put` and `del`. A value is read from an argument, a file or standard input, and
-//! printed, without any change to its bytes. A private value is encrypted first and signed then.
+//! written to a pipe, without any change to its bytes. A private value is encrypted first and
+//! signed then.
 
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -20,7 +21,10 @@ use super::private::{self, DecryptArgs, EncryptArgs};
 use super::signing::{SignArgs, VerifyArgs};
 use super::{duration, print};
 
-/// Read a value and print it unchanged. Exit 1 when it is absent
+/// Read a value and print it. Exit 1 when it is absent
+///
+/// A pipe or a file gets the value unchanged. A terminal gets it in quotes and with escapes, unless
+/// it is plain text.
 #[derive(Args, Debug)]
 pub(crate) struct Get {
     #[command(flatten)]
@@ -124,7 +128,7 @@ impl Get {
             }))?)?;
             return Ok(Exit::Ok);
         }
-        print::bytes(&got.value)?;
+        print::bytes(&print::value(&got.value))?;
         if io::stdout().is_terminal() {
             print::text("\n")?;
         }

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
 use node::exit::Exit;
 use proto::peer::NodeName;
 
+use super::endpoint::Endpoint;
 use super::failure::Failure;
 
 /// Parses `HOST:PORT` for clap.
@@ -15,11 +16,13 @@ pub(crate) fn parse(text: &str) -> Result<NodeName, String> {
 
 /// The address at which this host reaches its own node: loopback if the node listens on all
 /// interfaces.
-pub(crate) fn of_own(mut address: SocketAddr) -> NodeName {
+pub(crate) fn of_own(mut address: SocketAddr) -> Endpoint {
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
-    NodeName::parse(&address.to_string()).expect("an address with a port names a node")
+    NodeName::parse(&address.to_string())
+        .expect("an address with a port names a node")
+        .into()
 }
 
 /// All socket addresses of `name`, at least one.

@@ -1,17 +1,20 @@
 //! Requests to a node's admin server, for all commands that need one. The responses are the
 //! engine's own types, read back from JSON.
 
-use std::env;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
+use http_client::Client;
+use http_client::password::Bearer;
 use node::engine::operators::member::RingMember;
 use node::exit::Exit;
 use proto::peer::NodeName;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use super::endpoint::{Endpoint, TLS_PORT};
 use super::failure::Failure;
 use super::http::{self, HttpError, Response};
 use super::{address, bundle, duration, listener};
@@ -19,10 +22,8 @@ use super::{address, bundle, duration, listener};
 /// The node to ask, and the time limit.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct AdminArgs {
-    /// The node's admin address; on the node's own host, any of its addresses
-    #[arg(short = 'a', long = "node", visible_alias = "admin", value_name = "HOST:PORT",
-          default_value = DEFAULT, value_parser = address::parse)]
-    pub(crate) address: NodeName,
+    #[command(flatten)]
+    pub(crate) address: Endpoint,
     /// Give up after this time (500ms, 10s, 1m)
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = duration::parse)]
     pub(crate) timeout: Duration,
@@ -51,35 +52,49 @@ impl AdminArgs {
         path: &str,
         body: &[u8],
     ) -> Result<(SocketAddr, Response), Failure> {
-        Ok(self.ask_at(address::resolve(&self.address)?, method, path, body)?)
+        Ok(self.try_ask(method, path, body)??)
     }
 
     /// The reason why no admin server answers, if none does.
     pub(crate) fn obstacle(&self) -> Result<Option<HttpError>, Failure> {
-        let addresses = address::resolve(&self.address)?;
-        Ok(self.ask_at(addresses, "GET", "/livez", &[]).err())
+        Ok(self.try_ask("GET", "/livez", &[])?.err())
     }
 
-    fn ask_at(
+    /// The outer error is about the arguments, and the inner one about the server.
+    fn try_ask(
         &self,
-        addresses: Vec<SocketAddr>,
         method: &str,
         path: &str,
         body: &[u8],
-    ) -> Result<(SocketAddr, Response), HttpError> {
-        let password = env::var("CHORDITE_PASSWORD").ok();
-        let password = password.as_deref();
+    ) -> Result<Result<(SocketAddr, Response), HttpError>, Failure> {
+        let password = Bearer::from_environment().map_err(|it| Failure::usage(it.to_string()))?;
+        let (name, tls) = (&self.address.url.name, self.address.tls()?);
         let ask = |address| {
-            let answer = http::ask(address, method, path, body, password, self.timeout)?;
-            let is_asked = answer.status == 401 && password.is_none();
-            match is_asked
-                .then(|| bundle::installed_password(address))
-                .flatten()
-            {
-                Some(own) => http::ask(address, method, path, body, Some(&own), self.timeout),
-                None => Ok(answer),
+            let client = Client::new(address, self.timeout).with_password(password.clone());
+            let send = |client: &Client| http::ask(client, method, path, body);
+            if let Some(tls) = &tls {
+                return send(&client.with_tls(tls.clone(), name.host()));
             }
+            if password.is_some() {
+                check_is_plain(address, self.timeout)?;
+            }
+            let answer = send(&client)?;
+            if answer.status == 401
+                && password.is_none()
+                && let Some(own) = bundle::installed_password(address)
+            {
+                return send(&client.with_password(Bearer::new(own.as_bytes())));
+            }
+            Ok(answer)
         };
+        Ok(self.ask_any(address::resolve(name)?, ask))
+    }
+
+    fn ask_any(
+        &self,
+        addresses: Vec<SocketAddr>,
+        ask: impl Fn(SocketAddr) -> Result<Response, HttpError>,
+    ) -> Result<(SocketAddr, Response), HttpError> {
         let mut addresses = addresses.into_iter();
         loop {
             let address = addresses
@@ -89,11 +104,11 @@ impl AdminArgs {
                 Ok(answer) => Ok((address, answer)),
                 // A host name often has an IPv6 and an IPv4 address, and the node listens on only
                 // one.
-                Err(HttpError::Connect(..)) if addresses.len() > 0 => continue,
-                Err(error) if error.is_other_port() => match beside(address, self.timeout) {
-                    Some(admin) => Ok((admin, ask(admin)?)),
-                    None => Err(error),
-                },
+                Err(error) if error.is_unreachable() && addresses.len() > 0 => continue,
+                Err(error) if error.is_other_port() && !self.address.has_tls() => {
+                    let admin = beside(address, self.timeout).ok_or(error)?;
+                    Ok((admin, ask(admin)?))
+                }
                 Err(error) => Err(error),
             };
         }
@@ -103,10 +118,15 @@ impl AdminArgs {
     /// times.
     pub(crate) fn located(&self) -> Result<Self, Failure> {
         let (address, _) = self.ask("GET", "/livez", &[])?;
-        Ok(Self {
-            address: address::of_own(address),
-            timeout: self.timeout,
-        })
+        Ok(self.clone().found_at(address))
+    }
+
+    /// Skips the search for the server in later requests. TLS has no search, and needs the name.
+    pub(crate) fn found_at(mut self, address: SocketAddr) -> Self {
+        if !self.address.has_tls() {
+            self.address = address::of_own(address);
+        }
+        self
     }
 
     /// All members of the ring, in the order of the circle. The node collects them.
@@ -133,6 +153,17 @@ impl AdminArgs {
 struct Parameters {
     name: String,
     successors: usize,
+}
+
+/// Asks the usual TLS port once without the password, which a forgotten `https://` would otherwise
+/// send in the clear.
+fn check_is_plain(address: SocketAddr, limit: Duration) -> Result<(), HttpError> {
+    static PLAIN: OnceLock<SocketAddr> = OnceLock::new();
+    if address.port() == TLS_PORT && PLAIN.get() != Some(&address) {
+        http::get(address, "/livez", limit)?;
+        PLAIN.get_or_init(|| address);
+    }
+    Ok(())
 }
 
 /// Finds the admin server of a node on this host by `asked`, another address of the same node.
@@ -167,12 +198,3 @@ pub(crate) fn refusal(address: SocketAddr, response: &Response) -> Failure {
     let message = format!("{address} answers {}: {reason}", response.status);
     Failure::new(Exit::Network, message)
 }
-
-impl From<HttpError> for Failure {
-    fn from(error: HttpError) -> Self {
-        Self::new(Exit::Network, error.to_string())
-    }
-}
-
-/// The default of the setting `admin_address`.
-pub(crate) const DEFAULT: &str = "127.0.0.1:7601";

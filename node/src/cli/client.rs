@@ -18,11 +18,11 @@ use proto::peer::NodeName;
 use proto::version::Version;
 
 use super::admin::AdminArgs;
+use super::duration;
+use super::endpoint::{Endpoint, TlsArgs, Url};
 use super::failure::Failure;
-use super::http::HttpError;
 use super::key::Keys;
 use super::print::count;
-use super::{address, admin, duration};
 use dht::DhtClient;
 use kv::KvClient;
 pub(crate) use native::NativeClient;
@@ -30,11 +30,14 @@ pub(crate) use native::NativeClient;
 /// The node to talk to, the API and the time limit.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ClientArgs {
-    /// The node's admin or DHT API address, or with --identity its name; on the node's own host,
-    /// any of its addresses [default: 127.0.0.1:7601, with --identity 127.0.0.1:7501]
+    /// The node's admin or DHT API address, `https://HOST[:PORT]` for its TLS port, or with
+    /// --identity its name; on the node's own host, any of its addresses [default: 127.0.0.1:7601,
+    /// with --identity 127.0.0.1:7501]
     #[arg(short = 'a', long = "node", visible_alias = "address", value_name = "HOST:PORT",
-          value_parser = address::parse)]
-    address: Option<NodeName>,
+          value_parser = Url::parse)]
+    address: Option<Url>,
+    #[command(flatten)]
+    tls: TlsArgs,
     /// Use the native API with the client identity in this folder (key.pem, cert.pem, ca.pem)
     #[arg(long, value_name = "DIR")]
     identity: Option<PathBuf>,
@@ -46,7 +49,7 @@ pub(crate) struct ClientArgs {
 /// A client of one node.
 #[derive(Debug)]
 pub(crate) enum Client {
-    /// Over HTTP, at the admin address.
+    /// Over HTTP, at the admin address or the TLS port.
     Kv(KvClient),
     Dht(DhtClient),
     /// Over the native API, with mutual TLS.
@@ -87,7 +90,8 @@ pub(crate) struct Written {
 impl From<AdminArgs> for ClientArgs {
     fn from(node: AdminArgs) -> Self {
         Self {
-            address: Some(node.address),
+            address: Some(node.address.url),
+            tls: node.address.tls,
             identity: None,
             timeout: node.timeout,
         }
@@ -95,26 +99,37 @@ impl From<AdminArgs> for ClientArgs {
 }
 
 impl ClientArgs {
-    /// The node's admin address. With an identity, `address` belongs to the native API, so this is
-    /// the default admin address.
+    /// The node's HTTP server. With an identity and without TLS, `address` belongs to the native
+    /// API, so this is the default admin address.
     pub(crate) fn admin(&self) -> AdminArgs {
-        let named = self.address.as_ref().filter(|_| self.identity.is_none());
+        let url = self.address.clone().unwrap_or_default();
+        let mut address = Endpoint {
+            url,
+            tls: self.tls.clone(),
+        };
+        if self.identity.is_some() && !address.has_tls() {
+            address.url = Url::default();
+        }
         AdminArgs {
-            address: named.cloned().unwrap_or_else(|| known(admin::DEFAULT)),
+            address,
             timeout: self.timeout,
         }
     }
 
     pub(crate) fn connect(&self) -> Result<Client, Failure> {
+        let admin = self.admin();
         let Some(dir) = &self.identity else {
-            return self.connect_plain();
+            return self.connect_http(admin);
         };
-        let name = self.address.clone();
-        let name = name.unwrap_or_else(|| known(DEFAULT_PEER));
-        let node = AdminArgs {
-            address: name.clone(),
-            timeout: self.timeout,
+        let name = match &self.address {
+            Some(url) if url.is_https => admin.name()?,
+            Some(url) => url.name.clone(),
+            None => known(DEFAULT_PEER),
         };
+        let mut node = admin;
+        if !node.address.has_tls() {
+            node.address = name.clone().into();
+        }
         let connect = |name: &NodeName| NativeClient::connect(name, dir, self.timeout);
         let client = connect(&name).or_else(|failure| match failure.exit {
             // The address may be another port of the node: ask there for the node's name.
@@ -125,14 +140,14 @@ impl ClientArgs {
     }
 
     /// Prefers HTTP: the DHT API cannot delete, and reports a failed read as an absent value.
-    fn connect_plain(&self) -> Result<Client, Failure> {
-        let node = self.admin();
+    fn connect_http(&self, node: AdminArgs) -> Result<Client, Failure> {
         let Some(error) = node.obstacle()? else {
             return Ok(Client::Kv(KvClient::of(node)));
         };
         let api = match &self.address {
-            Some(address) if error.is_other_port() => address.clone(),
-            None if matches!(error, HttpError::Connect(..)) => known(DEFAULT_API),
+            _ if node.address.has_tls() => return Err(error.into()),
+            Some(url) if error.is_other_port() => url.name.clone(),
+            None if error.is_unreachable() => known(DEFAULT_API),
             _ => return Err(error.into()),
         };
         let client = DhtClient::connect(&api, self.timeout).map_err(|_| error)?;

@@ -212,9 +212,9 @@ fn retire_last(
     let Some(node) = plan.nodes.pop() else {
         return Ok(true);
     };
-    let admin = node.config.admin_address;
+    let admin = http_client::Client::new(node.config.admin_address, limit);
     // The answer comes when the values are moved. The end of the node tells the same.
-    thread::spawn(move || http::ask(admin, "POST", "/leave", &[], None, limit));
+    thread::spawn(move || http::ask(&admin, "POST", "/leave", &[]));
     match events.recv_timeout(limit) {
         Ok(Event::Ended { index, status }) if index == node.index => {
             fleet.retired(index, &status)?;

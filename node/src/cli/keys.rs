@@ -90,6 +90,6 @@ impl Name {
             Self::Text(text) => text.clone().into_bytes(),
             Self::Bytes { hex } => hex::decode(hex).unwrap_or_default(),
         };
-        format!("\"{}\"\n", bytes.escape_ascii())
+        print::quoted(&bytes) + "\n"
     }
 }

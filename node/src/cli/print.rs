@@ -2,7 +2,8 @@
 //! end the command quietly, but makes `println!` panic. `--json` prints one object, whose field
 //! `schema` is the version of its fields.
 
-use std::io::{self, Write as _};
+use std::borrow::Cow;
+use std::io::{self, IsTerminal as _, Write as _};
 
 use node::exit::Exit;
 use serde::Serialize;
@@ -10,10 +11,44 @@ use serde_json::Value;
 
 use super::failure::Failure;
 
+/// A pipe or a file gets the bytes unchanged, and a terminal their [`harmless`] form.
 pub(crate) fn bytes(bytes: &[u8]) -> Result<(), Failure> {
     let mut stdout = io::stdout().lock();
-    let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
+    let written = if stdout.is_terminal() {
+        stdout.write_all(harmless(&String::from_utf8_lossy(bytes)).as_bytes())
+    } else {
+        stdout.write_all(bytes)
+    };
+    let written = written.and_then(|()| stdout.flush());
     written.map_err(|error| Failure::output(&error))
+}
+
+/// The form of a value for standard output: quoted on a terminal, unless it is plain text.
+pub(crate) fn value(value: &[u8]) -> Cow<'_, [u8]> {
+    let is_plain = |text| harmless(text) == text;
+    if io::stdout().is_terminal() && !str::from_utf8(value).is_ok_and(is_plain) {
+        return quoted(value).into_bytes().into();
+    }
+    value.into()
+}
+
+pub(crate) fn quoted(bytes: &[u8]) -> String {
+    format!("\"{}\"", bytes.escape_ascii())
+}
+
+/// Escapes the characters with which text could command a terminal. The escapes are those of JSON,
+/// so that the output of `--json` keeps its meaning.
+pub(crate) fn harmless(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for (at, letter) in text.char_indices() {
+        let is_layout = matches!(letter, '\t' | '\n') || text[at..].starts_with("\r\n");
+        if letter.is_control() && !is_layout {
+            shown += &format!("\\u{:04x}", u32::from(letter));
+        } else {
+            shown.push(letter);
+        }
+    }
+    shown
 }
 
 pub(crate) fn text(text: &str) -> Result<(), Failure> {

@@ -13,6 +13,7 @@ use node::exit::Exit;
 use super::access::check_length;
 use super::admin::AdminArgs;
 use super::client::{Client, ClientArgs, NewValue};
+use super::endpoint::Url;
 use super::failure::Failure;
 use super::key::Keys;
 use super::{key, lookup, print, ring, status};
@@ -25,8 +26,8 @@ pub(crate) struct Shell {
     client: ClientArgs,
     /// The node's admin address, for status, ring and lookup; needed only with --identity, if it is
     /// not 127.0.0.1:7601
-    #[arg(long = "admin", value_name = "HOST:PORT", value_parser = super::address::parse)]
-    admin: Option<proto::peer::NodeName>,
+    #[arg(long = "admin", value_name = "HOST:PORT", value_parser = Url::parse)]
+    admin: Option<Url>,
 }
 
 /// A line after parsing.
@@ -155,7 +156,13 @@ impl Session<'_> {
 
     fn get(&mut self, key: &Keys) -> Result<Option<Vec<u8>>, Failure> {
         let got = self.with(|client| client.get(key))?;
-        Ok(got.map(|got| [&got.value, format!("\n{}\n", got.about()).as_bytes()].concat()))
+        Ok(got.map(|got| {
+            [
+                &print::value(&got.value),
+                format!("\n{}\n", got.about()).as_bytes(),
+            ]
+            .concat()
+        }))
     }
 
     fn put(&mut self, key: &Keys, value: &str) -> Result<String, Failure> {
@@ -194,7 +201,7 @@ impl Session<'_> {
     fn admin(&self) -> AdminArgs {
         let mut admin = self.shell.client.admin();
         if let Some(address) = &self.shell.admin {
-            admin.address = address.clone();
+            admin.address.url = address.clone();
         }
         admin
     }

@@ -18,13 +18,13 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use node::exit::Exit;
-use proto::peer::NodeName;
 use ratatui::crossterm::event::KeyEvent;
 use tokio::signal::unix::SignalKind;
 
 use super::admin::AdminArgs;
+use super::endpoint::Url;
 use super::failure::Failure;
-use super::{address, signals};
+use super::signals;
 use draw::Look;
 use prompt::{Order, Prompt};
 use questions::Reading;
@@ -38,9 +38,9 @@ use watch::Watch;
                         : opens a line for the commands of `chordite shell`."
 )]
 pub(crate) struct Top {
-    /// The node's admin address, the same as --node
-    #[arg(value_name = "HOST:PORT", value_parser = address::parse, conflicts_with = "address")]
-    asked: Option<NodeName>,
+    /// The node's address, the same as --node
+    #[arg(value_name = "HOST:PORT", value_parser = Url::parse, conflicts_with = "address")]
+    asked: Option<Url>,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -66,7 +66,9 @@ impl Top {
                  state of a node once",
             ));
         }
-        self.admin.address = self.asked.unwrap_or(self.admin.address);
+        self.admin.address.url = self.asked.unwrap_or(self.admin.address.url);
+        // A wrong file for TLS ends the command before it takes the screen.
+        self.admin.address.tls()?;
         let (sender, events) = mpsc::channel();
         let told = sender.clone();
         let kinds = [&signals::END[..], &[SignalKind::hangup()]].concat();
@@ -75,7 +77,7 @@ impl Top {
         screen::read_keys(sender.clone());
         let commands = questions::run_commands(self.admin.clone(), sender.clone());
         questions::start(self.admin.clone(), sender);
-        let watch = Watch::new(self.admin.address.as_str());
+        let watch = Watch::new(&self.admin.address.to_string());
         until_end(watch, &mut screen, &events, &commands)
     }
 }

@@ -8,5 +8,6 @@ mod first_day;
 mod first_release;
 mod io_driver;
 mod reload;
+mod terminal;
 mod top;
 mod wal_tools;

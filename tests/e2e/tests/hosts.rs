@@ -5,5 +5,6 @@ mod bundles;
 mod certificates;
 mod containers;
 mod memory;
+mod remote;
 pub(crate) mod shells;
 mod systemd;

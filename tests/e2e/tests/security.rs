@@ -11,5 +11,6 @@ mod links_attack;
 mod links_between;
 mod links_refused;
 mod lookup_floods;
+mod passwords;
 mod private_values;
 mod rate_limits;

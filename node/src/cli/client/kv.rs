@@ -10,7 +10,6 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::key::Key;
 
 use super::{Got, NewValue, Written};
-use crate::cli::address;
 use crate::cli::admin::AdminArgs;
 use crate::cli::failure::Failure;
 use crate::cli::http::Response;
@@ -87,7 +86,7 @@ impl KvClient {
                 return Ok((node, answer));
             }
             // Searching for the admin port again would spend the allowance.
-            admin.address = address::of_own(node);
+            admin = admin.found_at(node);
             thread::sleep(RETRY_PAUSE);
         }
     }

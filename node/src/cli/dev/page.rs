@@ -12,8 +12,6 @@ use axum::extract::{Path, Request, State as Shared};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
 use node::config::Config;
 use node::exit::Exit;
 use node::runtime::OwnHosts;
@@ -105,10 +103,7 @@ async fn pass_on(Shared(site): Shared<Site>, request: Request) -> Response {
 
 /// Sends a request to a node as it is.
 async fn ask(stream: TcpStream, request: Request) -> Result<Response, Refusal> {
-    let handshake = http1::handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = handshake.map_err(|error| bad(&error))?;
-    tokio::spawn(connection);
-    let answer = sender.send_request(request).await;
+    let answer = http_client::exchange(stream, request).await;
     Ok(answer.map_err(|error| bad(&error))?.map(Body::new))
 }
 

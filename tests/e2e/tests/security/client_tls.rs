@@ -105,6 +105,13 @@ fn clients_use_tls_and_those_without_it_are_told() {
     let plain = http::send(address, "GET /kv/fruit", "\r\n");
     assert_eq!(plain.status, 400);
     assert_eq!(plain.body, "this port needs TLS: use https:\n");
+    let (url, ca) = (format!("https://{address}"), secure.file("ca.pem"));
+    let repair = ["repair", "--node", &url, "--tls-ca", &ca];
+    let without_users = Process::finish(&binaries::chordite(), &repair, secs(60));
+    assert!(
+        without_users.stderr.contains("answers 404"),
+        "{without_users:?}"
+    );
     // Operators on the same host go on without TLS.
     let value = http::get(secure.node.plan.admin(), "/readyz", secs(10)).expect("an answer");
     assert_eq!(value.status, 200);
