@@ -115,6 +115,10 @@ fn lines(
             .read_until(b'\n', &mut line)
         {
             Ok(0) => None,
+            Ok(bytes) if bytes as u64 == LINE_BYTES_MAX => Some(Err(io::Error::other(format!(
+                "a line is longer than the limit of {} MiB",
+                LINE_BYTES_MAX >> 20
+            )))),
             read => Some(read.map(|_| {
                 line.strip_prefix("\u{feff}".as_bytes())
                     .unwrap_or(&line)

@@ -69,7 +69,17 @@ fn history_file() -> Option<PathBuf> {
     let home = || Some(PathBuf::from(env::var_os("HOME")?).join(".local/state"));
     let folder = state.or_else(home)?.join("chordite");
     fs::create_dir_all(&folder).ok()?;
-    Some(folder.join("shell-history"))
+    let file = folder.join("shell-history");
+    // rustyline would read a file of any length.
+    match fs::metadata(&file) {
+        Ok(found) if !found.is_file() => None,
+        Ok(found) if found.len() > input::TEXT_BYTES_MAX => {
+            let (file, limit) = (file.display(), input::TEXT_BYTES_MAX >> 20);
+            eprintln!("warning: no history is kept while {file} is longer than {limit} MiB");
+            None
+        }
+        _ => Some(file),
+    }
 }
 
 fn failure(error: &ReadlineError) -> Failure {
