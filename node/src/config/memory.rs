@@ -3,19 +3,32 @@
 use std::fs;
 use std::path::Path;
 
-/// The resident memory of a node whose store is full, apart from the buffers of clients.
+/// The resident memory of a node whose store is full, with small buffers for its clients.
 #[must_use]
 pub const fn resident_max(memory_max: u64) -> u64 {
-    memory_max + memory_max / 4 + BASE_BYTES
+    resident_sum(memory_max, SMALL_BUFFERS_BYTES)
+}
+
+/// The resident memory of a node whose store and whose buffers for clients are both full.
+#[must_use]
+pub const fn resident_sum(memory_max: u64, buffers_max: u64) -> u64 {
+    memory_max + memory_max / 4 + buffers_max + BASE_BYTES
 }
 
 /// The largest `memory_max` for a limit, in whole MiB. A small node needs less than
 /// [`resident_max`], so it gets a quarter of the limit.
 pub(super) fn within(limit: u64) -> u64 {
-    (limit.saturating_sub(BASE_BYTES) / 5 * 4).max(limit / 4) >> 20 << 20
+    (limit.saturating_sub(resident_max(0)) / 5 * 4).max(limit / 4) >> 20 << 20
 }
 
-/// The lowest memory limit of this process's cgroup and those above it.
+/// The `buffers_max` that a full store leaves of a limit, in whole MiB, but at least the smallest
+/// one. The buffers give way because a node does not start with more records than `memory_max`.
+pub(super) fn buffers_within(limit: u64, memory_max: u64) -> u64 {
+    (limit.saturating_sub(resident_sum(memory_max, 0)) >> 20 << 20).max(BUFFERS_BYTES_MIN)
+}
+
+/// The lowest memory limit of this process's cgroup and those above it. `memory.high` counts too,
+/// because the kernel stalls a process above it.
 #[must_use]
 pub fn cgroup_limit() -> Option<u64> {
     limit_of(
@@ -27,19 +40,22 @@ pub fn cgroup_limit() -> Option<u64> {
 fn limit_of(groups: &str, mount: &Path) -> Option<u64> {
     let limit = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-        let file = match controllers {
-            "" => "memory.max",
-            _ if controllers.split(',').any(|it| it == "memory") => "memory.limit_in_bytes",
+        let files: &[&str] = match controllers {
+            "" => &["memory.max", "memory.high"],
+            _ if controllers.split(',').any(|it| it == "memory") => &["memory.limit_in_bytes"],
             _ => return None,
         };
-        let read = |group: &Path| {
+        let read = |group: &Path, file: &str| {
             fs::read_to_string(mount.join(controllers).join(group).join(file))
                 .ok()?
                 .trim()
                 .parse()
                 .ok()
         };
-        Path::new(group).ancestors().filter_map(read).min()
+        Path::new(group)
+            .ancestors()
+            .flat_map(|group| files.iter().filter_map(move |file| read(group, file)))
+            .min()
     };
     // Version 1 has a huge number where version 2 has `max`.
     groups
@@ -49,7 +65,9 @@ fn limit_of(groups: &str, mount: &Path) -> Option<u64> {
         .filter(|bytes| *bytes < 1 << 60)
 }
 
-const BASE_BYTES: u64 = 128 << 20;
+pub(super) const BUFFERS_BYTES_MIN: u64 = 16 << 20;
+const SMALL_BUFFERS_BYTES: u64 = 32 << 20;
+const BASE_BYTES: u64 = 96 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -72,12 +72,20 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
             setting.at, setting.text
         ));
     }
+    let limit = memory::cgroup_limit();
     if let Some(setting) = settings.get_mut("memory_max").filter(|it| it.is_default())
-        && let Some(fitting) = memory::cgroup_limit().map(memory::within)
+        && let Some(fitting) = limit.map(memory::within)
         && fitting < config.memory_max
     {
         config.memory_max = fitting.max(u64::from(config.shards) << 21);
         setting.text = show_size(config.memory_max);
+    }
+    if let Some(setting) = settings.get_mut("buffers_max").filter(|it| it.is_default())
+        && let Some(limit) = limit
+    {
+        config.buffers_max =
+            memory::buffers_within(limit, config.memory_max).min(config.buffers_max);
+        setting.text = show_size(config.buffers_max);
     }
     if settings["virtual_nodes"].is_auto() {
         config.virtual_nodes = config.virtual_nodes.min(config.virtual_nodes_max);

@@ -4,6 +4,7 @@
 use std::num::NonZeroU32;
 use std::time::Duration;
 
+use crate::config::memory::BUFFERS_BYTES_MIN;
 use crate::engine::store::Eviction;
 use proto::limits;
 
@@ -580,10 +581,10 @@ pub const KEYS: &[Key] = &[
     live(dht(
         "buffers_max",
         Some("256MiB"),
-        size(16 << 20, 16 << 40, |c, v| c.buffers_max = v),
+        size(BUFFERS_BYTES_MIN, 16 << 40, |c, v| c.buffers_max = v),
         "Memory for requests from clients and for answers that they have not read yet, beside \
          memory_max. When it is full, the node stops reading connections that hold much of it, and \
-         closes those whose clients are silent",
+         closes those whose clients are silent. The default is less if the cgroup has no room for it",
     )),
     dht(
         "fsync",

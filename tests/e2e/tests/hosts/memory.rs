@@ -1,9 +1,11 @@
-//! The resident memory of a node whose values change their sizes.
+//! The resident memory of a node, with values that change their sizes and under a limit.
 
+use harness::certs::Authority;
 use harness::deadline::{self, secs};
-use harness::serve::Serve;
+use harness::process::Process;
+use harness::serve::{Plan, Serve};
 use harness::test_slots::Permit;
-use harness::usage;
+use harness::{binaries, namespace, skip, usage};
 
 use super::backups::connect;
 
@@ -52,3 +54,95 @@ fn freed_memory_is_reused_for_other_sizes_or_returned() {
             .filter(|bytes| *bytes < 900 << 20)
     });
 }
+
+#[test]
+fn a_full_node_with_unread_pipelines_stays_within_its_cgroup() {
+    if !namespace::are_available() || skip::find("unshare").is_none() {
+        return;
+    }
+    let _permit = Permit::take(2);
+    let plan = Plan::local("limited")
+        .set("data_dir = data")
+        .set("fsync = never");
+    plan.write(&Authority::create("limited"));
+    let (program, ini) = (binaries::chordite(), plan.ini_path());
+    for (file, setting, verdict, sizes) in [
+        ("memory.max", "", "ok", "102 MiB of memory_max and 32 MiB"),
+        ("memory.high", "", "ok", "102 MiB of memory_max and 32 MiB"),
+        (
+            "memory.max",
+            "CHORDITE_MEMORY_MAX=32MiB",
+            "ok",
+            "and 120 MiB",
+        ),
+        (
+            "memory.max",
+            "CHORDITE_BUFFERS_MAX=64MiB",
+            "warn",
+            "up to 287 MiB",
+        ),
+    ] {
+        let doctor = format!(
+            "{setting} exec '{}' doctor -c '{}'",
+            program.display(),
+            ini.display()
+        );
+        let args = ["-m", "sh", "-ec", LIMITED, file, "sh", "-c", &doctor];
+        let said = Process::finish("unshare".as_ref(), &args, secs(30));
+        assert!(
+            said.stdout
+                .lines()
+                .any(|it| it.starts_with(verdict) && it.contains(sizes)),
+            "{file} {setting}: {}{}",
+            said.stdout,
+            said.stderr
+        );
+    }
+
+    let mut node = plan.start_under(
+        "unshare".as_ref(),
+        &["-m", "sh", "-ec", LIMITED, "memory.max"],
+    );
+    node.wait_ready();
+    let (mut client, value) = (connect(node.plan.resp()), vec![1_u8; 100_000]);
+    let (count, full) = (0..2_000)
+        .find_map(|key| {
+            Some((
+                key,
+                redis::cmd("SET")
+                    .arg(key)
+                    .arg(&value)
+                    .exec(&mut client)
+                    .err()?,
+            ))
+        })
+        .expect("the store fills up");
+    assert!(
+        full.code() == Some("OOM") && count >= 800,
+        "{count}: {full}"
+    );
+    let mut pipe = redis::pipe();
+    for key in 0..1_600 {
+        pipe.get(key % 800);
+    }
+    let readers = [(); 2].map(|()| {
+        let mut reader = connect(node.plan.resp());
+        reader
+            .send_packed_command(&pipe.get_packed_pipeline())
+            .expect("sent");
+        reader
+    });
+    node.wait_log(&["buffers_max has no room"]);
+    let peak_mib = usage::peak_bytes(node.process.pid()).expect("the node runs") >> 20;
+    println!("{count} values: at most {peak_mib} MiB");
+    assert!(peak_mib < 256, "{peak_mib} MiB");
+    drop(readers);
+}
+
+/// For a private mount namespace: mocks the cgroup file `$0` with 256 MiB, and runs the other arguments.
+const LIMITED: &str = r#"
+    mount -t tmpfs mock /sys/fs/cgroup
+    echo max | tee /sys/fs/cgroup/memory.max > /sys/fs/cgroup/memory.high
+    echo 268435456 > /sys/fs/cgroup/$0
+    exec "$@"
+"#;
