@@ -38,6 +38,7 @@ use crate::engine::wal::settings::SyncPolicy;
 
 pub use error::ConfigError;
 pub use layers::{ENVIRONMENT_PREFIX, Flag, Setting, Settings};
+pub use paths::credential_name;
 pub(crate) use renewal::Renewal;
 pub use value::{
     Admission, IoDriver, LogFormat, LogLevel, Minority, Routing, parse_duration, whole_seconds,

@@ -3,20 +3,24 @@
 
 mod data;
 mod host;
+mod running;
 mod setup;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
+use node::config::Config;
 use node::exit::Exit;
 
+use super::bundle::INSTALLED;
 use super::failure::Failure;
+use super::listener::Process;
 use super::{print, serve};
 
 /// Check whether this host, and with -c a configuration, can run a node well
 #[derive(Args, Debug)]
 pub(crate) struct Doctor {
-    /// Check this configuration too: its keys, certificates, ports and folders
+    /// Check this configuration too: its keys, certificates, ports and folders. Its node may be running
     #[arg(short = 'c', long = "config", value_name = "FILE")]
     config: Option<PathBuf>,
     /// Print a JSON object
@@ -51,7 +55,14 @@ impl Doctor {
                     findings.push(Finding::fine("configuration", file.display().to_string()));
                     let notes = config.notes.iter();
                     findings.extend(notes.map(|note| Finding::warn("configuration", note, "")));
-                    findings.extend(setup::examine(&config));
+                    let is_installed = file
+                        .canonicalize()
+                        .is_ok_and(|it| it.parent() == Some(INSTALLED.as_ref()));
+                    let config = match file.parent().filter(|_| is_installed) {
+                        Some(folder) => of_service(&config, folder),
+                        None => config,
+                    };
+                    findings.extend(setup::examine(&config, running::find(&config).as_ref()));
                 }
                 Err(failure) => {
                     findings.push(Finding::fail("configuration", failure, "correct it"));
@@ -68,25 +79,40 @@ impl Doctor {
     }
 }
 
-/// Prints the checks for a service. A running one holds its ports and its folder, and has to get new
-/// files even if a bootstrapper is refused.
+/// Prints the checks for a service. A running one has to get new files even if a bootstrapper is refused.
 pub(super) fn before_install(
-    config: &node::config::Config,
-    is_running: bool,
+    config: &Config,
+    bundle: &Path,
+    running: Option<&Process>,
 ) -> Result<(), Failure> {
     let mut findings = host::examine();
-    findings.extend(setup::examine(config));
+    findings.extend(setup::examine(&of_service(config, bundle), running));
     // The unit sets its own limits.
-    findings.retain(|it| !matches!(it.subject, "open files" | "locked memory"));
-    if is_running {
-        findings.retain(|it| {
-            !it.subject.ends_with("_address") && !matches!(it.subject, "data_dir" | "bootstrapper")
-        });
+    findings.retain(|it| !matches!(it.subject, "open files" | "locked memory" | "memory"));
+    if running.is_some() {
+        findings.retain(|it| it.subject != "bootstrapper");
     }
     print::text(&findings.iter().map(Finding::line).collect::<String>())?;
     match exit(&findings) {
         Exit::Ok => Ok(()),
         exit => Err(Failure::new(exit, "a check has failed")),
+    }
+}
+
+/// The configuration from `folder`, with a relative `data_dir` at the place where the service has it.
+fn of_service(config: &Config, folder: &Path) -> Config {
+    let moved = |dir: &Path| {
+        let rest = dir.strip_prefix(folder).ok()?;
+        let beside = Path::new(INSTALLED).join(rest);
+        Some(if beside.exists() {
+            beside
+        } else {
+            Path::new(SERVICE_STATE).join(rest)
+        })
+    };
+    Config {
+        data_dir: config.data_dir.clone().map(|it| moved(&it).unwrap_or(it)),
+        ..config.clone()
     }
 }
 
@@ -153,6 +179,9 @@ impl Finding {
         )
     }
 }
+
+/// The `StateDirectory` of the unit.
+pub(super) const SERVICE_STATE: &str = "/var/lib/chordite";
 
 #[cfg(test)]
 mod tests {

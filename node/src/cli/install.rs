@@ -1,5 +1,6 @@
-//! `chordite install`: from a bundle to a running service. It changes nothing before all checks pass.
+//! `chordite install`: from a bundle to a running service. It copies nothing before all checks pass.
 
+mod outside;
 mod service;
 
 use std::fs::{self, Permissions};
@@ -15,15 +16,18 @@ use node::trust::Identity;
 use node::whole_file::{PRIVATE, PUBLIC};
 use proto::{identity, tls};
 
+use self::outside::Outside;
 use super::admin::AdminArgs;
 use super::bundle::{self, CONFIG_FILE, INSTALLED, PASSWORD_FILE, unwritable};
 use super::failure::Failure;
+use super::listener::Process;
 use super::{address, doctor, print, ready};
 
 /// Check this host, put a bundle into /etc/chordite and start the service
 ///
 /// Without the package it also installs this program, its user and its unit. Another run applies a
-/// changed bundle to the running node. It never replaces the host's key, and undoes no revocation.
+/// changed bundle to the running node, or says that it needs a restart. It never replaces the host's
+/// key, and undoes no revocation. The service gets access to all files that the configuration names.
 #[derive(Args, Debug)]
 pub(crate) struct Install {
     /// This host's folder from `chordite init`
@@ -35,41 +39,50 @@ pub(crate) struct Install {
 
 impl Install {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
-        let is_running = service::is_running();
-        let config = self
-            .check(is_running)
+        let running = service::process();
+        let (config, outside) = self
+            .check(running.as_ref())
             .map_err(|it| it.and("nothing was installed"))?;
         service::prepare()?;
+        outside.create()?;
+        let before = bundle::config(Path::new(INSTALLED)).ok();
         self.copy(&config)?;
+        let mut credentials = outside.grant()?;
         print::text(&format!(
             "installed {} in {INSTALLED}; {} has secrets, and can be removed\n",
             config.advertise,
             self.bundle.display()
         ))?;
         if self.no_start {
+            if running.is_some() {
+                print::text(
+                    "the running node keeps its old settings until a reload or a restart\n",
+                )?;
+            }
             return Ok(Exit::Ok);
         }
         service::start()?;
-        let admin = AdminArgs {
-            address: address::of_own(config.admin_address),
-            timeout: Duration::from_secs(10),
+        let Some(node) = running else {
+            return report(&admin_of(&config));
         };
-        if is_running {
-            print::text(
-                &admin
-                    .post("/reload")
-                    .map_err(|it| it.and("run `systemctl restart chordite`"))?,
-            )?;
-        }
-        // The first host of a ring is ready only when the second one has started.
-        print::text(&format!(
-            "the service runs:\n{}",
-            ready::wait(&admin, false, Duration::from_secs(5))?.text()
-        ))?;
+        credentials.retain(|it| !outside::is_loaded(it, &node));
+        // The node stays at its old admin address until a restart.
+        let in_use = [Some(&config), before.as_ref()]
+            .into_iter()
+            .flatten()
+            .find(|it| node.occupies(it.admin_address));
+        let stale = format!("the node keeps its old settings: {RESTART}");
+        let admin = in_use.map(admin_of).ok_or_else(|| {
+            Failure::new(Exit::Network, "the node does not listen at admin_address").and(&stale)
+        })?;
+        let said = admin.post("/reload").map_err(|it| it.and(&stale))?;
+        print::text(&said)?;
+        report(&admin)?;
+        print::text(&restart_advice(&said, &credentials))?;
         Ok(Exit::Ok)
     }
 
-    fn check(&self, is_running: bool) -> Result<Config, Failure> {
+    fn check(&self, running: Option<&Process>) -> Result<(Config, Outside), Failure> {
         let name = self.bundle.display();
         if let Some(file) = FILES.iter().find(|file| !self.bundle.join(file).is_file()) {
             return Err(Failure::usage(format!(
@@ -84,26 +97,7 @@ impl Install {
         let config = bundle::config(&self.bundle)?;
         bundle::password(&self.bundle)?;
         Identity::of_node(&config)?;
-        let named = [
-            &config.client_key,
-            &config.client_cert,
-            &config.client_ca,
-            &config.encryption_key_file,
-            &config.encryption_previous_key_file,
-        ]
-        .into_iter()
-        .flatten()
-        .chain([&config.hostkey, &config.hostcert])
-        .chain(&config.ca_cert);
-        if let Some(file) = named
-            .filter_map(|path| path.strip_prefix(&self.bundle).ok())
-            .find(|it| !FILES.map(Path::new).contains(it))
-        {
-            return Err(Failure::usage(format!(
-                "{} is no part of a bundle: put it where the user chordite can read it, and write its whole path in {CONFIG_FILE}",
-                file.display()
-            )));
-        }
+        let outside = Outside::of(&config, &self.bundle)?;
         if !rustix::process::geteuid().is_root() {
             return Err(Failure::usage("only root can install a service: use sudo"));
         }
@@ -130,8 +124,8 @@ impl Install {
                 ..config.clone()
             })?;
         }
-        doctor::before_install(&config, is_running)?;
-        Ok(config)
+        doctor::before_install(&config, &self.bundle, running)?;
+        Ok((config, outside))
     }
 
     fn copy(&self, config: &Config) -> Result<(), Failure> {
@@ -181,6 +175,43 @@ impl Install {
     }
 }
 
+fn admin_of(config: &Config) -> AdminArgs {
+    AdminArgs {
+        address: address::of_own(config.admin_address),
+        timeout: Duration::from_secs(10),
+    }
+}
+
+/// Prints whether the node is ready. It need not be, because a new ring waits for its other hosts.
+fn report(admin: &AdminArgs) -> Result<Exit, Failure> {
+    let answer = ready::wait(admin, false, Duration::from_secs(5))?;
+    print::text(&format!("the service runs:\n{}", answer.text()))?;
+    if answer.status != 200 {
+        print::text(
+            "install any other hosts of a new ring now; `chordite ready --wait 5m` waits for this one\n",
+        )?;
+    }
+    Ok(Exit::Ok)
+}
+
+/// A line about the settings and files that a reload has not applied; empty if there are none.
+fn restart_advice(reloaded: &str, files: &[&Path]) -> String {
+    let mut parts = reloaded.trim().split("; ");
+    let keys = parts.find_map(|it| it.strip_prefix("waiting for a restart: "));
+    let mut waiting: Vec<_> = keys.into_iter().flat_map(|it| it.split(", ")).collect();
+    waiting.extend(files.iter().filter_map(|it| it.to_str()));
+    if waiting.is_empty() {
+        return String::new();
+    }
+    let how = match waiting.iter().find(|it| RING_WIDE.contains(it)) {
+        Some(key) => format!(
+            "nodes that differ in {key} refuse each other, so install all hosts, stop all, and then start them"
+        ),
+        None => RESTART.into(),
+    };
+    format!("a restart is needed for {}: {how}\n", waiting.join(", "))
+}
+
 fn start_of(certificate: &str) -> Option<i64> {
     Some(
         identity::inspect_pem(certificate.as_bytes())
@@ -189,6 +220,17 @@ fn start_of(certificate: &str) -> Option<i64> {
             .not_before_s,
     )
 }
+
+const RESTART: &str = "check `chordite ready --to-stop`, then run `systemctl restart chordite`";
+
+/// The settings that cannot be changed one host at a time.
+const RING_WIDE: [&str; 5] = [
+    "minority",
+    "routing",
+    "successors",
+    "value_max",
+    "virtual_nodes_max",
+];
 
 const FILES: [&str; 5] = [
     CONFIG_FILE,

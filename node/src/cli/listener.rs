@@ -4,7 +4,43 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs;
+use std::net::{IpAddr, SocketAddr};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+
+/// A process of this host, by its folder in `/proc`.
+pub(crate) struct Process(PathBuf);
+
+impl Process {
+    pub(crate) fn with_id(pid: u32) -> Self {
+        Self(format!("/proc/{pid}").into())
+    }
+
+    pub(crate) fn listening_at(address: SocketAddr) -> Option<Self> {
+        process_of(address.port(), &sockets_at(address)).map(Self)
+    }
+
+    /// Whether this process occupies the address, and no other one does.
+    pub(crate) fn occupies(&self, address: SocketAddr) -> bool {
+        let (sockets, own) = (sockets_at(address), files(&self.0).collect::<Vec<_>>());
+        !sockets.is_empty() && sockets.keys().all(|it| own.contains(it))
+    }
+
+    /// Compares inodes, because the process may have the file under another path.
+    pub(crate) fn has_open(&self, file: &Path) -> bool {
+        let inode = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+        let mut open = fs::read_dir(self.0.join("fd"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        inode(file).is_some_and(|wanted| open.any(|it| inode(&it.path()) == Some(wanted)))
+    }
+
+    /// The root of the file system as the process sees it.
+    pub(crate) fn root(&self) -> PathBuf {
+        self.0.join("root")
+    }
+}
 
 /// The program that listens on TCP port `port`, with its process id.
 pub(crate) fn of(port: u16) -> Option<String> {
@@ -30,6 +66,33 @@ pub(crate) fn ports_beside(port: u16) -> Vec<u16> {
 /// All ports with a listener. The keys are the names of the sockets among a process's open files.
 fn sockets() -> BTreeMap<PathBuf, u16> {
     tables().lines().filter_map(socket).collect()
+}
+
+/// Like [`sockets`], but only those that keep a new listener from `address`.
+fn sockets_at(address: SocketAddr) -> BTreeMap<PathBuf, u16> {
+    let covers =
+        |a: IpAddr, b: IpAddr| a == b || a.is_unspecified() && (a.is_ipv6() || b.is_ipv4());
+    let wanted = address.ip().to_canonical();
+    let overlaps =
+        |line: &&str| host(line).is_some_and(|it| covers(it, wanted) || covers(wanted, it));
+    tables()
+        .lines()
+        .filter(overlaps)
+        .filter_map(socket)
+        .filter(|it| it.1 == address.port())
+        .collect()
+}
+
+/// The local IP address in a line of the kernel's table, which shows it as native 32-bit words.
+fn host(line: &str) -> Option<IpAddr> {
+    let (digits, _) = line.split_whitespace().nth(1)?.split_once(':')?;
+    let words = hex::decode(digits).ok()?;
+    let words = words.as_chunks().0.iter().map(|it| u32::from_be_bytes(*it));
+    let bytes: Vec<u8> = words.flat_map(u32::to_ne_bytes).collect();
+    match <[u8; 4]>::try_from(bytes) {
+        Ok(v4) => Some(v4.into()),
+        Err(v6) => Some(IpAddr::from(<[u8; 16]>::try_from(v6).ok()?).to_canonical()),
+    }
 }
 
 /// The ids of the users whose sockets listen on `port`.

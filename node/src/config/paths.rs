@@ -3,6 +3,7 @@
 use std::env;
 use std::path::{Path, PathBuf};
 
+use proto::id::Id;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 
@@ -24,6 +25,15 @@ impl Paths<'_> {
     /// The paths, separated by commas. A choice that may surprise the operator is added to `notes`.
     pub(super) fn resolve(&self, notes: &mut Vec<String>) -> Result<String, String> {
         let paths = self.named(notes)?;
+        let paths = match self.key.kind {
+            Kind::Paths { .. } => show(
+                &paths
+                    .split(',')
+                    .map(|it| self.readable(it.as_ref(), notes))
+                    .collect::<Vec<_>>(),
+            ),
+            _ => show(&[self.readable(paths.as_ref(), notes)]),
+        };
         let Some(moved) = self.of_service(Path::new(&paths)) else {
             return Ok(paths);
         };
@@ -65,6 +75,25 @@ impl Paths<'_> {
              stopped, and set the new name"
         ));
         Ok(literal)
+    }
+
+    /// The file itself, or its credential if the file cannot be read.
+    fn readable(&self, path: &Path, notes: &mut Vec<String>) -> PathBuf {
+        if let Some(folder) = env::var_os("CREDENTIALS_DIRECTORY")
+        && access(path, Access::READ_OK).is_err()
+        && let copy = Path::new(&folder).join(credential_name(path))
+        // A single byte stands in for a file that was missing at the start.
+        && copy.metadata().is_ok_and(|it| it.len() > 1)
+        {
+            if !self.key.name.contains("key") {
+                notes.push(format!(
+                    "the service cannot read `{}`, so changes of that file need a restart",
+                    path.display()
+                ));
+            }
+            return copy;
+        }
+        path.into()
     }
 
     /// Under systemd a node cannot write beside its configuration, and cannot read its key there.
@@ -125,6 +154,17 @@ impl Paths<'_> {
         ));
         Ok(name.into())
     }
+}
+
+/// The name of the systemd credential in which `chordite install` passes a file to the service. It
+/// stands for the whole path, because files of different folders may have one name.
+#[must_use]
+pub fn credential_name(path: &Path) -> String {
+    let path: PathBuf = path.components().collect();
+    format!(
+        "file-{:016x}",
+        Id::digest(&[path.as_os_str().as_encoded_bytes()]).high()
+    )
 }
 
 fn show(paths: &[PathBuf]) -> String {

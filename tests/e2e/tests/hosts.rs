@@ -4,6 +4,7 @@ mod backups;
 mod bundles;
 mod certificates;
 mod containers;
+mod doctor;
 mod memory;
 mod remote;
 pub(crate) mod shells;

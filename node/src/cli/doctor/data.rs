@@ -1,5 +1,5 @@
 //! Checks the data folder of a configuration: it exists or can be created, it belongs to this node
-//! and is not in use, and the disk has room for the first segments of the log.
+//! and no other process uses it, and the disk has room for the first segments of the log.
 
 use std::path::Path;
 use std::{fs, io};
@@ -7,25 +7,27 @@ use std::{fs, io};
 use node::config::Config;
 use node::data::folder::{self, DataFolderError};
 use node::data::keys::Keys;
+use node::data::manifest::Manifest;
 use node::exit::Exit;
 
-use super::Finding;
+use super::{Finding, running};
 use crate::cli::failure::Failure;
+use crate::cli::listener::Process;
 
-pub(super) fn examine(config: &Config, dir: &Path) -> Vec<Finding> {
+pub(super) fn examine(config: &Config, dir: &Path, node: Option<&Process>) -> Vec<Finding> {
     let mut nearest = std::path::absolute(dir).unwrap_or_else(|_| dir.to_path_buf());
     while is_missing(&nearest)
         && let Some(parent) = nearest.parent().map(Path::to_path_buf)
     {
         nearest = parent;
     }
-    let mut findings = vec![folder(config, dir, &nearest)];
+    let mut findings = vec![folder(config, dir, &nearest, node)];
     findings.extend(room(config, &nearest));
     findings
 }
 
 /// Checks the folder itself. The node creates a missing folder, and missing parents.
-fn folder(config: &Config, dir: &Path, nearest: &Path) -> Finding {
+fn folder(config: &Config, dir: &Path, nearest: &Path, node: Option<&Process>) -> Finding {
     let shown = dir.display();
     if let Err(error) = writable(nearest) {
         return failed(config, dir, &error.to_string(), "create it for this user");
@@ -37,7 +39,7 @@ fn folder(config: &Config, dir: &Path, nearest: &Path) -> Finding {
     if is_missing(dir) {
         return Finding::fine(SUBJECT, format!("{shown} will be created"));
     }
-    match folder::examine_for(dir, config) {
+    match manifest(config, dir, node) {
         Ok(Some(manifest)) if manifest.needs_migration() => Finding::warn(
             SUBJECT,
             format!("{shown} has format 1"),
@@ -66,12 +68,30 @@ fn folder(config: &Config, dir: &Path, nearest: &Path) -> Finding {
         Ok(None) => Finding::fine(SUBJECT, format!("{shown} can be written")),
         Err(error) => {
             let advice = match error {
-                DataFolderError::Locked { .. } => "this node itself may be running",
+                DataFolderError::Locked { .. } => "",
                 _ => "name this node's own folder, or an empty one",
             };
             failed(config, dir, &error.to_string(), advice)
         }
     }
+}
+
+/// The manifest, if the node could start with this folder once its own process has ended.
+fn manifest(
+    config: &Config,
+    dir: &Path,
+    node: Option<&Process>,
+) -> Result<Option<Manifest>, DataFolderError> {
+    let examined = folder::examine_for(dir, config);
+    if matches!(examined, Err(DataFolderError::Locked { .. }))
+        && node.is_some_and(|it| it.has_open(&dir.join(running::LOCK_FILE)))
+        && let Some(manifest) = Manifest::read(dir)?
+        && running::is_own(config, &manifest.node, &manifest.ring)
+    {
+        Keys::of(config)?.stored(&manifest)?;
+        return Ok(Some(manifest));
+    }
+    examined
 }
 
 fn failed(config: &Config, dir: &Path, why: &str, advice: &'static str) -> Finding {
@@ -125,14 +145,14 @@ mod tests {
     fn a_missing_folder_is_fine_where_it_can_be_created() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path().join("missing/below");
-        let findings = examine(&config(1), &dir);
+        let findings = examine(&config(1), &dir, None);
         assert_eq!(findings[0].verdict, Verdict::Fine);
         assert!(
             findings[0].detail.ends_with("will be created"),
             "{findings:?}"
         );
         assert!(!dir.exists(), "looking creates nothing");
-        let findings = examine(&config(1), Path::new("/dev/null/below"));
+        let findings = examine(&config(1), Path::new("/dev/null/below"), None);
         assert_eq!(findings[0].verdict, Verdict::Fail(Exit::Data));
     }
 
@@ -140,7 +160,7 @@ mod tests {
     fn a_folder_is_judged_by_its_owner_its_shards_and_its_lock() {
         let dir = tempfile::tempdir().unwrap();
         let taken = DataFolder::open_for(dir.path(), &config(1)).unwrap();
-        let in_use = &examine(&config(1), dir.path())[0];
+        let in_use = &examine(&config(1), dir.path(), None)[0];
         assert_eq!(in_use.verdict, Verdict::Fail(Exit::Data));
         assert!(
             in_use.detail.starts_with("default: data_dir = "),
@@ -148,14 +168,17 @@ mod tests {
         );
         assert!(in_use.detail.contains("uses it"), "{in_use:?}");
         drop(taken);
-        let own = &examine(&config(1), dir.path())[0];
+        let own = &examine(&config(1), dir.path(), None)[0];
         assert_eq!(own.verdict, Verdict::Fine);
-        assert_eq!(examine(&config(2), dir.path())[0].verdict, Verdict::Warn);
+        assert_eq!(
+            examine(&config(2), dir.path(), None)[0].verdict,
+            Verdict::Warn
+        );
         let other = Config {
             ring: "other".into(),
             ..config(1)
         };
-        let foreign = &examine(&other, dir.path())[0];
+        let foreign = &examine(&other, dir.path(), None)[0];
         assert_eq!(foreign.verdict, Verdict::Fail(Exit::Data));
     }
 

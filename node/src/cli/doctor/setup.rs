@@ -12,12 +12,14 @@ use node::trust::{Expiry, Identity, TrustError};
 use node::utc;
 use proto::peer::NodeName;
 
-use super::{Finding, data};
+use super::{Finding, data, running};
 use crate::cli::address;
 use crate::cli::client::NativeClient;
 use crate::cli::failure::Failure;
+use crate::cli::listener::Process;
 
-pub(super) fn examine(config: &Config) -> Vec<Finding> {
+/// `node` is the process of this configuration, if it runs.
+pub(super) fn examine(config: &Config, node: Option<&Process>) -> Vec<Finding> {
     let identity = Identity::of_node(config);
     let asked = identity.as_ref().map(|it| bootstrappers(config, it));
     // Without an identity no other node would answer.
@@ -30,15 +32,8 @@ pub(super) fn examine(config: &Config) -> Vec<Finding> {
         )],
         Err(error) => vec![Finding::fail("certificates", error.into(), "")],
     };
-    findings.extend([
-        port(config, "api_address", config.api_address),
-        port(config, "resp_address", config.resp_address),
-        port(config, "cluster_address", config.cluster_address),
-        port(config, "p2p_address", config.p2p_address),
-        port(config, "admin_address", config.admin_address),
-    ]);
-    let http = config.http_address;
-    findings.extend(http.map(|address| port(config, "http_address", address)));
+    findings
+        .extend(running::addresses(config).map(|(key, address)| port(config, key, address, node)));
     findings.push(exposure(config));
     findings.push(name(&config.advertise));
     findings.extend(
@@ -49,7 +44,7 @@ pub(super) fn examine(config: &Config) -> Vec<Finding> {
     findings.extend(memory(config));
     findings.extend(asked);
     match config.data_dir.as_deref() {
-        Some(dir) => findings.extend(data::examine(config, dir)),
+        Some(dir) => findings.extend(data::examine(config, dir, node)),
         None => findings.push(Finding::warn(
             "data_dir",
             "blank: a restart loses all values",
@@ -92,9 +87,20 @@ fn expiry(expiry: &Expiry) -> Finding {
     }
 }
 
-fn port(config: &Config, key: &'static str, address: SocketAddr) -> Finding {
+fn port(
+    config: &Config,
+    key: &'static str,
+    address: SocketAddr,
+    node: Option<&Process>,
+) -> Finding {
     match TcpListener::bind(address) {
         Ok(_) => Finding::fine(key, format!("{address} is free")),
+        Err(error)
+            if error.kind() == io::ErrorKind::AddrInUse
+                && node.is_some_and(|it| it.occupies(address)) =>
+        {
+            Finding::fine(key, format!("this node listens at {address}"))
+        }
         Err(error) if error.kind() == io::ErrorKind::AddrInUse && config.may_move(key) => {
             Finding::warn(
                 key,
@@ -105,7 +111,12 @@ fn port(config: &Config, key: &'static str, address: SocketAddr) -> Finding {
         Err(error) => {
             let message = format!("{}: {key} = {address}: {error}", config.place_of(key));
             let advice = match error.kind() {
-                io::ErrorKind::AddrInUse => "another program, or this node itself, listens there",
+                io::ErrorKind::AddrInUse if Process::listening_at(address).is_some() => {
+                    "another program or node listens there"
+                }
+                io::ErrorKind::AddrInUse => {
+                    "this user cannot see which process has it: if this node runs, repeat the check as root"
+                }
                 io::ErrorKind::AddrNotAvailable => "this host has no such address",
                 io::ErrorKind::PermissionDenied => "ports below 1024 need a privilege",
                 _ => "",
@@ -142,21 +153,21 @@ fn exposure(config: &Config) -> Finding {
 fn memory(config: &Config) -> Option<Finding> {
     let (limit, needed) = (
         memory::cgroup_limit()?,
-        memory::resident_max(config.memory_max),
+        memory::resident_sum(config.memory_max, config.buffers_max),
     );
     let detail = format!(
-        "the cgroup allows {} MiB; a full node takes up to {} MiB, and its buffers",
+        "the cgroup allows {} MiB; a full node takes up to {} MiB, with {} MiB of memory_max and {} MiB of buffers_max",
         limit >> 20,
-        needed >> 20
+        needed >> 20,
+        config.memory_max >> 20,
+        config.buffers_max >> 20
     );
     Some(if needed > limit {
         Finding::warn(
             "memory",
             detail,
-            "raise the limit or lower memory_max, or the kernel may kill the node",
+            "raise the limit or lower these settings, or the kernel may stall or kill the node",
         )
-    } else if config.buffers_max > limit {
-        Finding::warn("memory", detail, "buffers_max is above the limit: lower it")
     } else {
         Finding::fine("memory", detail)
     })
@@ -216,7 +227,7 @@ mod tests {
     fn a_taken_port_is_a_failure_with_its_place() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let finding = port(&Config::defaults(), "api_address", address);
+        let finding = port(&Config::defaults(), "api_address", address, None);
         assert_eq!(finding.verdict, Verdict::Fail(Exit::Network));
         assert!(
             finding

@@ -9,18 +9,60 @@ use node::whole_file::{self, PUBLIC};
 
 use crate::cli::bundle::{self, unwritable};
 use crate::cli::failure::Failure;
+use crate::cli::listener::Process;
 
 pub(super) fn has_systemd() -> bool {
     Path::new("/run/systemd/system").exists()
 }
 
-pub(super) fn is_running() -> bool {
-    has_systemd()
-        && run(
-            "systemctl",
-            &["show", "--value", "--property=MainPID", UNIT],
-        )
-        .is_ok_and(|pid| pid.trim() != "0")
+/// The process of the service, if it runs.
+pub(super) fn process() -> Option<Process> {
+    has_systemd().then_some(())?;
+    let pid = run(
+        "systemctl",
+        &["show", "--value", "--property=MainPID", UNIT],
+    )
+    .ok()?;
+    pid.trim()
+        .parse()
+        .ok()
+        .filter(|it| *it != 0)
+        .map(Process::with_id)
+}
+
+/// Whether a path passes a check of `test`, such as `-r`, for the service's user.
+pub(super) fn user_passes(check: &str, path: &Path) -> Result<bool, Failure> {
+    let user = ["--reuid=chordite", "--regid=chordite", "--init-groups"];
+    let test = [
+        "sh",
+        "-c",
+        r#"test "$0" "$1" || echo no"#,
+        check,
+        &path.to_string_lossy(),
+    ];
+    Ok(run("setpriv", &[&user[..], &test].concat())?.is_empty())
+}
+
+/// Replaces the lines that `install` adds to the unit. Those of `systemctl edit` sort later, and win.
+pub(super) fn amend(lines: &[String]) -> Result<(), Failure> {
+    let folder = Path::new("/etc/systemd/system/chordite.service.d");
+    let file = folder.join("10-install.conf");
+    if !lines.is_empty() {
+        fs::create_dir_all(folder).map_err(unwritable(folder))?;
+        let text = format!(
+            "# `chordite install` rewrites this file.\n[Service]\n{}\n",
+            lines.join("\n")
+        );
+        bundle::write(&file, &text, PUBLIC)?;
+    } else if file.exists() {
+        fs::remove_file(&file).map_err(unwritable(&file))?;
+    } else {
+        return Ok(());
+    }
+    if has_systemd() {
+        run("systemctl", &["daemon-reload"])?;
+    }
+    Ok(())
 }
 
 /// Installs this program, the user and the unit, unless the package has done so.
@@ -80,4 +122,4 @@ pub(super) fn run(program: &str, args: &[&str]) -> Result<String, Failure> {
     ))
 }
 
-const UNIT: &str = "chordite.service";
+pub(super) const UNIT: &str = "chordite.service";

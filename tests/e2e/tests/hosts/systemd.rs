@@ -44,6 +44,8 @@ fn the_guide_leads_from_empty_hosts_to_a_ring_in_service() {
     );
     has_all();
     hosts.sh(AGAIN);
+    hosts.sh(OUTSIDE);
+    has_all();
     hosts.sh(&format!(
         "ssh root@10.77.0.2 '{}'",
         blocks(&manual, "### Back up and restore")[0]
@@ -72,8 +74,55 @@ const AGAIN: &str = r#"
     fails 2 'another key' $on chordite install 10.77.0.2
     same "$($on systemctl show -p MainPID chordite)" "$pid"
     same "$($on stat -c %U:%a /etc/chordite/key.pem /var/lib/chordite | xargs)" 'root:600 chordite:700'
+    $on chordite doctor -c /etc/chordite/node.ini
     same "$($on chordite get 7)" 7
     fails 2 password $on setpriv --reuid 65534 chordite get 7
+"#;
+
+/// Files outside the bundle. Both disk keys have the file name of the host's key.
+const OUTSIDE: &str = r#"
+    on='ssh root@10.77.0.3'
+    set_to() { $on "sed -i -e '/^$1 =/d' -e '/^.dht/a $1 = $2' 10.77.0.3/node.ini"; }
+    install="$on chordite install 10.77.0.3"
+    restart() { $on systemctl restart chordite; $on chordite ready --level --wait 120s "$@"; }
+    $on 'mkdir "/srv/100% keys"; chordite keygen --disk "/srv/100% keys/key.pem"; chordite keygen --disk key.pem; chmod 644 key.pem'
+
+    set_to encryption_key_file '~/key.pem'
+    fails 2 'write its whole path' $install
+    set_to encryption_key_file '/srv/100% keys/key.pem'
+    set_to admin_address 127.0.0.1:7602
+    fails 0 'a restart is needed for encryption_key_file, admin_address' $install
+    restart --node 127.0.0.1:7602
+    $on chordite status --json --node 127.0.0.1:7602 | grep 'is_encrypted.*true'
+    $install > said
+    fails 1 '' grep 'restart' said
+    set_to encryption_key_file /root/key.pem
+    fails 4 'wrong key' $install
+
+    set_to encryption_previous_key_file '/srv/100% keys/key.pem'
+    set_to admin_address 127.0.0.1:7601
+    for pair in hostkey:key client_key:key hostcert:cert client_cert:cert ca_cert:ca; do
+      $on install -m 600 10.77.0.3/${pair#*:}.pem /srv/${pair%:*}
+      set_to ${pair%:*} /srv/${pair%:*}
+    done
+    fails 5 'keeps its old settings' $install
+    restart
+    $on 'echo >> /srv/client_cert'
+    fails 0 'a restart is needed for /srv/client_cert:' $install
+    $on 'sed -i /^encryption_previous/d /etc/chordite/node.ini; rm -r /srv/100*'
+    restart
+
+    scp -r chordite-ring/10.77.0.3 root@10.77.0.3:
+    set_to encryption_key_file /root/key.pem
+    set_to data_dir '/home/ring data'
+    set_to log_file /var/log/chordite/node.log
+    $on 'systemctl stop chordite; cp -r /var/lib/chordite "/home/ring data"'
+    fails 3 'chown -R' $install
+    $on 'chown -R chordite: "/home/ring data"'
+    $install
+    $on grep serving /var/log/chordite/node.log
+    for host in 3 1 2; do ssh root@10.77.0.$host chordite ready --level --wait 120s; done
+    same "$($on chordite get 7)" 7
 "#;
 
 const FROM_TARBALL: &str = "
@@ -83,6 +132,7 @@ const FROM_TARBALL: &str = "
     $on tar -xzf chordite.tar.gz --strip-components=1 -C /usr/local
     $on chordite install 10.77.0.4
     $on test -f /var/lib/chordite/data/manifest.json
+    $on chordite doctor -c /etc/chordite/node.ini | grep '^ok .*/var/lib/chordite/data is this'
     for host in 4 1 2 3; do ssh root@10.77.0.$host chordite ready --level --wait 120s; done
 ";
 
