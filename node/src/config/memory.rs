@@ -12,7 +12,8 @@ pub const fn resident_max(memory_max: u64) -> u64 {
 /// The resident memory of a node whose store and whose buffers for clients are both full.
 #[must_use]
 pub const fn resident_sum(memory_max: u64, buffers_max: u64) -> u64 {
-    memory_max + memory_max / 4 + buffers_max + BASE_BYTES
+    let used = memory_max + buffers_max;
+    used + used / 4 + BASE_BYTES
 }
 
 /// The largest `memory_max` for a limit, in whole MiB. A small node needs less than
@@ -24,7 +25,7 @@ pub(super) fn within(limit: u64) -> u64 {
 /// The `buffers_max` that a full store leaves of a limit, in whole MiB, but at least the smallest
 /// one. The buffers give way because a node does not start with more records than `memory_max`.
 pub(super) fn buffers_within(limit: u64, memory_max: u64) -> u64 {
-    (limit.saturating_sub(resident_sum(memory_max, 0)) >> 20 << 20).max(BUFFERS_BYTES_MIN)
+    (limit.saturating_sub(resident_sum(memory_max, 0)) / 5 * 4).max(BUFFERS_BYTES_MIN) >> 20 << 20
 }
 
 /// The lowest memory limit of this process's cgroup and those above it. `memory.high` counts too,
@@ -67,7 +68,7 @@ fn limit_of(groups: &str, mount: &Path) -> Option<u64> {
 
 pub(super) const BUFFERS_BYTES_MIN: u64 = 16 << 20;
 const SMALL_BUFFERS_BYTES: u64 = 32 << 20;
-const BASE_BYTES: u64 = 96 << 20;
+const BASE_BYTES: u64 = 88 << 20;
 
 #[cfg(test)]
 mod tests {

@@ -73,13 +73,13 @@ fn a_full_node_with_unread_pipelines_stays_within_its_cgroup() {
             "memory.max",
             "CHORDITE_MEMORY_MAX=32MiB",
             "ok",
-            "and 120 MiB",
+            "and 102 MiB",
         ),
         (
             "memory.max",
             "CHORDITE_BUFFERS_MAX=64MiB",
             "warn",
-            "up to 287 MiB",
+            "up to 295 MiB",
         ),
     ] {
         let doctor = format!(
