@@ -142,7 +142,7 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
     format!(
         "{} (revision {}; data formats 1 to {}, protocol {}, backup format {})",
         env!("CARGO_PKG_VERSION"),
-        env!("REVISION"),
+        revision::short!(),
         node::data::manifest::FORMAT_UPGRADED,
         proto::frame::PROTOCOL_VERSION,
         node::backup::FORMAT

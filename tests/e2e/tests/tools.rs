@@ -7,6 +7,7 @@ mod load;
 mod load_figures;
 mod load_results;
 mod released;
+mod revision;
 mod source;
 mod tidy;
 mod tuned_build;

@@ -52,12 +52,17 @@ fn the_sources_follow_the_house_style() {
 #[test]
 fn crates_depend_on_each_other_only_as_the_design_allows() {
     // The criterion benches measure pieces of both, hence the development dependencies.
-    let arrows: [(&str, &[&str], &[&str]); 10] = [
+    let arrows: [(&str, &[&str], &[&str]); 11] = [
         ("node/input", &[], &[]),
+        ("node/revision", &[], &[]),
         ("proto", &[], &[]),
         ("node/http", &["input", "proto"], &[]),
         ("node/engine", &["proto"], &[]),
-        ("node", &["engine", "http_client", "input", "proto"], &[]),
+        (
+            "node",
+            &["engine", "http_client", "input", "proto", "revision"],
+            &[],
+        ),
         ("loadgen", &["http_client", "input", "proto"], &[]),
         (
             "bench",
@@ -422,6 +427,7 @@ fn internal(manifest: &str, section: &str) -> Vec<&'static str> {
         "loadgen",
         "node",
         "proto",
+        "revision",
         "sim",
     ]
     .into_iter()
