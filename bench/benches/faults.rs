@@ -29,6 +29,8 @@ const CASES: &[Case] = &[
     ("faults/healing/1_of_2", 3, || Some(healing(2, 1))),
     ("faults/healing/1_of_8", 3, || Some(healing(8, 1))),
     ("faults/healing/2_of_8", 3, || Some(healing(8, 2))),
+    ("faults/stop", 5, || Some(stop())),
+    ("faults/maps", 5, || Some(maps())),
 ];
 
 fn main() -> ExitCode {
@@ -166,6 +168,39 @@ fn healing(nodes: usize, crashes: usize) -> Duration {
             .map(|it| it.join().expect("every request ends"));
         failures.max().unwrap_or_default()
     })
+}
+
+/// The time from the end of a node that stops in order until the ring is ideal.
+fn stop() -> Duration {
+    let ring = Ring::alone(4, &[]);
+    ring.wait_whole(&ring.all());
+    ring.stop(3);
+    let stopped = Instant::now();
+    ring.wait_ideal(&[0, 1, 2], secs(30));
+    stopped.elapsed()
+}
+
+/// How long the maps for cluster clients lag behind the ring, after a kill or a join.
+fn maps() -> Duration {
+    let settle = |ring: &Ring, live: &[usize]| {
+        ring.wait_ideal(live, secs(30));
+        let since = Instant::now();
+        for node in live {
+            let url = format!("redis://{}/", ring.nodes[*node].cluster);
+            let mut client = redis::Client::open(url).expect("an address");
+            deadline::until("the map has the live nodes", secs(30), || {
+                let map: String = redis::cmd("CLUSTER").arg("NODES").query(&mut client).ok()?;
+                (map.trim().lines().count() == live.len()).then_some(())
+            });
+        }
+        since.elapsed()
+    };
+    let mut ring = Ring::alone(4, &[]);
+    settle(&ring, &ring.all());
+    ring.kill(3);
+    let without = settle(&ring, &[0, 1, 2]);
+    ring.restart(3);
+    without.max(settle(&ring, &ring.all()))
 }
 
 const HEALING_WATCHED: Duration = Duration::from_secs(5);

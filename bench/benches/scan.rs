@@ -1,5 +1,5 @@
 //! Shows how the time of a scan grows with the keys of a ring of four: spread over all slots, and
-//! under one tag. With `-- --test` the rings are small.
+//! under one tag. With `-- --test` the rings are small, and the time is not judged.
 
 use std::env;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -13,11 +13,8 @@ use harness::ring::Ring;
 
 fn main() {
     let has = |flag| env::args().any(|argument| argument == flag);
-    let few = if has("--bench") && !has("--test") {
-        20_000
-    } else {
-        BATCH
-    };
+    let is_full = has("--bench") && !has("--test");
+    let few = if is_full { 20_000 } else { BATCH };
     for prefix in ["spread", "{tag}"] {
         let rings = [few, 10 * few].map(|keys| {
             let ring = Ring::shared(4, &["fsync=never"]);
@@ -31,6 +28,10 @@ fn main() {
         println!(
             "scan/{prefix}: {few} keys in {short:.3} s; ten times as many take {:.1} times as long",
             long / short
+        );
+        assert!(
+            !is_full || long / short < GROWTH_MAX,
+            "the bound is {GROWTH_MAX}"
         );
     }
 }
@@ -68,4 +69,6 @@ fn scan_s(ring: &Ring, keys: usize) -> f64 {
     }
 }
 
+/// Linear growth gives 10, and quadratic growth 100.
+const GROWTH_MAX: f64 = 20.0;
 const BATCH: usize = 200;

@@ -66,6 +66,9 @@ enum Command {
         /// this build divided by the cost in the other. A ratio above 1.03 misses the goal.
         #[arg(long, value_name = "DIR")]
         beside: Option<PathBuf>,
+        /// Exit with 1 if a goal is missed or was not measured
+        #[arg(long)]
+        check: bool,
     },
     /// Print a stored result as Markdown, or write the page that sums up all results
     Report {
@@ -219,6 +222,7 @@ fn carry_out(command: Command) -> Result<()> {
             seconds,
             build,
             beside,
+            check,
         } => {
             let options = RunOptions {
                 out,
@@ -230,6 +234,7 @@ fn carry_out(command: Command) -> Result<()> {
                 command: own_command(),
             };
             if scenario == run::overlays::NAME {
+                ensure!(!check, "{scenario} takes only --out and --seconds");
                 return run::overlays::run(&options);
             }
             let (result, folder) = run::scenario(&scenario, &options)?;
@@ -245,6 +250,7 @@ fn carry_out(command: Command) -> Result<()> {
             }
             println!("\nwritten to {}", folder.display());
             println!("page with plots: {}", folder.join(HTML_FILE).display());
+            ensure!(!check || missed == 0, "{missed} of {judged} goals missed");
         }
         Command::Report {
             folder: Some(folder),

@@ -222,7 +222,11 @@ fn the_durable_floors_answer_the_generator_and_report_their_batches() {
 #[test]
 fn bench_carries_out_a_scenario_and_keeps_its_result() {
     let dir = workdir::create("scenario");
-    let written = run_scenario(&dir, SCENARIO, &["--rounds", "2", "--seconds", "1"]);
+    let written = run_scenario(
+        &dir,
+        SCENARIO,
+        &["--rounds", "2", "--seconds", "1", "--check"],
+    );
     assert!(written.join("report.html").is_file());
     let text = fs::read_to_string(written.join("result.json")).expect("a file");
     let result: Value = serde_json::from_str(&text).expect("JSON");
@@ -239,6 +243,19 @@ fn bench_carries_out_a_scenario_and_keeps_its_result() {
         "{}",
         page.stderr
     );
+}
+
+#[test]
+fn a_missed_goal_fails_bench_only_with_check() {
+    let dir = workdir::create("missed");
+    let scenario = SCENARIO.replace("at_most = 1000", "at_least = 1000000");
+    let short = ["--rounds=1", "--seconds=0.2"];
+    run_scenario(&dir, &scenario, &short);
+    let [file, out] = [dir.join("tiny.toml"), dir].map(|it| it.display().to_string());
+    let args = [&["run", &file, "--out", &out, "--check"][..], &short].concat();
+    let ended = Process::finish(&binaries::bench(), &args, secs(120));
+    assert_eq!(ended.code, Some(1), "{ended:?}");
+    assert!(ended.stderr.contains("1 of 1 goals missed"), "{ended:?}");
 }
 
 /// All loads once had the same keys, and GETs found the values that were written last.
