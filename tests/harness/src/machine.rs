@@ -193,7 +193,10 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_has_cores() {
-        assert!(Machine::here().cores > 0);
+    fn this_machine_has_a_kernel_and_memory() {
+        let machine = Machine::here();
+        let system = rustix::system::uname();
+        assert_eq!(machine.kernel, system.release().to_string_lossy());
+        assert!(machine.memory_mib > 0, "{machine:?}");
     }
 }

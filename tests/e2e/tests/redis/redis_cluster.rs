@@ -15,6 +15,7 @@ use proto::slot::Slot;
 use redis::cluster::{ClusterClient, ClusterConnection, cluster_pipe};
 use redis::cluster_routing::{MultipleNodeRoutingInfo, RoutingInfo};
 use redis::{AsyncCommands as _, Connection, RedisResult};
+use rustix::process::Signal;
 
 use crate::redis::{connect, run};
 
@@ -263,8 +264,9 @@ fn one_async_connection_of_redis_rs_survives_a_kill_and_follows_a_join() {
 
 /// Writes and reads until a node is known, or is not known any longer.
 const PYTHON: &str = r#"
-import sys, time, redis
+import signal, sys, time, redis
 from redis.cluster import RedisCluster
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR1])
 port, other, wanted = int(sys.argv[1]), int(sys.argv[2]), sys.argv[3] == "joins"
 client = RedisCluster(host="127.0.0.1", port=port, decode_responses=True)
 def work():
@@ -291,13 +293,9 @@ while (other in [node.port for node in client.get_nodes()]) != wanted:
         work()
     except redis.RedisError as error:
         print(repr(error), flush=True)
-# The map changes before all slots are claimed, and a claim ends the writes in flight with TIMEOUT.
-while True:
-    try:
-        work()
-        break
-    except redis.ResponseError as error:
-        assert "TIMEOUT too few hosts" in str(error), error
+# The map changes before all slots are claimed. The test sends a signal when they are.
+signal.sigwait([signal.SIGUSR1])
+work()
 print("done", flush=True)
 "#;
 
@@ -323,7 +321,7 @@ fn a_new_redis_py_survives_the_node_from_which_it_has_its_map() {
 /// Kills the last node and starts it again. Python looks for redis-py in `folder` first, and the
 /// client that sees the kill knows only the node `seed` when it starts.
 fn follow_with_python(folder: &Path, seed: usize) {
-    let mut ring = Ring::start(4);
+    let mut ring = Ring::with(4, &["repair_delay=1s"]);
     let ports = [0, seed, 3].map(|index| ring.nodes[index].cluster.port().to_string());
     let [first, seed, last] = &ports;
     let start = |port: &str, what: &str| {
@@ -336,10 +334,13 @@ fn follow_with_python(folder: &Path, seed: usize) {
     };
     let client = start(seed, "dies");
     ring.kill(3);
+    ring.wait_whole(&[0, 1, 2]);
+    client.signal(Signal::USR1);
     expect(&client, "done");
     let client = start(first, "joins");
     ring.restart(3);
-    ring.wait_ideal(&[0, 1, 2, 3], secs(30));
+    ring.wait_whole(&ring.all());
+    client.signal(Signal::USR1);
     expect(&client, "done");
 }
 

@@ -42,5 +42,6 @@ fn flood(ring: &Ring) {
     let time = ["--warmup", "0s", "--duration", "3s"];
     let to = ["--native", &target, "--identity", &identity, "--out", &out];
     let args = [&["run"][..], &load, &kind, &time, &to].concat();
-    Process::finish(&binaries::loadgen(), &args, secs(60));
+    let ended = Process::finish(&binaries::loadgen(), &args, secs(60));
+    assert_eq!(ended.code, Some(0), "{}{}", ended.stdout, ended.stderr);
 }

@@ -4,13 +4,17 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use harness::deadline::secs;
+use harness::deadline::{self, secs};
 use harness::dht::{self, Client};
 use harness::durable::Durable;
 use harness::ring::Ring;
 use harness::workdir;
 use rustix::process::Signal;
+
+/// The promise of docs/OPERATING.md. Writes that are acknowledged in this time are lost.
+const NOTICED_WITHIN: Duration = secs(2);
 
 #[test]
 fn a_data_folder_that_is_moved_away_ends_the_writes_until_a_restart() {
@@ -21,7 +25,8 @@ fn a_data_folder_that_is_moved_away_ends_the_writes_until_a_restart() {
         expect_refusal(&mut node, "shard-000 is gone");
         // Moving the folder back does not help: writes made meanwhile may be missing.
         fs::rename(&away, &data).expect("the folder is writable");
-        node.wait_readyz(503, &["shard-000 is gone"], secs(20));
+        deadline::pass(NOTICED_WITHIN);
+        expect_refusal(&mut node, "shard-000 is gone");
         node.kill();
         node.start();
         let serve = node.serve();
@@ -92,7 +97,7 @@ fn node_with_data(setting: &str) -> (Durable, PathBuf) {
 /// Expects that the node soon refuses writes for a reason that contains `why`, reports this
 /// everywhere, and still answers reads.
 fn expect_refusal(node: &mut Durable, why: &str) {
-    node.wait_readyz(503, &["[-] log writes: shard 0: ", why], secs(20));
+    node.wait_readyz(503, &["[-] log writes: shard 0: ", why], NOTICED_WITHIN);
     let status = node.admin("/status").json();
     assert_eq!(status["is_ready"].as_bool(), Some(false));
     let refusal = status["wal"]["refusal"].as_str().unwrap_or_default();
