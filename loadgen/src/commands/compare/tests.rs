@@ -54,6 +54,16 @@ impl Builds {
 const TRIALS: usize = 200;
 
 #[test]
+fn a_build_that_takes_twice_as_long_is_slower_and_a_run_equals_itself() {
+    let mut builds = Builds::new(5, 0.05);
+    let [fast, slow] = [100.0, 200.0].map(|us| vec![builds.run(us)]);
+    let compare = |runs: [&Vec<_>; 2]| Kind::new("get", &runs.map(Vec::clone), 1).verdicts;
+    assert!(matches!(compare([&fast, &slow])[0], Verdict::Slower(_)));
+    assert!(matches!(compare([&slow, &fast])[0], Verdict::Faster(_)));
+    assert!(matches!(compare([&fast, &fast])[0], Verdict::Same { .. }));
+}
+
+#[test]
 #[ignore = "long: hundreds of comparisons"]
 fn equal_builds_are_the_same_in_nineteen_of_twenty_comparisons() {
     for (seconds, noise) in [(3, 0.1), (10, 0.2), (30, 0.05)] {

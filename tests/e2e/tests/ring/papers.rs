@@ -28,7 +28,6 @@ fn check(run: fn(Scale, &Progress) -> Chapter) {
 }
 
 #[test]
-#[ignore = "long: the papers"]
 fn papers_path_length() {
     check(path_length::run);
 }

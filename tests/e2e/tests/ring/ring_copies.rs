@@ -273,9 +273,8 @@ fn too_few_hosts_refuse_writes() {
 /// Requests that wait in the sockets of a paused node must not get old values when it wakes up:
 /// another node may have newer ones by then.
 #[test]
-#[ignore = "long: needs the whole machine"]
 fn a_node_that_was_paused_shows_no_old_value() {
-    let ring = Ring::alone(4, SETTINGS);
+    let ring = Ring::with(4, SETTINGS);
     let (key, name) = (Key::from_name("fruit"), "fruit");
     let owner = ring.owner(&ring.all(), key.as_bytes());
     let via = (owner + 1) % 4;

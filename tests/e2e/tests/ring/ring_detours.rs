@@ -14,7 +14,6 @@ fn nodes_out_of_each_others_reach_serve_each_others_keys() {
 
 /// Some arcs then lie between two virtual nodes of the host that cannot reach their owner.
 #[test]
-#[ignore = "long: the same on a larger ring"]
 fn so_they_do_with_the_default_virtual_nodes() {
     serve_each_other(&[]);
 }

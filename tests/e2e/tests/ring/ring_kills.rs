@@ -31,16 +31,15 @@ enum Fate {
 }
 
 #[test]
+fn nothing_is_lost_when_a_node_is_killed_and_one_is_stopped() {
+    check(Ring::with(4, SETTINGS), [Fate::Kill, Fate::Stop]);
+}
+
+#[test]
 #[ignore = "long: many rounds on the whole machine"]
 fn nothing_is_lost_when_nodes_of_a_ring_are_killed_or_restarted() {
     let rounds = rounds::count(80).div_ceil(RING_SHARE);
     let nodes = if rounds > LONG_RUN { 8 } else { 5 };
-    let mut ring = Ring::alone(nodes, SETTINGS);
-    ring.wait_ideal(&ring.all(), secs(30));
-    let seed = rounds::seed("ring_kills");
-    let mut dice = Dice::new(seed);
-    let doubt = Arc::new(Doubt::default());
-    let mut writers = writer::of_ring(nodes, seed, &doubt);
     let fates = [
         Fate::Kill,
         Fate::KillNeighbours,
@@ -48,7 +47,20 @@ fn nothing_is_lost_when_nodes_of_a_ring_are_killed_or_restarted() {
         Fate::Roll,
         Fate::Replace,
     ];
-    for (_, fate) in (0..rounds).zip(fates.into_iter().cycle()) {
+    check(
+        Ring::alone(nodes, SETTINGS),
+        fates.into_iter().cycle().take(rounds as usize),
+    );
+}
+
+fn check(mut ring: Ring, fates: impl IntoIterator<Item = Fate>) {
+    let nodes = ring.nodes.len();
+    ring.wait_ideal(&ring.all(), secs(30));
+    let seed = rounds::seed("ring_kills");
+    let mut dice = Dice::new(seed);
+    let doubt = Arc::new(Doubt::default());
+    let mut writers = writer::of_ring(nodes, seed, &doubt);
+    for fate in fates {
         strike_under_load(&mut ring, fate, &mut writers, &doubt, &mut dice);
         for writer in &mut writers {
             let via = dice.index(nodes);
@@ -63,10 +75,7 @@ fn nothing_is_lost_when_nodes_of_a_ring_are_killed_or_restarted() {
     let acknowledged = count(|writer| writer.tally.acknowledged);
     let thin = count(|writer| writer.tally.thin);
     let unknown = count(|writer| writer.tally.unknown);
-    println!(
-        "{rounds} rounds, {acknowledged} acknowledged ({thin} by one host), {unknown} unknown, \
-         0 lost"
-    );
+    println!("{acknowledged} acknowledged ({thin} by one host), {unknown} unknown, 0 lost");
 }
 
 /// Lets a fate strike while all writers are at work, and waits until the ring is ideal again.

@@ -78,16 +78,25 @@ impl History {
 }
 
 #[test]
+fn what_was_written_in_both_halves_of_a_ring_is_merged() {
+    merge_after(&[Cut::Halves], &["virtual_nodes = 2"]);
+}
+
+#[test]
 #[ignore = "long: silent hosts"]
 fn what_was_written_on_both_sides_of_a_cut_is_merged() {
+    merge_after(&[Cut::Halves, Cut::Alone, Cut::OneWay, Cut::Pair], &[]);
+}
+
+fn merge_after(cuts: &[Cut], settings: &[&str]) {
     if !namespace::are_available() {
         return;
     }
-    let settings = ["stabilize_interval = 200ms", "request_deadline = 2s"];
-    let ring = RingOfHosts::start("partition", NODES, &settings);
+    let timers = ["stabilize_interval = 200ms", "request_deadline = 2s"];
+    let ring = RingOfHosts::start("partition", NODES, &[&timers, settings].concat());
     let lasts = if rounds::count(0) > 80 { 30 } else { 3 };
     let mut histories: BTreeMap<Key, History> = BTreeMap::new();
-    for (number, cut) in (1..).zip([Cut::Halves, Cut::Alone, Cut::OneWay, Cut::Pair]) {
+    for (number, cut) in (1..).zip(cuts) {
         let begun = Instant::now();
         for (from, to) in cut.pairs() {
             ring.switch.mute(from, to);

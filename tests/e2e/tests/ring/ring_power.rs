@@ -20,19 +20,30 @@ use crate::ring::ring_kills::SETTINGS;
 #[ignore = "long: many rounds on the whole machine"]
 fn nothing_is_lost_when_all_nodes_of_a_ring_are_killed() {
     let mut ring = Ring::alone(NODES, SETTINGS);
-    strike("ring_killed", &mut ring, Ring::crash);
+    strike("ring_killed", rounds::count(5), &mut ring, Ring::crash);
 }
 
 #[test]
 #[ignore = "long: needs the whole machine"]
 fn nothing_is_lost_when_all_nodes_of_a_ring_lose_their_power() {
+    cut_power(rounds::count(5));
+}
+
+#[test]
+fn nothing_is_lost_in_one_power_cut_of_a_ring() {
+    cut_power(1);
+}
+
+fn cut_power(rounds: u64) {
     if mounts::is_skipped() {
         return;
     }
     let mut stack = Stack::create(Cache::Volatile);
     let mut ring = Ring::alone_in(&stack.path().join("ring"), NODES, SETTINGS);
     sync(&stack);
-    strike("ring_power", &mut ring, |ring| cut(&mut stack, ring));
+    strike("ring_power", rounds, &mut ring, |ring| {
+        cut(&mut stack, ring);
+    });
 }
 
 /// Checks the test itself: a ring that never syncs loses writes with its power.
@@ -77,12 +88,11 @@ fn cut(stack: &mut Stack, ring: &mut Ring) {
 }
 
 /// Ends all nodes while clients write. In one of five rounds, ends them again while they start.
-fn strike(name: &str, ring: &mut Ring, mut end: impl FnMut(&mut Ring)) {
+fn strike(name: &str, rounds: u64, ring: &mut Ring, mut end: impl FnMut(&mut Ring)) {
     let seed = rounds::seed(name);
     let mut dice = Dice::new(seed);
     let doubt = Arc::new(Doubt::default());
     let mut writers = writer::of_ring(NODES, seed, &doubt);
-    let rounds = rounds::count(5);
     for _ in 0..rounds {
         let links = ring.links();
         let acknowledged = 100 + dice.below(1500);

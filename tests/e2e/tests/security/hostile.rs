@@ -57,7 +57,6 @@ fn ten_thousand_connections_keep_no_http_client_out() {
 }
 
 #[test]
-#[ignore = "long: a flood takes the whole machine"]
 fn idle_connections_take_no_descriptor_from_the_log() {
     let Some(rig) = Rig::with_descriptors("1024") else {
         return;
@@ -191,7 +190,7 @@ impl Rig {
     /// A single node that may open `limit` files; `None` where `prlimit` is missing.
     fn with_descriptors(limit: &str) -> Option<Self> {
         let prlimit = &skip::find("prlimit")?;
-        let permit = Permit::whole_machine();
+        let permit = Permit::take(8);
         // With small segments the log needs new files all the time.
         let plan = Plan::local("descriptors")
             .set("segment_bytes = 256KiB")

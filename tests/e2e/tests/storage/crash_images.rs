@@ -32,18 +32,30 @@ const SEEDS: u64 = 3;
 /// Actions in a script.
 const ACTIONS: usize = 60;
 
+/// Every theme with `always`, and the mixture with the other policies. A third are encrypted.
 #[test]
-#[ignore = "long: needs the whole machine"]
-fn crash_images_lose_nothing_and_invent_nothing() {
+fn crash_images_of_each_theme_lose_nothing_and_invent_nothing() {
     if let Ok(replay) = env::var("CHORDITE_CRASH") {
         return replay_one(&replay);
     }
-    let scripts = catalogue();
+    let mut scripts = catalogue();
+    scripts.retain(|it| SimShard::is_strict(it.sync) || it.theme == Theme::Mixture);
+    scripts.retain(|it| it.seed == 1 + it.theme as u64 % SEEDS);
+    check(&scripts, 1);
+}
+
+#[test]
+#[ignore = "long: needs the whole machine"]
+fn crash_images_lose_nothing_and_invent_nothing() {
     let _permit = Permit::whole_machine();
+    let threads = thread::available_parallelism().map_or(2, usize::from);
+    check(&catalogue(), threads);
+}
+
+fn check(scripts: &[Script], threads: usize) {
     let started = Instant::now();
     let (next, found) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let counts = Mutex::new(Counts::default());
-    let threads = thread::available_parallelism().map_or(2, usize::from);
     thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {

@@ -26,6 +26,9 @@ use sim::shard::SimShard;
 /// Actions in a script.
 const ACTIONS: usize = 40;
 
+/// The quick tier takes one of so many cases. It is prime, so that all kinds of fault take turns.
+const SAMPLE_STEP: usize = 17;
+
 const FAULTS: [(&str, Fault); 4] = [
     ("broken", Fault::Error(DiskErrorKind::Broken)),
     ("full", Fault::Error(DiskErrorKind::Full)),
@@ -34,8 +37,7 @@ const FAULTS: [(&str, Fault); 4] = [
 ];
 
 #[test]
-#[ignore = "long: over a minute on a busy machine"]
-fn every_operation_may_fail() {
+fn a_sample_of_the_operations_may_fail() {
     if let Ok(replay) = env::var("CHORDITE_FAULT") {
         let words: Vec<&str> = replay.split_whitespace().collect();
         let [script, number, fault, lasting] = words[..] else {
@@ -50,12 +52,25 @@ fn every_operation_may_fail() {
         };
         return case.run(&mut Seen::default()).expect("the case passes");
     }
+    check(SAMPLE_STEP, 1);
+}
+
+#[test]
+#[ignore = "long: over a minute on a busy machine"]
+fn every_operation_may_fail() {
     let _permit = Permit::whole_machine();
+    check(1, thread::available_parallelism().map_or(2, usize::from));
+}
+
+fn check(step: usize, threads: usize) {
     let started = Instant::now();
-    let cases: Vec<Case> = scripts().into_iter().flat_map(cases_of).collect();
+    let cases: Vec<Case> = scripts()
+        .into_iter()
+        .flat_map(cases_of)
+        .step_by(step)
+        .collect();
     let (next, found) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     let seen = Mutex::new(Seen::default());
-    let threads = thread::available_parallelism().map_or(2, usize::from);
     thread::scope(|scope| {
         for _ in 0..threads {
             scope.spawn(|| {

@@ -79,12 +79,11 @@ fn a_disk_that_takes_writes_in_parts_loses_nothing() {
 /// A disk that does not answer delays only writes, and reads of the keys that are being written.
 /// `bench/benches/faults.rs` judges the speed of the other reads.
 #[test]
-#[ignore = "long: needs the whole machine"]
 fn a_disk_that_keeps_silent_holds_up_nobody_who_reads() {
     if mounts::is_skipped() {
         return;
     }
-    let _permit = Permit::whole_machine();
+    let _permit = Permit::take(UNITS);
     for driver in drivers() {
         let shown = PassThrough::create(&workdir::create("backing"));
         let data = shown.path().join("data");

@@ -199,6 +199,7 @@ fn judged(out: &Path) -> Value {
 
 /// Kills two of three nodes that keep no copies, until the run is over. Returns the exit code.
 fn without_two_owners(settings: &[&str], out: &Path) -> Option<i32> {
+    let _permit = Permit::take(3);
     let kill = |node| format!("[[event]]\nat = 0.1\nwhat = 'kill'\nnode = {node}\n");
     let script = out.join("script.toml");
     fs::write(&script, kill(1) + &kill(2)).expect("the work folder is writable");
@@ -214,7 +215,6 @@ fn without_two_owners(settings: &[&str], out: &Path) -> Option<i32> {
 }
 
 #[test]
-#[ignore = "long: a run of 8 s"]
 fn the_judge_fails_a_ring_without_data_folders() {
     let out = workdir::create("forgetful");
     assert_eq!(without_two_owners(&["--set", "data_dir="], &out), Some(1));

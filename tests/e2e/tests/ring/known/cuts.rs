@@ -25,7 +25,6 @@ fn across(hosts: &Hosts, border: usize, change: fn(&Switch, usize, usize)) {
 }
 
 #[test]
-#[ignore = "long: silent hosts"]
 fn a_host_that_is_cut_off_starts_no_counter_and_grants_no_held_lock() {
     if !namespace::are_available() {
         return;

@@ -66,18 +66,37 @@ fn all_values_are_readable_when_a_host_with_too_little_memory_joins() {
 #[test]
 #[ignore = "long: many keys"]
 fn no_read_fails_while_a_large_slot_moves_to_a_joiner_and_back_at_sigterm() {
-    const TAGGED: usize = 100_000;
+    read_through_moves(100_000);
+}
+
+#[test]
+fn no_read_fails_while_slots_move_to_a_joiner_and_back_at_sigterm() {
+    read_through_moves(2_000);
+}
+
+/// Moves `tagged` keys of one slot, and as many that are spread over all slots.
+fn read_through_moves(tagged: usize) {
     let mut hosts = Hosts::plan(3, &[], None);
     let tag = tag_of(&hosts, 2);
     hosts.start(0..2);
     hosts.wait_level();
     let address = hosts.resp(0);
     let mut stock = Stock::fill(address);
-    write(address, TAGGED, |key| format!("SET {{{tag}}}{key} v"));
-    write(address, TAGGED, |key| format!("SET plain{key} v"));
+    write(address, tagged, |key| format!("SET {{{tag}}}{key} v"));
+    write(address, tagged, |key| format!("SET plain{key} v"));
     let read = || {
-        expect(address, 100, |at| format!("GET {{{tag}}}{}", at * 997), "v");
-        expect(address, 100, |at| format!("GET plain{}", at * 997), "v");
+        expect(
+            address,
+            100,
+            |at| format!("GET {{{tag}}}{}", at * 997 % tagged),
+            "v",
+        );
+        expect(
+            address,
+            100,
+            |at| format!("GET plain{}", at * 997 % tagged),
+            "v",
+        );
     };
     during(read, || {
         hosts.start([2]);
@@ -88,7 +107,7 @@ fn no_read_fails_while_a_large_slot_moves_to_a_joiner_and_back_at_sigterm() {
         );
         let served = pipe(hosts.plans[2].cluster(), 1, |_| count.clone()).remove(0);
         assert!(
-            served.parse().is_ok_and(|keys: usize| keys >= TAGGED),
+            served.parse().is_ok_and(|keys: usize| keys >= tagged),
             "{served}"
         );
         hosts.end([2], Signal::TERM);
