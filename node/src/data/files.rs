@@ -1,26 +1,68 @@
 //! Files and folders of a data folder: for their owner only, and synchronised.
 
-use std::fs::{DirBuilder, File, Metadata, OpenOptions};
+use std::fs::{self, DirBuilder, File, Metadata, OpenOptions};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
+use rustix::fs::{Mode, OFlags, openat};
 use rustix::io::Errno;
+use rustix::process::geteuid;
 
 /// Device and inode number of a file or folder.
 pub(super) type Place = (u64, u64);
 
 /// Opens the file at `path`, or creates it, with access for its owner only.
 pub(super) fn private_file(path: &Path, is_emptied: bool) -> io::Result<File> {
-    OpenOptions::new()
+    let file = OpenOptions::new()
         .read(true)
         .write(true)
         .create(true)
         .truncate(is_emptied)
         .mode(FILE_MODE)
-        .open(path)
+        .open(path)?;
+    inherit_owner(path)?;
+    Ok(file)
+}
+
+/// Gives a file or folder that root has created to the owner of the folder that contains it, so that
+/// the service can still read its data after root has run a command on them.
+pub(super) fn inherit_owner(path: &Path) -> io::Result<()> {
+    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+        return Ok(());
+    };
+    if !geteuid().is_root() || fs::metadata(parent)?.uid() == 0 {
+        return Ok(());
+    }
+    // The folder's owner must not gain a file elsewhere by placing a link to it here.
+    let parent = patient(|| File::open(parent))?;
+    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let file = patient(|| Ok(openat(&parent, name, flags, Mode::empty())?.into()))?;
+    copy_owner(&parent.metadata()?, &file)
+}
+
+/// Gives a file or folder of root the user and group of `model`.
+pub(super) fn copy_owner(model: &Metadata, file: &File) -> io::Result<()> {
+    let own = file.metadata()?;
+    if own.uid() != 0 || model.uid() == 0 || own.is_file() && own.nlink() > 1 {
+        return Ok(());
+    }
+    fchown(file, Some(model.uid()), Some(model.gid())).or_else(|error| {
+        match Errno::from_io_error(&error) {
+            // In some containers and file systems root cannot give files away, and a node still has to run.
+            Some(Errno::PERM | Errno::INVAL | Errno::NOTSUP | Errno::NOSYS) => Ok(()),
+            _ => Err(error),
+        }
+    })
+}
+
+/// Creates the folder of a shard, and that of its generation, for the owner of the data folder.
+pub(super) fn make_shard_folder(path: &Path) -> io::Result<()> {
+    make_folder(path)?;
+    path.parent().map_or(Ok(()), inherit_owner)?;
+    inherit_owner(path)
 }
 
 /// Creates a folder and the missing ones above it, for this user only. They survive a power cut.

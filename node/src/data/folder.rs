@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use proto::message::level::Level;
 use thiserror::Error;
 
-use super::files::{make_folder, private_file};
+use super::files::{inherit_owner, make_folder, make_shard_folder, private_file};
 use super::keys::{self, KeyError, Keys};
 use super::manifest::{
     FILE, Manifest, ManifestError, generation_path, generations, put_away, shard_path,
@@ -143,6 +143,13 @@ impl DataFolder {
         }
         let folder = Self::open_with(path, &owner, places, keys)?;
         check_level(&folder.manifest, config)?;
+        // A node of an open ring has just created its identity.
+        for file in [&config.hostkey, &config.hostcert] {
+            if config.work().is_some() && file.parent() == Some(path) && !file.is_symlink() {
+                inherit_owner(file)
+                    .map_err(failed(format!("set the owner of {}", file.display())))?;
+            }
+        }
         Ok(folder)
     }
 
@@ -368,7 +375,7 @@ fn first_manifest(
     };
     for shard in 0..u16::from(manifest.shards) {
         let path = shard_path(path, manifest.generation, shard);
-        make_folder(&path).map_err(failed(format!("create {}", path.display())))?;
+        make_shard_folder(&path).map_err(failed(format!("create {}", path.display())))?;
     }
     manifest.write(path)?;
     Ok(manifest)

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Advice, OFlags, fadvise, statfs};
 use rustix::io::Errno;
 
-use super::files::{FILE_MODE, patient, place, sync_folder};
+use super::files::{FILE_MODE, inherit_owner, patient, place, sync_folder};
 use crate::engine::wal::buffer::{BLOCK_BYTES, Buffer};
 use crate::engine::wal::disk::{DiskDone, DiskError, DiskErrorKind, DiskJob, DiskOp};
 use crate::engine::wal::names::FileName;
@@ -179,7 +179,8 @@ impl DiskFolder {
 
     fn create(&mut self, file: FileName) -> io::Result<()> {
         self.close(file);
-        self.file(file, Opening::Empty).map(drop)
+        self.file(file, Opening::Empty)?;
+        inherit_owner(&self.path_of(Some(file)))
     }
 
     fn zero(&mut self, file: FileName, offset: u64, bytes: u64) -> io::Result<()> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::RewriteError;
 use super::reading;
 use super::watch::Watch;
-use crate::data::files::{make_folder, sync_folder};
+use crate::data::files::{inherit_owner, make_shard_folder, sync_folder};
 use crate::data::manifest::{
     Manifest, NOTE, generation_path, generations, put_away, set_aside, shard_path,
 };
@@ -90,7 +90,8 @@ impl Generation {
     pub(super) fn create(&self, watch: &mut Watch<'_>) -> Result<(), RewriteError> {
         for (_, path) in self.shards() {
             watch.step()?;
-            make_folder(&path).map_err(|error| RewriteError::folder("making", &path, error))?;
+            make_shard_folder(&path)
+                .map_err(|error| RewriteError::folder("making", &path, error))?;
         }
         Ok(())
     }
@@ -110,6 +111,7 @@ impl Generation {
     pub(super) fn annotate(&self, text: &str) -> Result<(), RewriteError> {
         let path = self.path().join(NOTE);
         let written = fs::write(&path, text)
+            .and_then(|()| inherit_owner(&path))
             .and_then(|()| fs::File::open(&path)?.sync_all())
             .and_then(|()| sync_folder(&self.path()));
         written.map_err(|error| RewriteError::folder("writing", &path, error))

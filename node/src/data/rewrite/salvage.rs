@@ -13,6 +13,7 @@ use super::reading::{self, ShardRead};
 use super::survivors::Survivors;
 use super::watch::Watch;
 use super::{Layout, RewriteError, Rewritten};
+use crate::data::files::copy_owner;
 use crate::data::manifest::Manifest;
 use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::names::{FileName, Lsn};
@@ -146,6 +147,10 @@ impl Salvage {
             let error = std::io::ErrorKind::DirectoryNotEmpty.into();
             return Err(RewriteError::folder("writing to", out, error));
         }
+        let source = fs::metadata(self.old.path());
+        source
+            .and_then(|it| copy_owner(&it, &fs::File::open(out)?))
+            .map_err(failed)?;
         let next = manifest.generation + 1;
         let new = super::write(out, next, self.old.key, &self.survivors, layout, watch)?;
         super::switch(out, manifest, &new, watch)?;
