@@ -1,9 +1,10 @@
-//! `chordite wal`: tools for the data folder of a stopped node. All of them lock the folder, rely
-//! on its manifest, and read the log with the same code as a node.
+//! `chordite wal`: tools for the data folder of a stopped node. All of them lock the folder, and
+//! read the log with the same code as a node.
 
 mod folder;
 mod inspect;
-mod meter;
+pub(super) mod meter;
+mod rebuild;
 mod salvage;
 mod verify;
 
@@ -19,6 +20,7 @@ pub(crate) enum Wal {
     Inspect(inspect::Inspect),
     Verify(verify::Verify),
     Salvage(salvage::Salvage),
+    RebuildManifest(rebuild::RebuildManifest),
 }
 
 impl Wal {
@@ -27,6 +29,7 @@ impl Wal {
             Self::Inspect(inspect) => inspect.run(),
             Self::Verify(verify) => verify.run(),
             Self::Salvage(salvage) => salvage.run(),
+            Self::RebuildManifest(rebuild) => rebuild.run(),
         }
     }
 }

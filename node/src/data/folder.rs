@@ -13,9 +13,12 @@ use thiserror::Error;
 use super::files::{inherit_owner, make_folder, make_shard_folder, private_file};
 use super::keys::{self, KeyError, Keys};
 use super::manifest::{
-    FILE, Manifest, ManifestError, generation_path, generations, put_away, shard_path,
+    FILE, Manifest, ManifestError, generation_path, generations, has_level, put_away, shard_path,
 };
+use super::rewrite::generation::Generation;
+use super::rewrite::watch::Watch;
 use super::segments::Listing;
+use super::survey::{Sample, Survey};
 use crate::config::{Config, Minority};
 use crate::exit::Exit;
 
@@ -76,18 +79,19 @@ pub enum DataFolderError {
     Manifest(#[from] ManifestError),
     /// The data belongs to another node.
     #[error(
-        "it has the data of node {found} (manifest.json), this node is {own}: set another folder"
+        "it has the data of node {found} (manifest.json), this node is {own}: set another folder, \
+         or advertise = {found}; {MOVING}"
     )]
     OtherNode { found: String, own: String },
     /// The data belongs to another ring.
     #[error(
         "it has data of the ring {found} (manifest.json), this node is of the ring {own}: set \
-         another folder"
+         another folder, or ring = {found}; {MOVING}"
     )]
     OtherRing { found: String, own: String },
     /// There are segments but no manifest, so that their owner is unknown.
     #[error(
-        "{} holds segments, but there is no manifest.json: restore that file",
+        "{} holds segments, but there is no manifest.json: run `chordite wal rebuild-manifest`",
         generation.display()
     )]
     Ownerless {
@@ -173,6 +177,10 @@ impl DataFolder {
                 return Err(DataFolderError::ShardMissing { path });
             }
         }
+        if check_against_log(path, &manifest)? {
+            // This only spares the next start the check, and a node has to start on a full disk too.
+            let _ = manifest.write(path);
+        }
         Ok(Self {
             path: path.to_path_buf(),
             manifest,
@@ -185,21 +193,16 @@ impl DataFolder {
     /// Locks the existing folder at `path` for a tool, and changes nothing else. Without an `owner`
     /// the folder may belong to any node.
     pub fn take(path: &Path, owner: Option<&Owner>) -> Result<Self, DataFolderError> {
-        let read = || -> Result<Manifest, DataFolderError> {
-            let manifest = match owner {
-                Some(owner) => read_manifest(path, owner)?,
-                None => Manifest::read(path)?,
-            };
-            let missing = || failed(format!("read {FILE}"))(io::ErrorKind::NotFound.into());
-            manifest.ok_or_else(missing)
-        };
         // Read the manifest before locking as well, so that no lock file is left in a folder that
         // is refused.
-        read()?;
+        existing_manifest(path, owner)?;
+        let lock = lock(path)?;
+        let manifest = existing_manifest(path, owner)?;
+        check_against_log(path, &manifest)?;
         Ok(Self {
-            _lock: lock(path)?,
+            _lock: lock,
             path: path.to_path_buf(),
-            manifest: read()?,
+            manifest,
             is_new: false,
             keys: Keys::default(),
         })
@@ -256,12 +259,12 @@ impl DataFolder {
 
 /// Whether `owner` could use the existing folder at `path`. Changes nothing.
 pub fn examine(path: &Path, owner: &Owner) -> Result<Option<Manifest>, DataFolderError> {
-    match File::open(path.join(LOCK_FILE)) {
-        Ok(file) => drop(try_lock(file)?),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        Err(error) => return Err(failed(format!("open {LOCK_FILE}"))(error)),
+    let _lock = lock_shared(path)?;
+    let manifest = read_manifest(path, owner)?;
+    if let Some(manifest) = &manifest {
+        check_against_log(path, manifest)?;
     }
-    read_manifest(path, owner)
+    Ok(manifest)
 }
 
 /// The same for a node with these settings.
@@ -272,6 +275,44 @@ pub fn examine_for(path: &Path, config: &Config) -> Result<Option<Manifest>, Dat
         Keys::of(config)?.fit(path, manifest)?;
     }
     Ok(manifest)
+}
+
+/// The manifest of any node's folder, and a lock that keeps that node from starting. Changes nothing.
+pub(super) fn share(path: &Path) -> Result<(Manifest, Option<File>), DataFolderError> {
+    let lock = lock_shared(path)?;
+    let manifest = existing_manifest(path, None)?;
+    check_against_log(path, &manifest)?;
+    Ok((manifest, lock))
+}
+
+/// Refuses a manifest without a level unless an older version can have written its log: such a node
+/// would run with format 2. Returns whether the log was read and fits.
+fn check_against_log(path: &Path, manifest: &Manifest) -> Result<bool, DataFolderError> {
+    if has_level(path) {
+        return Ok(false);
+    }
+    // The recovery that follows reports an unreadable log, and with more detail.
+    let generation = Generation::in_use(path, manifest);
+    let Ok(Some(sample)) = Sample::of(&generation) else {
+        return Ok(false);
+    };
+    let fact = match (sample.is_format_1, manifest.needs_migration()) {
+        _ if sample.key_info.is_some() => "is encrypted",
+        (true, true) => return Ok(false),
+        (true, false) => "has format 1",
+        (false, true) => "has a newer format",
+        (false, false) => match Survey::of(
+            &generation,
+            sample.header.node,
+            None,
+            &mut Watch::new(&mut |_| Ok(())),
+        ) {
+            Ok(survey) if survey.has_format_3 => "has format 3",
+            survey => return Ok(survey.is_ok()),
+        },
+    };
+    let why = format!("it does not fit the log, which {fact}: run `chordite wal rebuild-manifest`");
+    Err(failed(format!("use {FILE}"))(io::Error::other(why)))
 }
 
 fn check_level(manifest: &Manifest, config: &Config) -> Result<(), DataFolderError> {
@@ -286,10 +327,10 @@ fn check_level(manifest: &Manifest, config: &Config) -> Result<(), DataFolderErr
 
 /// Locks the folder, and writes this process's id into the lock file for the error message of
 /// others.
-fn lock(path: &Path) -> Result<File, DataFolderError> {
+pub(super) fn lock(path: &Path) -> Result<File, DataFolderError> {
     let what = format!("write {LOCK_FILE}");
     let file = private_file(&path.join(LOCK_FILE), false);
-    let mut file = try_lock(file.map_err(failed(&what))?)?;
+    let mut file = try_lock(file.map_err(failed(&what))?, File::try_lock)?;
     let written = file
         .set_len(0)
         .and_then(|()| writeln!(file, "{}", std::process::id()));
@@ -301,8 +342,20 @@ fn lock(path: &Path) -> Result<File, DataFolderError> {
     }
 }
 
-fn try_lock(mut file: File) -> Result<File, DataFolderError> {
-    match file.try_lock() {
+/// Locks the folder for reading. A copy of a folder may have no lock file.
+fn lock_shared(path: &Path) -> Result<Option<File>, DataFolderError> {
+    match File::open(path.join(LOCK_FILE)) {
+        Ok(file) => try_lock(file, File::try_lock_shared).map(Some),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(failed(format!("open {LOCK_FILE}"))(error)),
+    }
+}
+
+fn try_lock(
+    mut file: File,
+    attempt: fn(&File) -> Result<(), TryLockError>,
+) -> Result<File, DataFolderError> {
+    match attempt(&file) {
         Ok(()) => Ok(file),
         Err(TryLockError::WouldBlock) => {
             let mut pid = String::new();
@@ -313,6 +366,20 @@ fn try_lock(mut file: File) -> Result<File, DataFolderError> {
         }
         Err(TryLockError::Error(error)) => Err(failed(format!("lock {LOCK_FILE}"))(error)),
     }
+}
+
+/// The manifest of `owner`, or of any node. It is an error if there is none.
+fn existing_manifest(path: &Path, owner: Option<&Owner>) -> Result<Manifest, DataFolderError> {
+    let manifest = match owner {
+        Some(owner) => read_manifest(path, owner)?,
+        None => Manifest::read(path)?,
+    };
+    if manifest.is_none() && path.is_dir() {
+        refuse_segments(path)?;
+    }
+    let why = "there is no such file, so this is not the data_dir of a node";
+    manifest
+        .ok_or_else(|| failed(format!("read {FILE}"))(io::Error::new(io::ErrorKind::NotFound, why)))
 }
 
 /// The manifest, if there is one. It is an error if it names another owner.
@@ -350,7 +417,7 @@ fn refuse_segments(path: &Path) -> Result<(), DataFolderError> {
     Ok(())
 }
 
-fn holds_segments(generation: &Path) -> io::Result<bool> {
+pub(super) fn holds_segments(generation: &Path) -> io::Result<bool> {
     for entry in fs::read_dir(generation)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() && !Listing::read(&entry.path())?.files.is_empty() {
@@ -395,6 +462,8 @@ fn pid_shown(pid: &str) -> String {
     }
 }
 
+const MOVING: &str = "to move the values into a ring with other names, run `chordite backup FILE \
+                      --from DIR` with the folders of all old hosts, then `chordite restore FILE`";
 const LOCK_FILE: &str = "lock";
 
 #[cfg(test)]
@@ -459,7 +528,10 @@ mod tests {
         };
         assert_eq!(
             refused(dir.path(), &other),
-            "it has the data of node a:1 (manifest.json), this node is b:2: set another folder"
+            format!(
+                "it has the data of node a:1 (manifest.json), this node is b:2: set another folder, \
+                 or advertise = a:1; {MOVING}"
+            )
         );
         let other = Owner {
             ring: "prod".into(),
@@ -467,8 +539,10 @@ mod tests {
         };
         assert_eq!(
             refused(dir.path(), &other),
-            "it has data of the ring dev (manifest.json), this node is of the ring prod: set \
-             another folder"
+            format!(
+                "it has data of the ring dev (manifest.json), this node is of the ring prod: set \
+                 another folder, or ring = dev; {MOVING}"
+            )
         );
     }
 
@@ -484,7 +558,7 @@ mod tests {
         let refused = refused(dir.path(), &owner());
         assert!(
             refused.ends_with(
-                "wal-0 holds segments, but there is no manifest.json: restore that file"
+                "wal-0 holds segments, but there is no manifest.json: run `chordite wal rebuild-manifest`"
             ),
             "{refused}"
         );

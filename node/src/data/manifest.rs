@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use proto::message::level::Level;
+use proto::peer::{NodeName, Peer, RingParams};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
@@ -68,7 +69,7 @@ pub enum ManifestError {
     #[error("{FILE}: {0}")]
     Io(#[from] io::Error),
     /// The file is damaged, or was edited wrongly.
-    #[error("{FILE} cannot be parsed: {0}")]
+    #[error("{FILE} cannot be parsed: {0}; `chordite wal rebuild-manifest` writes a new one")]
     Malformed(String),
     /// Another version of Chordite has written the file (the operator has to correct that).
     #[error(
@@ -139,6 +140,22 @@ impl Manifest {
         Ok(())
     }
 
+    /// The high bits of the node's id, which each of its segments names.
+    pub fn node_id(&self) -> Result<u64, ManifestError> {
+        // An id depends on the ring's name only; the other parameters may have any value.
+        let params = RingParams {
+            ring: self.ring.as_str().into(),
+            successors: 1,
+            virtual_nodes_max: 1,
+            value_max: 1,
+        };
+        let peer = NodeName::parse(&self.node)
+            .ok()
+            .and_then(|name| Peer::derive(&params, &name, 0));
+        peer.map(|it| it.id().high())
+            .ok_or_else(|| ManifestError::Malformed("`node` is not HOST:PORT".into()))
+    }
+
     /// Whether the node has founded its ring.
     #[must_use]
     pub fn is_founder(&self) -> bool {
@@ -174,6 +191,12 @@ impl Manifest {
     pub fn shard_path(&self, dir: &Path, shard: u16) -> PathBuf {
         shard_path(dir, self.generation, shard)
     }
+}
+
+/// Whether the manifest in `dir` states a level. If not, an older version or a person has written it.
+pub(super) fn has_level(dir: &Path) -> bool {
+    let text = input::text(&dir.join(FILE)).unwrap_or_default();
+    serde_json::from_str(&text).is_ok_and(|it: serde_json::Value| it.get("level").is_some())
 }
 
 /// Stores the level of the ring in the folder `dir`, unless it has a higher one. A founding is noted

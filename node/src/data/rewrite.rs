@@ -12,7 +12,7 @@
 pub mod generation;
 pub mod reading;
 pub mod salvage;
-mod survivors;
+pub(super) mod survivors;
 #[cfg(test)]
 mod tests;
 pub mod watch;

@@ -1,7 +1,7 @@
 //! The data folder that a command works on, locked. The configuration or the command line names it.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use clap::{ArgGroup, Args};
 use node::config::Config;
@@ -11,7 +11,6 @@ use node::data::manifest::Manifest;
 use node::data::rewrite::generation::Generation;
 use node::engine::wal::cipher::MasterKey;
 use node::exit::Exit;
-use proto::peer::{NodeName, Peer, RingParams};
 use serde::Serialize;
 
 use crate::cli::failure::Failure;
@@ -48,19 +47,16 @@ pub(super) struct FolderFacts {
 }
 
 impl FolderArgs {
-    /// Locks the folder and reads its manifest.
-    pub(super) fn open(&self) -> Result<LockedFolder, Failure> {
+    /// The path of the folder, the configuration if one is named, and the keys.
+    pub(super) fn locate(&self) -> Result<(PathBuf, Option<Config>, Keys), Failure> {
         let config = match &self.config {
             Some(file) => Some(serve::load(Some(file), &serve::SettingArgs::default())?),
             None => None,
         };
-        let (path, owner) = match (&self.dir, &config) {
-            (Some(dir), _) => (dir.clone(), None),
-            (None, Some(config)) => (data_dir(config)?, Some(owner(config))),
+        let path = match (&self.dir, &config) {
+            (Some(dir), _) => dir.clone(),
+            (None, Some(config)) => data_dir(config)?,
             (None, None) => return Err(Failure::usage("give the folder: -c FILE or --dir DIR")),
-        };
-        let failed = |reason: String, exit| {
-            Failure::new(exit, format!("data folder {}: {reason}", path.display()))
         };
         let keys = match (&self.encryption_key_file, &config) {
             (Some(file), _) => Keys {
@@ -70,6 +66,14 @@ impl FolderArgs {
             (None, Some(config)) => Keys::of(config)?,
             (None, None) => Keys::default(),
         };
+        Ok((path, config, keys))
+    }
+
+    /// Locks the folder and reads its manifest.
+    pub(super) fn open(&self) -> Result<LockedFolder, Failure> {
+        let (path, config, keys) = self.locate()?;
+        let owner = config.as_ref().map(Owner::of);
+        let failed = |reason: String, exit| unusable(&path, &reason, exit);
         // Taking the lock writes a file, and a wrong key changes none.
         let key = Manifest::read(&path)
             .ok()
@@ -90,7 +94,10 @@ impl FolderArgs {
             })?;
         let folder = DataFolder::take(&path, owner.as_ref())
             .map_err(|error| failed(error.to_string(), error.exit()))?;
-        let node = node_of(folder.manifest())?;
+        let node = folder
+            .manifest()
+            .node_id()
+            .map_err(|error| failed(error.to_string(), Exit::Data))?;
         Ok(LockedFolder {
             folder,
             node,
@@ -165,28 +172,6 @@ fn data_dir(config: &Config) -> Result<PathBuf, Failure> {
     })
 }
 
-fn owner(config: &Config) -> Owner {
-    Owner {
-        node: config.advertise.as_str().to_owned(),
-        ring: config.ring.clone(),
-        shards: config.shards,
-    }
-}
-
-/// The high bits of the id of the node that `manifest` names.
-fn node_of(manifest: &Manifest) -> Result<u64, Failure> {
-    let bad = || {
-        let exit = Exit::Data;
-        Failure::new(exit, "the node in manifest.json is not HOST:PORT")
-    };
-    let name = NodeName::parse(&manifest.node).map_err(|_| bad())?;
-    // An id depends on the ring's name only; the other parameters may have any value.
-    let params = RingParams {
-        ring: Arc::from(manifest.ring.as_str()),
-        successors: 1,
-        virtual_nodes_max: 1,
-        value_max: 1,
-    };
-    let peer = Peer::derive(&params, &name, 0).ok_or_else(bad)?;
-    Ok(peer.id().high())
+pub(super) fn unusable(dir: &Path, reason: &dyn Display, exit: Exit) -> Failure {
+    Failure::new(exit, format!("data folder {}: {reason}", dir.display()))
 }

@@ -4,7 +4,16 @@
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
-use node::data::rewrite::watch::{Phase, Progress};
+use node::data::rewrite::watch::{Phase, Progress, Watch};
+
+/// Shows the progress of `work`.
+pub(crate) fn watch<T>(work: impl FnOnce(&mut Watch<'_>) -> T) -> T {
+    let mut meter = Meter::new();
+    work(&mut Watch::new(&mut |progress| {
+        meter.tell(progress);
+        Ok(())
+    }))
+}
 
 pub(super) struct Meter {
     is_terminal: bool,

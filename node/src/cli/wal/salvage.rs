@@ -1,7 +1,6 @@
 //! `chordite wal salvage`: keeps the readable part of a damaged log. It asks no questions and
 //! removes nothing; `node::data::rewrite` does the work.
 
-use std::io;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -16,7 +15,7 @@ use serde::Serialize;
 
 use super::SCHEMA;
 use super::folder::{FolderArgs, FolderFacts, LockedFolder};
-use super::meter::Meter;
+use super::meter;
 use super::verify::DamageReport;
 use crate::cli::failure::Failure;
 use crate::cli::print;
@@ -81,14 +80,7 @@ struct LossReport {
 impl Salvage {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
         let folder = self.folder.open()?;
-        let mut meter = Meter::new();
-        let mut tell = |progress: &_| -> io::Result<()> {
-            meter.tell(progress);
-            Ok(())
-        };
-        let mut watch = Watch::new(&mut tell);
-        let report = self.salvage(&folder, &mut watch)?;
-        drop(meter);
+        let report = meter::watch(|watch| self.salvage(&folder, watch))?;
         let text = if self.json {
             super::json(&report)?
         } else {

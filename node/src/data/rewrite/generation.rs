@@ -32,7 +32,7 @@ impl Generation {
     }
 
     /// Generation `number` in the data folder at `dir`.
-    pub(super) fn new(dir: &Path, number: u64, shards: u8) -> Self {
+    pub(crate) fn new(dir: &Path, number: u64, shards: u8) -> Self {
         Self {
             dir: dir.to_path_buf(),
             number,

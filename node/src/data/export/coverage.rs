@@ -1,0 +1,116 @@
+//! Decides whether some folders have a slot whole. The rules are those by which a restarted ring
+//! knows a slot (docs/DESIGN.md), without the ones that presume or accept a loss.
+
+use std::time::Duration;
+
+use proto::mark::Mark;
+use proto::peer::NodeName;
+use proto::slot::Slot;
+use proto::version::stamp_at;
+
+use super::source::Source;
+
+#[derive(Clone, Copy)]
+pub(super) struct Rules {
+    /// Whether each write has reached more than half of its group.
+    needs_majority: bool,
+    /// A log that ends before this stamp may have values whose tombstones the others have forgotten.
+    stale_stamp: u64,
+}
+
+impl Rules {
+    pub(super) fn new(sources: &[Source], needs_majority: bool, tombstone_age: Duration) -> Self {
+        let last = sources.iter().map(|it| it.stamp).max().unwrap_or(0);
+        Self {
+            needs_majority,
+            stale_stamp: last.saturating_sub(stamp_at(tombstone_age.as_millis() as u64)),
+        }
+    }
+}
+
+pub(super) struct Coverage<'a> {
+    slot: Slot,
+    sources: &'a [Source],
+    rules: Rules,
+    newest: Option<&'a Mark>,
+}
+
+impl<'a> Coverage<'a> {
+    pub(super) fn of(slot: Slot, sources: &'a [Source], rules: Rules) -> Self {
+        let newest = sources
+            .iter()
+            .filter_map(|it| it.standings.get(&slot)?.mark.as_ref())
+            .max();
+        Self {
+            slot,
+            sources,
+            rules,
+            newest,
+        }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.is_known_from(|_| true) || matches!(self.sources, [only] if only.is_whole_ring)
+    }
+
+    /// The hosts of the newest group whose folders are not there.
+    pub(super) fn missing(&self) -> impl Iterator<Item = &NodeName> {
+        self.group()
+            .iter()
+            .filter(|host| self.source(host).is_none())
+    }
+
+    /// Whether a folder is left out, because the ring has kept the slot without it for too long.
+    /// A copy of another origin may be the only one of its values.
+    pub(super) fn sets_aside(&self, source: &Source) -> bool {
+        let mark = source
+            .standings
+            .get(&self.slot)
+            .and_then(|it| it.mark.as_ref());
+        self.is_stale(source)
+            && mark.is_none_or(|it| self.is_related(it))
+            && self.is_known_from(|it| !self.is_stale(it))
+    }
+
+    fn is_known_from(&self, counts: impl Fn(&Source) -> bool) -> bool {
+        let given = self
+            .group()
+            .iter()
+            .filter_map(|host| self.source(host))
+            .filter(|it| counts(it));
+        let (hosts, marked) = (
+            self.group().len(),
+            given.clone().filter(|it| self.is_marked(it)).count(),
+        );
+        given.count() == hosts && marked > 0 || self.rules.needs_majority && marked * 2 > hosts
+    }
+
+    fn is_marked(&self, source: &Source) -> bool {
+        let standing = source.standings.get(&self.slot).filter(|it| !it.is_void);
+        standing
+            .and_then(|it| it.mark.as_ref())
+            .is_some_and(|it| self.is_related(it))
+    }
+
+    fn is_stale(&self, source: &Source) -> bool {
+        source.stamp < self.rules.stale_stamp
+            || source
+                .standings
+                .get(&self.slot)
+                .is_some_and(|it| it.is_stale)
+    }
+
+    fn is_related(&self, mark: &Mark) -> bool {
+        self.newest.is_some_and(|it| it.origin == mark.origin)
+    }
+
+    fn group(&self) -> &[NodeName] {
+        self.newest.map_or(&[], |mark| &mark.group)
+    }
+
+    fn source(&self, host: &NodeName) -> Option<&Source> {
+        self.sources
+            .iter()
+            .find(|it| it.manifest.node == host.as_str())
+    }
+}
