@@ -1,6 +1,9 @@
 //! The file of a backup: the line `chordite backup 1`, then blocks of entries, then an empty block.
 //! Numbers are little-endian. `/backup` and `/restore` exchange the entries of one block at a time.
 //!
+//! A partial backup begins with `chordite backup p`, which older versions refuse. Its first block is
+//! a line of text that says what may be missing.
+//!
 //! ```text
 //! block   bytes  field
 //!             4  length of the entries
@@ -24,6 +27,8 @@ use proto::label::Kind;
 use proto::limits::{NAME_BYTES_MAX, VALUE_BYTES_MAX};
 use thiserror::Error;
 
+use crate::engine::store::record::Record;
+
 /// A block with so many bytes takes no further entry.
 pub const BLOCK_BYTES: usize = 1 << 20;
 pub const BLOCK_BYTES_MAX: usize = BLOCK_BYTES + VALUE_BYTES_MAX + NAME_BYTES_MAX + 46;
@@ -39,6 +44,19 @@ pub struct Entry<'a> {
 }
 
 impl<'a> Entry<'a> {
+    /// The entry of a record that has a value.
+    #[must_use]
+    pub fn of(record: &Record<'a>) -> Self {
+        let is_own = |name: &&[u8]| Key::in_database(record.key.database(), name) == record.key;
+        Self {
+            key: record.key,
+            expiry_ms: record.expiry_ms,
+            name: record.name.filter(is_own).unwrap_or_default(),
+            value: record.value.unwrap_or_default(),
+            kind: record.kind,
+        }
+    }
+
     pub fn write(&self, out: &mut Vec<u8>) {
         out.extend(self.key.as_bytes());
         out.extend(self.expiry_ms.to_le_bytes());
@@ -100,6 +118,17 @@ impl<W: Write> Writer<W> {
         })
     }
 
+    /// Begins a backup that may lack values, for the reason `lack`.
+    pub fn partial(mut out: W, lack: &str) -> io::Result<Self> {
+        writeln!(out, "{MAGIC}{}", char::from(PARTIAL))?;
+        let mut writer = Self {
+            out,
+            checksum: [0; 32],
+        };
+        writer.block(format!("{lack}\n").as_bytes())?;
+        Ok(writer)
+    }
+
     pub fn add(&mut self, entries: &[u8]) -> io::Result<()> {
         if entries.is_empty() {
             Ok(())
@@ -108,7 +137,7 @@ impl<W: Write> Writer<W> {
         }
     }
 
-    /// Marks the backup as complete.
+    /// Marks the end of the backup.
     pub fn finish(mut self) -> io::Result<()> {
         self.block(&[])?;
         self.out.flush()
@@ -145,6 +174,7 @@ pub struct Reader<R> {
     checksum: [u8; 32],
     offset: u64,
     bytes: Vec<u8>,
+    lack: Option<String>,
 }
 
 /// A block whose checksum is right.
@@ -160,25 +190,51 @@ impl<R: Read> Reader<R> {
             .by_ref()
             .take(MAGIC.len() as u64 + 2)
             .read_to_end(&mut bytes)? as u64;
-        match bytes.strip_prefix(MAGIC.as_bytes()) {
-            Some(rest) if rest == [b'0' + FORMAT, b'\n'] => Ok(Self {
-                input,
-                checksum: [0; 32],
-                offset,
-                bytes,
-            }),
-            Some(_) => Err(ReadError::Format),
+        let is_partial = match bytes.strip_prefix(MAGIC.as_bytes()) {
+            Some(rest) if rest == [b'0' + FORMAT, b'\n'] => false,
+            Some([PARTIAL, b'\n']) => true,
+            Some(_) => return Err(ReadError::Format),
             None if bytes.starts_with(b"age-encryption")
                 || bytes.starts_with(b"-----BEGIN AGE") =>
             {
-                Err(ReadError::Encrypted)
+                return Err(ReadError::Encrypted);
             }
-            None => Err(ReadError::Foreign),
+            None => return Err(ReadError::Foreign),
+        };
+        let mut reader = Self {
+            input,
+            checksum: [0; 32],
+            offset,
+            bytes,
+            lack: None,
+        };
+        if is_partial {
+            reader.advance()?;
+            let line = str::from_utf8(&reader.bytes)
+                .ok()
+                .and_then(|it| it.strip_suffix('\n'));
+            let line = line.filter(|it| !it.contains(char::is_control));
+            reader.lack = Some(line.ok_or(ReadError::Damaged(offset))?.into());
         }
+        Ok(reader)
     }
 
-    /// The next block; `None` at the end of a complete backup.
+    /// The reason why the backup is partial, if it is.
+    pub fn lack(&self) -> Option<&str> {
+        self.lack.as_deref()
+    }
+
+    /// The next block; `None` at the end of the backup.
     pub fn block(&mut self) -> Result<Option<Block<'_>>, ReadError> {
+        let at = self.offset;
+        self.advance()?;
+        let bytes = &self.bytes;
+        let entries = Entry::read_all(bytes).ok_or(ReadError::Damaged(at))?;
+        Ok((!bytes.is_empty()).then_some(Block { bytes, entries }))
+    }
+
+    /// Reads the bytes of the next block, and verifies its checksum.
+    fn advance(&mut self) -> Result<(), ReadError> {
         let at = self.offset;
         let mut fill = |bytes: &mut [u8]| {
             self.input
@@ -203,14 +259,11 @@ impl<R: Read> Reader<R> {
         if checksum != self.checksum || length == 0 && self.input.read(&mut [0])? > 0 {
             return Err(ReadError::Damaged(at));
         }
-        let entries = Entry::read_all(&self.bytes).ok_or(ReadError::Damaged(at))?;
-        Ok((length > 0).then_some(Block {
-            bytes: &self.bytes,
-            entries,
-        }))
+        Ok(())
     }
 }
 
+const PARTIAL: u8 = b'p';
 const MAGIC: &str = "chordite backup ";
 
 #[cfg(test)]

@@ -1,13 +1,16 @@
 //! `/backup` and `/restore`. They scan, read and write like any client, and keep nothing between
 //! two requests, so each can be repeated.
 
+mod copies;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use axum::http::StatusCode;
+use axum::http::header::CONTENT_LENGTH;
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use futures_util::future::try_join_all;
 use proto::key::DATABASES;
@@ -28,14 +31,20 @@ use crate::runtime::node::{NoAnswer, Node, wall_clock};
 pub(super) struct ListQuery {
     #[serde(default)]
     cursor: u64,
+    copies: Option<String>,
 }
 
-/// `GET /backup`: the next keys of the ring, as entries without values.
+/// `GET /backup`: the next keys of the ring, as entries without values. With `copies`, the next
+/// values that this node stores.
 pub(super) async fn list(
     State(node): State<Arc<Node>>,
     query: Result<Query<ListQuery>, QueryRejection>,
 ) -> Result<impl IntoResponse, Refusal> {
-    let Query(ListQuery { cursor }) = query.map_err(bad_query)?;
+    let Query(ListQuery { cursor, copies }) = query.map_err(bad_query)?;
+    if let Some(cursor) = copies {
+        let (next, block) = copies::page(&node, &cursor, ring_time_ms(&node).await?).await?;
+        return Ok(([("chordite-next", next)], block));
+    }
     let database = kv::database((cursor >> CURSOR_BITS) as u8)?;
     let found = keys::some(
         &node,
@@ -72,9 +81,10 @@ pub(super) async fn list(
 /// `POST /backup`: the values of the first keys in the request, until a block is full.
 pub(super) async fn read(
     State(node): State<Arc<Node>>,
+    headers: HeaderMap,
     body: Body,
 ) -> Result<impl IntoResponse, Refusal> {
-    let body = receive(body).await?;
+    let body = receive(&headers, body).await?;
     let wanted = entries(&body)?;
     let (mut out, mut done) = (Vec::new(), 0);
     while done < wanted.len() && out.len() < BLOCK_BYTES {
@@ -108,12 +118,12 @@ pub(super) async fn read(
 /// `POST /restore`: stores the entries that have not expired.
 pub(super) async fn restore(
     State(node): State<Arc<Node>>,
+    headers: HeaderMap,
     body: Body,
 ) -> Result<impl IntoResponse, Refusal> {
-    let body = receive(body).await?;
+    let body = receive(&headers, body).await?;
     let mut entries = entries(&body)?;
-    let correction_ms = node.ask(0, Call::Report).await?.clock_correction_ms;
-    let now_ms = (wall_clock().as_millis() as u64).saturating_add_signed(correction_ms);
+    let (received, now_ms) = (entries.len(), ring_time_ms(&node).await?);
     entries.retain(|entry| entry.expiry_ms == 0 || entry.expiry_ms > now_ms);
     let value_max = node.current().config.value_max as usize;
     if entries.iter().any(|entry| entry.value.len() > value_max) {
@@ -124,7 +134,21 @@ pub(super) async fn restore(
     for some in entries.chunks(WRITES_MAX) {
         try_join_all(some.iter().map(|entry| kv::ask(&node, write(entry)))).await?;
     }
-    Ok(([(COUNT, entries.len().to_string())], "stored\n"))
+    let counts = [
+        (COUNT, entries.len()),
+        ("chordite-expired", received - entries.len()),
+    ];
+    let said = if entries.is_empty() {
+        "nothing was stored\n"
+    } else {
+        "stored\n"
+    };
+    Ok((counts.map(|(name, count)| (name, count.to_string())), said))
+}
+
+async fn ring_time_ms(node: &Node) -> Result<u64, NoAnswer> {
+    let correction_ms = node.ask(0, Call::Report).await?.clock_correction_ms;
+    Ok((wall_clock().as_millis() as u64).saturating_add_signed(correction_ms))
 }
 
 fn write(entry: &Entry<'_>) -> Request<Vec<u8>> {
@@ -149,7 +173,7 @@ fn write(entry: &Entry<'_>) -> Request<Vec<u8>> {
     }
 }
 
-async fn receive(body: Body) -> Result<Bytes, Refusal> {
+async fn receive(headers: &HeaderMap, body: Body) -> Result<Bytes, Refusal> {
     let late = |_| {
         Refusal(
             StatusCode::REQUEST_TIMEOUT,
@@ -159,6 +183,12 @@ async fn receive(body: Body) -> Result<Bytes, Refusal> {
     let body = timeout(Duration::from_secs(60), to_bytes(body, BLOCK_BYTES_MAX))
         .await
         .map_err(late)?;
+    // Older versions of `chordite restore` test their role with a declared length of 0.
+    if body.as_ref().is_ok_and(Bytes::is_empty) && !headers.contains_key(CONTENT_LENGTH) {
+        return Err(bad(
+            "the request has no body and no Content-Length: check for a line break in a header, such as the password",
+        ));
+    }
     body.map_err(|_| {
         bad(&format!(
             "the body is cut off, or has more than {BLOCK_BYTES_MAX} bytes"
