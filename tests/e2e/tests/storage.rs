@@ -10,6 +10,7 @@ mod full_disk;
 mod kill_rounds;
 mod old_folders;
 mod power_cut;
+pub(crate) mod rescue;
 mod standings;
 mod transactions;
 

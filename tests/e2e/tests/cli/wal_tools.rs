@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use harness::binaries;
@@ -15,6 +15,8 @@ use harness::random::Dice;
 use harness::serve::{Plan, Serve};
 use rustix::process::Signal;
 use serde_json::Value;
+
+use crate::storage::rescue::tree;
 
 /// A node that keeps its data in the folder `data` beside its configuration.
 fn plan(ring: &str, shards: u8) -> Plan {
@@ -367,6 +369,49 @@ fn wal_tools_tell_a_torn_tail_from_damage() {
         0,
         &[r#""verdict":"ok""#],
     );
+}
+
+#[test]
+fn commands_that_root_runs_keep_the_owner_of_the_folder() {
+    if !rustix::process::geteuid().is_root() {
+        return harness::skip::because("changing the owner of a file needs root");
+    }
+    let plan = plan("owner", 1);
+    let (data, copy) = (data(&plan), plan.dir.join("copy"));
+    fs::create_dir(&data)
+        .and_then(|()| chown(&data, Some(7501), Some(7502)))
+        .expect("root may");
+    let assert_owner = |dir: &Path| {
+        for path in tree(dir) {
+            let found = path.metadata().expect("it is there");
+            assert_eq!((found.uid(), found.gid()), (7501, 7502), "{path:?}");
+        }
+    };
+    let node = start(&plan);
+    fill(&node, 0..100);
+    stop(node);
+    assert_owner(&data);
+
+    overwrite(&first_segment(&plan, 0), 4096, &[0xff; 200]);
+    for file in ["lock", "manifest.json"] {
+        fs::remove_file(data.join(file)).expect("it is there");
+    }
+    expect(
+        &wal(&["rebuild-manifest", "--format=3"], &plan),
+        0,
+        &["wrote"],
+    );
+    assert_owner(&data);
+    expect(
+        &wal(&["salvage", "--out", &copy.to_string_lossy()], &plan),
+        0,
+        &["written to"],
+    );
+    assert_owner(&copy);
+    expect(&wal(&["salvage"], &plan), 0, &["quarantine-0"]);
+    assert_owner(&data);
+    stop(start(&with_shards(plan, 2)));
+    assert_owner(&data);
 }
 
 #[test]

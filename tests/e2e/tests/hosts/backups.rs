@@ -1,14 +1,16 @@
 //! `chordite backup` and `chordite restore`.
 
-use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
+use std::{fs, thread};
 
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::ring::Ring;
 use harness::serve::Serve;
 use harness::test_slots::Permit;
-use harness::{binaries, http, usage, workdir};
+use harness::{binaries, http, namespace, usage, workdir};
 use redis::{Commands as _, Connection};
 
 #[test]
@@ -110,6 +112,115 @@ fn only_an_admin_takes_backups_and_expired_values_replace_nothing() {
     http::send(admin, "PUT /kv/k", "Content-Length: 3\r\n\r\nnew");
     expect("restore", &file, admin, 0, "restored 0 keys, 1 had expired");
     assert_eq!(http::send(admin, "GET /kv/k", "\r\n").body, "new");
+    assert_eq!(http::send(admin, "POST /restore", "\r\n").status, 400);
+    // Release e2d31c5 begins a restore with this request.
+    let probe = http::send(admin, "POST /restore", "Content-Length: 0\r\n\r\n");
+    assert_eq!((probe.status, &*probe.body), (200, "nothing was stored\n"));
+
+    let live = node.plan.dir.join("live");
+    expect("backup", &live, admin, 0, "saved 1 key");
+    expect("restore", &file, storing_nothing(), 0, "1 had expired");
+    expect(
+        "restore",
+        &live,
+        storing_nothing(),
+        5,
+        "stored 0 of 1 keys, and 0 had expired",
+    );
+}
+
+/// A server that answers the three requests of a restore like an older node that gets empty bodies.
+fn storing_nothing() -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("an address");
+    thread::spawn(move || {
+        for stream in listener.incoming().take(3).flatten() {
+            let mut reader = BufReader::new(&stream);
+            let head = reader
+                .by_ref()
+                .lines()
+                .map_while(Result::ok)
+                .take_while(|it| !it.is_empty());
+            let length = head
+                .filter_map(|it| {
+                    it.to_lowercase()
+                        .strip_prefix("content-length: ")?
+                        .parse()
+                        .ok()
+                })
+                .last();
+            reader
+                .read_exact(&mut vec![0; length.unwrap_or(0)])
+                .expect("the body");
+            let head = "HTTP/1.0 200 OK\r\nchordite-count: 0\r\ncontent-length: 15";
+            write!(&stream, "{head}\r\n\r\n{{\"value_max\":9}}").expect("sent");
+        }
+    });
+    address
+}
+
+#[test]
+fn a_backup_from_a_pipe_is_checked_first_also_under_a_read_only_root() {
+    let node = Serve::single("piped", &[]);
+    let mut client = connect(node.plan.resp());
+    // The backup is too large to be kept in memory.
+    for key in 0..5_u8 {
+        let () = client.set(key, vec![key; 1 << 20]).expect("stored");
+    }
+    expect(
+        "backup",
+        &node.plan.dir.join("file"),
+        node.plan.admin(),
+        0,
+        "saved 5 keys",
+    );
+    let mut shell = |script: &str, code, words: &str, keys: u8| {
+        let () = client.del(&[0, 1, 2, 3, 4]).expect("deleted");
+        let script = script.replace(
+            "RESTORE",
+            &format!("\"$PROGRAM\" restore - -a {}", node.plan.admin()),
+        );
+        let shell = Process::start_with(Path::new("sh"), &["-c", &script], |command| {
+            command
+                .current_dir(&node.plan.dir)
+                .env("PROGRAM", binaries::chordite())
+                .env_remove("TMPDIR");
+        });
+        let done = shell.wait(secs(60));
+        assert!(
+            done.code == Some(code) && format!("{done:?}").contains(words),
+            "{done:?}"
+        );
+        assert_eq!(redis::cmd("DBSIZE").query(&mut client), Ok(keys));
+        assert!((0..keys).all(|key| client.get(key) == Ok(vec![key; 1 << 20])));
+    };
+    shell("cat file | RESTORE", 0, "restored 5 keys", 5);
+    shell(
+        "cat file | TMPDIR=missing RESTORE --check",
+        0,
+        "is complete",
+        0,
+    );
+    shell("cat file | TMPDIR=missing RESTORE", 6, "set TMPDIR", 0);
+    shell("head -c -1 file | RESTORE", 6, "cut off", 0);
+    for input in ["true", "yes"] {
+        shell(
+            &format!("{input} | RESTORE"),
+            6,
+            "standard input: it is not a file of",
+            0,
+        );
+    }
+    if namespace::are_available() {
+        let container = "mount -t tmpfs volume /var && mkdir -p /var/lib/chordite && mount --rbind /tmp /tmp \
+                         && mount -o remount,bind,ro /tmp && RESTORE && test -z \"$(ls -A /var/lib/chordite)\"";
+        shell(
+            &format!("cat file | unshare --mount sh -c '{container}'"),
+            0,
+            "restored 5 keys",
+            5,
+        );
+    }
 }
 
 #[test]
@@ -149,7 +260,7 @@ fn a_million_keys_go_from_five_nodes_under_load_into_three() {
 }
 
 /// Runs a command, and returns the most memory that it was seen to take.
-fn expect(command: &str, file: &Path, admin: std::net::SocketAddr, code: i32, words: &str) -> u64 {
+fn expect(command: &str, file: &Path, admin: SocketAddr, code: i32, words: &str) -> u64 {
     let (file, admin) = (file.display().to_string(), admin.to_string());
     let args: Vec<_> = command.split(' ').chain([&file, "-a", &admin]).collect();
     let (mut tool, mut peak) = (Process::start(&binaries::chordite(), &args), 0);
@@ -168,7 +279,7 @@ fn expect(command: &str, file: &Path, admin: std::net::SocketAddr, code: i32, wo
     peak
 }
 
-pub(super) fn connect(resp: std::net::SocketAddr) -> Connection {
+pub(super) fn connect(resp: SocketAddr) -> Connection {
     redis::Client::open(format!("redis://{resp}"))
         .and_then(|it| it.get_connection())
         .expect("a connection")

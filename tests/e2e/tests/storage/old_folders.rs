@@ -1,5 +1,7 @@
 //! Data folders that earlier releases wrote open whole. `fixtures/write` has their history.
 
+mod tools;
+
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
@@ -22,6 +24,8 @@ use proto::key::Key;
 use proto::peer::{NodeName, Peer};
 use proto::time::Now;
 use rustix::process::Signal;
+
+use crate::redis::{connect, run};
 
 #[test]
 fn folders_of_both_formats_open_whole() {
@@ -183,26 +187,51 @@ fn a_migration_may_end_before_any_disk_operation() {
 /// Eight hosts with two successors each: most records lie where their new owner does not ask.
 #[test]
 fn the_records_of_a_ring_of_format_1_reach_their_new_hosts() {
+    open_ring("format-1-ring", 8, "replication = 2", |plan| {
+        assert_whole(plan, Key::from_text);
+    });
+}
+
+#[test]
+fn a_ring_of_format_3_opens_whole() {
+    open_ring("format-3-ring", 3, "minority = refuse", assert_format_3);
+}
+
+#[test]
+fn an_encrypted_folder_of_format_3_opens_whole() {
+    let Some(plan) = lone("format-3-encrypted", 3) else {
+        return;
+    };
+    let key = format!("--set=encryption_key_file={}/disk.key", plan.dir.display());
+    let mut node = plan.start_with(|command| {
+        command.arg(key);
+    });
+    node.wait_ready();
+    assert_format_3(&node.plan);
+    assert_eq!(manifest(&data(&node.plan)).generation, 1);
+}
+
+/// Starts the ring of a fixture, and checks one node when all are level.
+fn open_ring(fixture: &str, hosts: u16, setting: &str, check: fn(&Plan)) {
     if !namespace::are_available() || skip::find("tar").is_none() {
         return;
     }
-    let _permit = Permit::take(8);
+    let _permit = Permit::take(hosts.into());
     let authority = Authority::create("test");
     // The folders name their nodes' ports, which are free only in a namespace.
     let switch = Switch::create(1);
     let start_node = |index: u16| {
-        let plan = Plan::local("dev")
-            .set("successors = 2")
-            .set("replication = 2");
+        let plan = Plan::local("dev").set("successors = 2").set(setting);
         let mut plan = plan.set(STORAGE);
         plan.ports[1] = 7501 + index;
         plan.bootstrapper
             .extend((index > 0).then(|| lone_name().to_string()));
+        unpack(fixture, index, &plan);
+        plan.settings[0] = format!("shards = {}", manifest(&data(&plan)).shards);
         plan.write(&authority);
-        unpack("format-1-ring", index, &plan);
         plan.start_in(&switch.name(0))
     };
-    let nodes: Vec<Serve> = (0..8).map(start_node).collect();
+    let nodes: Vec<Serve> = (0..hosts).map(start_node).collect();
     switch.inside(0, || {
         let lack = |node: &Serve| match http::get(node.plan.admin(), "/readyz?level", secs(5)) {
             Ok(reply) if reply.status == 200 => None,
@@ -214,7 +243,7 @@ fn the_records_of_a_ring_of_format_1_reach_their_new_hosts() {
             lacks.is_empty().then_some(())
         });
         assert!(level.is_some(), "{lacks:#?}");
-        assert_whole(&nodes[5].plan, Key::from_text);
+        check(&nodes[5 % nodes.len()].plan);
     });
 }
 
@@ -248,6 +277,24 @@ fn assert_whole(plan: &Plan, key_of: KeyOf) {
     assert!(get("large").body == "x".repeat(65_495));
 }
 
+/// Format 3 adds long names, hashes, databases and transactions.
+fn assert_format_3(plan: &Plan) {
+    assert_whole(plan, |name| Key::from_name(name));
+    let mut client = connect(plan.resp());
+    for (command, reply) in [
+        ("DBSIZE", "52"),
+        ("KEYS kept-3-*", &format!("['kept-3{LONG}']")),
+        ("HMGET user name born gone", "['Ada' '1815' nil]"),
+        ("TTL user", "-1"),
+        ("MGET {pair}a {pair}b", "['1' '2']"),
+        ("SELECT 5", "OK"),
+        ("KEYS *", "['user']"),
+        ("GET user", "'fifth'"),
+    ] {
+        assert_eq!(run(&mut client, command), reply, "{command}");
+    }
+}
+
 /// A node with the folder of a fixture. It has the folder's name, but listens on free ports.
 fn lone(fixture: &str, shards: u8) -> Option<Plan> {
     let mut plan = Plan::local("dev");
@@ -263,7 +310,7 @@ fn lone_name() -> NodeName {
 }
 
 fn unpack(fixture: &str, index: u16, plan: &Plan) -> Option<()> {
-    let archive = format!("{}/fixtures/{fixture}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let archive = format!("{FIXTURES}/{fixture}.tar.gz");
     let (to, member) = (plan.dir.display().to_string(), format!("node-{index}"));
     let done = skip::program(
         "tar",
@@ -332,5 +379,6 @@ fn manifest(dir: &Path) -> Manifest {
     Manifest::read(dir).expect("readable").expect("a manifest")
 }
 
+const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures");
 const LONG: &str = "-with-a-name-of-more-than-32-bytes";
 const STORAGE: &str = "data_dir = data\nsegment_bytes = 256KiB\nvalue_max = 65495";

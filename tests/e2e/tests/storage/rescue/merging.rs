@@ -1,0 +1,199 @@
+//! Merges folders whose logs the test writes itself, because a ring needs days and compactions to
+//! get into these states.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use harness::serve::Plan;
+use harness::workdir;
+use node::data::manifest::Manifest;
+use node::engine::store::record::Record;
+use node::engine::wal::buffer::{BLOCK_BYTES, Buffer};
+use node::engine::wal::entry::{Commit, Entry};
+use node::engine::wal::header::SegmentHeader;
+use node::engine::wal::names::{Lsn, SegmentNumber};
+use node::engine::wal::standing::EncodedStanding;
+use proto::key::Key;
+use proto::mark::{Mark, Standing, Term};
+use proto::message::level::Level;
+use proto::peer::NodeName;
+use proto::slot::Slot;
+use proto::version::{Version, stamp_at};
+
+use super::{expect, values};
+
+#[test]
+fn old_tombstones_and_expired_values_hide_older_values_and_dropped_slots_do_not() {
+    let dir = &workdir::create("merge");
+    let old = ["deleted", "expired", "dropped", "missed"].map(|name| put(name, 1, 0));
+    write(dir, "a", 1, &group("ab", 1), &old);
+    let newer = [
+        Entry::Record(Record::tombstone(Key::from_name("deleted"), version(2), 1)),
+        put("expired", 2, 1),
+        put("released", 2, 0),
+        Entry::DroppedSlot(Slot::of_name(b"released")),
+        Entry::DroppedSlot(Slot::of_name(b"dropped")),
+    ];
+    write(dir, "b", 2, &group("ab", 1), &newer);
+    for order in ["--from a --from b", "--from b --from a"] {
+        assert_eq!(names(dir, order), ["dropped", "missed"]);
+    }
+}
+
+#[test]
+fn a_floor_hides_only_the_values_that_the_ring_may_evict() {
+    let dir = &workdir::create("floors");
+    let all = [
+        put("both", 1, 0),
+        put("lasting", 1, 0),
+        put("expiring", 1, 1 << 42),
+        put("later", 3, 0),
+    ];
+    write(dir, "a", 3, &group("ab", 1), &all);
+    write(
+        dir,
+        "b",
+        3,
+        &Standing {
+            floor: version(2).stamp,
+            ..group("ab", 1)
+        },
+        &all[..1],
+    );
+    expect(dir, "backup file --from a --from b", 2, "`eviction`");
+    let with = |policy| names(dir, &format!("--from a --from b {}", config(policy)));
+    assert_eq!(with("eviction = allkeys-lru"), ["both", "later"]);
+    assert_eq!(
+        with("eviction = volatile-lru"),
+        ["both", "lasting", "later"]
+    );
+}
+
+#[test]
+fn a_folder_older_than_the_tombstones_counts_only_if_its_slots_need_it() {
+    let dir = &workdir::create("stale");
+    write(dir, "a", 1, &group("ab", 1), &[put("old", 1, 0)]);
+    write(dir, "b", 30, &group("ab", 1), &[put("new", 30, 0)]);
+    assert_eq!(names(dir, "--from a --from b"), ["new", "old"]);
+    write(dir, "b", 30, &group("b", 2), &[put("new", 30, 0)]);
+    assert_eq!(names(dir, "--from a --from b"), ["new"]);
+}
+
+#[test]
+fn a_majority_of_whole_copies_is_enough_only_with_refuse_and_damage_never_passes() {
+    let dir = &workdir::create("majority");
+    let segment = write(dir, "a", 1, &group("abc", 1), &[put("key", 1, 0)]);
+    write(dir, "b", 1, &group("abc", 1), &[]);
+    expect(
+        dir,
+        "backup file --from a --from b",
+        3,
+        "newer records on c:1:",
+    );
+    let refusing = format!(
+        "--from a --from b {}",
+        config("minority = refuse\ndata_dir = a")
+    );
+    assert_eq!(names(dir, &refusing), ["key"]);
+    write(
+        dir,
+        "b",
+        1,
+        &Standing {
+            is_void: true,
+            ..group("abc", 1)
+        },
+        &[],
+    );
+    expect(dir, &format!("backup other {refusing}"), 3, "--partial");
+    let bytes = fs::read(&segment).expect("a segment");
+    fs::write(segment, &bytes[..BLOCK_BYTES]).expect("writable");
+    expect(dir, "backup other --from a --partial", 6, "wal salvage");
+    assert!(!dir.join("other").exists());
+}
+
+/// The names in a complete backup with these arguments.
+fn names(dir: &Path, args: &str) -> Vec<String> {
+    expect(dir, &format!("backup file --force {args}"), 0, "in file\n");
+    values(&dir.join("file")).into_keys().collect()
+}
+
+/// The flag for a configuration with these lines.
+fn config(lines: &str) -> String {
+    let plan = Plan::local("merge").set(lines);
+    fs::write(plan.ini_path(), plan.ini()).expect("writable");
+    format!("-c {}", plan.ini_path().display())
+}
+
+/// Writes the folder of a host that has stopped at `hour`, and returns its only segment.
+fn write(dir: &Path, host: &str, hour: u64, standing: &Standing, entries: &[Entry<'_>]) -> PathBuf {
+    let (dir, stamp) = (dir.join(host), version(hour).stamp);
+    let manifest = Manifest {
+        format: 3,
+        level: Level::New,
+        ..Manifest::first(&format!("{host}:1"), "merge", 1)
+    };
+    fs::create_dir_all(manifest.shard_path(&dir, 0)).expect("writable");
+    manifest.write(&dir).expect("writable");
+    let header = SegmentHeader {
+        node: manifest.node_id().expect("a name"),
+        shard: 0,
+        number: SegmentNumber(1),
+        salt: 7,
+        least_lsn: Lsn(1),
+        stamp_floor: 0,
+        segment_bytes: 256 << 10,
+        is_recycled: false,
+    };
+    let commit = Commit {
+        durable: Lsn(0),
+        stamp,
+        batch_bytes: BLOCK_BYTES as u32,
+    };
+    let standing = EncodedStanding::new(standing, &Vec::from_iter(Slot::all()));
+    let first = [Entry::Commit(commit), Entry::Standing(standing.entry())];
+    let mut batch = Buffer::with_capacity(BLOCK_BYTES);
+    for (lsn, entry) in (1..).zip(first.iter().chain(entries)) {
+        entry.encode(Lsn(lsn), header.salt, &mut batch);
+    }
+    let mut bytes = [header.encode().as_bytes(), batch.as_bytes()].concat();
+    bytes.resize(header.segment_bytes as usize, 0);
+    let segment = manifest.shard_path(&dir, 0).join("0000000000000001.wal");
+    fs::write(&segment, bytes).expect("writable");
+    segment
+}
+
+/// A standing whose mark names a host for each letter.
+fn group(hosts: &str, counter: u64) -> Standing {
+    let term = Term { counter, tie: 1 };
+    let group = hosts
+        .chars()
+        .map(|host| NodeName::parse(&format!("{host}:1")).expect("a name"))
+        .collect();
+    Standing {
+        term,
+        mark: Some(Mark {
+            term,
+            step: 0,
+            origin: 1,
+            group,
+        }),
+        ..Standing::BLANK
+    }
+}
+
+fn put(name: &str, hour: u64, expiry_ms: u64) -> Entry<'static> {
+    Entry::Record(Record::new(
+        Key::from_name(name),
+        version(hour),
+        expiry_ms,
+        b"value",
+    ))
+}
+
+const fn version(hour: u64) -> Version {
+    Version {
+        stamp: stamp_at(hour * 3_600_000),
+        source: 1,
+    }
+}
