@@ -1,65 +1,21 @@
 //! `cjson.encode` and `cjson.decode`. They take strings that are not UTF-8, as cjson does.
 
+mod parser;
+
 use crate::redis::view::Abort;
 use mlua::{Error, Lua, LuaString, Result, Table, Value};
-use serde_json::Value as Json;
 
 use super::DEPTH_MAX;
 
 pub(super) fn decode(lua: &Lua, text: &[u8]) -> Result<Value> {
     check_length(lua, text)?;
-    let bytes = text.utf8_chunks().flat_map(|it| {
-        it.valid().chars().chain(
-            it.invalid()
-                .iter()
-                .filter_map(|byte| char::from_u32(STAND_INS + u32::from(*byte))),
-        )
-    });
-    let valid = String::from_iter(bytes);
-    to_lua(
-        lua,
-        serde_json::from_str(&valid).map_err(Error::runtime)?,
-        valid.len() > text.len(),
-    )
+    parser::parse(lua, text)
 }
 
 pub(super) fn encode(lua: &Lua, value: &Value) -> Result<LuaString> {
     let mut out = Vec::new();
     write(lua, value, 0, &mut out)?;
     lua.create_string(out)
-}
-
-fn to_lua(lua: &Lua, json: Json, has_stand_ins: bool) -> Result<Value> {
-    let string = |text: String| {
-        let mut bytes = Vec::new();
-        for sign in text.chars() {
-            match u8::try_from(u32::from(sign).wrapping_sub(STAND_INS)) {
-                Ok(byte) if has_stand_ins => bytes.push(byte),
-                _ => bytes.extend(sign.encode_utf8(&mut [0; 4]).bytes()),
-            }
-        }
-        lua.create_string(bytes)
-    };
-    Ok(match json {
-        Json::Null => Value::NULL,
-        Json::Bool(it) => Value::Boolean(it),
-        Json::Number(it) => Value::Number(it.as_f64().unwrap_or_default()),
-        Json::String(it) => Value::String(string(it)?),
-        Json::Array(items) => {
-            let table = lua.create_table()?;
-            for (index, item) in (1..).zip(items) {
-                table.raw_set(index, to_lua(lua, item, has_stand_ins)?)?;
-            }
-            Value::Table(table)
-        }
-        Json::Object(items) => {
-            let table = lua.create_table()?;
-            for (name, item) in items {
-                table.raw_set(string(name)?, to_lua(lua, item, has_stand_ins)?)?;
-            }
-            Value::Table(table)
-        }
-    })
 }
 
 fn write(lua: &Lua, value: &Value, depth: usize, out: &mut Vec<u8>) -> Result<()> {
@@ -118,8 +74,8 @@ fn text(lua: &Lua, value: &Value) -> Result<LuaString> {
 fn quote(text: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     for byte in text.iter().take(BYTES_MAX) {
-        match b"\"\\/\x08\x0c\n\r\t".iter().position(|it| it == byte) {
-            Some(at) => out.extend([b'\\', b"\"\\/bfnrt"[at]]),
+        match ESCAPED.iter().position(|it| it == byte) {
+            Some(at) => out.extend([b'\\', ESCAPES[at]]),
             None if byte.is_ascii_control() => out.extend(format!("\\u{byte:04x}").bytes()),
             None => out.push(*byte),
         }
@@ -141,5 +97,6 @@ fn refusal(what: &str) -> Error {
 }
 
 const BYTES_MAX: usize = proto::limits::VALUE_BYTES_MAX;
-/// For the parser, private characters from this one on stand in for bytes that are not UTF-8.
-const STAND_INS: u32 = 0x10_fe00;
+/// The bytes with a short escape code, and the letters of those codes.
+const ESCAPED: &[u8; 8] = b"\"\\/\x08\x0c\n\r\t";
+const ESCAPES: &[u8; 8] = b"\"\\/bfnrt";
