@@ -12,6 +12,7 @@ mod redis_cluster;
 mod redis_errors;
 mod redis_py;
 mod scan;
+mod scripts;
 
 use std::net::SocketAddr;
 

@@ -1,8 +1,10 @@
 //! Runs Lua scripts in the sandbox of `lua/sandbox.lua`, within limits on time and memory.
+//! A hook checks the time, and `lua/meter.h` makes Lua call it inside its C code too.
 
 mod convert;
 mod json;
 mod patterns;
+mod shebang;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -83,8 +85,9 @@ pub fn sha1(bytes: &[u8]) -> String {
 }
 
 impl Interpreter {
-    /// Checks the length and the syntax of a script.
+    /// Checks the first line, the length and the syntax of a script.
     pub fn check(&mut self, source: &[u8]) -> Result<(), String> {
+        shebang::allows_writes(source)?;
         self.compile(source).map(drop)
     }
 
@@ -103,7 +106,7 @@ impl Interpreter {
         if !state.compiled.contains_key(source) {
             // No bytecode begins with a space.
             let text = [
-                if shebang(source).is_some() {
+                if source.starts_with(b"#!") {
                     &b"--"[..]
                 } else {
                     b" "
@@ -138,8 +141,7 @@ impl Interpreter {
         let chance =
             xxhash_rust::xxh3::xxh3_64_with_seed(&self.runs.to_le_bytes(), view.seed()) as u32;
         let (State { lua, run, .. }, script) = self.compile(source)?;
-        let may_write = mode.may_write
-            && !shebang(source).is_some_and(|line| line.windows(9).any(|it| it == b"no-writes"));
+        let may_write = shebang::allows_writes(source)? && mode.may_write;
         let mut inner = Mode {
             is_resp3: false,
             may_write,
@@ -328,18 +330,11 @@ fn out_of_memory() -> Abort {
     ))
 }
 
-fn shebang(source: &[u8]) -> Option<&[u8]> {
-    source
-        .strip_prefix(b"#!lua")?
-        .split(|byte| *byte == b'\n')
-        .next()
-}
-
 const MEMORY_BYTES_MAX: usize = 32 << 20;
-/// No hook stops the compiler, whose time can grow with the square of this.
+/// This also guards against CVE-2025-46819: the lexer overflows on a long bracket of 2 GiB.
 const SOURCE_BYTES_MAX: usize = 64 << 10;
 const COMPILED_MAX: usize = 256;
-/// One instruction may copy megabytes.
-const INSTRUCTIONS_PER_CHECK: u32 = 16;
+/// The meter brings a check forward after costly instructions.
+const INSTRUCTIONS_PER_CHECK: u32 = 64;
 /// Most levels of tables in a reply or in JSON.
 const DEPTH_MAX: usize = 128;

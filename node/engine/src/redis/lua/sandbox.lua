@@ -25,7 +25,7 @@ local function caught(handler, is_done, ...)
   return false, why
 end
 
--- No hook runs inside a function of C, so those that can take long are checked first.
+-- No hook runs inside the pattern matcher, so each search is checked first.
 for _, name in ipairs({ "find", "match", "gmatch", "gsub" }) do
   local original = string[name]
   rawset(string, name, function(text, pattern, third, fourth)
@@ -40,25 +40,12 @@ for _, name in ipairs({ "find", "match", "gmatch", "gsub" }) do
     return original(text, pattern, third, fourth)
   end)
 end
-local rep, sort, insert, original_unpack = string.rep, table.sort, table.insert, unpack
+local rep, original_unpack = string.rep, unpack
 rawset(string, "rep", function(text, count)
   if #rep(text, 1) * count > 2 ^ 25 then
     helpers.out_of_memory()
   end
   return rep(text, text ~= "" and count + 0 > 0 and count or 0)
-end)
-rawset(table, "sort", function(list, is_less)
-  sort(list, is_less or function(one, other) return one < other end)
-end)
-rawset(table, "insert", function(list, ...)
-  local at = select("#", ...) == 2 and ... + 0
-  assert(not at or math.abs(at) < 2 ^ 21 and #list < 2 ^ 21, "position out of bounds")
-  insert(list, ...)
-end)
-local remove = table.remove
-rawset(table, "remove", function(list, ...)
-  assert(#list < 2 ^ 21, "position out of bounds")
-  return remove(list, ...)
 end)
 rawset(string, "dump", nil)
 rawset(string, "gfind", nil)
@@ -132,13 +119,15 @@ local redis = {
   REDIS_VERSION = "7.2.0", REDIS_VERSION_NUM = 0x070200,
 }
 
+-- Keep `load` and `loadstring` out. Both accept bytecode, and the reader function of `load` can make the
+-- collector free a name that the parser still uses (CVE-2025-49844, which Lua 5.1.5 does not fix).
 local globals = {
   redis = redis, server = redis, bit = bit, string = string, table = table, math = math,
   cjson = { encode = helpers.encode, decode = helpers.decode, null = helpers.null },
   assert = assert, error = error, ipairs = ipairs, next = next, pairs = pairs, select = select,
   rawequal = rawequal, rawget = rawget, rawset = rawset, getmetatable = getmetatable, setmetatable = setmetatable,
   tonumber = tonumber, tostring = tostring, type = type, _VERSION = _VERSION,
-  -- The original overflows with bounds that are far apart.
+  -- The original overflows with bounds that are far apart (CVE-2025-46817).
   unpack = function(list, first, last)
     first, last = first or 1, last or #list
     assert(math.abs(first) + math.abs(last) < 2 ^ 30, "too many results to unpack")

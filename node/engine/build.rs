@@ -1,0 +1,28 @@
+//! Builds Lua 5.1 from the sources of `lua-src`, with the changes of `src/redis/lua/meter.h`.
+
+use std::env;
+use std::error::Error;
+use std::process::Command;
+
+fn main() -> Result<(), Box<dyn Error>> {
+    println!("cargo::rerun-if-changed={FOLDER}/meter.h");
+    let flags = env::var("CFLAGS").unwrap_or_default();
+    if !flags.contains(HEADER) {
+        // `lua-src` takes flags only from the environment, which safe code can set only for a child.
+        let status = Command::new(env::current_exe()?)
+            .env("CFLAGS", format!("{flags} -I{FOLDER} {HEADER}"))
+            .status()?;
+        return Ok(status.success().then_some(()).ok_or("cannot build Lua")?);
+    }
+    let lua = lua_src::Build::new().try_build(lua_src::Lua51)?;
+    println!(
+        "cargo::rustc-link-search=native={}",
+        lua.lib_dir().display()
+    );
+    // The linker reads this archive before it learns which functions mlua needs.
+    println!("cargo::rustc-link-lib=static:+whole-archive=lua5.1");
+    Ok(())
+}
+
+const FOLDER: &str = "src/redis/lua";
+const HEADER: &str = "-DLUA_USER_H=<meter.h>";
