@@ -13,6 +13,7 @@
 //! ```
 
 mod lease;
+mod matcher;
 mod topic;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -24,11 +25,11 @@ use proto::message::{Edit, Failed, FailureCode, Request};
 use proto::peer::NodeName;
 
 pub use self::lease::{Lease, RENEWAL};
+use self::matcher::Matcher;
 pub use self::topic::{Topic, Topics};
 use crate::redis::bulks::{self, Bulks};
 use crate::redis::outcome::invalid;
 use crate::request::failure;
-use crate::scan::glob;
 
 /// The key whose server is the broker of channels.
 pub const HUB: Key = Key::from_bytes([0; _]);
@@ -49,6 +50,7 @@ pub(crate) struct Broker {
     /// The first and the last of the calls at the hub that have followed each other closely.
     calls: Option<(Duration, Duration)>,
     swept_at: Duration,
+    matcher: Matcher,
     pushes: VecDeque<(NodeName, u8, Vec<u8>)>,
     /// The hosts whose links lag behind, with the bytes of their queued messages.
     pub(crate) congested: BTreeMap<NodeName, usize>,
@@ -59,6 +61,21 @@ struct Granted {
     token: u64,
     until: Duration,
     topics: Topics<u64>,
+}
+
+impl Granted {
+    fn push(
+        &self,
+        (host, core): &(NodeName, u8),
+        topic: &[u8],
+        text: &[u8],
+    ) -> (NodeName, u8, Vec<u8>) {
+        (
+            host.clone(),
+            *core,
+            bulks::pack([topic, text, &self.token.to_le_bytes()]),
+        )
+    }
 }
 
 impl Broker {
@@ -85,10 +102,7 @@ impl Broker {
             _ if may_be_new && now < first + RENEWAL * 3 / 2 => {
                 return Err(failure(FailureCode::Overloaded));
             }
-            b"publish" if self.is_congested(&key, words.0) => {
-                return Err(failure(FailureCode::Overloaded));
-            }
-            b"publish" => self.publish(&key, words.0).to_le_bytes().to_vec(),
+            b"publish" => self.publish(&key, words.0, now)?.to_le_bytes().to_vec(),
             b"count" => {
                 let [host] = words.array();
                 words
@@ -102,12 +116,7 @@ impl Broker {
             }
             _ => {
                 let [pattern] = words.array();
-                let found = self
-                    .of_host(&[])
-                    .flat_map(|it| it.0.keys())
-                    .map(Topic::as_bytes)
-                    .filter(|it| glob::matches(pattern, it));
-                bulks::pack(std::collections::BTreeSet::from_iter(found))
+                self.list(pattern, now)?
             }
         };
         if answer.len() > PROGRAM_BYTES_MAX {
@@ -140,8 +149,12 @@ impl Broker {
     #[inline(never)]
     fn tell_watchers(&mut self, key: &Key, now: Duration) {
         self.sweep(now);
-        if self.leases.contains_key(key) {
-            self.publish(key, &bulks::pack([Topic::of_key(key).as_bytes()]));
+        for (subscriber, lease) in self.leases.get(key).into_iter().flatten() {
+            let topic = Topic::of_key(key);
+            if lease.topics.0.contains_key(&topic) {
+                self.pushes
+                    .push_back(lease.push(subscriber, topic.as_bytes(), &[]));
+            }
         }
     }
 
@@ -182,38 +195,48 @@ impl Broker {
         Some(())
     }
 
-    fn is_congested(&self, key: &Key, push: &[u8]) -> bool {
-        let [topic] = Bulks(push).array();
-        // Publishers do not queue, so a short message needs room that long ones cannot take.
-        let is_short = push.len() <= BACKLOG_BYTES_MAX / 256;
-        let bytes_max = BACKLOG_BYTES_MAX << u8::from(is_short);
-        self.leases
-            .get(key)
-            .into_iter()
-            .flatten()
-            .any(|((host, _), lease)| {
-                self.congested.get(host).is_some_and(|it| *it > bytes_max)
-                    && lease.topics.matching(topic).next().is_some()
-            })
-    }
-
-    fn publish(&mut self, key: &Key, push: &[u8]) -> u64 {
-        let ([topic, text], mut receivers) = (Bulks(push).array(), 0u64);
-        for ((host, core), lease) in self.leases.get(key).into_iter().flatten() {
+    /// Sends a message to all of its subscribers, or to none.
+    fn publish(&mut self, key: &Key, push: &[u8], now: Duration) -> Result<u64, Failed> {
+        let ([topic, text], mut search) = (Bulks(push).array(), self.matcher.begin(now));
+        let (mut receivers, mut wanting) = (0u64, Vec::new());
+        for (subscriber, lease) in self.leases.get(key).into_iter().flatten() {
             let before = receivers;
             receivers = lease
                 .topics
-                .matching(topic)
+                .matching_by(topic, |pattern, name| search.matches(pattern, name))
                 .fold(before, |sum, (_, count)| sum.saturating_add(*count));
-            if receivers > before {
-                self.pushes.push_back((
-                    host.clone(),
-                    *core,
-                    bulks::pack([topic, text, &lease.token.to_le_bytes()]),
-                ));
-            }
+            wanting.extend((receivers > before).then_some((subscriber, lease)));
         }
-        receivers
+        self.matcher.end(&search, now)?;
+        if wanting
+            .iter()
+            .any(|((host, _), _)| self.is_congested(host, push))
+        {
+            return Err(failure(FailureCode::Overloaded));
+        }
+        for (subscriber, lease) in wanting {
+            self.pushes.push_back(lease.push(subscriber, topic, text));
+        }
+        Ok(receivers)
+    }
+
+    fn is_congested(&self, host: &NodeName, push: &[u8]) -> bool {
+        // Publishers do not queue, so a short message needs room that long ones cannot take.
+        let is_short = push.len() <= BACKLOG_BYTES_MAX / 256;
+        let bytes_max = BACKLOG_BYTES_MAX << u8::from(is_short);
+        self.congested.get(host).is_some_and(|it| *it > bytes_max)
+    }
+
+    fn list(&mut self, pattern: &[u8], now: Duration) -> Result<Vec<u8>, Failed> {
+        let mut search = self.matcher.begin(now);
+        let found = self
+            .of_host(&[])
+            .flat_map(|it| it.0.keys())
+            .map(Topic::as_bytes)
+            .map_while(|it| Some(search.matches(pattern, it)?.then_some(it)))
+            .flatten();
+        let answer = bulks::pack(std::collections::BTreeSet::from_iter(found));
+        self.matcher.end(&search, now).map(|()| answer)
     }
 
     fn sweep(&mut self, now: Duration) {

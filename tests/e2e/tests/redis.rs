@@ -7,6 +7,7 @@ mod differential;
 mod flush;
 mod libraries;
 mod node_clients;
+mod patterns;
 mod pipeline;
 mod redis_cluster;
 mod redis_errors;

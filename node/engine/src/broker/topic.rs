@@ -101,15 +101,24 @@ pub struct Topics<T>(pub BTreeMap<Topic, T>);
 impl<T> Topics<T> {
     /// The topics that get a message of `topic`: that one, then the patterns.
     pub fn matching<'a>(&'a self, topic: &'a [u8]) -> impl Iterator<Item = (&'a Topic, &'a T)> {
-        let patterns = topic
-            .strip_prefix(&[Topic::CHANNEL])
-            .into_iter()
-            .flat_map(|name| {
-                self.with_sign(Topic::PATTERN).filter(|(pattern, _)| {
-                    name.is_empty() == pattern.name().is_empty()
-                        && glob::matches(pattern.name(), name)
-                })
-            });
+        self.matching_by(topic, |pattern, name| Some(glob::matches(pattern, name)))
+    }
+
+    /// Like [`Topics::matching`], but it ends when `matches` gives no answer.
+    pub(super) fn matching_by<'a>(
+        &'a self,
+        topic: &'a [u8],
+        mut matches: impl FnMut(&[u8], &[u8]) -> Option<bool>,
+    ) -> impl Iterator<Item = (&'a Topic, &'a T)> {
+        let channel = topic.strip_prefix(&[Topic::CHANNEL]);
+        let patterns = self
+            .with_sign(Topic::PATTERN)
+            .map_while(move |entry| {
+                let (pattern, name) = (entry.0.name(), channel?);
+                let is_match = matches(pattern, name)? && name.is_empty() == pattern.is_empty();
+                Some(is_match.then_some(entry))
+            })
+            .flatten();
         self.0.get_key_value(topic).into_iter().chain(patterns)
     }
 
