@@ -94,7 +94,7 @@ impl Sums {
     fn read(path: &Path) -> Result<Self> {
         let name = || path.display().to_string();
         let mut sums = BTreeMap::new();
-        for logged in hlog::read(&fs::read(path).with_context(name)?) {
+        for logged in hlog::read(&input::stored(path).with_context(name)?) {
             let logged = logged.with_context(name)?;
             let sum = sums
                 .entry(logged.tag)

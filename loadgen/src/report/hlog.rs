@@ -8,11 +8,12 @@
 //! the histograms.
 
 use std::fmt;
-use std::io::{self, Write};
+use std::io::{self, Read as _, Write};
 use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use flate2::bufread::ZlibDecoder;
 use hdrhistogram::Histogram;
 use hdrhistogram::serialization::interval_log::{
     IntervalLogHistogram, IntervalLogIterator, IntervalLogWriterBuilder, IntervalLogWriterError,
@@ -117,6 +118,12 @@ fn decode(
     let bytes = STANDARD
         .decode(interval.encoded_histogram())
         .map_err(|error| at(&error))?;
+    if stated_bytes(&bytes).is_some_and(|it| it > COUNTS_BYTES_MAX) {
+        return Err(at(&format_args!(
+            "longer than the limit of {} MiB",
+            COUNTS_BYTES_MAX >> 20
+        )));
+    }
     let histogram = deserializer.deserialize(&mut &bytes[..]);
     Ok(Logged {
         tag: interval.tag().map(|tag| tag.as_str().to_owned()),
@@ -126,6 +133,15 @@ fn decode(
     })
 }
 
+/// The length of the counts, according to the header. The deserializer allocates it unchecked.
+fn stated_bytes(encoded: &[u8]) -> Option<u32> {
+    let (&(mut header), rest) = encoded.split_first_chunk::<8>()?;
+    if header.starts_with(&COMPRESSED_COOKIE) {
+        ZlibDecoder::new(rest).read_exact(&mut header).ok()?;
+    }
+    header.last_chunk().copied().map(u32::from_be_bytes)
+}
+
 fn damaged(why: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why)
 }
@@ -133,6 +149,9 @@ fn damaged(why: String) -> io::Error {
 const LEGEND: &str =
     "\"StartTimestamp\",\"Interval_Length\",\"Interval_Max\",\"Interval_Compressed_Histogram\"";
 
+const COMPRESSED_COOKIE: [u8; 4] = [0x1c, 0x84, 0x93, 0x14];
+/// Enough for the widest range at the highest precision.
+const COUNTS_BYTES_MAX: u32 = 64 << 20;
 const NS_PER_MS: f64 = 1_000_000.0;
 
 #[cfg(test)]
@@ -155,6 +174,13 @@ mod tests {
         )
         .unwrap();
         String::from_utf8(log.finish().unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_histogram_that_claims_4_gib_is_refused() {
+        let log = b"0.000,1.000,1.000,HISTFAAAABt4nJNpmSz8HwgYIIAZSjNCuS/sP0BYAMvVB2E=\n";
+        let error = read(log).next().unwrap().unwrap_err();
+        assert!(error.to_string().contains("limit of 64 MiB"), "{error}");
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Reads the files that users give to a program: up to a limit, and text as any editor saves it.
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read as _};
+use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
 /// Longest configuration, PEM file, script or scenario.
@@ -41,6 +41,15 @@ pub fn stored(path: &Path) -> io::Result<Vec<u8>> {
     fs::read(path)
 }
 
+/// Reads the end of a log: at most [`TEXT_BYTES_MAX`].
+pub fn tail(path: &Path) -> io::Result<Vec<u8>> {
+    let (mut file, mut bytes) = (File::open(path)?, Vec::new());
+    let start = file.metadata()?.len().saturating_sub(TEXT_BYTES_MAX);
+    file.seek(SeekFrom::Start(start))?;
+    file.take(TEXT_BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
 /// Decodes UTF-8 or UTF-16. Letters of other encodings become U+FFFD, which a comment may have.
 #[must_use]
 pub fn decode(bytes: &[u8]) -> String {
@@ -68,6 +77,14 @@ fn too_long(bytes_max: u64) -> io::Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_tail_of_an_endless_file_ends() {
+        assert_eq!(
+            tail(Path::new("/dev/zero")).unwrap().len() as u64,
+            TEXT_BYTES_MAX
+        );
+    }
 
     #[test]
     fn all_encodings_and_line_ends_give_the_same_text() {

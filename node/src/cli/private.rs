@@ -5,6 +5,8 @@
     reason = "age before 1.3, as in Debian, has only X25519 keys"
 )]
 
+mod bounds;
+
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
 
@@ -14,6 +16,7 @@ use age::{DecryptError, Decryptor, Encryptor, Identity, IdentityFile, Recipient,
 use clap::Args;
 use node::exit::Exit;
 
+use self::bounds::{RECIPIENTS_MAX, ShortLines, WholeHeader};
 use super::failure::Failure;
 use super::keygen;
 
@@ -55,6 +58,11 @@ impl EncryptArgs {
                 )
             };
             all.extend(recipients(given.trim()).map_or_else(read, Ok)?);
+        }
+        if all.len() > RECIPIENTS_MAX {
+            return Err(Failure::usage(format!(
+                "--encrypt-to: give at most {RECIPIENTS_MAX} recipients"
+            )));
         }
         let made =
             (!all.is_empty()).then(|| Encryptor::with_recipients(all.iter().map(AsRef::as_ref)));
@@ -111,7 +119,8 @@ impl Identities {
         what: &str,
         damaged: Exit,
     ) -> Result<impl Read + use<R>, Failure> {
-        let decryptor = Decryptor::new_buffered(ArmoredReader::new(input));
+        let decryptor =
+            Decryptor::new_buffered(WholeHeader(ArmoredReader::new(ShortLines::new(input))));
         decryptor
             .and_then(|it| it.decrypt(self.0.iter().map(|key| key.as_ref() as _)))
             .map_err(|error| match error {

@@ -180,8 +180,10 @@ impl Merged {
     /// The key called `name`; `None` if it is unknown or has no effect.
     fn key_in(&mut self, section: Section, name: &str, at: &str) -> Option<&'static Key> {
         if let Some(why) = dialects::without_effect(name) {
-            self.notes
-                .push(format!("{at}: `{name}` has no effect: {why}"));
+            if self.notes.len() < ERRORS_MAX {
+                self.notes
+                    .push(format!("{at}: `{name}` has no effect: {why}"));
+            }
             return None;
         }
         let key = self.collect(find(name, at))?;

@@ -57,6 +57,9 @@ impl Paths<'_> {
             }
             _ => (vec![self.meant], vec![self.literal]),
         };
+        if meant.len() > PATHS_MAX {
+            return Err(format!("more than {PATHS_MAX} files: join them into one"));
+        }
         let meant = meant.into_iter().filter(|name| !name.is_empty());
         let meant: Result<Vec<PathBuf>, String> =
             meant.map(|name| self.find(name, notes)).collect();
@@ -171,3 +174,5 @@ fn show(paths: &[PathBuf]) -> String {
     let names: Vec<_> = paths.iter().map(|path| path.to_string_lossy()).collect();
     names.join(",")
 }
+
+const PATHS_MAX: usize = 256;

@@ -100,7 +100,10 @@ pub(super) fn usual_word(text: &str) -> String {
 
 /// Whether `text` switches an optional setting off. `0` does not: data folders are often numbered.
 pub(super) fn is_none(text: &str) -> bool {
-    text != "0" && matches!(usual_word(text).as_str(), "" | "none" | "null" | "off")
+    // A list that grows is tested after each item, so a long text must not be copied.
+    text.len() < 16
+        && text != "0"
+        && matches!(usual_word(text).as_str(), "" | "none" | "null" | "off")
 }
 
 /// `250ms`, `0.5s`, `5min`, `2 hours`, `7d`; a plain number is seconds.

@@ -4,13 +4,13 @@
 //! child go through a pidfd, which never reaches another process that got the same process id.
 
 use std::fs::File;
+use std::io;
 use std::os::fd::OwnedFd;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
-use std::{fs, io};
 
 use node::config::keys;
 use node::exit::Exit;
@@ -347,7 +347,7 @@ fn exit_of(code: i32) -> Option<Exit> {
 
 /// The last lines of a node's log, for an error message.
 fn last_lines(log: &std::path::Path) -> String {
-    let text = fs::read(log).unwrap_or_default();
+    let text = input::tail(log).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
     let lines: Vec<&str> = text.lines().collect();
     let last = &lines[lines.len().saturating_sub(LAST_LINES)..];

@@ -1,5 +1,7 @@
 //! The cells of a table as a spreadsheet saves it, with any usual separator and decimal sign.
 
+use std::io::{Cursor, SeekFrom};
+
 pub(super) struct Sheet {
     pub(super) rows: Vec<Row>,
     /// The sign that may group thousands: a point where semicolons separate the cells.
@@ -22,16 +24,28 @@ impl Sheet {
         };
         let lines = Vec::from_iter((1..).zip(text.lines()).filter(is_content));
         let separator = separator(&lines);
-        let mut format = csv::ReaderBuilder::new();
-        format
+        // Building a reader takes far longer than reading a line, so one reader serves all lines.
+        let mut reader = csv::ReaderBuilder::new()
             .delimiter(separator)
             .has_headers(false)
-            .trim(csv::Trim::All);
-        let mut rows = Vec::new();
+            .flexible(true)
+            .from_reader(Cursor::new(""));
+        let (mut rows, mut record) = (Vec::new(), csv::StringRecord::new());
         for (line, text) in lines {
-            let record = format.from_reader(text.as_bytes()).into_records().next();
-            let record = record.and_then(Result::ok).unwrap_or_default();
-            let mut cells = Vec::from_iter(record.iter().map(str::to_owned));
+            if text.bytes().all(|it| it == separator) {
+                continue;
+            }
+            *reader.get_mut() = Cursor::new(text);
+            reader
+                .seek_raw(SeekFrom::Start(0), csv::Position::new())
+                .and_then(|()| reader.read_record(&mut record))
+                .map_err(|error| format!("line {line}: {error}"))?;
+            if record.len() > COLUMNS_MAX {
+                return Err(format!(
+                    "line {line}: a row has at most {COLUMNS_MAX} cells"
+                ));
+            }
+            let mut cells = Vec::from_iter(record.iter().map(|it| it.trim().to_owned()));
             while cells.pop_if(|cell| cell.is_empty()).is_some() {}
             rows.extend((!cells.is_empty()).then_some(Row {
                 line,
@@ -121,5 +135,7 @@ fn title_rows(rows: &[Row]) -> usize {
     notes.saturating_sub(rows.get(notes).is_some_and(continues_triangle).into())
 }
 
+/// A spreadsheet may save all its columns, even the empty ones.
+const COLUMNS_MAX: usize = 16_384;
 /// With the row of labels.
 const TITLE_ROWS_MAX: usize = 10;
