@@ -16,6 +16,7 @@ mod doctor;
 mod duration;
 mod endpoint;
 mod failure;
+mod found;
 mod http;
 mod init;
 mod install;
@@ -85,6 +86,7 @@ enum Command {
     Ready(ready::Ready),
     Reload(reload::Reload),
     LogLevel(reload::LogLevelArgs),
+    Found(found::Found),
     Leave(leave::Leave),
     Repair(leave::Repair),
     Upgrade(upgrade::Upgrade),
@@ -117,6 +119,7 @@ impl Command {
             Self::Status(status) => status.run(),
             Self::Reload(reload) => reload.run(),
             Self::LogLevel(level) => level.run(),
+            Self::Found(found) => found.run(),
             Self::Leave(leave) => leave.run(),
             Self::Repair(repair) => repair.run(),
             Self::Upgrade(upgrade) => upgrade.run(),

@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::store::Eviction;
+use proto::chord::FoundingRule;
 use proto::copy_rules::{CopyRules, Zone};
 use proto::kademlia::{FEATURE_KADEMLIA, KademliaConfig};
 use proto::lifetimes::Lifetimes;
@@ -65,6 +66,7 @@ pub struct Config {
     pub admin_hosts: Vec<String>,
     pub advertise: NodeName,
     pub bootstrapper: Vec<NodeName>,
+    /// A number, or the code of a word: see [`Config::founding_rule`].
     pub bootstrap_expect: usize,
     pub hostcert: PathBuf,
     pub ca_cert: Vec<PathBuf>,
@@ -249,6 +251,17 @@ impl Config {
         }
     }
 
+    /// When the node founds a ring if it has no data.
+    #[must_use]
+    pub const fn founding_rule(&self) -> FoundingRule {
+        match self.bootstrap_expect {
+            EXPECT_ALL => FoundingRule::All,
+            EXPECT_NEVER => FoundingRule::Never,
+            EXPECT_NOW => FoundingRule::Now,
+            count => FoundingRule::Votes(count),
+        }
+    }
+
     /// The features in this node's Hello.
     #[must_use]
     pub const fn features(&self) -> u64 {
@@ -379,6 +392,11 @@ pub const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
 /// The value of a setting that the node chooses.
 const AUTO: &str = "auto";
+
+/// The codes of the words of `bootstrap_expect`, above all its numbers.
+const EXPECT_ALL: usize = usize::MAX;
+const EXPECT_NEVER: usize = usize::MAX - 1;
+const EXPECT_NOW: usize = usize::MAX - 2;
 
 const DEFAULT_P2P_ADDRESS: &str = "127.0.0.1:7501";
 

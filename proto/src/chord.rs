@@ -45,7 +45,7 @@ pub use asks::Purpose;
 pub use bounds::ARCS_MAX;
 pub use essence::Essence;
 pub use fingers::FingerTable;
-pub use founding::Waiting;
+pub use founding::{FoundingRule, Waiting};
 pub use member::{Chord, MemberSnapshot, Pointers};
 pub use misbehaviour::Misbehaviour;
 pub use ring::Ring;

@@ -32,6 +32,10 @@ pub(crate) struct Serve {
     /// Check configuration, key and certificates, and exit
     #[arg(long)]
     check: bool,
+    /// Found a new, empty ring if this node has no data and finds no ring, whatever
+    /// `bootstrap_expect` says. Use it once, and on one host
+    #[arg(long)]
+    found: bool,
     /// End when this process ends; it must be the parent (`chordite dev` passes its own process id)
     #[arg(long, value_name = "PID", hide = true)]
     parent_pid: Option<i32>,
@@ -79,7 +83,11 @@ impl Serve {
             end_with_parent(parent)?;
         }
         let environment = environment(std::env::vars_os())?;
-        let (file, flags) = (self.config, self.settings.flags()?);
+        let (file, mut flags) = (self.config, self.settings.flags()?);
+        if self.found {
+            flags.retain(|it| it.key() != "bootstrap_expect");
+            flags.extend(Flag::set("bootstrap_expect=now"));
+        }
         let is_dev = self.parent_pid.is_some();
         let read = move || {
             let config = Config::load(file.as_deref(), environment.clone(), &flags)?;

@@ -67,11 +67,11 @@ type Word = (&'static str, fn() -> u64);
 /// The allowed values of a key, and the function that stores one in its field.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Kind {
-    /// A whole number; `word` may replace it.
+    /// A whole number; one of `words` may replace it.
     Count {
         min: u64,
         max: u64,
-        word: Option<Word>,
+        words: &'static [Word],
         set: fn(&mut Config, u64),
     },
     /// A whole number; 0 or blank means no limit.
@@ -222,18 +222,11 @@ impl Key {
     pub fn allowed(&self) -> String {
         match self.kind {
             Kind::Count {
-                min,
-                max,
-                word: None,
-                ..
-            } => format!("a whole number from {min} to {max}"),
-            Kind::Count {
-                min,
-                max,
-                word: Some((word, _)),
-                ..
+                min, max, words, ..
             } => {
-                format!("`{word}` or a whole number from {min} to {max}")
+                let or = if words.is_empty() { "" } else { " or " };
+                let words = Vec::from_iter(words.iter().map(|(word, _)| format!("`{word}`")));
+                format!("{}{or}a whole number from {min} to {max}", words.join(", "))
             }
             Kind::Limit { max, .. } => {
                 format!("a whole number up to {max}; 0 or blank is no limit")
@@ -301,15 +294,20 @@ impl Key {
     fn put(&self, config: &mut Config, text: &str) -> Result<(), String> {
         match self.kind {
             Kind::Count {
-                word: Some((word, meaning)),
+                min,
+                max,
+                words,
                 set,
-                ..
-            } if text.eq_ignore_ascii_case(word) => {
-                set(config, meaning());
-            }
-            Kind::Count { min, max, set, .. } => {
-                let number = value::parse_count(text).ok_or("not a whole number")?;
-                set(config, within(number, min, max)?);
+            } => {
+                let number = match words.iter().find(|it| text.eq_ignore_ascii_case(it.0)) {
+                    Some((_, meaning)) => meaning(),
+                    None => within(
+                        value::parse_count(text).ok_or("not a whole number")?,
+                        min,
+                        max,
+                    )?,
+                };
+                set(config, number);
             }
             Kind::Limit { set, .. } if value::is_none(text) => set(config, None),
             Kind::Limit { max, set } => {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::Path;
 
+use proto::chord::FoundingRule;
 use proto::dht_api;
 use proto::peer::NodeName;
 
@@ -212,9 +213,10 @@ fn broken(c: &Config) -> impl Iterator<Item = Rule> {
     rules.filter(|rule| !rule.holds)
 }
 
-/// The rules for `bootstrap_expect`. They do not apply to a node that only joins.
+/// The rules for a number in `bootstrap_expect`. They do not apply to a node that only joins.
 fn founding_rules(c: &Config) -> [Rule; 2] {
     let only_joins = !c.bootstrapper.is_empty() && !c.bootstrapper.contains(&c.advertise);
+    let is_exempt = only_joins || !matches!(c.founding_rule(), FoundingRule::Votes(_));
     let count = BTreeSet::from_iter(&c.bootstrapper).len().max(1);
     let least = match c.minority {
         Minority::Serve => 1,
@@ -226,7 +228,7 @@ fn founding_rules(c: &Config) -> [Rule; 2] {
             ..Rule::new(
                 "bootstrap_expect",
                 "bootstrapper",
-                only_joins || c.bootstrap_expect <= count,
+                is_exempt || c.bootstrap_expect <= count,
             )
         },
         Rule {
@@ -236,7 +238,7 @@ fn founding_rules(c: &Config) -> [Rule; 2] {
             ..Rule::new(
                 "bootstrap_expect",
                 "minority",
-                only_joins || c.bootstrap_expect >= least,
+                is_exempt || c.bootstrap_expect >= least,
             )
         },
     ]

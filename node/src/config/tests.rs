@@ -360,7 +360,7 @@ const WRONG_LINES: &[(&str, &str)] = &[
     ),
     (
         "bootstrap_expect = 0",
-        "bootstrap_expect = 0: too small; allowed: a whole number from 1 to 255",
+        "bootstrap_expect = 0: too small; allowed: `all`, `never`, `now` or a whole number from 1 to 255",
     ),
     (
         "doubt_wait = off",

@@ -30,6 +30,7 @@ mod cluster;
 mod conditions;
 mod doubt;
 mod flush;
+mod found;
 mod info;
 mod keys;
 pub(crate) mod kv;
@@ -57,6 +58,7 @@ pub(super) fn router(node: Arc<Node>) -> Router {
         .route("/restore", post(backup::restore))
         .route("/reload", post(reload))
         .route("/repair", post(repair))
+        .route("/found", post(found::post))
         .route("/leave", post(leave))
         .route("/upgrade", post(upgrade::post))
         .route("/accept-loss", post(doubt::accept_loss))

@@ -13,6 +13,7 @@ use core_affinity::CoreId;
 use proto::chord::{ChordConfig, Pace, RouterConfig};
 use proto::peer::Peer;
 use proto::slot::Slot;
+use proto::time::Now;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::timeout;
 
@@ -30,7 +31,7 @@ use super::limits::{ADMIN_DEADLINE, CONTROL_QUEUE, OPERATIONS_BYTES_MAX};
 use super::mailbox::Mailboxes;
 use super::rate_limits::{RateLimits, Service};
 use crate::config::Config;
-use crate::engine::core::{CoreConfig, CoreRenewal, OPERATIONS_MAX};
+use crate::engine::core::{Core, CoreConfig, CoreRenewal, OPERATIONS_MAX};
 use crate::engine::replica::ReplicaConfig;
 use crate::engine::shard::ShardConfig;
 use crate::engine::wal::settings::LogConfig;
@@ -240,6 +241,14 @@ impl Node {
         timeout(ADMIN_DEADLINE, exchange)
             .await
             .unwrap_or(Err(NoAnswer::Late))
+    }
+
+    /// Gives an input to the engine of core 0, which holds the ring, and returns the result.
+    pub(crate) async fn input<T: Send + 'static>(
+        &self,
+        input: impl FnOnce(&mut Core, Now) -> T + Send + 'static,
+    ) -> Result<T, NoAnswer> {
+        self.ask(0, |reply| Call::engine(input, reply)).await
     }
 
     pub(crate) fn current(&self) -> Arc<Current> {

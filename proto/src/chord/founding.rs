@@ -70,12 +70,29 @@ impl fmt::Display for Waiting {
     }
 }
 
+/// When a blank host founds a ring (`bootstrap_expect`). No rule lets it do so while a member
+/// answers, or while a host refuses its links.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum FoundingRule {
+    /// So many bootstrappers have met, this host included.
+    Votes(usize),
+    /// Every bootstrapper votes for it.
+    All,
+    /// The ring exists already, so the host neither founds one nor votes.
+    Never,
+    /// An operator has ordered it, so it needs no votes.
+    Now,
+}
+
 /// The polls and the vote of one host.
 #[derive(Clone, Debug)]
 pub(super) struct Founding {
     name: NodeName,
-    /// The bootstrappers that have to meet. `None` if this host is not blank.
-    pub(super) expected: Option<usize>,
+    /// `None` if this host is not blank.
+    pub(super) rule: Option<FoundingRule>,
+    /// Whether the host may start its ring again although it is no bootstrapper.
+    pub(super) may_restart: bool,
     remembered: BTreeSet<NodeName>,
     /// From when this host may start a ring. `None` if it only joins.
     stands_at: Option<Duration>,
@@ -100,7 +117,7 @@ struct Poll {
     is_standing: bool,
     open: BTreeSet<NodeName>,
     answered: BTreeSet<NodeName>,
-    votes: usize,
+    voters: BTreeSet<NodeName>,
     rival: Option<NodeName>,
 }
 
@@ -109,7 +126,8 @@ impl Founding {
     pub(super) fn new(name: NodeName, request: RequestId) -> Self {
         Self {
             name,
-            expected: Some(1),
+            rule: Some(FoundingRule::Votes(1)),
+            may_restart: false,
             remembered: BTreeSet::new(),
             stands_at: None,
             due: None,
@@ -129,15 +147,37 @@ impl Founding {
         }
     }
 
+    /// Whether a host that knows no other one starts a ring without a poll.
+    pub(super) const fn is_immediate(&self) -> bool {
+        !matches!(self.rule, Some(FoundingRule::All | FoundingRule::Never))
+    }
+
+    /// How long the host looks for a ring before it may start one; `None` if it only joins.
+    /// `others` are the other bootstrappers, and `listed` is its pause if it is one itself.
+    pub(super) fn pause(&self, others: &[NodeName], listed: Option<Duration>) -> Option<Duration> {
+        match (self.rule, others) {
+            (Some(FoundingRule::Never), _) => None,
+            (Some(FoundingRule::All), []) => Some(LONE_PAUSE),
+            (Some(FoundingRule::Now), _) | (_, []) => Some(Duration::ZERO),
+            (None, _) if self.may_restart && listed.is_none() => {
+                let before = self.remembered.range(..&self.name).chain(others);
+                let place = before.collect::<BTreeSet<_>>().len();
+                Some(FOUNDING_PAUSE * (u32::try_from(place).ok()? + 1))
+            }
+            _ => listed,
+        }
+    }
+
     /// Begins to poll. The host may start a ring after `pause`, or never.
     pub(super) fn start(&mut self, pause: Option<Duration>, now: Duration) {
         self.stands_at = pause.map(|pause| now + pause);
         self.due = Some(now + pause.unwrap_or(FOUNDING_PAUSE).min(POLL_PAUSE));
     }
 
-    /// The bootstrappers have changed. The host may start a ring after `pause`, or never.
+    /// The bootstrappers or the rule have changed. The host may start a ring after `pause`, or never.
     pub(super) fn renew(&mut self, pause: Option<Duration>, now: Duration) {
-        self.stands_at = pause.map(|pause| self.stands_at.unwrap_or(now + pause));
+        self.stands_at =
+            pause.map(|pause| self.stands_at.unwrap_or(Duration::MAX).min(now + pause));
     }
 
     pub(super) const fn due(&self) -> Option<Duration> {
@@ -146,6 +186,24 @@ impl Founding {
 
     pub(super) const fn waiting(&self) -> Option<&Waiting> {
         self.waiting.as_ref()
+    }
+
+    /// The reason to wait, with the operator's next step if the rule is the reason.
+    pub(super) fn explain(&self, bootstrappers: &[NodeName]) -> Option<String> {
+        let silent = bootstrappers.iter().filter(|it| !self.met.contains(it));
+        let silent = Vec::from_iter(silent.map(NodeName::as_str)).join(", ");
+        match self.rule.filter(|_| self.obstacles.is_empty()) {
+            Some(FoundingRule::Never) => Some(
+                "it has no data, and only joins a running ring (bootstrap_expect = never): start \
+                 the hosts that have the data; if none has any, run `chordite found` on one host"
+                    .into(),
+            ),
+            Some(FoundingRule::All) if !silent.is_empty() => Some(format!(
+                "a new ring needs all its hosts (bootstrap_expect = all): start {silent}; if none \
+                 has any data, `chordite found` on one host begins without them"
+            )),
+            _ => self.waiting.as_ref().map(ToString::to_string),
+        }
     }
 
     pub(super) const fn is_poll(request: RequestId) -> bool {
@@ -160,7 +218,12 @@ impl Founding {
         now: Duration,
     ) -> Option<Message<'static>> {
         self.is_reached = Some(true);
-        if request.instance() != BALLOT {
+        if !self.is_immediate() {
+            // The sender may be of a ring that has grown since the bootstrappers were listed.
+            self.remember(from);
+        }
+        let abstains = matches!(self.rule, Some(FoundingRule::Never | FoundingRule::Now));
+        if request.instance() != BALLOT || abstains {
             return None;
         }
         let is_free = match self.candidate(now) {
@@ -196,7 +259,7 @@ impl Founding {
         }
         poll.answered.insert(from.clone());
         match message {
-            Message::Done => poll.votes += 1,
+            Message::Done => drop(poll.voters.insert(from.clone())),
             Message::Answer(Answer::Failed(failed)) if failed.code == FailureCode::Overloaded => {
                 poll.rival = Some(from.clone());
             }
@@ -230,16 +293,18 @@ impl Founding {
     }
 
     /// Ends the open poll if it is complete or overdue. Returns whether to start a ring now.
-    pub(super) fn decide(&mut self, now: Duration) -> bool {
+    pub(super) fn decide(&mut self, bootstrappers: &[NodeName], now: Duration) -> bool {
         let is_due = self.due.is_some_and(|due| due <= now);
         let Some(poll) = self.poll.take_if(|poll| is_due || poll.open.is_empty()) else {
             return false;
         };
         self.obstacles.retain(|_, (_, until)| *until > now);
-        self.waiting = self.obstacle().or_else(|| self.lack_of_votes(&poll, now));
-        let has_won = poll.is_standing && self.waiting.is_none();
+        self.waiting = self
+            .obstacle()
+            .or_else(|| self.lack_of_votes(&poll, bootstrappers, now));
+        let has_won = poll.is_standing && self.stands_at.is_some() && self.waiting.is_none();
         // A host tells its level after its first answer. That may show that the ring is not new.
-        let knows_levels = self.expected.is_none() || poll.answered.is_subset(&self.met);
+        let knows_levels = self.rule.is_none() || poll.answered.is_subset(&self.met);
         self.met = poll.answered;
         self.due = Some(match self.stands_at {
             _ if has_won => now,
@@ -255,7 +320,7 @@ impl Founding {
             return Vec::new();
         }
         let is_standing = self.is_standing(now);
-        let instance = if is_standing && self.expected.is_some() {
+        let instance = if is_standing && self.rule.is_some() {
             BALLOT
         } else {
             QUESTION
@@ -286,7 +351,7 @@ impl Founding {
     }
 
     fn is_standing(&self, now: Duration) -> bool {
-        let has_given_way = self.expected.is_some() && self.candidate(now).is_some();
+        let has_given_way = self.rule.is_some() && self.candidate(now).is_some();
         self.stands_at.is_some_and(|at| at <= now) && !has_given_way
     }
 
@@ -304,8 +369,20 @@ impl Founding {
         })
     }
 
-    fn lack_of_votes(&self, poll: &Poll, now: Duration) -> Option<Waiting> {
-        let (met, expected) = (poll.votes + 1, self.expected?);
+    fn lack_of_votes(
+        &self,
+        poll: &Poll,
+        bootstrappers: &[NodeName],
+        now: Duration,
+    ) -> Option<Waiting> {
+        let (met, expected) = match self.rule? {
+            FoundingRule::Votes(expected) => (poll.voters.len() + 1, expected),
+            FoundingRule::All => {
+                let voters = bootstrappers.iter().filter(|it| poll.voters.contains(it));
+                (voters.count() + 1, bootstrappers.len() + 1)
+            }
+            FoundingRule::Never | FoundingRule::Now => return None,
+        };
         match self.candidate(now).or(poll.rival.as_ref()) {
             Some(rival) => Some(Waiting::Rival(rival.clone())),
             None => {
@@ -321,6 +398,10 @@ const BALLOT: u16 = u16::MAX;
 
 const POLL_PAUSE: Duration = Duration::from_millis(500);
 const POLL_PATIENCE: Duration = Duration::from_secs(1);
+
+/// A blank host that lists only itself waits so long. If its ring has grown, the other hosts miss it
+/// and ask for it in this time.
+const LONE_PAUSE: Duration = Duration::from_secs(4);
 
 /// A vote outlasts the poll in which it counts, and the voter's next poll, which finds the new ring.
 const VOTE_AGE: Duration = Duration::from_secs(3);

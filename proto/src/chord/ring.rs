@@ -10,7 +10,7 @@ use crate::message::{Hello, Join, Message, Notify, ReplyTo, RequestId, RequestId
 use crate::peer::{NodeName, Peer};
 use crate::time::Now;
 
-use super::founding::{Founding, Waiting};
+use super::founding::{Founding, FoundingRule, Waiting};
 use super::inbox::not_member;
 use super::siblings;
 use super::successors::first_of_hosts;
@@ -105,7 +105,32 @@ impl Ring {
     /// Sets how many bootstrappers, this host included, must have met before it starts a ring; 1 by
     /// default. `None` is for a host that has been in a ring, and needs no meeting.
     pub const fn expect_bootstrappers(&mut self, count: Option<usize>) {
-        self.founding.expected = count;
+        self.founding.rule = match count {
+            Some(count) => Some(FoundingRule::Votes(count)),
+            None => None,
+        };
+    }
+
+    /// Sets when this host founds a ring. Returns false, and changes nothing, if it has been in one.
+    pub fn set_founding_rule(&mut self, rule: FoundingRule) -> bool {
+        let is_blank = self.founding.rule.is_some()
+            && matches!(self.members[0].phase(), Phase::Idle | Phase::Joining);
+        if is_blank && self.founding.rule.replace(rule) != Some(rule) && self.is_outside() {
+            self.founding.renew(self.founding_pause(), self.now);
+        }
+        is_blank
+    }
+
+    /// Lets a host that has been in a ring start it again, after the bootstrappers have had their
+    /// turn. They may all have left. Call this before [`Ring::start`].
+    pub const fn allow_restart(&mut self) {
+        self.founding.may_restart = true;
+    }
+
+    /// The number that [`Ring::want_hosts`] sets.
+    #[must_use]
+    pub fn hosts_wanted(&self) -> usize {
+        self.members[0].successors.hosts_wanted
     }
 
     /// Sets how many other hosts [`OwnMember::successors`] names if the ring has them. The default
@@ -133,20 +158,18 @@ impl Ring {
     }
 
     /// Joins a ring with virtual node 0, and then with the others. A host that knows no other one
-    /// starts a ring at once. A bootstrapper, or a host without any, does if it finds none.
+    /// starts a ring at once. A bootstrapper, or a host without any, does if it finds none. A blank
+    /// host also obeys its [`FoundingRule`].
     pub fn start(&mut self, now: Now) {
+        let pause = self.founding_pause();
         let first = &mut self.members[0];
         assert!(first.phase() == Phase::Idle, "a host is started once");
-        if first.cache.is_empty() {
+        if first.cache.is_empty() && self.founding.is_immediate() {
             siblings::found(&mut self.members, now.mono);
         } else {
-            let pause = match first.bootstrappers() {
-                [] => Some(Duration::ZERO),
-                _ => first.founding_pause(),
-            };
             self.founding.start(pause, now.mono);
             first.joining.is_led = true;
-            first.start(now);
+            first.begin_join(now.mono);
         }
         self.settle(now);
     }
@@ -155,6 +178,14 @@ impl Ring {
     #[must_use]
     pub fn waiting(&self) -> Option<&Waiting> {
         self.founding.waiting().filter(|_| self.is_outside())
+    }
+
+    /// The same in words for an operator, with the reasons that follow from the [`FoundingRule`].
+    #[must_use]
+    pub fn explain_waiting(&self) -> Option<String> {
+        let bootstrappers = self.members[0].bootstrappers();
+        self.is_outside()
+            .then(|| self.founding.explain(bootstrappers))?
     }
 
     /// `node` runs, but its settings or certificates allow no link. Call this before
@@ -386,11 +417,11 @@ impl Ring {
 
     /// Replaces the nodes through which members join and look for other rings.
     pub fn set_bootstrappers(&mut self, names: &[NodeName]) {
-        let before = self.members[0].founding_pause();
+        let before = self.founding_pause();
         for member in &mut self.members {
             member.set_bootstrappers(names);
         }
-        let pause = self.members[0].founding_pause();
+        let pause = self.founding_pause();
         if self.is_outside() && pause != before {
             self.founding.renew(pause, self.now);
         }
@@ -446,8 +477,14 @@ impl Ring {
         self.members[0].phase() == Phase::Joining
     }
 
+    fn founding_pause(&self) -> Option<Duration> {
+        let first = &self.members[0];
+        self.founding
+            .pause(first.bootstrappers(), first.founding_pause())
+    }
+
     fn seek_ring(&mut self, now: Duration) {
-        if self.founding.decide(now) {
+        if self.founding.decide(self.members[0].bootstrappers(), now) {
             return siblings::found(&mut self.members, now);
         }
         let asks = self.founding.ask(self.members[0].bootstrappers(), now);

@@ -9,7 +9,7 @@ use crate::engine::store::Eviction;
 use proto::limits;
 
 use super::super::value::{Admission, IoDriver, LogFormat, LogLevel, Minority, Routing};
-use super::super::{AUTO, Config, DEFAULT_P2P_ADDRESS};
+use super::super::{AUTO, Config, DEFAULT_P2P_ADDRESS, EXPECT_ALL, EXPECT_NEVER, EXPECT_NOW};
 use super::{Key, Kind, Section};
 use crate::engine::replica::DoubtRules;
 use crate::engine::wal::buffer::BLOCK_BYTES;
@@ -56,7 +56,7 @@ pub const KEYS: &[Key] = &[
         Kind::Count {
             min: 1,
             max: proto::work::DIFFICULTY_MAX as u64,
-            word: None,
+            words: &[],
             set: |c, v| c.difficulty = v as u8,
         },
         "The zero digits that a proof of work needs in an open ring; each takes 16 times as long",
@@ -237,7 +237,7 @@ pub const KEYS: &[Key] = &[
         Kind::Count {
             min: 1,
             max: SHARDS_MAX,
-            word: Some(("cores", cores)),
+            words: &[("cores", cores)],
             set: |c, v| c.shards = narrow(v),
         },
         "Worker threads, each with its own part of the store",
@@ -248,7 +248,8 @@ pub const KEYS: &[Key] = &[
         count(1, limits::REPLICATION_MAX as u64, |c, v| {
             c.replication = narrow(v);
         }),
-        "Hosts that have a copy of each value, the same for all members; at most successors + 1",
+        "Hosts that have a copy of each value, at most successors + 1; while members differ in it, the \
+         largest number holds",
     ),
     dht(
         "write_quorum",
@@ -277,12 +278,22 @@ pub const KEYS: &[Key] = &[
         "Whether hosts that reach at most half of a slot's copies serve it, the same for all \
          members; `refuse` needs data_dir, and a bootstrap_expect above half of the bootstrappers",
     ),
-    dht(
+    live(dht(
         "bootstrap_expect",
         Some("1"),
-        count(1, 255, |c, v| c.bootstrap_expect = narrow(v)),
-        "Bootstrappers, this node included, that must have met before one of them founds a new ring",
-    ),
+        Kind::Count {
+            min: 1,
+            max: 255,
+            words: &[
+                ("all", || EXPECT_ALL as u64),
+                ("never", || EXPECT_NEVER as u64),
+                ("now", || EXPECT_NOW as u64),
+            ],
+            set: |c, v| c.bootstrap_expect = narrow(v),
+        },
+        "Bootstrappers, this node included, that must have met before a node without data founds a \
+         new ring; with `never` it only joins, and `now` is what `serve --found` sets",
+    )),
     dht(
         "doubt_wait",
         Some("60s"),
@@ -329,7 +340,7 @@ pub const KEYS: &[Key] = &[
         Kind::Count {
             min: 1,
             max: limits::VIRTUAL_NODES_MAX as u64,
-            word: Some((AUTO, || 32)),
+            words: &[(AUTO, || 32)],
             set: |c, v| c.virtual_nodes = narrow(v),
         },
         "Places of this node on the ring; at most virtual_nodes_max. With `auto` a new node takes \
@@ -358,7 +369,7 @@ pub const KEYS: &[Key] = &[
         Kind::Count {
             min: 1,
             max: proto::kademlia::K_MAX as u64,
-            word: None,
+            words: &[],
             set: |c, v| c.kademlia.k = v as usize,
         },
         "Most contacts in a bucket, and in an answer",
@@ -369,7 +380,7 @@ pub const KEYS: &[Key] = &[
         Kind::Count {
             min: 1,
             max: 16,
-            word: None,
+            words: &[],
             set: |c, v| c.kademlia.alpha = v as usize,
         },
         "The nodes that a lookup asks in parallel",
@@ -390,7 +401,7 @@ pub const KEYS: &[Key] = &[
         Kind::Count {
             min: 1,
             max: 4_096,
-            word: None,
+            words: &[],
             set: |c, v| c.kademlia_links = v as usize,
         },
         "The links of a core beyond which it closes idle ones, except to hosts with its copies",
@@ -695,7 +706,7 @@ const fn count(min: u64, max: u64, set: fn(&mut Config, u64)) -> Kind {
     Kind::Count {
         min,
         max,
-        word: None,
+        words: &[],
         set,
     }
 }

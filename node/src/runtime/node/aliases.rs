@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use proto::chord::FoundingRule;
 use proto::link::{Link, LinkConfig};
 use proto::peer::NodeName;
 
@@ -90,15 +91,21 @@ fn expand(config: &Config, known: &BTreeMap<NodeName, Alias>) -> Vec<NodeName> {
         }
     }
     // A node that is among its bootstrappers may found a ring. A name may still lack some nodes, so that
-    // takes a second one, and more than half of those that it has.
+    // takes a second one, and all of those that it has, or with a number more than half.
     let silent: usize = known
         .values()
         .map(|it| it.addresses.saturating_sub(it.nodes.len().max(1)))
         .sum();
-    if config.bootstrap_expect <= (names.len() + silent).max(2) / 2
-        && !config.bootstrapper.contains(&config.advertise)
-    {
+    let lacks_nodes = match config.founding_rule() {
+        FoundingRule::Votes(count) => count <= (names.len() + silent).max(2) / 2,
+        _ => silent > 0 || names.len() < 2,
+    };
+    if lacks_nodes && !config.bootstrapper.contains(&config.advertise) {
         names.retain(|name| *name != config.advertise);
+        // A node without any bootstrappers founds a ring too.
+        if names.is_empty() {
+            names.clone_from(&config.bootstrapper);
+        }
     }
     names
 }

@@ -57,7 +57,12 @@ impl Connections {
         self.links.renew(&identity.links);
         self.links.lifetimes.set(config.lifetimes());
         self.shell.renew(config);
-        self.shell.input(|core, _| core.renew(&renewal(config)));
+        self.shell.input(|core, _| {
+            core.renew(&renewal(config));
+            if let Some(ring) = core.ring_mut() {
+                ring.set_founding_rule(config.founding_rule());
+            }
+        });
     }
 }
 

@@ -16,6 +16,7 @@ use proto::message::level::Level;
 use proto::message::scan::Tally;
 use proto::message::{Answer, LookupMode, Request, Summary};
 use proto::slot::Slot;
+use proto::time::Now;
 use tokio::sync::oneshot;
 
 use super::Current;
@@ -47,6 +48,8 @@ pub(crate) enum Call {
     Lookup(Id, LookupMode, oneshot::Sender<Answer<Vec<u8>>>),
     /// Look at the clients of the core, or add a watcher.
     Front(FrontCall),
+    /// Give the engine an input that it answers at once.
+    Engine(EngineCall),
     /// Take a step of a scan.
     Scan(ScanRequest, oneshot::Sender<AdminAnswer>),
     /// Count the values that the core serves in a slot; `None` if it is in doubt.
@@ -95,7 +98,26 @@ impl std::fmt::Debug for FrontCall {
     }
 }
 
+pub(crate) struct EngineCall(Box<OnEngine>);
+
+type OnEngine = dyn FnOnce(&mut Core, Now) + Send;
+
+impl std::fmt::Debug for EngineCall {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("EngineCall")
+    }
+}
+
 impl Call {
+    pub(super) fn engine<T: Send + 'static>(
+        input: impl FnOnce(&mut Core, Now) -> T + Send + 'static,
+        reply: oneshot::Sender<T>,
+    ) -> Self {
+        Self::Engine(EngineCall(Box::new(|core, now| {
+            drop(reply.send(input(core, now)))
+        })))
+    }
+
     pub(crate) fn front<T: Send + 'static>(
         look: impl FnOnce(&Rc<ApiConnections>) -> T + Send + 'static,
         reply: oneshot::Sender<T>,
@@ -218,9 +240,7 @@ impl CoreReport {
             };
             Self {
                 is_member: core.is_member(),
-                waiting: core
-                    .ring()
-                    .and_then(|ring| ring.waiting().map(ToString::to_string)),
+                waiting: core.ring().and_then(Ring::explain_waiting),
                 is_settled: core.ring().is_some_and(Ring::is_settled),
                 level: core.levels().own(),
                 counters: core.counters(),
@@ -326,6 +346,7 @@ pub(crate) async fn serve(
                 shell.input(|core, now| core.handle_lookup(ticket, target, mode, now));
             }
             Call::Front(FrontCall(call)) => call(&connections.api),
+            Call::Engine(EngineCall(input)) => shell.input(input),
             Call::Scan(request, reply) => {
                 let ticket = pending.start(Waiting::Admin(reply));
                 shell.input(|core, now| core.handle_scan(ticket, request, now));

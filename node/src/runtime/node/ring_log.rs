@@ -19,7 +19,7 @@ pub(crate) struct RingLog {
     neighbours: RefCell<BTreeSet<NodeName>>,
     /// When the next line about waiting is due, in monotonic time.
     wait_told_at: Cell<Option<Duration>>,
-    reason: RefCell<Option<Waiting>>,
+    reason: RefCell<Option<String>>,
 }
 
 impl RingLog {
@@ -78,21 +78,20 @@ impl RingLog {
 
     /// Logs a new reason to wait.
     fn tell_reason(&self, ring: &Ring, links: &Links) {
-        let is_new = |reason: &&Waiting| self.reason.borrow().as_ref() != Some(reason);
-        let (Some(reason), Some(first)) = (ring.waiting().filter(is_new), ring.members().first())
-        else {
+        let is_new = |reason: &String| self.reason.borrow().as_ref() != Some(reason);
+        let (Some(reason), Some(first)) = (
+            ring.explain_waiting().filter(is_new),
+            ring.members().first(),
+        ) else {
             return;
         };
         self.reason.replace(Some(reason.clone()));
         let name = first.me().name();
-        match reason {
-            Waiting::Unreached(_) | Waiting::Refused(..) => {
-                let links_accepted = links.counts.accepted.get();
-                tracing::warn!(%name, links_accepted, "this node starts no ring: {reason}");
-            }
-            Waiting::Member(_) | Waiting::Rival(_) | Waiting::TooFew { .. } => {
-                tracing::info!("this node starts no ring: {reason}");
-            }
+        if let Some(Waiting::Unreached(_) | Waiting::Refused(..)) = ring.waiting() {
+            let links_accepted = links.counts.accepted.get();
+            tracing::warn!(%name, links_accepted, "this node starts no ring: {reason}");
+        } else {
+            tracing::info!("this node starts no ring: {reason}");
         }
     }
 }

@@ -225,7 +225,11 @@ fn configure(core: &mut Core, config: &Config) {
     core.set_doubt_rules(config.doubt_rules());
     let is_blank = core.levels().own() == Level::Joining;
     if let Some(ring) = core.ring_mut() {
-        ring.expect_bootstrappers(is_blank.then_some(config.bootstrap_expect));
+        if is_blank {
+            ring.set_founding_rule(config.founding_rule());
+        } else {
+            ring.expect_bootstrappers(None);
+        }
         // The other holders, and two hosts to replace them. The next zone may be further away.
         if config.zone.is_blank() {
             ring.want_hosts(usize::from(config.replication) + 1);

@@ -1,10 +1,23 @@
 //! Which hosts start a ring, and which wait.
 
-use proto::chord::Waiting;
+use proto::chord::{FoundingRule, Waiting};
 
 use super::*;
 
 impl RingNet {
+    fn start_with(&mut self, host: u32, bootstrap: &[u32], prepare: impl FnOnce(&mut Ring)) {
+        let config = self.config(bootstrap.iter().copied().map(name).collect());
+        let mut ring = Ring::new(&config, &name(host), 1, 0, TAG_RING, 0);
+        prepare(&mut ring);
+        ring.start(self.time());
+        self.install(ring);
+        self.pump(host);
+    }
+
+    fn start_by(&mut self, host: u32, bootstrap: &[u32], rule: FoundingRule) {
+        self.start_with(host, bootstrap, |it| assert!(it.set_founding_rule(rule)));
+    }
+
     fn start_blank(&mut self, host: u32, bootstrap: &[u32], expected: usize) {
         self.start(host, bootstrap);
         self.host(host).ring.expect_bootstrappers(Some(expected));
@@ -69,4 +82,49 @@ fn a_first_host_joins_the_hosts_that_it_remembers_or_starts_at_once() {
         assert!(!net.host(0).ring.is_complete());
         net.settle(Duration::from_millis(300));
     }
+}
+
+#[test]
+fn no_other_host_votes_in_place_of_a_listed_one() {
+    let mut net = RingNet::empty(plan(0, 16));
+    for host in 0..3 {
+        net.start_by(host, &[0, 1, 3], FoundingRule::All);
+    }
+    net.run(seconds(60));
+    assert_eq!(net.members(), 0);
+    let why = net.host(1).ring.explain_waiting().unwrap();
+    assert!(why.contains(&format!("start {}", name(3))), "{why}");
+    net.start_by(3, &[0, 1, 3], FoundingRule::All);
+    net.settle(seconds(10));
+    assert_eq!(net.members(), 4);
+}
+
+#[test]
+fn a_host_of_an_existing_ring_prevents_a_founding_until_it_gets_the_order() {
+    let mut net = RingNet::empty(plan(0, 16));
+    net.start_by(0, &[0, 1], FoundingRule::All);
+    net.start_by(1, &[1], FoundingRule::Never);
+    net.run(seconds(60));
+    assert_eq!(net.members(), 0);
+    assert!(net.host(1).ring.set_founding_rule(FoundingRule::Now));
+    net.settle(seconds(10));
+    assert_eq!(net.members(), 2);
+    assert!(!net.host(1).ring.set_founding_rule(FoundingRule::Now));
+}
+
+#[test]
+fn hosts_restart_their_ring_without_any_bootstrapper() {
+    let mut net = RingNet::boot(plan(0, 16), 4);
+    net.settle(seconds(10));
+    (0..4).for_each(|host| net.kill(host));
+    let now = net.time();
+    for host in 1..4 {
+        net.start_with(host, &[0], |ring| {
+            ring.expect_bootstrappers(None);
+            ring.remember_hosts(&[1, 2, 3].map(name), now);
+            ring.allow_restart();
+        });
+    }
+    net.settle(seconds(15));
+    assert_eq!(net.members(), 3);
 }
