@@ -8,6 +8,12 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} does not answer: other nodes serve its values"
+      - alert: ChorditeHostDown
+        expr: max by (job) (chordite_hosts_down) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "a host of the ring is down, and its copies are not replaced: chordite ring names it"
       - alert: ChorditeNotMember
         expr: chordite_member == 0
         for: 1m

@@ -16,6 +16,7 @@ mod doctor;
 mod duration;
 mod endpoint;
 mod failure;
+mod forget;
 mod found;
 mod http;
 mod init;
@@ -88,6 +89,7 @@ enum Command {
     LogLevel(reload::LogLevelArgs),
     Found(found::Found),
     Leave(leave::Leave),
+    Forget(forget::Forget),
     Repair(leave::Repair),
     Upgrade(upgrade::Upgrade),
     AcceptLoss(accept_loss::AcceptLoss),
@@ -121,6 +123,7 @@ impl Command {
             Self::LogLevel(level) => level.run(),
             Self::Found(found) => found.run(),
             Self::Leave(leave) => leave.run(),
+            Self::Forget(forget) => forget.run(),
             Self::Repair(repair) => repair.run(),
             Self::Upgrade(upgrade) => upgrade.run(),
             Self::AcceptLoss(accept) => accept.run(),

@@ -5,6 +5,7 @@ pub(crate) mod files;
 pub mod folder;
 pub mod keys;
 pub mod manifest;
+pub mod peers;
 pub mod rebuild;
 pub mod rewrite;
 pub mod segments;

@@ -23,6 +23,7 @@ mod group;
 pub mod kind;
 mod labelled;
 pub(crate) mod protocol_1;
+mod report;
 mod scan;
 mod stream;
 
@@ -30,6 +31,7 @@ pub use decode::decode;
 pub use encode::{encode, encode_flagged};
 pub use error::DecodeError;
 pub use kind::allowed;
+pub use report::{decode_report, encode_report};
 pub use stream::AppendFrame;
 
 use crate::frame::{Frame, FrameError};

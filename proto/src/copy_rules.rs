@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::peer::is_plain_name;
 
 /// The settings of a node's copies. Nodes with other settings work together, but the ring then
-/// promises no more than the weaker ones allow.
+/// promises no more than the weaker ones allow. Of `replication`, the largest value holds.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct CopyRules {
     /// Hosts that have a copy of each value (`replication`).

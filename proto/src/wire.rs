@@ -494,6 +494,21 @@ pub(crate) enum GroupReply {
 }
 
 #[derive(Archive, Serialize)]
+pub(crate) struct Report<'a> {
+    pub(crate) replication: u8,
+    pub(crate) memory_max: u64,
+    pub(crate) is_full: bool,
+    pub(crate) certificate_end_s: u64,
+    /// Names of nodes, separated by spaces, as in `gone`.
+    #[rkyv(with = InlineAsBox)]
+    pub(crate) down: &'a str,
+    #[rkyv(with = InlineAsBox)]
+    pub(crate) gone: &'a str,
+    /// A time for each name in `gone`.
+    pub(crate) gone_at_ms: Vec<u64>,
+}
+
+#[derive(Archive, Serialize)]
 pub(crate) struct Level<'a> {
     pub(crate) level: u8,
     /// Names of nodes, separated by spaces.

@@ -9,6 +9,7 @@
 mod config;
 mod exchange;
 mod frames;
+mod hosts;
 mod lazy;
 
 use std::collections::BTreeMap;
@@ -49,6 +50,7 @@ use super::output::Output;
 use super::owner::{LocalRead, Located, Owner, OwnerConfig, Prepared};
 use super::replica::{CopiesReport, DoubtReport, DoubtRules, Replica, ReplicaConfig};
 use super::request::{AHEAD_MAX, Asker, AtOnce, Taker, Terms, Ticket};
+use super::roster::Roster;
 use super::scan::pager::Pager;
 use super::scan::{ScanError, ScanRequest, Scans};
 use super::shard::Shard;
@@ -69,6 +71,7 @@ pub struct Core {
     clock: RingClock,
     hold: Hold,
     levels: Levels,
+    roster: Option<Box<Roster>>,
     scans: Scans,
     pager: Pager,
     outbox: Outbox,
@@ -139,6 +142,7 @@ impl Core {
             clock: RingClock::new(core == 0),
             hold: Hold::default(),
             levels: Levels::default(),
+            roster: None,
             scans: Scans::new(RequestIds::new(core, TAG_SCAN, 0)),
             pager: Pager::default(),
             outbox: Outbox::new(core),
@@ -264,6 +268,9 @@ impl Core {
         }
         self.operators.handle_unreachable(name);
         self.levels.handle_unreachable(name);
+        if let Some(roster) = &mut self.roster {
+            roster.handle_unreachable(name);
+        }
         self.scans.handle_unreachable(name, now);
         self.router.handle_unreachable(name, now);
         self.gateway.handle_unreachable(name, was_up, now);
@@ -320,6 +327,9 @@ impl Core {
             );
             ring.handle_timeout(now);
         }
+        if let Some(roster) = &mut self.roster {
+            roster.handle_timeout(now);
+        }
         self.operators.handle_timeout(now);
         self.scans.handle_timeout(now);
         self.pager.handle_timeout(now);
@@ -334,6 +344,7 @@ impl Core {
         let ring = self.ring.as_ref();
         let parts = [
             ring.and_then(|ring| ring.timeout(Ring::poll_timeout)),
+            self.roster().and_then(Roster::poll_timeout),
             self.operators.poll_timeout(),
             self.inquiries.poll_timeout(),
             self.clock.poll_timeout(),
@@ -794,5 +805,7 @@ const TAG_LEVEL: u8 = 6;
 const TAG_SCAN: u8 = 7;
 /// Request ids of questions about clocks and about slots in doubt.
 const TAG_HEALTH: u8 = 8;
+/// Request ids of the roster.
+const TAG_ROSTER: u8 = 9;
 /// Less than a gateway waits for an answer.
 const PROGRAM_TIME_MAX: Duration = Duration::from_millis(200);

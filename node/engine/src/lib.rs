@@ -24,6 +24,7 @@ pub mod redis;
 pub mod replica;
 pub mod request;
 pub mod rewind;
+pub mod roster;
 pub mod scan;
 pub mod shard;
 pub mod store;

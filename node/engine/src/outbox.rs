@@ -117,14 +117,19 @@ impl Outbox {
         if reply.core != self.core {
             let mut frames = Vec::new();
             codec::encode(&mut frames, reply.request, message);
-            let mail = Mail::Reply {
-                link: reply.link,
-                frames,
-            };
-            return self.mail(reply.core, mail);
+            return self.reply_frame(reply, frames);
         }
         let index = self.reply_index(reply.link);
         codec::encode(self.frames(index), reply.request, message);
+    }
+
+    /// The same for a whole frame.
+    pub(super) fn reply_frame(&mut self, ReplyTo { core, link, .. }: ReplyTo, frames: Vec<u8>) {
+        if core == self.core {
+            self.relay(link, &frames);
+        } else {
+            self.mail(core, Mail::Reply { link, frames });
+        }
     }
 
     /// Passes on frames that another core encoded for one of this core's links.

@@ -63,7 +63,7 @@ use self::context::{Context, Host, PROBE_ROUND};
 pub use self::doubt::{DoubtReport, DoubtRules};
 use self::evidence::Evidence;
 pub use self::output::{Copies, CopiesReport, ReplicaConfig, ReplicaOutput};
-pub use self::placement::{Placement, Placement as Places};
+pub use self::placement::{Placement, Placement as Places, choose_hosts};
 use self::reach::{LOOK_PAUSE, RETRY};
 use self::receipts::Receipts;
 use self::slot::Loss;
@@ -205,6 +205,20 @@ impl Replica {
     /// Notes the zone of a host.
     pub fn handle_zone(&mut self, host: &NodeName, zone: Zone, copies: &mut impl Copies, now: Now) {
         if self.host.placement.set_zone(host, zone) {
+            self.host.number_at_change = self.host.number;
+            self.advance_all(copies, now);
+        }
+    }
+
+    /// Notes the number of copies that a host asks for.
+    pub(crate) fn handle_replication(
+        &mut self,
+        host: &NodeName,
+        wanted: usize,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        if self.host.placement.set_wanted(host, wanted) {
             self.host.number_at_change = self.host.number;
             self.advance_all(copies, now);
         }

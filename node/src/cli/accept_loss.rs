@@ -32,7 +32,7 @@ pub(crate) struct AcceptLoss {
 
 impl AcceptLoss {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
-        let members = self.admin.ring()?;
+        let (members, reports) = ring::survey(&self.admin)?;
         let (slots, awaited) = ring::doubt(&members);
         let facts = json!({ "slots": slots, "awaited": awaited });
         let hosts = if awaited.is_empty() {
@@ -47,6 +47,11 @@ impl AcceptLoss {
                 print::count(slots, "slot")
             ),
         };
+        if let Some(why) = reports.exclusion() {
+            eprintln!(
+                "chordite: the ring may serve without this host, and then nothing is lost: {why}"
+            );
+        }
         if self.dry_run || slots == 0 {
             return print::done(&format!("{plan}; nothing was changed"), self.json, facts);
         }

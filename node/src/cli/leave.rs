@@ -24,6 +24,9 @@ pub(crate) struct Leave {
     /// Report a failure if the node still has values to move after this time; it goes on
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = duration::parse)]
     limit: Duration,
+    /// Begin although the other nodes seem to lack the room or a majority
+    #[arg(long)]
+    force: bool,
     /// Print a JSON object
     #[arg(long)]
     json: bool,
@@ -59,8 +62,9 @@ impl Leave {
             timeout: self.limit,
             ..self.admin.clone()
         };
+        let path = format!("/leave?force={}", self.force);
         // The answer comes when other nodes have all values.
-        let leaving = thread::spawn(move || patient.post("/leave"));
+        let leaving = thread::spawn(move || patient.post(&path));
         let mut left = 0;
         while !leaving.is_finished() {
             if let Ok(answer) = self.admin.get("/status") {

@@ -17,6 +17,9 @@ pub(crate) struct Ready {
     /// Also demand that all copies of its values are complete
     #[arg(long)]
     level: bool,
+    /// Tell instead whether the ring serves all keys if this host stops now
+    #[arg(long)]
+    to_stop: bool,
     /// Wait so long for it
     #[arg(long, value_name = "TIME", default_value = "0", value_parser = duration::parse_or_zero)]
     wait: Duration,
@@ -29,7 +32,19 @@ pub(crate) struct Ready {
 
 impl Ready {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
-        let (is_ready, said) = match wait(&self.admin, self.level, self.wait) {
+        let answer = match self.to_stop {
+            true => wait_for(
+                &self.admin,
+                &format!("/readyz?to-stop&level={}", self.level),
+                self.wait,
+            ),
+            false => wait(&self.admin, self.level, self.wait),
+        };
+        let (is_ready, said) = match answer {
+// An older node ignores the question.
+Ok(answer) if self.to_stop && answer.status == 200 && !answer.text().contains("ready to stop") => {
+(false, "the node runs an older version, and cannot tell: use `chordite ready --level` on all hosts".into())
+}
             Ok(answer) => (answer.status == 200, answer.text().trim_end().to_owned()),
             Err(failure) => (false, failure.message),
         };
@@ -44,11 +59,13 @@ pub(super) fn wait(
     is_level: bool,
     limit: Duration,
 ) -> Result<Response, Failure> {
+    wait_for(admin, &format!("/readyz?level={is_level}"), limit)
+}
+
+fn wait_for(admin: &AdminArgs, path: &str, limit: Duration) -> Result<Response, Failure> {
     let start = Instant::now();
     loop {
-        let answer = admin
-            .ask("GET", &format!("/readyz?level={is_level}"), &[])
-            .map(|(_, answer)| answer);
+        let answer = admin.ask("GET", path, &[]).map(|(_, answer)| answer);
         if answer.as_ref().is_ok_and(|it| it.status == 200) || start.elapsed() >= limit {
             return answer;
         }

@@ -3,22 +3,25 @@
 mod check;
 mod dot;
 mod hosts;
+mod reports;
 mod share;
 mod svg;
 
 use std::collections::BTreeSet;
 
 use clap::Args;
-use node::engine::operators::member::{MemberName, RingMember, explain_doubt};
+use node::engine::operators::member::{MemberName, RingMember, advise_on_doubt};
 use node::exit::Exit;
 
 pub(crate) use check::{check, is_inside};
 pub(crate) use hosts::doubt;
+pub(crate) use reports::survey;
 pub(crate) use share::shares;
 
 #[cfg(test)]
 pub(crate) use check::tests::member;
 
+use self::reports::Reports;
 use super::admin::{self, AdminArgs};
 use super::failure::Failure;
 use super::{print, table};
@@ -52,10 +55,10 @@ impl Ring {
             print::node_json(admin::parse(&answer)?, "members")?;
             return Ok(Exit::Ok);
         }
-        let members = self.admin.ring()?;
+        let (members, reports) = survey(&self.admin)?;
         if self.check {
             let verdict = check(&members, self.admin.successors()?)?;
-            print::text(&verdict.to_string())?;
+            print::text(&format!("{}{verdict}", reports.warnings(&members)))?;
             return Ok(if verdict.is_clean() {
                 Exit::Ok
             } else {
@@ -71,23 +74,35 @@ impl Ring {
         } else if self.members {
             render_members(&members)
         } else {
-            render(&members)
+            render(&members, &reports)
         })?;
         Ok(Exit::Ok)
     }
 }
 
+/// Asks a node for the ring, and returns the tables of `chordite ring`.
+pub(crate) fn overview(admin: &AdminArgs) -> Result<String, Failure> {
+    survey(admin).map(|(members, reports)| render(&members, &reports))
+}
+
 /// The hosts of the ring, and its members.
-pub(crate) fn render(members: &[RingMember]) -> String {
+fn render(members: &[RingMember], reports: &Reports) -> String {
     let places = if is_crowded(members) {
         hosts::render_shares(members)
     } else {
         render_members(members)
     };
-    let mut text = format!("{}\n{places}", hosts::render(members));
+    let mut text = format!("{}\n{places}", hosts::render(members, reports));
+    let warnings = reports.warnings(members);
+    if !warnings.is_empty() {
+        text += &format!("\n{warnings}");
+    }
     let (slots, awaited) = doubt(members);
     if slots > 0 {
-        text += &format!("\n{}\n", explain_doubt(slots, awaited));
+        text += &format!(
+            "\n{}\n",
+            advise_on_doubt(slots, awaited, reports.exclusion())
+        );
     }
     for RingMember { node, host, .. } in members {
         if let Some(slots @ 1..) = host.as_ref().map(|it| it.slots_without_room) {

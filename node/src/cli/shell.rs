@@ -149,7 +149,7 @@ impl Session<'_> {
             Line::Delete(name) => return self.delete(&key::parse_text(name)?),
             Line::Lookup(name) => lookup::trace(&self.admin(), &key::parse_text(name)?.current)?,
             Line::Status => status::render(&self.admin().get("/status")?)?,
-            Line::Ring => ring::render(&self.admin().ring()?),
+            Line::Ring => ring::overview(&self.admin())?,
         };
         Ok(Some(text.into_bytes()))
     }

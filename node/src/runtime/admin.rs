@@ -30,10 +30,12 @@ mod cluster;
 mod conditions;
 mod doubt;
 mod flush;
+mod forget;
 mod found;
 mod info;
 mod keys;
 pub(crate) mod kv;
+mod leave;
 mod metrics;
 pub(crate) mod own_hosts;
 mod questions;
@@ -41,6 +43,8 @@ mod readiness;
 mod routing;
 pub(crate) mod server;
 mod status;
+mod survey;
+mod to_stop;
 mod upgrade;
 mod watch;
 
@@ -59,7 +63,8 @@ pub(super) fn router(node: Arc<Node>) -> Router {
         .route("/reload", post(reload))
         .route("/repair", post(repair))
         .route("/found", post(found::post))
-        .route("/leave", post(leave))
+        .route("/leave", post(leave::post))
+        .route("/forget", post(forget::post))
         .route("/upgrade", post(upgrade::post))
         .route("/accept-loss", post(doubt::accept_loss))
         .route("/log-level/{level}", post(log_level))
@@ -154,6 +159,8 @@ async fn livez() -> &'static str {
 struct ReadyQuery {
     verbose: Option<String>,
     level: Option<String>,
+    #[serde(rename = "to-stop")]
+    to_stop: Option<String>,
 }
 
 async fn readyz(
@@ -162,7 +169,11 @@ async fn readyz(
 ) -> Result<Response, Refusal> {
     let Query(query) = query.map_err(bad_query)?;
     let reports = node.reports().await;
-    let mut checks = readiness::checks(&node, reports.as_deref());
+    let is_to_stop = is_on(query.to_stop.as_deref());
+    let mut checks = match is_to_stop {
+        true => to_stop::checks(&node).await,
+        false => readiness::checks(&node, reports.as_deref()),
+    };
     if is_on(query.level.as_deref()) {
         checks.extend(readiness::level(reports.as_deref().unwrap_or_default()));
     }
@@ -178,7 +189,13 @@ async fn readyz(
             text.push_str(&format!("[{}] {what}\n", if is_ok { '+' } else { '-' }));
         }
     }
-    text.push_str(if is_ready { "ready\n" } else { "not ready\n" });
+    if query.verbose.is_some() || is_on(query.level.as_deref()) {
+        for (host, why) in reports.iter().flatten().flat_map(|it| &it.hosts_down) {
+            text.push_str(&format!("[!] {host} is down: {why}\n"));
+        }
+    }
+    text.push_str(if is_ready { "ready" } else { "not ready" });
+    text.push_str(if is_to_stop { " to stop\n" } else { "\n" });
     Ok((status, text).into_response())
 }
 
@@ -194,9 +211,7 @@ async fn status(State(node): State<Arc<Node>>) -> Result<Response, Refusal> {
 }
 
 async fn ring(State(node): State<Arc<Node>>) -> Result<Response, Refusal> {
-    let mut members = hosts(&node).await?;
-    doubt::add_to(&node, &mut members).await;
-    Ok(json(&members))
+    Ok(json(&survey::Survey::take(&node).await?.shown()))
 }
 
 /// All members of the ring, with the state of their hosts.
@@ -372,19 +387,6 @@ async fn repair(State(node): State<Arc<Node>>) -> Result<&'static str, Refusal> 
     Ok("all copies are being compared\n")
 }
 
-/// Retires the node. Answers when other nodes have all its values.
-async fn leave(State(node): State<Arc<Node>>) -> Result<&'static str, Refusal> {
-    let report = node.ask(0, Call::Report).await?;
-    if report.members_known == 0 {
-        let why = "there is no other node to take the values".to_owned();
-        return Err(Refusal(StatusCode::CONFLICT, why));
-    }
-    let relieved = node.retirement.done.notified();
-    node.retirement.begun.notify_one();
-    relieved.await;
-    Ok("other nodes have all values of this node\n")
-}
-
 async fn log_level(
     State(node): State<Arc<Node>>,
     Path(word): Path<String>,
@@ -411,7 +413,7 @@ fn json<T: Serialize>(body: &T) -> Response {
 async fn not_found() -> Refusal {
     no_page(
         "/livez /readyz /status /ring /lookup/{key} /kv/{key} /keys /metrics /openapi.json /backup, and \
-         for POST /reload /repair /leave /upgrade /accept-loss /restore /log-level/{level}",
+         for POST /reload /repair /found /leave /forget /upgrade /accept-loss /restore /log-level/{level}",
     )
 }
 
@@ -424,7 +426,7 @@ async fn wrong_method() -> Refusal {
     Refusal(
         StatusCode::METHOD_NOT_ALLOWED,
         "wrong method: pages take GET, /kv/{key} takes PUT, POST and DELETE as well, and /reload, \
-         /repair, /leave, /upgrade, /restore, /accept-loss and /log-level/{level} take only POST"
+         /repair, /found, /leave, /forget, /upgrade, /restore, /accept-loss and /log-level/{level} take only POST"
             .into(),
     )
 }

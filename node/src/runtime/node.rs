@@ -33,6 +33,7 @@ use super::rate_limits::{RateLimits, Service};
 use crate::config::Config;
 use crate::engine::core::{Core, CoreConfig, CoreRenewal, OPERATIONS_MAX};
 use crate::engine::replica::ReplicaConfig;
+use crate::engine::roster::Remembered;
 use crate::engine::shard::ShardConfig;
 use crate::engine::wal::settings::LogConfig;
 use crate::trust::Identity;
@@ -42,11 +43,13 @@ mod certificate_watch;
 mod connections;
 pub(crate) mod control;
 mod doubt_log;
+mod memory_log;
 mod pending;
 mod prepare;
 pub(crate) mod reload;
 mod reshard;
 mod ring_log;
+pub(crate) mod roster;
 pub(crate) mod start;
 pub(crate) mod stop;
 mod store_watch;
@@ -75,6 +78,8 @@ pub(crate) struct Node {
     pub(crate) phase: Mutex<Phase>,
     pub(crate) is_stopping: AtomicBool,
     pub(crate) retirement: Retirement,
+    /// The contents of `peers.json`. The lock is held while the file is written.
+    stored_peers: Arc<tokio::sync::Mutex<Remembered>>,
 }
 
 /// Events in the last minutes of a node that leaves for good.
@@ -207,6 +212,7 @@ impl Node {
             phase: Mutex::new(Phase::Preparing("starting".into())),
             is_stopping: AtomicBool::new(false),
             retirement: Retirement::default(),
+            stored_peers: Arc::default(),
         });
         Ok(Started {
             node,

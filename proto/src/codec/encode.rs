@@ -46,6 +46,12 @@ pub fn encode_flagged(out: &mut Vec<u8>, flags: u16, request: RequestId, message
         labelled::append_labels(out, message);
     }
     append_body(out, message);
+    end_frame(out, start);
+}
+
+/// Writes the length of the body into the header at `start`.
+#[inline(always)]
+pub(super) fn end_frame(out: &mut [u8], start: usize) {
     let frame = out.get_mut(start..);
     let (header, body) = frame
         .and_then(<[u8]>::split_first_chunk_mut::<HEADER_BYTES>)

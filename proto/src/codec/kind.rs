@@ -24,6 +24,9 @@
 //! Only for peers that take streams:
 //!  96  Append          97  Ack
 //!
+//! Only for peers that take reports:
+//! 106  Report
+//!
 //! Only with `routing = kademlia`:
 //! 100  FindNode       101  Nodes
 //! ```
@@ -145,6 +148,8 @@ pub const NODES: u8 = 101;
 pub const PUSH: u8 = 104;
 /// `Evict`.
 pub const EVICT: u8 = 105;
+/// `Report`, which [`super::decode_report`] reads.
+pub const REPORT: u8 = 106;
 
 /// The kind of a message.
 #[inline]
@@ -293,6 +298,7 @@ pub const fn name(kind: u8) -> &'static str {
 
         PUSH => "Push",
         EVICT => "Evict",
+        REPORT => "Report",
         ACK => "Ack",
         LABELLED_REQUEST => "LabelledRequest",
         LABELLED_ASK => "LabelledAsk",

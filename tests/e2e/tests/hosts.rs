@@ -5,6 +5,7 @@ mod bundles;
 mod certificates;
 mod containers;
 mod doctor;
+mod exclusion;
 mod memory;
 mod remote;
 pub(crate) mod shells;

@@ -17,7 +17,6 @@ use proto::message::scan::{Page, Scan};
 use proto::message::{
     Action, Answer, FailureCode, LookupMode, Message, ReplyTo, Request, RequestId, Role,
 };
-use proto::peer::Peer;
 
 use proto::time::Now;
 
@@ -223,6 +222,7 @@ impl Core {
         if self.owner.is_changed() {
             self.drain_owner();
         }
+        self.drain_roster();
         while let Some(output) = self.operators.poll_output(self.ring.as_deref(), now) {
             match output {
                 OperatorsOutput::Ask(to, request, message) => {
@@ -433,14 +433,8 @@ impl Core {
                 self.levels.raise(Level::Founding);
                 self.drain_levels();
             }
-            if view.is_serving() && view.own != self.view.own {
-                let own = self.config.name.clone();
-                let near = view
-                    .own
-                    .iter()
-                    .flat_map(|it| it.successors.iter().chain(&it.predecessor));
-                let hosts = near.map(Peer::name).filter(|host| **host != own);
-                self.steer_clock(|clock, now| clock.handle_hosts(hosts, now));
+            if view.own != self.view.own {
+                self.take_neighbours(&view);
             }
             for core in 1..self.config.cores {
                 self.outbox.mail(core, Mail::View(Arc::clone(&view)));

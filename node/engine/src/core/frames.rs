@@ -24,8 +24,8 @@ use thiserror::Error;
 
 use super::exchange::for_ring;
 use super::{
-    Core, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_OPERATION, TAG_RING, TAG_ROUTER,
-    TAG_SCAN,
+    Core, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_OPERATION, TAG_RING, TAG_ROSTER,
+    TAG_ROUTER, TAG_SCAN,
 };
 use crate::dispatch;
 use crate::levels::TooOld;
@@ -80,6 +80,9 @@ impl Core {
         self.drain_levels();
         if is_dialled {
             self.owner.handle_streams(name, streams_of(features));
+            if let Some(roster) = &mut self.roster {
+                roster.handle_hello(name, features);
+            }
         }
         if *name != self.config.name {
             self.steer_clock(|clock, _| clock.handle_link(name));
@@ -212,6 +215,7 @@ impl Core {
                 return Ok(());
             }
             Ok(message) => self.take_answer(request, from, for_ring(message, &self.levels)),
+            Err(_) if frame.header.kind == kind::REPORT => self.take_report(from, frame.body),
             Err(error) => Err(error.into()),
         };
         taken.inspect_err(|_| self.counters.misbehaviours += 1)
@@ -231,6 +235,11 @@ impl Core {
             TAG_RING => {
                 if let Some(ring) = &mut self.ring {
                     ring.handle_answer(request, from, &message, now)?;
+                }
+            }
+            TAG_ROSTER => {
+                if let Some(roster) = &mut self.roster {
+                    roster.handle_probed(from, matches!(message, Message::Neighbours(_)), now);
                 }
             }
             TAG_CRAWL => self.operators.handle_answer(request, from, message),
@@ -278,7 +287,12 @@ impl Core {
     /// the slot, and one for a summary to the core that it names.
     fn home(&self, header: &Header) -> Option<u8> {
         let home = match header.kind {
-            kind::GET_NEIGHBOURS | kind::NOTIFY | kind::JOIN | kind::LEAVE | kind::LEVEL => 0,
+            kind::GET_NEIGHBOURS
+            | kind::NOTIFY
+            | kind::JOIN
+            | kind::LEAVE
+            | kind::LEVEL
+            | kind::REPORT => 0,
             // One table hears all senders, so its answers are complete.
             kind::FIND_NODE => 0,
             kind::FOUND | kind::LOOKUP_FAILED => header.request.core(),
@@ -297,9 +311,11 @@ impl Core {
     /// Handles a frame that concerns this core.
     #[inline(never)]
     pub(super) fn take_frame(&mut self, sender: &Sender<'_>, header: &Header, body: &[u8]) {
-        let taken = codec::decode(&self.config.params, header.kind, body)
-            .map_err(BrokenRule::from)
-            .and_then(|message| self.take_message(sender, header, for_ring(message, &self.levels)));
+        let taken = match codec::decode(&self.config.params, header.kind, body) {
+            Ok(message) => self.take_message(sender, header, for_ring(message, &self.levels)),
+            Err(_) if header.kind == kind::REPORT => self.answer_report(sender, body),
+            Err(error) => Err(error.into()),
+        };
         if let Err(broken) = taken {
             self.counters.misbehaviours += 1;
             let ReplyTo { core, link, .. } = sender.reply;

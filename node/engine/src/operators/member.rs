@@ -2,6 +2,7 @@
 //! these.
 
 use proto::message::health::{ClockState, Doubt};
+use proto::message::report::Report;
 use proto::message::{LATENCY_BOUNDS_US, Summary};
 use proto::peer::Peer;
 use serde::{Deserialize, Serialize};
@@ -93,6 +94,37 @@ pub struct HostStatus {
     pub slots_without_room: u64,
 }
 
+/// The fields of `host` in `/ring` that come from a node's report. Older versions send none.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct HostReport {
+    /// Its own setting.
+    pub replication: u8,
+    /// Its setting, in bytes.
+    pub memory_max: u64,
+    /// The first end among its certificates, in seconds since 1970.
+    pub certificate_end_s: u64,
+    /// The hosts that it misses.
+    pub down: Vec<String>,
+    /// Sentences about this node for the operator.
+    pub warnings: Vec<String>,
+    /// Why running hosts may serve without it. Only the asked node tells that.
+    pub exclusion: Option<String>,
+}
+
+impl From<&Report> for HostReport {
+    fn from(report: &Report) -> Self {
+        Self {
+            replication: report.vitals.replication,
+            memory_max: report.vitals.memory_max,
+            certificate_end_s: report.vitals.certificate_end_s,
+            down: report.down.iter().map(ToString::to_string).collect(),
+            warnings: Vec::new(),
+            exclusion: None,
+        }
+    }
+}
+
 impl HostStatus {
     /// Adds the facts that a summary lacks.
     pub fn add_doubt(&mut self, doubt: &Doubt) {
@@ -123,6 +155,22 @@ pub fn explain_doubt(slots: u64, awaited: impl IntoIterator<Item = impl ToString
          `chordite accept-loss`",
         hosts.join(", ")
     )
+}
+
+/// The same, unless running hosts exclude this one. They may serve the slots, so that nothing is lost.
+#[must_use]
+pub fn advise_on_doubt(
+    slots: u64,
+    awaited: impl IntoIterator<Item = impl ToString>,
+    exclusion: Option<&str>,
+) -> String {
+    match exclusion {
+        None => explain_doubt(slots, awaited),
+        Some(why) => format!(
+            "slots in doubt: {slots}, because {why}; the ring may serve without this host, so \
+             correct that and give up no data"
+        ),
+    }
 }
 
 /// The number of requests up to a latency and above the next lower one.

@@ -215,6 +215,12 @@ impl Owner {
         self.look_around();
     }
 
+    pub(crate) fn handle_replication(&mut self, host: &NodeName, copies: usize, now: Now) {
+        self.replica
+            .handle_replication(host, copies, &mut self.shard, now);
+        self.look_around();
+    }
+
     /// This core did not run for some time: see [`Replica::handle_pause`].
     pub fn handle_pause(&mut self, now: Now) {
         self.replica.handle_pause(&mut self.shard, now);

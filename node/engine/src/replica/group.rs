@@ -357,8 +357,8 @@ impl Group {
         cx: &mut Context<'_>,
     ) -> Option<Vec<NodeName>> {
         let (hosts, term) = (Arc::clone(&self.mark.group), self.mark.term);
-        let is_complete =
-            holders.len() + 1 >= cx.host.config.copies && holders.iter().all(|it| self.counts(it));
+        let is_complete = holders.len() + 1 >= cx.host.placement.copies()
+            && holders.iter().all(|it| self.counts(it));
         for host in hosts.iter() {
             let is_replaced = is_complete && !holders.contains(host) && !is_wanted(host);
             let goes = match self.find(host).map_or(Tenure::Stays, |it| it.tenure) {
@@ -402,7 +402,8 @@ impl Group {
         if let Some(new) = new.find(|it| counts(it) && hosts.len() < GROUP_HOSTS_MAX) {
             return Some(hosts.iter().chain([new]).cloned().collect());
         }
-        let is_surplus = |it: &NodeName| hosts.len() > host.config.copies && !holders.contains(it);
+        let is_surplus =
+            |it: &NodeName| hosts.len() > host.placement.copies() && !holders.contains(it);
         let going = hosts
             .iter()
             .filter(|it| *it != me && (is_surplus(it) || leaves(it) && !may_grow));

@@ -338,7 +338,7 @@ impl Leadership {
         if !planted::is(Bug::ClaimAsksFew) {
             // Marks tell whether the nearest hosts are enough: see `advance_claim`.
             let most = if host.keeps_marks() {
-                host.config.copies.max(ASKED_FIRST_MIN)
+                host.placement.copies().max(ASKED_FIRST_MIN)
             } else {
                 usize::MAX
             };

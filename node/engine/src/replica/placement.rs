@@ -25,8 +25,10 @@ pub struct Placement {
     /// For each own member in the view, the first members of the other hosts after it, the nearest
     /// first.
     after: Vec<Vec<Peer>>,
-    /// The number of hosts that should have a copy of a slot.
+    /// The number of hosts that should have a copy of a slot: the largest one in `wanted`.
     copies: usize,
+    /// The setting `replication` of this host, and of the hosts that have a larger one.
+    wanted: BTreeMap<NodeName, usize>,
     /// The zones of hosts that have one, as far as they are known.
     zones: BTreeMap<NodeName, Zone>,
     /// Members of other hosts that the ring has lost, each with the time until which no other host
@@ -73,6 +75,7 @@ impl Placement {
             view: SharedView::default(),
             after: Vec::new(),
             copies,
+            wanted: [(name.clone(), copies)].into(),
             zones: BTreeMap::new(),
             lost: Vec::new(),
             gone: BTreeMap::new(),
@@ -173,6 +176,29 @@ impl Placement {
         has_changed
     }
 
+    pub(super) const fn copies(&self) -> usize {
+        self.copies
+    }
+
+    /// Notes the number of copies that another host asks for. Returns whether the largest one has
+    /// changed.
+    pub(super) fn set_wanted(&mut self, host: &NodeName, copies: usize) -> bool {
+        if *host == self.name {
+            return false;
+        }
+        if copies > self.wanted[&self.name] {
+            self.wanted.insert(host.clone(), copies);
+        } else {
+            self.wanted.remove(host);
+        }
+        let largest = self.wanted.values().copied().fold(1, usize::max);
+        let has_changed = std::mem::replace(&mut self.copies, largest) != largest;
+        if has_changed {
+            self.found = Found::default();
+        }
+        has_changed
+    }
+
     /// The hosts that should have a copy, besides this one.
     pub(super) fn holders(&self, slot: Slot) -> Arc<[NodeName]> {
         Arc::clone(
@@ -222,26 +248,9 @@ impl Placement {
         self.choose(own.chain(self.hosts_after(slot))).split_off(1)
     }
 
-    /// The hosts that should have a copy if the first one serves. A zone gets a second copy only
-    /// when all other zones have one.
     fn choose<'a>(&self, hosts: impl Iterator<Item = &'a NodeName>) -> Vec<NodeName> {
-        let (mut chosen, mut others) = (Vec::new(), Vec::new());
-        let mut zones = Vec::new();
-        for host in hosts {
-            let zone = self.zones.get(host);
-            if zone.is_some_and(|zone| zones.contains(zone)) {
-                others.push(host.clone());
-                continue;
-            }
-            zones.extend(zone);
-            chosen.push(host.clone());
-            if chosen.len() == self.copies {
-                break;
-            }
-        }
-        chosen.extend(others);
-        chosen.truncate(self.copies);
-        chosen
+        let chosen = choose_hosts(hosts, self.copies, |host| self.zones.get(host));
+        chosen.into_iter().cloned().collect()
     }
 
     /// Whether a host should have a copy only because another one does not do its part now: that
@@ -283,11 +292,17 @@ impl Placement {
     /// Returns whether any was kept.
     pub(super) fn forget_lost(&mut self, host: &NodeName, until: Duration) -> bool {
         self.gone.insert(host.clone(), until);
-        self.give_up(|(peer, _)| peer.name() == host)
+        self.set_wanted(host, 0) | self.give_up(|(peer, _)| peer.name() == host)
     }
 
     fn give_up(&mut self, is_meant: impl Fn(&(Peer, Duration)) -> bool) -> bool {
-        let has_any = self.lost.extract_if(.., |it| is_meant(it)).count() > 0;
+        let lost = Vec::from_iter(self.lost.extract_if(.., |it| is_meant(it)));
+        for (peer, _) in &lost {
+            if self.neighbours().all(|it| it != peer.name()) {
+                self.set_wanted(peer.name(), 0);
+            }
+        }
+        let has_any = !lost.is_empty();
         if has_any {
             self.found = Found::default();
         }
@@ -333,6 +348,32 @@ impl Placement {
     pub(super) fn neighbours(&self) -> impl Iterator<Item = &NodeName> {
         self.after.iter().flatten().map(Peer::name)
     }
+}
+
+/// The hosts that should have a copy if the first one serves. A zone gets a second copy only when
+/// all other zones have one.
+pub fn choose_hosts<H: Copy, Z: PartialEq>(
+    hosts: impl Iterator<Item = H>,
+    copies: usize,
+    zone_of: impl Fn(H) -> Option<Z>,
+) -> Vec<H> {
+    let (mut chosen, mut others) = (Vec::new(), Vec::new());
+    let mut zones = Vec::new();
+    for host in hosts {
+        let zone = zone_of(host);
+        if zone.as_ref().is_some_and(|zone| zones.contains(zone)) {
+            others.push(host);
+            continue;
+        }
+        zones.extend(zone);
+        chosen.push(host);
+        if chosen.len() == copies {
+            break;
+        }
+    }
+    chosen.extend(others);
+    chosen.truncate(copies);
+    chosen
 }
 
 /// Whether a member is among the neighbours of a member of this host.

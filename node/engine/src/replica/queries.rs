@@ -41,6 +41,12 @@ impl Replica {
         self.host.ticket
     }
 
+    /// The number of copies of each slot: the largest `replication` of this host and its peers.
+    #[must_use]
+    pub const fn replication(&self) -> usize {
+        self.host.placement.copies()
+    }
+
     /// Whether the ring keeps marks.
     #[must_use]
     pub const fn keeps_marks(&self) -> bool {
@@ -105,7 +111,7 @@ impl Replica {
     #[must_use]
     pub fn is_single(&self, slot: Slot) -> bool {
         let is_shared = self.slots.shared.contains(slot) || self.needs_majority();
-        !is_shared && (self.host.config.copies < 2 || self.places().holders(slot).is_empty())
+        !is_shared && (self.host.placement.copies() < 2 || self.places().holders(slot).is_empty())
     }
 
     pub(crate) fn is_in_sync(&self, slot: Slot, host: &NodeName) -> bool {

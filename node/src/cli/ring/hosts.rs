@@ -2,16 +2,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use node::engine::operators::member::{HostStatus, RingMember};
+use node::engine::operators::member::{HostReport, HostStatus, RingMember};
+use node::utc;
 
-use super::share;
+use super::{Reports, share};
 use crate::cli::table;
 
 /// A table of the hosts in the order of their first members. `-` is a figure that is not known.
-pub(super) fn render(members: &[RingMember]) -> String {
-    let mut seen = BTreeSet::new();
+pub(super) fn render(members: &[RingMember], reports: &Reports) -> String {
+    let down = reports.down(members);
+    let mut seen = down.clone();
     let first = members.iter().filter(|member| seen.insert(&member.node));
-    let rows: Vec<_> = first.map(row).collect();
+    let rows = first.map(|it| {
+        row(
+            &it.node,
+            it.host_state(),
+            it.host.as_ref(),
+            reports.0.get(&it.node),
+        )
+    });
+    let rows: Vec<_> = rows
+        .chain(down.iter().map(|host| row(host, "down", None, None)))
+        .collect();
     let head = [
         "HOST",
         "STATE",
@@ -24,6 +36,9 @@ pub(super) fn render(members: &[RingMember]) -> String {
         "BYTES_SENT",
         "SKEW_MS",
         "IN_DOUBT",
+        "REPLICATION",
+        "MEMORY",
+        "CERT_END",
     ];
     table::render(head, &rows)
 }
@@ -67,15 +82,23 @@ pub(crate) fn doubt(members: &[RingMember]) -> (u64, Vec<&str>) {
     (slots, Vec::from_iter(awaited))
 }
 
-fn row(member: &RingMember) -> [String; 11] {
+fn row(
+    name: &str,
+    state: &str,
+    host: Option<&HostStatus>,
+    report: Option<&HostReport>,
+) -> [String; 14] {
     let figure = |field: fn(&HostStatus) -> u64| {
-        let host = member.host.as_ref();
         host.map_or_else(|| "-".to_owned(), |host| field(host).to_string())
     };
-    let zone = member.host.as_ref().and_then(|host| host.zone.clone());
+    let reported = |show: fn(&HostStatus, &HostReport) -> String| {
+        host.zip(report)
+            .map_or_else(|| "-".to_owned(), |(host, report)| show(host, report))
+    };
+    let zone = host.and_then(|host| host.zone.clone());
     [
-        member.node.clone(),
-        member.host_state().to_owned(),
+        name.to_owned(),
+        state.to_owned(),
         zone.unwrap_or_else(|| "-".to_owned()),
         figure(|host| host.slots_served),
         figure(|host| host.slots_unserved),
@@ -85,6 +108,14 @@ fn row(member: &RingMember) -> [String; 11] {
         figure(|host| host.bytes_sent),
         figure(|host| host.clock_skew_ms),
         figure(|host| host.slots_in_doubt),
+        reported(|_, it| it.replication.to_string()),
+        reported(|host, it| {
+            format!(
+                "{}%",
+                host.store_bytes.saturating_mul(100) / it.memory_max.max(1)
+            )
+        }),
+        reported(|_, it| format!("{:.10}", utc::show(it.certificate_end_s))),
     ]
 }
 
@@ -112,7 +143,7 @@ mod tests {
         let name = ring[0].node.clone();
         ring[1].node = name;
         ring[2].phase = "unreachable".into();
-        let text = render(&ring);
+        let text = render(&ring, &Reports::default());
         let rows = text.lines().skip(1).map(|line| {
             let words: Vec<&str> = line.split_whitespace().collect();
             words.join(" ")
@@ -121,8 +152,8 @@ mod tests {
         assert_eq!(
             rows,
             [
-                "n1:1 claiming east 5 2 3 40 6 70 8 1",
-                "n3:1 unreachable - - - - - - - - -"
+                "n1:1 claiming east 5 2 3 40 6 70 8 1 - - -",
+                "n3:1 unreachable - - - - - - - - - - - -"
             ]
         );
     }

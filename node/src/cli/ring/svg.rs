@@ -117,7 +117,12 @@ mod tests {
             ["host:0", "host:1", "<polyline"].map(|it| svg.matches(it).count()),
             [1, 1, 64]
         );
-        assert_eq!(super::super::render(&ring).lines().count(), 7);
+        assert_eq!(
+            super::super::render(&ring, &Default::default())
+                .lines()
+                .count(),
+            7
+        );
     }
 
     #[test]

@@ -319,6 +319,12 @@ fn of_node(node: &Node, reports: &[CoreReport]) -> Vec<Figure<f64>> {
             None,
             doubt.awaited.len() as f64,
         ),
+        figure(
+            "hosts_down",
+            "Hosts of the ring that this node misses, and that have not left",
+            None,
+            reports.first().map_or(0, |core| core.hosts_down.len()) as f64,
+        ),
         figure("cores", "Worker threads", None, f64::from(cores)),
         figure("open_files", "Files and sockets open", None, open as f64),
         figure(

@@ -3,10 +3,9 @@
 
 use proto::message::health::ClockState;
 
-use crate::engine::operators::member::explain_doubt;
 use crate::engine::wal::log::AppendError;
 use crate::runtime::clock::explain_correction;
-use crate::runtime::node::control::{CoreReport, total_doubt};
+use crate::runtime::node::control::{CoreReport, doubt_advice, total_doubt};
 use crate::runtime::node::start::Progress;
 use crate::runtime::node::{NoAnswer, Node, Phase, wall_clock};
 
@@ -85,12 +84,9 @@ fn clock(cores: &[CoreReport]) -> Check {
 /// started in turn would wait for each other.
 pub(super) fn level(cores: &[CoreReport]) -> [Check; 3] {
     let doubt = total_doubt(cores.iter().map(|core| &core.doubt));
-    let known = match doubt.in_doubt {
-        0 => (true, "knows its slots".into()),
-        slots => (
-            false,
-            format!("knows its slots: {}", explain_doubt(slots, &doubt.awaited)),
-        ),
+    let known = match doubt_advice(cores) {
+        None => (true, "knows its slots".into()),
+        Some(advice) => (false, format!("knows its slots: {advice}")),
     };
     let room = match doubt.without_room {
         0 => (true, "room".into()),

@@ -1,13 +1,15 @@
 //! The answer of `/status`: settings of the node, and the figures of its cores as sums.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
 use super::routing::{DelayStatus, KademliaStatus};
 use super::{metrics, readiness};
 use crate::config;
-use crate::engine::operators::member::{RingStatus, explain_doubt};
+use crate::engine::operators::member::RingStatus;
 use crate::engine::wal::log::LogReport;
-use crate::runtime::node::control::{CoreReport, total_doubt};
+use crate::runtime::node::control::{CoreReport, doubt_advice, total_doubt};
 use crate::runtime::node::{Node, resident_bytes};
 
 #[derive(Serialize)]
@@ -47,6 +49,8 @@ pub(super) struct NodeStatus {
     records: u64,
     copies: CopiesStatus,
     doubt: DoubtStatus,
+    /// The hosts that this node misses, each with the reason.
+    hosts_down: BTreeMap<String, String>,
     /// The ring's time minus that of the host, while the host's clock is wrong; otherwise 0.
     clock_correction_ms: i64,
     /// `None` without a data folder.
@@ -182,6 +186,10 @@ impl NodeStatus {
                 clock_skew_ms: metrics::clock_skew_ms(reports),
             },
             doubt: DoubtStatus::of(reports),
+            hosts_down: reports
+                .iter()
+                .flat_map(|it| it.hosts_down.clone())
+                .collect(),
             clock_correction_ms: reports.first().map_or(0, |core| core.clock_correction_ms),
             wal: config
                 .data_dir
@@ -207,7 +215,7 @@ impl DoubtStatus {
         Self {
             slots: doubt.in_doubt,
             awaited: doubt.awaited.iter().map(ToString::to_string).collect(),
-            advice: (doubt.in_doubt > 0).then(|| explain_doubt(doubt.in_doubt, &doubt.awaited)),
+            advice: doubt_advice(reports),
             without_room: doubt.without_room,
             presumed: doubt.presumed,
             given_up: doubt.given_up,

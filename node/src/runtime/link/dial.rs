@@ -43,6 +43,9 @@ pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>, p
         {
             ring.handle_refusal(&name, end.to_string(), now);
         }
+        if !was_up && let Some(roster) = core.roster_mut() {
+            roster.handle_dial_failed(&name, end.is_refusal().then(|| end.to_string()), now);
+        }
         core.handle_unreachable(&name, was_up, now);
     });
 }

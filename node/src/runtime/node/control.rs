@@ -1,6 +1,7 @@
 //! The calls of the admin thread to the cores, which are the only way between them. Each core gets
 //! its calls over a bounded channel, and answers over a channel that is made for the call.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use crate::engine::core::Core;
 use crate::engine::counters::Counters;
 use crate::engine::levels::Levels;
 use crate::engine::operators::inquiries::Inquiry;
+use crate::engine::operators::member::advise_on_doubt;
 use crate::engine::operators::{AdminAnswer, AdminRequest};
 use crate::engine::replica::{CopiesReport, DoubtReport};
 use crate::engine::scan::ScanRequest;
@@ -114,7 +116,7 @@ impl Call {
         reply: oneshot::Sender<T>,
     ) -> Self {
         Self::Engine(EngineCall(Box::new(|core, now| {
-            drop(reply.send(input(core, now)))
+            drop(reply.send(input(core, now)));
         })))
     }
 
@@ -136,7 +138,10 @@ pub(crate) struct Health {
     pub(crate) log_failure: Option<String>,
     /// Whether the ring keeps copies and has other hosts.
     pub(crate) is_replicated: bool,
-    pub(crate) dropped_tombstones: u64,
+    pub(crate) memory: ShardMemory,
+    /// Writes refused at `memory_max` since the start.
+    pub(crate) refused_full: u64,
+    pub(crate) level: Level,
     pub(crate) doubt: DoubtReport,
 }
 
@@ -151,8 +156,10 @@ impl Health {
         };
         Self {
             log_failure,
-            is_replicated: core.copies_config().copies > 1 && core.replica().places().has_others(),
-            dropped_tombstones: core.shard().memory().dropped_tombstones,
+            is_replicated: core.replica().replication() > 1 && core.replica().places().has_others(),
+            memory: core.shard().memory(),
+            refused_full: core.shard().counters().refused_full,
+            level: core.levels().own(),
             doubt: core.doubt_report(),
         }
     }
@@ -164,6 +171,10 @@ pub(crate) struct CoreReport {
     pub(crate) is_member: bool,
     /// Why it is none yet, if core 0 knows.
     pub(crate) waiting: Option<String>,
+    /// The hosts that are down, each with the reason. Only core 0 knows them.
+    pub(crate) hosts_down: BTreeMap<String, String>,
+    /// Why running hosts may serve without this one, if core 0 knows.
+    pub(crate) exclusion: Option<String>,
     /// Whether the node and its neighbours agree. Only core 0, which holds the ring, knows it.
     pub(crate) is_settled: bool,
     pub(crate) level: Level,
@@ -241,6 +252,8 @@ impl CoreReport {
             Self {
                 is_member: core.is_member(),
                 waiting: core.ring().and_then(Ring::explain_waiting),
+                hosts_down: core.roster().map(super::roster::down).unwrap_or_default(),
+                exclusion: core.roster().and_then(|it| it.exclusion(shell.last_turn())),
                 is_settled: core.ring().is_some_and(Ring::is_settled),
                 level: core.levels().own(),
                 counters: core.counters(),
@@ -271,6 +284,13 @@ impl CoreReport {
             }
         })
     }
+}
+
+/// The way out, while slots of these cores are in doubt.
+pub(crate) fn doubt_advice(cores: &[CoreReport]) -> Option<String> {
+    let doubt = total_doubt(cores.iter().map(|core| &core.doubt));
+    let exclusion = cores.first()?.exclusion.as_deref();
+    (doubt.in_doubt > 0).then(|| advise_on_doubt(doubt.in_doubt, &doubt.awaited, exclusion))
 }
 
 /// The slots in doubt of all cores together.

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::engine::operators::member::explain_doubt;
+use crate::engine::operators::member::advise_on_doubt;
 use crate::engine::replica::DoubtReport;
 
 #[derive(Default)]
@@ -11,11 +11,12 @@ pub(super) struct DoubtLog {
     last: DoubtReport,
     doubt_told_at: Option<Instant>,
     room_told_at: Option<Instant>,
+    was_excluded: bool,
 }
 
 impl DoubtLog {
     /// Logs what has changed since the last report, and repeats what lasts.
-    pub(super) fn look(&mut self, report: DoubtReport) {
+    pub(super) fn look(&mut self, report: DoubtReport, exclusion: Option<&str>) {
         let last = &self.last;
         if report.presumed > last.presumed {
             tracing::warn!(
@@ -30,9 +31,15 @@ impl DoubtLog {
                 "a loss was accepted: slots are served with the records in reach, and may lack values"
             );
         }
+        if !std::mem::replace(&mut self.was_excluded, exclusion.is_some()) && self.was_excluded {
+            self.doubt_told_at = None;
+        }
         // A moment of doubt is usual while hosts start.
         if report.in_doubt > 0 && last.in_doubt > 0 && is_due(&mut self.doubt_told_at) {
-            tracing::warn!("{}", explain_doubt(report.in_doubt, &report.awaited));
+            tracing::warn!(
+                "{}",
+                advise_on_doubt(report.in_doubt, &report.awaited, exclusion)
+            );
         }
         if report.in_doubt == 0 && self.doubt_told_at.take().is_some() {
             tracing::info!("no slot is in doubt any more");
@@ -48,7 +55,7 @@ impl DoubtLog {
     }
 }
 
-fn is_due(told_at: &mut Option<Instant>) -> bool {
+pub(super) fn is_due(told_at: &mut Option<Instant>) -> bool {
     let is_due = told_at.is_none_or(|at| at.elapsed() >= WARNING_PAUSE);
     if is_due {
         *told_at = Some(Instant::now());

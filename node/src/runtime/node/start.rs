@@ -66,6 +66,9 @@ impl Startup {
             let removed = data.remove_others();
             removed.map_err(|error| ServeError::data(&node.current().config, error))?;
         }
+        super::roster::restore(node)
+            .await
+            .map_err(|_| ServeError::WorkerLost)?;
         // Core 0 comes last, because it joins the ring: by then every core has to serve.
         for core in (0..node.cores.len()).rev() {
             let opened = node.ask(core, Call::Open).await;

@@ -26,6 +26,7 @@ use super::certificate_watch;
 use super::control::Call;
 use super::prepare;
 use super::reload::Reloader;
+use super::roster;
 use super::start::Startup;
 use super::store_watch;
 use super::{Node, Started};
@@ -74,7 +75,7 @@ where
         let end = match lived {
             Ok(end) => end,
             // The memory may have the last copy of some values.
-            Err(ServeError::LogFailed { .. }) => End::Retired,
+            Err(ServeError::LogFailed { .. }) => End::Failed,
             Err(_) => End::Stopped,
         };
         let lived = lived.map(|_| ());
@@ -84,7 +85,7 @@ where
             return lived;
         }
         let mut stopped = pin!(stop(&node, workers, end));
-        let mut is_first = end == End::Retired;
+        let mut is_first = end.moves_values();
         loop {
             tokio::select! {
                 () = &mut stopped => break,
@@ -114,8 +115,16 @@ enum End {
     Stopped,
     /// It was stopped together with the other nodes of its ring.
     StoppedWithAll,
-    /// An operator has retired it, or its log has failed. All its values have to move.
+    /// An operator has retired it.
     Retired,
+    /// Its log has failed. Unlike a retired node, it counts as down afterwards.
+    Failed,
+}
+
+impl End {
+    const fn moves_values(self) -> bool {
+        matches!(self, Self::Retired | Self::Failed)
+    }
 }
 
 /// Finishes the node's start and waits for the first signal, or for an error that ends the node.
@@ -134,6 +143,7 @@ async fn live(
                 tokio::select! {
                     name = signals.next() => name,
                     error = store_watch::run(node) => return Err(error),
+                    never = roster::watch(node) => match never {},
                     () = node.retirement.begun.notified() => {
                         tracing::info!("an operator retires this node");
                         return Ok(End::Retired);
@@ -188,7 +198,7 @@ async fn stop(node: &Node, workers: Vec<JoinHandle<()>>, end: End) {
     node.is_stopping.store(true, Ordering::Relaxed);
     // Retiring takes as long as the values need. Once told that the node stops, systemd would limit that
     // time, and would send no SIGTERM for `systemctl stop`.
-    if end != End::Retired {
+    if !end.moves_values() {
         announce_stop();
     }
     if node.is_serving() {
@@ -217,16 +227,20 @@ async fn retire(node: &Node, end: End) {
         tracing::warn!("some clients did not read their last answers in time");
     }
     if end != End::StoppedWithAll {
-        hand_over(node, end == End::Retired).await;
+        hand_over(node, end).await;
     }
     let written = timeout(FINISH_DEADLINE, all(node, Call::CloseLog)).await;
     if written.is_err() {
         tracing::warn!("the log was not flushed in time");
     }
+    if let Err(error) = roster::store(node).await {
+        tracing::warn!("the list of peers was not saved: {error}");
+    }
 }
 
 /// Leaves the ring, hands the records over and answers other nodes.
-async fn hand_over(node: &Node, is_for_good: bool) {
+async fn hand_over(node: &Node, end: End) {
+    let is_for_good = end.moves_values();
     // The other hosts must know that this one still has records before they serve its keys.
     let told = all(node, |reply| Call::Retire { is_for_good, reply });
     let told = timeout(FINISH_DEADLINE, told).await;
@@ -243,6 +257,9 @@ async fn hand_over(node: &Node, is_for_good: bool) {
         tokio::select! {
             () = handed_over => {
                 tracing::info!("other nodes have all values of this one");
+                if end == End::Retired && roster::take_leave(node).await.is_err() {
+                    tracing::warn!("other hosts may show this one as down: run `chordite forget` there");
+                }
                 node.retirement.done.notify_waiters();
             }
             () = warn_while_waiting() => {}

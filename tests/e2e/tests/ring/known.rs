@@ -6,5 +6,6 @@ mod cuts;
 pub(crate) mod hosts;
 mod losses;
 mod moves;
+mod operations;
 mod restarts;
 mod stock;

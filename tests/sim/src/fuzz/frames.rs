@@ -19,6 +19,16 @@ pub fn frames(data: &[u8]) -> bool {
 }
 
 fn round_trip(kind: u8, body: &[u8]) -> bool {
+    if kind == codec::kind::REPORT
+        && let Ok(report) = codec::decode_report(body)
+    {
+        let frame = codec::encode_report(RequestId(1), &report);
+        assert_eq!(
+            codec::decode_report(&frame[proto::frame::HEADER_BYTES..]),
+            Ok(report)
+        );
+        return true;
+    }
     let params = params();
     let Ok(message) = codec::decode(&params, kind, body) else {
         return false;

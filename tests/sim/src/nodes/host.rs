@@ -5,6 +5,7 @@ use engine::core::Core;
 use engine::mail::Parcel;
 use engine::operators::AdminRequest;
 use engine::request::Ticket;
+use engine::roster::Remembered;
 use engine::scan::ScanRequest;
 use engine::wal::disk::DiskDone;
 use proto::id::Id;
@@ -101,6 +102,8 @@ pub(super) enum Stage {
 
 /// A core with the state that the runtime keeps for it.
 pub(super) struct Seat {
+    /// The hosts that the process before has remembered, until the core opens.
+    pub(super) stored_peers: Option<Remembered>,
     pub(super) core: Core,
     pub(super) inbox: Vec<Input>,
     /// The end of the current turn.
@@ -144,7 +147,8 @@ pub(super) enum Input {
     Ask(Ticket, Asked),
     Admin(Ticket, AdminRequest),
     Scan(Ticket, ScanRequest),
-    Upgrade,
+    /// A call of the admin thread.
+    Engine(fn(&mut Core, Now)),
     AcceptLoss,
     /// The memory limit has changed.
     Renew,
@@ -232,6 +236,7 @@ impl Host {
 impl Seat {
     pub(super) fn new(core: Core, nodes: usize, cores: u8) -> Self {
         Self {
+            stored_peers: None,
             core,
             inbox: Vec::new(),
             busy_until: 0,

@@ -50,7 +50,14 @@ impl World {
             if self.hosts[node].is_founder {
                 core.restore_founder();
             }
-            seats.push(Seat::new(core, self.setup.nodes, cores));
+            let roster = self
+                .last_core(node, 0)
+                .and_then(Core::roster)
+                .filter(|_| self.setup.log.is_some());
+            seats.push(Seat {
+                stored_peers: roster.map(|it| it.remembered().clone()),
+                ..Seat::new(core, self.setup.nodes, cores)
+            });
         }
         let host = &mut self.hosts[node];
         host.bootstrap = names;

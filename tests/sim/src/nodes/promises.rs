@@ -218,7 +218,8 @@ impl Run {
             Marking::Planned(at)
                 if at <= self.world.now() && !self.is_liveness && self.is_sound() =>
             {
-                self.world.tell(0, |_| Input::Upgrade);
+                self.world
+                    .tell(0, |_| Input::Engine(|core, _| core.upgrade()));
                 self.promises.marking = Marking::Begun(faults);
             }
             Marking::Begun(before) if faults > before => self.promises.marking = Marking::Disturbed,

@@ -13,6 +13,7 @@ use engine::wal::disk::DiskJob;
 use proto::codec::frames;
 use proto::message::Role;
 use proto::message::level::{FEATURE_FORMAT_3, Level};
+use proto::message::report::FEATURE_REPORTS;
 use proto::message::stream::feature_streams;
 use proto::time::Now;
 
@@ -224,7 +225,7 @@ impl World {
         if let Some(seat) = self.seat(to) {
             let met = seat.core.handle_hello(
                 &peer,
-                FEATURE_FORMAT_3 | feature_streams(cores),
+                FEATURE_FORMAT_3 | FEATURE_REPORTS | feature_streams(cores),
                 is_dialled,
             );
             met.expect("all nodes have the same version");
@@ -239,7 +240,7 @@ impl World {
         match input {
             Input::Admin(ticket, request) => core.handle_admin(ticket, request, now),
             Input::Scan(ticket, request) => core.handle_scan(ticket, request, now),
-            Input::Upgrade => core.upgrade(),
+            Input::Engine(input) => input(core, now),
             Input::AcceptLoss => {
                 core.accept_loss(now);
             }
@@ -249,6 +250,7 @@ impl World {
             Input::Retire { is_for_good } => core.retire(is_for_good, now),
             Input::CloseLog => core.close_log(now),
             Input::Open => {
+                core.restore_roster(seat.stored_peers.take(), now);
                 core.start(now);
                 seat.is_open = true;
                 if self.hosts[usize::from(to.node)].is_memory_full {
@@ -296,6 +298,9 @@ impl World {
         let Some(seat) = self.seat(to) else { return };
         if seat.dialled[node] == Dialled::Link(link) {
             seat.dialled[node] = down;
+        }
+        if !was_up && let Some(roster) = seat.core.roster_mut() {
+            roster.handle_dial_failed(&name, None, now);
         }
         seat.core.handle_unreachable(&name, was_up, now);
     }

@@ -78,6 +78,9 @@ impl fmt::Display for Spoken<'_> {
             let request = frame.header.request.0;
             match codec::decode(self.0, frame.header.kind, frame.body) {
                 Ok(message) => write!(f, "#{request:x} {}", Shown(&message))?,
+                Err(_) if frame.header.kind == codec::kind::REPORT => {
+                    write!(f, "#{request:x} {:?}", codec::decode_report(frame.body))?;
+                }
                 Err(error) => write!(f, "#{request:x} {error}")?,
             }
         }

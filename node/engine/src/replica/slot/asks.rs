@@ -472,7 +472,7 @@ impl SlotState {
             self.stream.is_empty() || host.keeps_marks() && holding.standing.mark.is_some();
         let are_level = is_surplus && has_all && is_drained && holders.iter().all(is_level);
         let is_early = planted::is(Bug::ReleaseTooEarly) && is_surplus && has_all;
-        if (are_level || is_early) && holders.len() + 1 == host.config.copies {
+        if (are_level || is_early) && holders.len() + 1 == host.placement.copies() {
             return Reply::Release;
         }
         Reply::Keep {

@@ -191,14 +191,19 @@ impl Hosts {
 
     /// Runs a command of `chordite` against a host, and returns its output.
     pub(super) fn command(&self, host: usize, args: &[&str]) -> String {
+        let said = self.attempt(host, args);
+        assert_eq!(said.code, Some(0), "{said:?}");
+        said.stdout
+    }
+
+    /// The same for a command that may fail.
+    pub(super) fn attempt(&self, host: usize, args: &[&str]) -> process::Finished {
         let admin = self.plans[host].at(2);
-        let said = Process::finish(
+        Process::finish(
             &binaries::chordite(),
             &[args, &["-a", &admin]].concat(),
             secs(60),
-        );
-        assert_eq!(said.code, Some(0), "{said:?}");
-        said.stdout
+        )
     }
 
     fn page(&self, host: usize, path: &str) -> Option<http::Reply> {

@@ -1,0 +1,374 @@
+//! The hosts that a node remembers, and those of them that are down. The roster serves operators
+//! and restarts: the ring and the copies never ask it whether a host is alive.
+//!
+//! A neighbour in the ring is remembered once it has answered as a member. While the ring does not
+//! list it, or it cannot be dialled, it gets a probe in each round. It stays until it leaves for
+//! good, an operator forgets it, or the ring has all copies without it. A quiet ring has no rounds.
+//!
+//! After any call that takes `&mut self`, call `Roster::poll_output` until it returns `None`.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::time::Duration;
+
+use proto::limits::PEERS_IN_MESSAGE_MAX;
+use proto::message::report::{FEATURE_REPORTS, Report, Vitals};
+use proto::peer::NodeName;
+use proto::time::Now;
+
+/// The roster of a node. Core 0 has it.
+#[derive(Debug)]
+pub struct Roster {
+    name: NodeName,
+    /// In an open ring, a host speaks only for itself.
+    is_open: bool,
+    remembered: Remembered,
+    /// The other hosts in the lists of this node's members; `None` while it is in no ring.
+    listed: Option<BTreeSet<NodeName>>,
+    /// The remembered hosts that get probes.
+    missing: BTreeMap<NodeName, Missing>,
+    /// The linked hosts that take reports, each with its last answer and the time of that.
+    reports: BTreeMap<NodeName, Option<(Duration, Report)>>,
+    /// The last peer that has reported this node as down, and since when all answers have done so.
+    unreached_by: Option<(NodeName, Duration)>,
+    vitals: Vitals,
+    is_in_doubt: bool,
+    round_at: Option<Duration>,
+    rounds: usize,
+    outputs: VecDeque<RosterOutput>,
+}
+
+/// The part of a roster that outlasts the process. Times are milliseconds since 1970.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Remembered {
+    /// The other hosts, each with the time since which it is known as a member.
+    pub members: BTreeMap<NodeName, u64>,
+    /// The hosts that have left or were forgotten, each with the time. This node is among them if
+    /// it has left.
+    pub gone: BTreeMap<NodeName, u64>,
+}
+
+#[derive(Debug)]
+struct Missing {
+    since: Duration,
+    /// The probes since its last answer.
+    unanswered: u32,
+    fault: Option<Fault>,
+}
+
+/// Why a host counts as down.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Fault {
+    /// It cannot be dialled, or answers no probe.
+    Unreachable,
+    /// It answers that it is no member.
+    Outside,
+    /// It runs, but settings or certificates allow no link, for this reason.
+    Refused(String),
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unreachable => f.write_str("it does not answer"),
+            Self::Outside => f.write_str("it runs, but is not in the ring"),
+            Self::Refused(why) => write!(f, "it runs, but {why}"),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(crate) enum RosterOutput {
+    /// Ask a host whether it is a member, and call [`Roster::handle_probed`] with its answer.
+    Probe(NodeName),
+    /// Send [`Roster::report`] to a host, and pass its answer to [`Roster::handle_answer`].
+    Report(NodeName),
+}
+
+impl Roster {
+    pub(crate) fn new(name: NodeName, mut remembered: Remembered, is_open: bool) -> Self {
+        let others = remembered.members.into_iter().filter(|it| it.0 != name);
+        remembered.members = others.take(HOSTS_MAX).collect();
+        remembered.gone.remove(&name);
+        Self {
+            name,
+            is_open,
+            remembered,
+            listed: None,
+            missing: BTreeMap::new(),
+            reports: BTreeMap::new(),
+            unreached_by: None,
+            vitals: Vitals::default(),
+            is_in_doubt: false,
+            round_at: None,
+            rounds: 0,
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// The state to store for the next process.
+    #[must_use]
+    pub const fn remembered(&self) -> &Remembered {
+        &self.remembered
+    }
+
+    /// The hosts that are down.
+    pub fn down(&self) -> impl Iterator<Item = (&NodeName, &Fault)> {
+        self.missing
+            .iter()
+            .filter_map(|(host, it)| Some((host, it.fault.as_ref()?)))
+    }
+
+    /// Whether a host stays only until [`crate::core::Core::handle_in_sync`].
+    #[must_use]
+    pub fn misses_hosts(&self) -> bool {
+        !self.missing.is_empty()
+    }
+
+    /// The reason why hosts that run may serve without this one.
+    #[must_use]
+    pub fn exclusion(&self, now: Duration) -> Option<String> {
+        let refused = self.down().find_map(|(host, fault)| match fault {
+            Fault::Refused(why) => Some(format!("{host} runs, but {why}")),
+            _ => None,
+        });
+        refused.or_else(|| {
+            let (host, since) = self.unreached_by.as_ref()?;
+            (now >= *since + ROUND * PROBES_MAX).then(|| {
+                format!("{host} runs, but cannot dial {}: the name does not lead here, or the port is closed", self.name)
+            })
+        })
+    }
+
+    /// The report of this node.
+    #[must_use]
+    pub fn report(&self) -> Report {
+        let mut report = Report::default();
+        report.vitals = self.vitals;
+        report.down = self.down().map(|(host, _)| host.clone()).collect();
+        report.gone.clone_from(&self.remembered.gone);
+        report
+    }
+
+    /// Exchanges reports with a host. Returns false if it has no link, or is of an older version.
+    pub fn exchange(&mut self, host: &NodeName) -> bool {
+        let is_able = self.reports.contains_key(host);
+        self.outputs
+            .extend(is_able.then(|| RosterOutput::Report(host.clone())));
+        is_able
+    }
+
+    /// The report with which a host has answered after this monotonic time.
+    #[must_use]
+    pub fn report_of(&self, host: &NodeName, since: Duration) -> Option<&Report> {
+        let (at, report) = self.reports.get(host)?.as_ref()?;
+        (*at > since).then_some(report)
+    }
+
+    /// Notes that a host, perhaps this one, is gone for good. Later reports tell the others.
+    pub fn forget(&mut self, host: &NodeName, now: Now) {
+        let since_ms = self.remembered.members.get(host).copied();
+        self.note_gone(host, now.wall_ms.max(since_ms.unwrap_or(0)));
+    }
+
+    /// Takes the state of the whole node, which no single core knows.
+    pub fn handle_vitals(&mut self, vitals: Vitals, is_in_doubt: bool, now: Now) {
+        (self.vitals, self.is_in_doubt) = (vitals, is_in_doubt);
+        self.plan(now);
+    }
+
+    /// A dial has failed. `refusal` is the reason if the host runs.
+    pub fn handle_dial_failed(&mut self, host: &NodeName, refusal: Option<String>, now: Now) {
+        if let Some(missing) = self.miss(host, now) {
+            // The peer has chosen a part of this text, and terminals show it.
+            let refusal = refusal.map(|it| it.replace(char::is_control, " "));
+            missing.fault = Some(refusal.map_or(Fault::Unreachable, Fault::Refused));
+        }
+        self.plan(now);
+    }
+
+    pub(crate) fn handle_unreachable(&mut self, host: &NodeName) {
+        self.reports.remove(host);
+        self.unreached_by.take_if(|(by, _)| by == host);
+    }
+
+    /// A link that this core has dialled is up.
+    pub(crate) fn handle_hello(&mut self, host: &NodeName, features: u64) {
+        if features & FEATURE_REPORTS == 0 {
+            self.reports.remove(host);
+        } else {
+            self.reports.insert(host.clone(), None);
+        }
+    }
+
+    pub(crate) fn handle_listed(&mut self, listed: Option<BTreeSet<NodeName>>, now: Now) {
+        let before = std::mem::replace(&mut self.listed, listed);
+        let Some(listed) = self.listed.as_ref().filter(|_| self.listed != before) else {
+            return;
+        };
+        let members = self.remembered.members.keys();
+        let lost = Vec::from_iter(members.filter(|it| !listed.contains(it)).cloned());
+        let changed = listed ^ &before.unwrap_or_default();
+        for host in &lost {
+            self.miss(host, now);
+        }
+        let probed = Vec::from_iter(self.probed().filter(|it| changed.contains(it)).cloned());
+        self.outputs
+            .extend(probed.into_iter().map(RosterOutput::Probe));
+        self.plan(now);
+    }
+
+    pub(crate) fn handle_probed(&mut self, host: &NodeName, is_member: bool, now: Now) {
+        if is_member && self.listed.as_ref().is_some_and(|it| it.contains(host)) {
+            self.missing.remove(host);
+            let Remembered { members, gone } = &mut self.remembered;
+            let after_ms = gone.remove(host).map_or(0, |it| it.saturating_add(1));
+            if members.len() < HOSTS_MAX {
+                members
+                    .entry(host.clone())
+                    .or_insert(now.wall_ms.max(after_ms));
+            }
+        } else if let Some(missing) = self.missing.get_mut(host) {
+            (missing.unanswered, missing.fault) = (0, (!is_member).then_some(Fault::Outside));
+        }
+    }
+
+    /// Takes the report of a host that asks for this one's.
+    pub(crate) fn handle_request(&mut self, from: &NodeName, report: &Report, now: Now) {
+        // A host that runs and cannot be dialled stays, so that the answers tell it its fault.
+        if let Some(missing) = self.missing.get_mut(from).filter(|it| it.fault.is_some()) {
+            missing.since = now.mono;
+        }
+        self.take_gone(from, report, now);
+    }
+
+    pub(crate) fn handle_answer(&mut self, from: &NodeName, mut report: Report, now: Now) {
+        self.take_gone(from, &report, now);
+        report.gone.clear();
+        let since = self.unreached_by.take().map_or(now.mono, |it| it.1);
+        self.unreached_by = report
+            .down
+            .contains(&self.name)
+            .then(|| (from.clone(), since));
+        self.reports.insert(from.clone(), Some((now.mono, report)));
+    }
+
+    /// All slots of this node have their copies on the listed hosts. Drops the hosts that have been
+    /// missing for `delay`, unless fewer than `copies` hosts are left.
+    pub(crate) fn handle_in_sync(&mut self, copies: usize, delay: Duration, now: Now) {
+        let Some(listed) = self.listed.as_ref().filter(|it| it.len() + 1 >= copies) else {
+            return;
+        };
+        self.missing.retain(|host, it| {
+            let stays = listed.contains(host) || now.mono < it.since + delay;
+            if !stays {
+                self.remembered.members.remove(host);
+            }
+            stays
+        });
+    }
+
+    pub(crate) fn handle_timeout(&mut self, now: Now) {
+        if self.round_at.take_if(|at| *at <= now.mono).is_none() || self.listed.is_none() {
+            return;
+        }
+        for missing in self.missing.values_mut() {
+            let is_refused = matches!(missing.fault, Some(Fault::Refused(_)));
+            if missing.unanswered >= PROBES_MAX && !is_refused {
+                missing.fault = Some(Fault::Unreachable);
+            }
+            missing.unanswered = missing.unanswered.saturating_add(1);
+        }
+        let probed = Vec::from_iter(self.probed().cloned());
+        self.outputs
+            .extend(probed.into_iter().map(RosterOutput::Probe));
+        // A peer may know that a missing host has left, or that this one cannot be dialled.
+        self.rounds += 1;
+        let is_member = |it: &&NodeName| self.remembered.members.contains_key(*it);
+        let peers = Vec::from_iter(self.reports.keys().filter(is_member));
+        if let Some(turn) = self.rounds.checked_rem(peers.len()) {
+            self.outputs
+                .push_back(RosterOutput::Report(peers[turn].clone()));
+        }
+        self.plan(now);
+    }
+
+    pub(crate) const fn poll_timeout(&self) -> Option<Duration> {
+        self.round_at
+    }
+
+    pub(crate) fn poll_output(&mut self) -> Option<RosterOutput> {
+        self.outputs.pop_front()
+    }
+
+    /// The missing hosts, and the listed ones that have not answered yet.
+    fn probed(&self) -> impl Iterator<Item = &NodeName> {
+        let members = &self.remembered.members;
+        let new = self
+            .listed
+            .iter()
+            .flatten()
+            .filter(|it| !members.contains_key(*it));
+        self.missing
+            .keys()
+            .chain(new.take(HOSTS_MAX - members.len()))
+    }
+
+    fn miss(&mut self, host: &NodeName, now: Now) -> Option<&mut Missing> {
+        self.remembered.members.get(host)?;
+        let missing = Missing {
+            since: now.mono,
+            unanswered: 0,
+            fault: None,
+        };
+        Some(self.missing.entry(host.clone()).or_insert(missing))
+    }
+
+    fn plan(&mut self, now: Now) {
+        if self.is_in_doubt || self.unreached_by.is_some() || self.probed().next().is_some() {
+            self.round_at.get_or_insert(now.mono + ROUND);
+        }
+    }
+
+    fn take_gone(&mut self, from: &NodeName, report: &Report, now: Now) {
+        for (host, at_ms) in &report.gone {
+            if host == from {
+                self.forget(host, now);
+            } else if !self.is_open && *host != self.name {
+                self.note_gone(host, *at_ms);
+            }
+        }
+        self.plan(now);
+    }
+
+    /// Ignores the news if the host has been a member since.
+    fn note_gone(&mut self, host: &NodeName, at_ms: u64) {
+        let Remembered { members, gone } = &mut self.remembered;
+        if members
+            .get(host)
+            .or(gone.get(host))
+            .is_some_and(|it| *it > at_ms)
+        {
+            return;
+        }
+        members.remove(host);
+        self.missing.remove(host);
+        gone.insert(host.clone(), at_ms);
+        if gone.len() > GONE_MAX
+            && let Some((oldest, _)) = gone.iter().min_by_key(|(_, at_ms)| **at_ms)
+        {
+            gone.remove(&oldest.clone());
+        }
+    }
+}
+
+/// The most hosts that a node remembers as members.
+pub const HOSTS_MAX: usize = PEERS_IN_MESSAGE_MAX;
+/// The most hosts that it remembers as gone.
+const GONE_MAX: usize = 64;
+
+const ROUND: Duration = Duration::from_secs(1);
+/// A host is down after so many probes without an answer.
+const PROBES_MAX: u32 = 2;

@@ -1,0 +1,79 @@
+//! The hosts that whole nodes show as down.
+
+use engine::core::Core;
+use proto::time::Now;
+
+use super::{Setup, World, ring, seconds};
+use crate::nodes::host::Input;
+
+fn rings(nodes: usize) -> impl Iterator<Item = World> {
+    (0..4).map(move |seed| {
+        println!("seed {seed}");
+        let mut setup = Setup::new(seed, nodes);
+        (setup.cores, setup.doubt.needs_majority) = (2, seed % 2 == 1);
+        let mut world = ring(setup);
+        world.run_for(seconds(5));
+        world
+    })
+}
+
+fn down(world: &World, node: usize) -> Vec<usize> {
+    let roster = world.core(node, 0).unwrap().roster().unwrap();
+    let number = |host| world.names.iter().position(|it| it == host).unwrap();
+    roster.down().map(|(host, _)| number(host)).collect()
+}
+
+fn call(world: &mut World, node: usize, input: fn(&mut Core, Now)) {
+    world.tell(node, |_| Input::Engine(input)).unwrap();
+    world.run_for(seconds(10));
+}
+
+#[test]
+fn a_host_of_three_is_down_until_it_returns() {
+    for mut world in rings(3) {
+        for fail in [World::kill, World::cut_power, World::pause, World::leave] {
+            assert!(fail(&mut world, 2));
+            world.run_for(seconds(120));
+            call(&mut world, 0, Core::handle_in_sync);
+            assert_eq!([down(&world, 0), down(&world, 1)], [[2], [2]]);
+            world.resume(2);
+            world.start(2, &[0]);
+            world.run_for(seconds(30));
+            assert!((0..3).all(|node| down(&world, node).is_empty()));
+        }
+    }
+}
+
+#[test]
+fn a_host_of_four_is_down_until_its_copies_are_replaced() {
+    for mut world in rings(4) {
+        world.kill(3);
+        world.run_for(seconds(120));
+        assert_eq!(down(&world, 0), [3]);
+        call(&mut world, 0, Core::handle_in_sync);
+        assert!(down(&world, 0).is_empty());
+    }
+}
+
+#[test]
+fn a_host_that_was_off_learns_of_a_forgotten_one_which_may_return_and_fail_again() {
+    for mut world in rings(3) {
+        world.kill(1);
+        world.kill(2);
+        world.run_for(seconds(20));
+        call(&mut world, 0, |core, now| {
+            let roster = core.roster_mut().unwrap();
+            let last = roster.down().last().unwrap().0.clone();
+            roster.forget(&last, now);
+        });
+        assert_eq!(down(&world, 0), [1]);
+        world.start(1, &[0]);
+        world.run_for(seconds(20));
+        assert!((0..2).all(|node| down(&world, node).is_empty()));
+        world.start(2, &[0]);
+        world.run_for(seconds(20));
+        world.kill(2);
+        world.run_for(seconds(20));
+        assert_eq!([down(&world, 0), down(&world, 1)], [[2], [2]]);
+    }
+}
