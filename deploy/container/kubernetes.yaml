@@ -1,4 +1,4 @@
-# A ring of three. docs/INSTALLING.md makes the Secret.
+# A ring of three. docs/CONTAINERS.md makes the Secret, and has the steps for scaling.
 apiVersion: v1
 kind: Service
 metadata: {name: chordite}
@@ -33,18 +33,18 @@ kind: StatefulSet
 metadata: {name: chordite}
 spec:
   serviceName: chordite
+  # A pod has to leave the ring before this is lowered.
   replicas: 3
-  # The first pod is not ready without a second one.
+  # No pod of a new ring is ready before all of them run.
   podManagementPolicy: Parallel
-  # Time for a restarted node to complete its copies before an update stops the next one.
-  minReadySeconds: 30
   selector:
     matchLabels: {app: chordite}
   template:
     metadata:
       labels: {app: chordite}
     spec:
-      terminationGracePeriodSeconds: 60
+      # The wait of preStop, and a minute for the node to stop.
+      terminationGracePeriodSeconds: 360
       enableServiceLinks: false
       automountServiceAccountToken: false
       securityContext:
@@ -80,6 +80,11 @@ spec:
             - {name: CHORDITE_SHARDS, value: "2"}
           ports:
             - {name: admin, containerPort: 7601}
+          lifecycle:
+            # In an update, this waits until the pod that restarted before has caught up.
+            preStop:
+              exec:
+                command: [chordite, ready, --to-stop, --wait, 5m]
           livenessProbe:
             httpGet: {path: /livez, port: admin}
             timeoutSeconds: 5

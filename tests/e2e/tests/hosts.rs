@@ -6,6 +6,7 @@ mod certificates;
 mod containers;
 mod doctor;
 mod exclusion;
+mod kubernetes;
 mod memory;
 mod remote;
 pub(crate) mod shells;

@@ -21,7 +21,7 @@ fn three_containers_keep_their_values_when_one_is_replaced() {
          chordite init 10.77.0.1 10.77.0.2 10.77.0.3; chown -R 7501 chordite-ring",
         binaries::workspace_dir().display()
     ));
-    podman.run(&blocks(&document("docs/INSTALLING.md"), "## Containers").concat());
+    podman.run(&blocks(&document("docs/CONTAINERS.md"), "## The image").concat());
     let start = |host, volume| {
         podman.run(&format!(
         "podman run -d --name node{host} --network ns:/run/netns/{} --ulimit nofile=4096 --ulimit nproc=4096 \
@@ -50,6 +50,7 @@ fn three_containers_keep_their_values_when_one_is_replaced() {
     podman.run(
         "podman logs node0 2>&1 | grep 'driver=.io_uring'
          doctor='chordite doctor -c /etc/chordite/node.ini'
+         podman exec node0 $doctor
          podman exec node0 $doctor | grep 'ok .*allows 512 MiB; a full node takes up to 511'
          podman exec -e CHORDITE_MEMORY_MAX=1GiB node0 $doctor | grep 'warn .*allows 512 MiB'",
     );
