@@ -17,8 +17,10 @@ services:
   init:
     image: chordite
     build: {context: ../.., dockerfile: deploy/container/Dockerfile}
+    # A ring is founded when all bootstrappers run, so these are the nodes without a profile.
     command: >-
       init node1 node2 node3 node4 node5 node6 node7
+      --set bootstrapper=node1:7501,node2:7501,node3:7501
       --san localhost --san 127.0.0.1 --dir /var/lib/chordite-ring
     volumes: ["bundles:/var/lib/chordite-ring"]
     healthcheck: {disable: true}

@@ -6,6 +6,7 @@
 //! no keys, certificates or sockets.
 
 mod dialects;
+pub mod edit;
 mod error;
 mod ini;
 pub mod keys;

@@ -22,8 +22,11 @@ pub(super) fn config(dir: &Path) -> Result<Config, Failure> {
 }
 
 pub(super) fn password(dir: &Path) -> Result<String, Failure> {
-    let file = dir.join(PASSWORD_FILE);
-    let password = read(&file)?.trim().to_owned();
+    password_in(&dir.join(PASSWORD_FILE))
+}
+
+pub(super) fn password_in(file: &Path) -> Result<String, Failure> {
+    let password = read(file)?.trim().to_owned();
     if password.is_empty() || password.contains(char::is_control) {
         return Err(Failure::usage(format!(
             "{}: the file has to be one line with the password",

@@ -1,40 +1,53 @@
 //! `chordite init`: the authority, the password and the bundles of a ring, in one folder.
 
+mod change;
+mod folder;
+mod passwords;
 mod plan;
+mod report;
 
-use std::fs::{self, DirBuilder};
 use std::net::{IpAddr, Ipv6Addr};
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{self, Path, PathBuf};
+use std::path::PathBuf;
 
-use clap::Args;
-use node::ca::{self, Keep, Subject};
-use node::config::{Config, Minority};
+use clap::{ArgGroup, Args};
+use node::ca;
 use node::exit::Exit;
-use node::trust::Identity;
-use node::whole_file::{PRIVATE, PUBLIC};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use proto::id::Id;
-use proto::message::Role;
 use proto::peer::NodeName;
 
-use self::plan::Plan;
-use super::bundle::{self, CONFIG_FILE, PASSWORD_FILE, unwritable};
+use self::change::{Change, Draft, Mode};
+use self::folder::Folder;
+use self::passwords::Passwords;
+use self::plan::{Plan, Settings};
+use self::report::Report;
+use super::bundle::{self, PASSWORD_FILE};
 use super::failure::Failure;
-use super::{address, print, serve};
+use super::{address, serve};
 
 /// Make the authority, a password and one bundle for each host of a ring
 ///
-/// A bundle is a folder for `chordite install`. Another run keeps all keys and your changes to
-/// node.ini, and gives the named bundles the present ca/ca.pem and password.
+/// A bundle is a folder for `chordite install`. Later runs keep all keys and your changes to
+/// node.ini, give all bundles the present ca/ca.pem and password, and name those to install again.
 #[derive(Args, Debug)]
+#[command(group(ArgGroup::new("all_bundles").multiple(true).conflicts_with_all(["hosts", "add", "remove", "cache"])))]
 pub(crate) struct Init {
     /// The names or addresses under which peers and clients reach the hosts
-    #[arg(value_name = "HOST[:PORT]", required = true, value_parser = parse_host, value_delimiter = ',')]
+    #[arg(value_name = "HOST[:PORT]", required_unless_present = "all_bundles", value_parser = parse_host, value_delimiter = ',')]
     hosts: Vec<NodeName>,
-    /// Make bundles for further hosts of an existing ring
+    /// Make bundles for further hosts of an existing ring, and list them in all others
     #[arg(long)]
     add: bool,
+    /// Take hosts out of all bundles, after `chordite leave` or their loss
+    #[arg(long, conflicts_with_all = ["add", "cache", "set", "san", "days"])]
+    remove: bool,
+    /// Bring all bundles of an existing ring up to date, and apply --set and --san to them
+    #[arg(long, group = "all_bundles")]
+    update: bool,
+    /// Give all bundles a new password. The old one works too, until --drop-old-password
+    #[arg(long, group = "all_bundles")]
+    new_password: bool,
+    /// Take the old password out of all bundles
+    #[arg(long, group = "all_bundles")]
+    drop_old_password: bool,
     /// Set up a cache: full hosts evict the least recently used values, and FLUSHDB works
     #[arg(long, conflicts_with = "add")]
     cache: bool,
@@ -52,7 +65,7 @@ pub(crate) struct Init {
     /// One more name or address in the certificates, such as that of a load balancer
     #[arg(long, value_name = "HOST", value_parser = parse_host)]
     san: Vec<NodeName>,
-    /// A setting of all hosts; with --add, of the new ones
+    /// A setting of all hosts; with --add, of the named ones
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
     /// Days until new certificates expire
@@ -65,220 +78,181 @@ pub(crate) struct Init {
 
 impl Init {
     pub(crate) fn run(&self) -> Result<Exit, Failure> {
-        let plan = self.plan()?;
+        let folder = Folder(&self.dir);
+        let _lock = folder.lock()?;
+        let change = self.change(folder)?;
+        let drafts = change.drafts()?;
+        if drafts.is_empty() {
+            return Err(self.refusal("would have no bundle: use --add first"));
+        }
+        let needs_stop = change.mode == Mode::Update
+            && drafts.iter().any(|draft| {
+                bundle::config(&folder.bundle(&draft.name))
+                    .is_ok_and(|old| !plan::can_link(&old, &draft.config))
+            });
+        let mut changed = self.write(&change, &drafts)?;
+        if needs_stop {
+            // `install` starts the stopped nodes again.
+            changed = drafts.iter().map(|it| &it.name).collect();
+        }
+        Report {
+            change: &change,
+            drafts: &drafts,
+            changed,
+            needs_stop,
+        }
+        .print(self.json)
+    }
+
+    /// Checks the flags against the folder. It writes nothing.
+    fn change<'a>(&'a self, folder: Folder<'a>) -> Result<Change<'a>, Failure> {
+        let stored = folder.plan()?;
+        let (mode, settings) = (self.mode(stored.is_some())?, self.settings()?);
+        let san: Vec<_> = self.san.iter().map(|it| it.host().to_owned()).collect();
+        let mut plan = stored
+            .unwrap_or_else(|| Plan::new(self.ring.as_deref().unwrap_or("chordite"), &self.hosts));
+        if self.ring.as_ref().is_some_and(|it| *it != plan.ring) {
+            return Err(self.refusal("has a ring with another name: choose another --dir"));
+        }
+        let known = folder.hosts(&plan)?;
+        self.check_hosts(mode, &known)?;
+        if mode == Mode::Repeat && !plan.covers(&settings, &san) {
+            return Err(self.refusal(
+                "has a ring with other flags: change them with --update, or choose another --dir",
+            ));
+        }
+        let extended = plan.with(&settings, &san);
+        plan::check(&extended.settings)?;
+        if mode != Mode::Add {
+            plan = extended;
+        }
+        let named = if self.remove { &[] } else { &self.hosts[..] };
+        let (mut hosts, mut gone) = (Vec::new(), Vec::new());
+        for name in known
+            .iter()
+            .chain(named.iter().filter(|it| !known.contains(it)))
+        {
+            let is_named = self.hosts.iter().any(|it| it.host() == name.host());
+            let is_gone = if is_named {
+                self.remove
+            } else {
+                folder.is_revoked(name)?
+            };
+            if is_gone { &mut gone } else { &mut hosts }.push(name.clone());
+        }
+        plan.set_hosts(&hosts, &gone);
+        Ok(Change {
+            mode,
+            folder,
+            plan,
+            hosts,
+            gone,
+            named,
+            settings,
+            san,
+            expires: ca::in_days(self.days),
+            passwords: self.passwords(mode)?,
+        })
+    }
+
+    fn mode(&self, has_ring: bool) -> Result<Mode, Failure> {
+        let asked = [
+            (self.add, Mode::Add),
+            (self.remove, Mode::Remove),
+            (
+                self.update || self.new_password || self.drop_old_password,
+                Mode::Update,
+            ),
+        ];
+        match (asked.into_iter().find(|(is_set, _)| *is_set), has_ring) {
+            (None, false) => Ok(Mode::Create),
+            (None, true) => Ok(Mode::Repeat),
+            (Some((_, mode)), true) => Ok(mode),
+            (Some(_), false) => Err(self
+                .refusal("has no ring: name the folder of the first `chordite init` with --dir")),
+        }
+    }
+
+    fn settings(&self) -> Result<Settings, Failure> {
+        let flags = serve::parse_set(&self.set)?;
+        let cache = [("eviction", "allkeys-lru"), ("flush", "allow")]
+            .into_iter()
+            .filter(|_| self.cache);
+        let all = cache.chain(flags.iter().map(|it| (it.key(), it.value())));
+        Ok(all.map(|(key, value)| (key.into(), value.into())).collect())
+    }
+
+    fn check_hosts(&self, mode: Mode, known: &[NodeName]) -> Result<(), Failure> {
         for (index, name) in self.hosts.iter().enumerate() {
-            if self.hosts[..index]
-                .iter()
-                .any(|it| it.host() == name.host())
-            {
+            let host = name.host();
+            if self.hosts[..index].iter().any(|it| it.host() == host) {
                 return Err(Failure::usage(format!(
-                    "{} is named twice: a host has one node",
-                    name.host()
+                    "{host} is named twice: a host has one node"
                 )));
             }
-            plan.config(name, &hash(""))?;
+            let why = match known.iter().find(|it| it.host() == host) {
+                Some(own) if own != name && mode != Mode::Remove => format!(
+                    "has this host as {own}: to change its port, use --remove and then --add"
+                ),
+                None if mode == Mode::Repeat => {
+                    "has a ring with other hosts: use --add, or another --dir".into()
+                }
+                None if mode == Mode::Remove && !Folder(&self.dir).removed(name).exists() => {
+                    format!("has no host {host}, only {}", plan::list(known))
+                }
+                _ => continue,
+            };
+            return Err(self.refusal(&why));
         }
-        let password = self.make_ring(&plan)?;
-        let configs = self
-            .hosts
-            .iter()
-            .map(|name| self.make_bundle(&plan, name, &password));
-        self.tell(&configs.collect::<Result<Vec<_>, _>>()?[0], &password)
+        Ok(())
     }
 
-    /// The plan for these hosts: that of the first run, if there was one, with the flags of this one.
-    fn plan(&self) -> Result<Plan, Failure> {
-        let (file, dir) = (self.dir.join(PLAN_FILE), self.dir.display());
-        let first = file.exists().then(|| bundle::read(&file)).transpose()?;
-        let first = first
-            .map(|text| serde_json::from_str::<Plan>(&text))
-            .transpose();
-        let first =
-            first.map_err(|error| Failure::usage(format!("{}: {error}", file.display())))?;
-        let bootstrappers: Vec<_> = self.hosts.iter().take(3).map(NodeName::to_string).collect();
-        let minority = if self.hosts.len() >= 3 {
-            "refuse"
-        } else {
-            "serve"
-        };
-        let mut plan = first.clone().unwrap_or_else(|| Plan {
-            ring: "chordite".into(),
-            bootstrappers: bootstrappers.clone(),
-            san: Vec::new(),
-            settings: [("minority".into(), minority.into())].into(),
-        });
-        plan.ring = self.ring.clone().unwrap_or(plan.ring);
-        super::ca::parse_ring(&plan.ring)
-            .map_err(|why| Failure::usage(format!("{}: {why}", file.display())))?;
-        if self.cache {
-            plan.settings.extend(
-                [("eviction", "allkeys-lru"), ("flush", "allow")]
-                    .map(|(key, value)| (key.into(), value.into())),
-            );
-        }
-        plan.settings.extend(
-            serve::parse_set(&self.set)?
-                .iter()
-                .map(|it| (it.key().into(), it.value().into())),
-        );
-        plan.san
-            .extend(self.san.iter().map(|name| name.host().to_owned()));
-        plan.san.sort();
-        plan.san.dedup();
-        let has_strangers = bootstrappers != plan.bootstrappers
-            && !self.hosts.iter().all(|name| self.bundle(name).exists());
-        let why = match first {
-            None if self.add => {
-                "has no ring: name the folder of the first `chordite init` with --dir"
-            }
-            Some(first) if first.ring != plan.ring => {
-                "has a ring with another name: choose another --dir"
-            }
-            Some(_) if !self.add && has_strangers => {
-                "has a ring with other hosts: use --add, or another --dir"
-            }
-            Some(first) if !self.add && first != plan => {
-                "has a ring with other flags: edit node.ini in its bundles, or choose another --dir"
-            }
-            _ => return Ok(plan),
-        };
-        Err(Failure::usage(format!("{dir} {why}")))
-    }
-
-    /// Writes those files of the whole ring that are missing. Returns the password.
-    fn make_ring(&self, plan: &Plan) -> Result<String, Failure> {
-        create_folder(&self.dir)?;
-        let [authority, plan_file, password_file] =
-            [CA_FOLDER, PLAN_FILE, PASSWORD_FILE].map(|name| self.dir.join(name));
-        let is_new = !plan_file.exists();
-        if is_new {
-            if !authority.join(ca::CA_CERT_FILE).exists() {
-                ca::init(&authority)?;
-            }
-            bundle::write(&plan_file, &print::json(plan)?, PUBLIC)?;
-        }
-        if !password_file.exists() {
-            if self.add {
+    fn passwords(&self, mode: Mode) -> Result<Passwords, Failure> {
+        let file = self.dir.join(PASSWORD_FILE);
+        if mode != Mode::Create && !file.exists() {
+            if mode != Mode::Repeat {
                 return Err(Failure::usage(format!(
                     "{} is missing: copy it from a bundle",
-                    password_file.display()
+                    file.display()
                 )));
             }
-            if !is_new {
-                eprintln!(
-                    "chordite: the password is new, and only the named bundles get it: name all hosts"
-                );
+            eprintln!("chordite: the password is new: install all bundles again");
+        }
+        Passwords::choose(&self.dir, self.new_password, self.drop_old_password)
+    }
+
+    /// Returns the hosts that are not named and whose bundles have changed.
+    fn write<'a>(
+        &self,
+        change: &Change<'_>,
+        drafts: &'a [Draft],
+    ) -> Result<Vec<&'a NodeName>, Failure> {
+        let authority = change.folder.authority();
+        folder::create(&self.dir)?;
+        if change.mode == Mode::Create && !authority.join(ca::CA_CERT_FILE).exists() {
+            ca::init(&authority)?;
+        }
+        ca::export(&authority)?;
+        change.passwords.write(&self.dir)?;
+        let mut changed = Vec::new();
+        for draft in drafts {
+            if change.write(draft)? && !change.named.contains(&draft.name) {
+                changed.push(&draft.name);
             }
-            let bytes: [u8; 24] = super::keygen::random()?;
-            bundle::write(&password_file, &(hex::encode(bytes) + "\n"), PRIVATE)?;
         }
-        bundle::password(&self.dir)
+        // These steps come last, so that the same command finishes an interrupted run.
+        if change.mode != Mode::Repeat {
+            change.folder.write_plan(&change.plan)?;
+        }
+        for name in self.hosts.iter().filter(|_| self.remove) {
+            change.folder.remove(name)?;
+        }
+        change.passwords.forget_dropped(&self.dir)?;
+        Ok(changed)
     }
 
-    fn make_bundle(&self, plan: &Plan, name: &NodeName, password: &str) -> Result<Config, Failure> {
-        let (authority, out) = (self.dir.join(CA_FOLDER), self.bundle(name));
-        create_folder(&out)?;
-        if out.join(ca::KEY_FILE).exists() {
-            ca::copy_trust(&authority, &out, Keep::Revocations)?;
-        } else {
-            let subject = Subject {
-                name: name.clone(),
-                role: Role::Node,
-                ring: plan.ring.clone(),
-                expires: ca::in_days(self.days),
-            };
-            ca::issue_with_hosts(&authority, &subject, &plan.san, &out)?;
-        }
-        let file = out.join(CONFIG_FILE);
-        if !file.exists() {
-            bundle::write(&file, &plan.config(name, &hash(password))?, PUBLIC)?;
-        } else if let Ok(old) = bundle::password(&out)
-            && old != password
-        {
-            bundle::write(
-                &file,
-                &bundle::read(&file)?.replace(&hash(&old), &hash(password)),
-                PUBLIC,
-            )?;
-        }
-        bundle::write(&out.join(PASSWORD_FILE), &format!("{password}\n"), PRIVATE)?;
-        let config = bundle::config(&out)?;
-        // A certificate of the operator's own for clients may exist only on the host.
-        let checked = Identity::of_node(&Config {
-            client_cert: None,
-            advertise: name.clone(),
-            ..config.clone()
-        });
-        checked.map_err(|error| {
-            Failure::from(error).and(&format!(
-                "for a new identity, remove {} and use --add",
-                out.display()
-            ))
-        })?;
-        Ok(config)
-    }
-
-    fn bundle(&self, name: &NodeName) -> PathBuf {
-        self.dir.join(name.host())
-    }
-
-    fn tell(&self, first: &Config, password: &str) -> Result<Exit, Failure> {
-        let ca_file = self.dir.join(CA_FOLDER).join(ca::CA_CERT_FILE);
-        let ca_file = fs::canonicalize(&ca_file)
-            .unwrap_or(ca_file)
-            .display()
-            .to_string();
-        let (host, port) = (bracketed(&first.advertise), first.resp_address.port());
-        let secret = utf8_percent_encode(password, NON_ALPHANUMERIC);
-        let url = match first.client_cert {
-            Some(_) => format!(
-                "rediss://default:{secret}@{host}:{port}?ssl_ca_certs={}",
-                utf8_percent_encode(&ca_file, ESCAPED)
-            ),
-            None => format!("redis://default:{secret}@{host}:{port}"),
-        };
-        let mut said = format!(
-            "{} has the authority's key, the password and the bundles: keep it secret.\n\n\
-             Copy the package (`just package` puts it in target/dist) and the bundle to each host, and install them:\n",
-            self.dir.display()
-        );
-        let bundles: Vec<_> = self
-            .hosts
-            .iter()
-            .map(|name| self.bundle(name))
-            .map(|it| path::absolute(&it).unwrap_or(it).display().to_string())
-            .collect();
-        for (name, bundle) in self.hosts.iter().zip(&bundles) {
-            let (host, bundle, target) = (
-                name.host(),
-                quoted(bundle),
-                quoted(&format!("root@{}:", bracketed(name))),
-            );
-            said += &format!(
-                "\n  scp -r chordite.deb {bundle} {target}\n  ssh root@{host} dpkg -i chordite.deb\n  \
-                 ssh root@{host} chordite install {host}\n"
-            );
-        }
-        let http = first
-            .http_address
-            .map(|it| format!(", {} (HTTP)", it.port()))
-            .unwrap_or_default();
-        said += &format!(
-            "\nOpen port {} between the hosts, and for clients {port} (Redis), {} (Redis Cluster){http}.\n",
-            first.advertise.port(),
-            first.cluster_address.port()
-        );
-        if first.minority == Minority::Serve {
-            said +=
-                "The ring has minority = serve: in a cut network, a lock can be granted twice.\n";
-        }
-        said +=
-            &format!("Applications use any host, and need the authority's certificate:\n\n  {url}");
-        print::done(
-            &said,
-            self.json,
-            serde_json::json!({ "bundles": bundles, "url": url, "ca_cert": ca_file }),
-        )
+    fn refusal(&self, why: &str) -> Failure {
+        Failure::usage(format!("{} {why}", self.dir.display()))
     }
 }
 
@@ -296,7 +270,7 @@ fn parse_host(text: &str) -> Result<NodeName, String> {
     if !is_reachable {
         return Err("this is no name or address at which other hosts can reach one".into());
     }
-    if [CA_FOLDER, PLAN_FILE, PASSWORD_FILE].contains(&host) {
+    if folder::is_reserved(host) {
         return Err(
             "a file of `init` has this name: use the host's full name or its address".into(),
         );
@@ -304,39 +278,4 @@ fn parse_host(text: &str) -> Result<NodeName, String> {
     Ok(name)
 }
 
-fn create_folder(dir: &Path) -> Result<(), Failure> {
-    DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(dir)
-        .map_err(unwritable(dir))
-}
-
-fn hash(password: &str) -> String {
-    hex::encode(Id::digest(&[password.as_bytes()]).as_bytes())
-}
-
-/// The host as in a URL.
-fn bracketed(name: &NodeName) -> &str {
-    name.as_str().rsplit_once(':').map_or("", |(host, _)| host)
-}
-
-/// The text as one word of a shell.
-fn quoted(text: &str) -> String {
-    if text
-        .chars()
-        .all(|it| it.is_ascii_alphanumeric() || "/._-@:".contains(it))
-    {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
-}
-
-const CA_FOLDER: &str = "ca";
-const PLAN_FILE: &str = "ring.json";
 const PORT: u16 = 7501;
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'/')
-    .remove(b'.')
-    .remove(b'-')
-    .remove(b'_');

@@ -42,7 +42,12 @@ impl<'a> Value<'a> {
         unquote(uncomment(self.0, false))
     }
 
-    /// The same for a list. `a; b` may be meant as two items, so it stays whole and is refused.
+    /// The comment behind the value, with its mark.
+    pub(super) fn comment(self) -> &'a str {
+        self.0.split_at(uncomment(self.0, false).len()).1
+    }
+
+    /// The value of a list. `a; b` may be meant as two items, so it stays whole and is refused.
     pub(super) fn list(self) -> &'a str {
         unquote(uncomment(self.0, true))
     }

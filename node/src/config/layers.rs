@@ -236,7 +236,7 @@ impl Merged {
     }
 }
 
-fn meant<'a>(key: &Key, value: Value<'a>) -> &'a str {
+pub(super) fn meant<'a>(key: &Key, value: Value<'a>) -> &'a str {
     let are_users = |text| ini::items(text).all(|user| User::parse(user).is_ok());
     match key.kind {
         // A key may have the letters of comments and quotes. It must never become blank.

@@ -3,7 +3,7 @@
 use harness::test_slots::Permit;
 use harness::{namespace, skip};
 
-use super::shells::Hosts;
+use super::shells::{Hosts, document};
 
 #[test]
 fn init_can_be_repeated_and_refuses_what_would_split_a_ring() {
@@ -27,8 +27,8 @@ fn init_can_be_repeated_and_refuses_what_would_split_a_ring() {
         same "$(cd chordite-ring; stat -c %a . password a/key.pem a/password | xargs)" '700 600 600 600'
 
         chordite init --add d
-        for line in 'minority = refuse' 'bootstrap_expect = 2' 'zone = x' \
-            'bootstrapper = a:7501, b:7501, [fd00::3]:7501' "$(grep requirepass before/a/node.ini)"; do
+        for line in 'minority = refuse' 'bootstrap_expect = never' 'zone = x' \
+            'bootstrapper = a:7501, b:7501, [fd00::3]:7501, d:7501' "$(grep requirepass before/a/node.ini)"; do
           grep -Fx "$line" chordite-ring/d/node.ini
         done
         sed -i 's/"b:7501",//' chordite-ring/ring.json
@@ -42,6 +42,150 @@ fn init_can_be_repeated_and_refuses_what_would_split_a_ring() {
         grep 'minority = serve' "it's two/b/node.ini"
         fails 2 'has no node.ini' chordite install chordite-ring
     "#);
+}
+
+/// `has LINE HOST…` expects a line in these bundles, and `again` names the hosts of printed commands.
+const LOOKS: &str = r#"
+    has() { line=$1; shift; for host; do grep -Fx "$line" chordite-ring/$host/node.ini || { echo "$host lacks $line"; exit 1; }; done; }
+    again() { chordite init "$@" | sed -n 's/.* chordite install //p' | xargs; }
+    sum() { printf %s "$(cat chordite-ring/$1)" | sha256sum | cut -c-64; }
+"#;
+
+fn check(commands: &str) {
+    if namespace::are_available() {
+        Hosts::new("bundles", 1).sh(&[LOOKS, commands].concat());
+    }
+}
+
+#[test]
+fn all_bundles_follow_added_and_removed_hosts_and_keep_their_edits() {
+    check(
+        r#"
+        chordite init a b
+        has 'bootstrap_expect = all' a b
+        sed -i 's/^bootstrapper.*/Bootstrapper="a:7501" ; mine\nbootstrap_node_1 = x:1/' chordite-ring/a/node.ini
+        for host in a b; do printf 'replication = 5\n[gossip]\nbootstrapper = theirs\n' >> chordite-ring/$host/node.ini; done
+        cp -r chordite-ring/b chordite-ring/b.copy
+        same "$(again --add c d:9)" 'a b c d'
+        has 'bootstrapper = a:7501, b:7501, c:7501, d:9, x:1 ; mine' a
+        for line in 'bootstrap_expect = never' 'replication = 5'; do has "$line" a b c d; done
+        same "$(again --remove b d)" 'a c'
+        chordite init --remove b | grep 'No bundle has changed'
+        has 'bootstrapper = a:7501, c:7501' c
+        has 'bootstrapper = theirs' a
+        grep -F '["a:7501","c:7501"]' chordite-ring/ring.json
+        chordite ca revoke chordite-ring/ca chordite-ring/b.removed
+        chordite init --add b
+        chordite init --remove b
+
+        echo nonsense >> chordite-ring/c/node.ini
+        cp -a chordite-ring before
+        fails 2 c/node.ini: chordite init --add e
+        fails 2 'has no host e' chordite init --remove e
+        fails 2 'would have no bundle' chordite init --remove a c
+        fails 2 'change its port' chordite init --add a:9
+        fails 2 memory_max chordite init --update --set memory_max=much
+        diff -r before chordite-ring
+    "#,
+    );
+}
+
+#[test]
+fn flags_apply_to_bundles_that_exist() {
+    if skip::find("openssl").is_none() {
+        return;
+    }
+    check(
+        r#"
+        chordite init a b --san first --days 900
+        cp chordite-ring/a/key.pem .
+        chordite init --add a --set memory_max=2G --set requests_per_second=7 --san second
+        has 'memory_max = 2G' a
+        fails 1 '' grep memory_max chordite-ring/b/node.ini
+        same "$(again --update --set zone=x --san third)" 'a b'
+        chordite init --add c --set minority=refuse | grep 'refuse each other'
+        has 'zone = x' a b c
+        cd chordite-ring
+        cmp ../key.pem a/key.pem
+        chordite serve --check -c a/node.ini
+        openssl x509 -checkend $((800 * 86400)) -in a/cert.pem
+        for name in a first second third; do openssl verify -CAfile ca/ca.pem -verify_hostname $name a/cert.pem; done
+        openssl verify -CAfile ca/ca.pem -verify_hostname third c/cert.pem
+    "#,
+    );
+}
+
+#[test]
+fn a_new_password_keeps_other_users_and_does_not_reach_a_revoked_host() {
+    check(
+        r#"
+        chordite init a b
+        old=$(sum password) ann=ann:read:$(sum ring.json)
+        sed -i "s/^requirepass.*/&, $ann/" chordite-ring/?/node.ini
+        chordite init --new-password
+        fails 2 --drop-old-password chordite init --new-password
+        chordite init --add c
+        has "requirepass = $old, $(sum password), $ann" a b c
+        chordite ca revoke chordite-ring/ca chordite-ring/c
+        same "$(again --new-password --drop-old-password)" 'a b'
+        has "requirepass = $(sum password), $ann" a b
+        fails 1 differ cmp chordite-ring/password chordite-ring/c/password
+
+        mv chordite-ring/password chordite-ring/password.old
+        echo 'my own' > chordite-ring/password
+        chordite init --update | grep -F 'default:my%20own@'
+        has "requirepass = $(sum password.old), $(sum password), $ann" a b
+    "#,
+    );
+}
+
+#[test]
+fn a_folder_of_e2d31c5_that_lists_only_its_first_host_is_brought_up_to_date() {
+    check(
+        r#"
+        chordite init a b c --set minority=serve
+        echo '{"ring":"chordite","bootstrappers":["a:7501"],"san":[],"settings":{"minority":"serve"}}' > chordite-ring/ring.json
+        sed -i 's/^bootstrapper.*/bootstrapper = a:7501/; s/^bootstrap_expect.*/bootstrap_expect = 1/' chordite-ring/?/node.ini
+        rm chordite-ring/ca/app-ca.pem
+        chordite init a b c --set bootstrapper=a:7501
+        same "$(again --update)" 'a b c'
+        has 'bootstrapper = a:7501, b:7501, c:7501' a b c
+        has 'bootstrap_expect = never' a b c
+        test -s chordite-ring/ca/app-ca.pem
+    "#,
+    );
+}
+
+#[test]
+fn a_ring_without_folders_is_founded_by_all_its_hosts_however_many() {
+    check(
+        r#"
+        chordite init $(seq -f 10.77.0.%g 99) --set data_dir= --set minority=serve > /dev/null
+        chordite init --add 10.77.0.100 > /dev/null
+        has "bootstrapper = $(seq -s ', ' -f 10.77.0.%g:7501 100)" 10.77.0.1 10.77.0.100
+        has 'bootstrap_expect = all' 10.77.0.1 10.77.0.100
+    "#,
+    );
+}
+
+#[test]
+fn the_ring_of_compose_waits_only_for_the_nodes_without_a_profile() {
+    let compose = document("deploy/container/compose.yaml");
+    let words = compose
+        .split_whitespace()
+        .skip_while(|it| *it != ">-")
+        .skip(1);
+    let init = words
+        .take_while(|it| *it != "--dir")
+        .collect::<Vec<_>>()
+        .join(" ");
+    check(&format!(
+        "
+        for start in 1 2; do chordite {init}; done
+        has 'bootstrapper = node1:7501,node2:7501,node3:7501' node1 node7
+        has 'bootstrap_expect = all' node1 node2 node3
+    "
+    ));
 }
 
 #[test]

@@ -144,3 +144,74 @@ fn keys_and_revocation_lists_fit_those_of_openssl() {
         fails 4 P-521 $check
     "#);
 }
+
+#[test]
+fn java_reads_the_file_for_applications_and_the_names_of_an_ipv6_host() {
+    if !namespace::are_available() || ["keytool", "openssl"].map(skip::find).contains(&None) {
+        return;
+    }
+    Hosts::new("java", 1).sh(r#"
+        file=$(chordite init fd00::1 b | sed -n 's/.*ssl_ca_certs=.*chordite-ring.//p')
+        cd chordite-ring
+        rm $file
+        chordite ca revoke ca b
+        cat $file fd00::1/cert.pem | keytool -printcert > read
+        for line in 'Owner: CN=Chordite ring CA' 'IPAddress: fd00:0:0:0:0:0:0:1' 'URIName: chordite://chordite/%5Bfd00::1%5D:7501'; do
+          grep -F "$line" read
+        done
+        for host in '[fd00::1]' %5bfd00%3A%3A1%5d; do
+          openssl req -x509 -key fd00::1/key.pem -CA $file -CAkey ca/ca-key.pem -subj /CN=node -out fd00::1/cert.pem \
+            -addext basicConstraints=CA:FALSE -addext "subjectAltName=IP:fd00::1,URI:chordite://chordite/$host:7501"
+          chordite serve --check -c fd00::1/node.ini
+        done
+    "#);
+}
+
+/// An intermediate authority in the file was an anchor, so nothing looked it up in the list.
+#[test]
+fn a_revoked_authority_admits_no_leaf_that_comes_without_its_chain() {
+    if !namespace::are_available() || ["openssl", "curl"].map(skip::find).contains(&None) {
+        return;
+    }
+    let hosts = Hosts::new("intermediate", 1);
+    hosts.sh("chordite init 10.77.0.1 --set client_ca=ca.pem");
+    let _node = hosts.serve(0, "10.77.0.1");
+    hosts.sh(r#"
+        cd chordite-ring
+        for name in good stolen; do chordite ca delegate ca --out $name-ca; done
+        cp -r stolen-ca below-ca
+        openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout below-ca/ca-key.pem \
+          -CA stolen-ca/cert.pem -CAkey stolen-ca/ca-key.pem -subj /CN=below -out below-ca/cert.pem
+        for name in good stolen below; do
+          chordite ca issue $name-ca --advertise $name:1 --role client --out $name
+          openssl x509 -in $name/cert.pem -out leaf.pem
+          mv leaf.pem $name/cert.pem
+          cat $name-ca/cert.pem >> $name/ca.pem
+        done
+        trust() { cat "$@" > next; mv next 10.77.0.1/ca.pem; chordite reload; }
+        native() { chordite put k v --node 10.77.0.1:7501 --identity $1; }
+        https() {
+          curl -fsS --cacert ca/app-ca.pem --cert $1/cert.pem --key $1/key.pem --oauth2-bearer $(cat password) \
+            https://10.77.0.1:7801/kv/k || return 4
+        }
+        chordite ready --wait 60s
+        trust ca/ca.pem *-ca/cert.pem
+        for name in good stolen below; do native $name; https $name; done
+        chordite ca revoke ca stolen-ca
+        trust ca/ca.pem *-ca/cert.pem
+        for name in stolen below; do fails 4 revoked native $name; fails 4 '' https $name; done
+        native good; https good
+
+        cp -r good wary
+        cp 10.77.0.1/ca.pem wary
+        chordite ca renew stolen-ca --out 10.77.0.1
+        openssl x509 -in 10.77.0.1/cert.pem -out leaf.pem
+        mv leaf.pem 10.77.0.1/cert.pem
+        trust ca/app-ca.pem *-ca/cert.pem
+        native stolen
+        fails 4 revoked native wary
+
+        openssl crl -in ca/ca.pem | cat stolen-ca/cert.pem - > only.pem
+        fails 4 revoked chordite serve --check -c 10.77.0.1/node.ini --set ca_cert=only.pem
+    "#);
+}

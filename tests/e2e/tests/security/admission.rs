@@ -26,6 +26,7 @@ fn an_intermediate_authority_admits_hosts_until_it_is_revoked() {
         for name in good stolen; do chordite ca renew ca --out $name; done
     ");
     let nodes = [0, 1].map(|host| hosts.serve(host, &hosts.switch.address(host)));
+    hosts.until("CHORDITE_PASSWORD=$(cat chordite-ring/password) chordite found");
     hosts.until("chordite put k v --node 10.77.0.2:7501 --identity chordite-ring/stolen");
     hosts.sh("
         cd chordite-ring
