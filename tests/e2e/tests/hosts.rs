@@ -8,6 +8,7 @@ mod doctor;
 mod exclusion;
 mod kubernetes;
 mod memory;
+mod procedures;
 mod remote;
 pub(crate) mod shells;
 mod systemd;

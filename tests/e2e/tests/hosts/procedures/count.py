@@ -1,0 +1,81 @@
+"""Raises and reads 100 counters through all hosts, and exits at the first wrong answer.
+
+The file `order` has a number, the URL and the hosts. After a pass without any error, this program
+prints "served NUMBER". Without hosts it sends nothing.
+"""
+
+import random
+import socket
+import ssl
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from functools import cache
+from pathlib import Path
+from urllib.parse import parse_qs, urlsplit
+
+values = [0] * 100
+# The increments without an answer. Each may still be applied, once.
+unknown = [0] * 100
+own = threading.local()
+
+
+@cache
+def context(url):
+    return ssl.create_default_context(cafile=parse_qs(url.query)["ssl_ca_certs"][0])
+
+
+def ask(stream, command):
+    stream.write(command.encode() + b"\r\n")
+    stream.flush()
+    line = stream.readline()
+    if line.startswith(b"$") and line != b"$-1\r\n":
+        line = b":" + stream.readline()
+    if not line.endswith(b"\r\n"):
+        raise ConnectionError("closed")
+    assert not line.startswith((b"-NOAUTH", b"-WRONGPASS")), line
+    return line.decode().strip()
+
+
+def connect(url, host):
+    plain = socket.create_connection((host, url.port), timeout=30)
+    stream = context(url).wrap_socket(plain, server_hostname=host).makefile("rwb")
+    if ask(stream, f"AUTH {url.password}") != "+OK":
+        raise ConnectionError("not admitted")
+    return stream
+
+
+def count(url, host, key):
+    """Returns the error, if there is one."""
+    step = random.randrange(2) if values[key] else 1
+    command = f"{'INCR' if step else 'GET'} counter{key}"
+    try:
+        stream = vars(own).pop(host + url.password, None) or connect(url, host)
+        unknown[key] += step
+        answer = ask(stream, command)
+    except OSError as error:
+        return f"{host}: {error}"
+    if random.randrange(50):
+        vars(own)[host + url.password] = stream
+    if answer.startswith(("-CLUSTERDOWN", "-TRYAGAIN", "-NOREPLICAS")):
+        unknown[key] -= step
+    if answer.startswith("-"):
+        return f"{host}: {answer}"
+    value = 0 if answer == "$-1" else int(answer[1:])
+    least, most = values[key] + step, values[key] + unknown[key]
+    assert least <= value <= most, f"{time.ctime()}: {command} at {host} is {answer}, not {least} to {most}"
+    values[key], unknown[key] = value, most - value
+    return None
+
+
+with ThreadPoolExecutor(8) as pool:
+    last = None
+    while True:
+        number, address, *hosts = Path("order").read_text().split()
+        keys = range(len(values)) if hosts else []
+        errors = set(pool.map(lambda key: count(urlsplit(address), random.choice(hosts), key), keys)) - {None}
+        state = f"failed {number}: {min(errors)}" if errors else f"served {number}"
+        if state != last:
+            print(time.strftime("%T"), f"total {sum(values)}, unknown {sum(unknown)},", state, flush=True)
+        last = state
+        time.sleep(0.1)
