@@ -153,7 +153,8 @@ impl Revoked {
     }
 
     /// The authorities that are revoked or have only such issuers, and the others.
-    fn partition(&self, authorities: &[CertificateDer<'static>]) -> (Chain, Chain) {
+    #[must_use]
+    pub fn partition(&self, authorities: &[CertificateDer<'static>]) -> (Chain, Chain) {
         let (mut withdrawn, mut valid): (Chain, Chain) = authorities
             .iter()
             .cloned()
