@@ -2,6 +2,7 @@
 //! for each check, with advice where something is wrong, and changes nothing.
 
 mod data;
+mod founding;
 mod host;
 mod running;
 mod setup;

@@ -48,5 +48,7 @@ pub(crate) fn write(dir: &Path, remembered: &Remembered) -> io::Result<()> {
             .collect()
     });
     let text = serde_json::to_string_pretty(&Stored { members, gone })? + "\n";
-    whole_file::replace(&dir.join(FILE), text.as_bytes(), whole_file::PRIVATE)
+    let path = dir.join(FILE);
+    whole_file::replace(&path, text.as_bytes(), whole_file::PRIVATE)?;
+    super::files::inherit_owner(&path)
 }

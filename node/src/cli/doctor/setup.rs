@@ -12,7 +12,7 @@ use node::trust::{Expiry, Identity, TrustError};
 use node::utc;
 use proto::peer::NodeName;
 
-use super::{Finding, data, running};
+use super::{Finding, data, founding, running};
 use crate::cli::address;
 use crate::cli::client::NativeClient;
 use crate::cli::failure::Failure;
@@ -43,6 +43,7 @@ pub(super) fn examine(config: &Config, node: Option<&Process>) -> Vec<Finding> {
     );
     findings.extend(memory(config));
     findings.extend(asked);
+    findings.extend(founding::examine(config));
     match config.data_dir.as_deref() {
         Some(dir) => findings.extend(data::examine(config, dir, node)),
         None => findings.push(Finding::warn(

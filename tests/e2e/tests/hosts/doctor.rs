@@ -31,6 +31,15 @@ fn the_doctor_tells_its_running_node_from_strangers() {
         fails 5 'another program or node' env CHORDITE_RESP_ADDRESS=127.0.0.2:7301 $first
         fails 5 'another program or node' env CHORDITE_RESP_ADDRESS=0.0.0.0:7301 $first
         fails 3 'another process' env CHORDITE_DATA_DIR=127.0.0.1/data chordite doctor -c 127.0.0.2/node.ini
+
+        same "$(grep -c founding 127.0.0.1.said)" 0
+        CHORDITE_BOOTSTRAP_EXPECT=never CHORDITE_BOOTSTRAPPER=127.0.0.1:7501 $first > updated.said
+        same "$(grep -c founding updated.said)" 0
+        timeout 60 sh -c 'until [ -e 127.0.0.1/data/peers.json ]; do sleep 0.1; done'
+        for rule in 1 all; do
+          CHORDITE_BOOTSTRAP_EXPECT=$rule CHORDITE_BOOTSTRAPPER=127.0.0.1:7501 $first | grep '^warn  founding .*init --update'
+        done
+
         kill -9 $!; wait $! || true
         fails 3 'another process' flock 127.0.0.1/data/lock $first
         fails 5 'admin_address = 127.0.0.2:7601' env CHORDITE_ADMIN_ADDRESS=127.0.0.2:7601 $first

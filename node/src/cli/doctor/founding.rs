@@ -1,0 +1,47 @@
+//! Checks whether a node would found a second ring beside its own one if it lost its disk.
+
+use std::collections::BTreeSet;
+
+use node::config::Config;
+use node::data::manifest::Manifest;
+use node::data::peers;
+use proto::chord::FoundingRule;
+use proto::message::level::Level;
+
+use super::Finding;
+
+pub(super) fn examine(config: &Config) -> Option<Finding> {
+    let (dir, listed, own) = (
+        config.data_dir.as_deref()?,
+        &config.bootstrapper,
+        &config.advertise,
+    );
+    let founders = match config.founding_rule() {
+        FoundingRule::Now => 1,
+        _ if !listed.is_empty() && !listed.contains(own) => return None,
+        FoundingRule::Votes(count) => count,
+        FoundingRule::All => listed.len().max(1),
+        _ => return None,
+    };
+    let level = Manifest::read(dir).ok()??.level;
+    let hosts = match peers::read(dir) {
+        Ok(Some(peers)) => {
+            BTreeSet::from_iter(peers.members.keys().chain(listed).chain([own])).len()
+        }
+        // Earlier versions keep no list, but they store this level when they meet a second host.
+        _ if level == Level::New => listed.len().max(2),
+        _ if level > Level::New => listed.len(),
+        _ => return None,
+    };
+    (founders < hosts).then(|| {
+        Finding::warn(
+            "founding",
+            format!(
+                "the ring has at least {hosts} hosts, and {founders} of them with empty disks could \
+                 found a second one, whose writes would replace its values"
+            ),
+            "run `chordite init --update` and install the bundles again, or list all hosts in \
+             bootstrapper and set bootstrap_expect = never",
+        )
+    })
+}
