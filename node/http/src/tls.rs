@@ -37,7 +37,7 @@ impl Tls {
             Ok((certificates(pem)?, Revoked::read(pem)?.unwrap_or_default()))
         })?;
         let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(authorities.into_iter().filter(|it| !revoked.contains(it)));
+        roots.add_parsable_certificates(revoked.partition(&authorities).1);
         let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_protocol_versions(&[&TLS13])
             .expect("the provider has TLS 1.3")
