@@ -9,7 +9,6 @@
 mod config;
 mod exchange;
 mod frames;
-mod hosts;
 mod lazy;
 
 use std::collections::BTreeMap;
@@ -50,7 +49,7 @@ use super::output::Output;
 use super::owner::{LocalRead, Located, Owner, OwnerConfig, Prepared};
 use super::replica::{CopiesReport, DoubtReport, DoubtRules, Replica, ReplicaConfig};
 use super::request::{AHEAD_MAX, Asker, AtOnce, Taker, Terms, Ticket};
-use super::roster::Roster;
+use super::roster::{Remembered, Roster};
 use super::scan::pager::Pager;
 use super::scan::{ScanError, ScanRequest, Scans};
 use super::shard::Shard;
@@ -207,6 +206,51 @@ impl Core {
         if let Some(ring) = &mut self.ring {
             ring.remember_hosts(&self.owner.marked_hosts(), now);
             ring.start(now);
+        }
+    }
+
+    /// Gives core 0 a roster, with the hosts that an earlier process has stored. Without any, it
+    /// takes those in the marks. Call this between the recovery and [`Core::start`].
+    pub fn restore_roster(&mut self, stored: Option<Remembered>, now: Now) {
+        let Some(ring) = &mut self.ring else { return };
+        let remembered = stored.unwrap_or_else(|| Remembered {
+            members: self
+                .owner
+                .marked_hosts()
+                .into_iter()
+                .map(|it| (it, 0))
+                .collect(),
+            ..Remembered::default()
+        });
+        ring.remember_hosts(&Vec::from_iter(remembered.members.keys().cloned()), now);
+        // Without marks, a host that starts alone would take the others' keys for absent.
+        let has_left = remembered.gone.contains_key(&self.config.name);
+        if self.levels.own().refuses_old() && self.owner.shard().has_marks() && !has_left {
+            ring.allow_restart();
+        }
+        let name = self.config.name.clone();
+        self.roster = Some(Box::new(Roster::new(name, remembered, self.levels.is_open)));
+    }
+
+    /// The roster, if this core has one.
+    #[must_use]
+    pub fn roster(&self) -> Option<&Roster> {
+        self.roster.as_deref()
+    }
+
+    /// The roster, for commands and for news about links.
+    pub fn roster_mut(&mut self) -> Option<&mut Roster> {
+        self.roster.as_deref_mut()
+    }
+
+    /// All slots of all cores are known and have their copies, so missing hosts may be replaced.
+    pub fn handle_in_sync(&mut self, now: Now) {
+        let (copies, delay) = (
+            self.replica().replication(),
+            self.config.copies.repair_delay,
+        );
+        if let Some(roster) = &mut self.roster {
+            roster.handle_in_sync(copies, delay, now);
         }
     }
 

@@ -15,13 +15,15 @@ use proto::message::level::{Level, LevelReport};
 use proto::message::scan::{Page, Scan};
 
 use proto::message::{
-    Action, Answer, FailureCode, LookupMode, Message, ReplyTo, Request, RequestId, Role,
+    Action, Answer, FailureCode, GetNeighbours, LookupMode, Message, ReplyTo, Request, RequestId,
+    Role,
 };
+use proto::peer::Peer;
 
 use proto::time::Now;
 
 use super::frames::Sender;
-use super::{Core, TAG_COPIES, TAG_HEALTH, TAG_LEVEL, TAG_SCAN};
+use super::{Core, TAG_COPIES, TAG_HEALTH, TAG_LEVEL, TAG_ROSTER, TAG_SCAN};
 use crate::clock::RingClock;
 use crate::dispatch::{self, Detour};
 use crate::gateway::{GatewayOutput, Wanted};
@@ -32,6 +34,7 @@ use crate::output::Output;
 use crate::owner::Located;
 use crate::replica::{NO_ROUND, ReplicaOutput};
 use crate::request::{Asker, Taker, Terms, failure};
+use crate::roster::RosterOutput;
 use crate::scan::{ScanError, ScanOutput};
 use crate::values::Values;
 
@@ -442,6 +445,44 @@ impl Core {
             self.take_view(&view);
         }
         has_moved
+    }
+
+    /// Tells the clock and the roster the hosts around this one.
+    fn take_neighbours(&mut self, view: &SharedView) {
+        let own = self.config.name.clone();
+        let near = view
+            .own
+            .iter()
+            .flat_map(|it| it.successors.iter().chain(&it.predecessor));
+        let hosts = near.map(Peer::name).filter(|host| **host != own);
+        if let Some(roster) = &mut self.roster {
+            let listed = view.is_serving().then(|| hosts.clone().cloned().collect());
+            roster.handle_listed(listed, self.now);
+        }
+        if view.is_serving() {
+            self.steer_clock(|clock, now| clock.handle_hosts(hosts, now));
+        }
+    }
+
+    fn drain_roster(&mut self) {
+        while let Some(roster) = &mut self.roster
+            && let Some(output) = roster.poll_output()
+        {
+            let id = RequestId::of(self.config.core, TAG_ROSTER, 0, 0);
+            match output {
+                RosterOutput::Probe(host) => {
+                    self.outbox.send(
+                        &host,
+                        id,
+                        &Message::GetNeighbours(GetNeighbours { vnode: 0 }),
+                    );
+                }
+                RosterOutput::Report(host) => {
+                    self.outbox
+                        .send_frame(host, codec::encode_report(id, &roster.report()));
+                }
+            }
+        }
     }
 
     /// Takes over a new routing view, unless it is older than the present one.

@@ -90,6 +90,20 @@ impl Core {
         Ok(())
     }
 
+    /// Notes the setting `replication` of a host that this core has dialled. The largest one holds,
+    /// except in an open ring, where a stranger could fill the others with copies.
+    pub fn handle_replication(&mut self, host: &NodeName, replication: u8, now: Now) {
+        self.now = now;
+        if self.levels.is_open {
+            return;
+        }
+        let copies = usize::from(replication).min(usize::from(self.config.params.successors) + 1);
+        self.owner.handle_replication(host, copies, now);
+        if let Some(ring) = self.ring.as_mut().filter(|it| it.hosts_wanted() <= copies) {
+            ring.want_hosts(copies + 1);
+        }
+    }
+
     /// Removes the requests that this core has given up from frames that have waited until the link
     /// to a peer was up. Another attempt may have succeeded, and the late write would replace the
     /// writes after it. Also removes the messages that the peer is too old for.
@@ -425,6 +439,26 @@ impl Core {
                     ring.handle_request(reply, from, &message, now)?;
                 }
             }
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn answer_report(&mut self, sender: &Sender<'_>, body: &[u8]) -> Result<(), BrokenRule> {
+        let report = codec::decode_report(body)?;
+        if let Some(roster) = &mut self.roster {
+            roster.handle_request(sender.name, &report, self.now);
+            let frame = codec::encode_report(sender.reply.request, &roster.report());
+            self.outbox.reply_frame(sender.reply, frame);
+        }
+        Ok(())
+    }
+
+    #[cold]
+    fn take_report(&mut self, from: &NodeName, body: &[u8]) -> Result<(), BrokenRule> {
+        let report = codec::decode_report(body)?;
+        if let Some(roster) = &mut self.roster {
+            roster.handle_answer(from, report, self.now);
         }
         Ok(())
     }

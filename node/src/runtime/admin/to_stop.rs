@@ -40,8 +40,8 @@ fn obstacles(survey: &Survey, config: &Config) -> Vec<String> {
     for (name, host) in &hosts {
         if host.state != "ready" && *name != survey.own {
             reasons.push(format!("{name} is {}", host.state));
-        } else if let slots @ 1.. = host.slots_lacking.saturating_add(host.slots_unserved) {
-            reasons.push(format!("{slots} slots of {name} are not in sync"));
+        } else if host.slots_lacking > 0 || host.slots_unserved > 0 {
+            reasons.push(format!("some slots of {name} are not in sync"));
         }
     }
     let served = hosts
