@@ -60,6 +60,11 @@ pub enum ExportError {
          configuration of one of its nodes with -c"
     )]
     UnknownEviction,
+    #[error(
+        "the folder of {0} is older than `tombstone_age`, and `minority` decides whether its values \
+         were deleted: give the configuration of one of the nodes with -c"
+    )]
+    UnknownMinority(String),
 }
 
 impl ExportError {
@@ -69,7 +74,10 @@ impl ExportError {
             Self::Folder(_, error) => error.exit(),
             Self::Log(_, error) => error.exit(),
             Self::Key(_) => Exit::Certificates,
-            Self::TwoRings(..) | Self::SameNode(_) | Self::UnknownEviction => Exit::Usage,
+            Self::TwoRings(..)
+            | Self::SameNode(_)
+            | Self::UnknownEviction
+            | Self::UnknownMinority(_) => Exit::Usage,
         }
     }
 }
@@ -99,6 +107,19 @@ impl Export {
             sources.push(source);
         }
         let age = config.map_or_else(|| Config::defaults().tombstone_age, |it| it.tombstone_age);
+        if config.is_none() {
+            let both =
+                [false, true].map(|needs_majority| Rules::new(&sources, needs_majority, age));
+            for slot in Slot::all() {
+                let [serve, refuse] = both.map(|rules| Coverage::of(slot, &sources, rules));
+                if let Some(old) = sources
+                    .iter()
+                    .find(|it| serve.sets_aside(it) != refuse.sets_aside(it))
+                {
+                    return Err(ExportError::UnknownMinority(old.manifest.node.clone()));
+                }
+            }
+        }
         let needs_majority = config.is_some_and(|it| it.minority == Minority::Refuse);
         Ok(Self {
             rules: Rules::new(&sources, needs_majority, age),

@@ -40,6 +40,8 @@ pub struct Rebuilt {
     pub manifest: Manifest,
     /// Whether the number of virtual nodes is only the usual one for this format.
     pub assumes_virtual_nodes: bool,
+    /// Whether the log has too few slots to show that the folders of further shards are lost.
+    pub assumes_shards: bool,
     /// The new names of the old manifest and of other generations.
     pub kept: Vec<PathBuf>,
 }
@@ -149,6 +151,7 @@ pub fn rebuild(
             ..blank
         },
         assumes_virtual_nodes: known.is_none(),
+        assumes_shards: sample.is_format_1 || survey.shards.len() < TELLING_SLOTS,
         kept: Vec::new(),
     };
     if !choices.is_dry_run {
@@ -282,7 +285,10 @@ fn keep_aside(dir: &Path, generations: &[u64]) -> io::Result<Vec<PathBuf>> {
         .iter()
         .map(|number| manifest::set_aside(dir, *number));
     let mut kept = renamed.collect::<io::Result<Vec<_>>>()?;
-    let old = dir.join(format!("{FILE}.old"));
+    let mut old = dir.join(format!("{FILE}.old"));
+    while old.exists() {
+        old.as_mut_os_string().push(".old");
+    }
     if dir.join(FILE).exists() {
         fs::rename(dir.join(FILE), &old)?;
         kept.push(old);

@@ -60,6 +60,7 @@ impl RebuildManifest {
         let Rebuilt {
             manifest,
             assumes_virtual_nodes,
+            assumes_shards,
             kept,
             ..
         } = meter::watch(|watch| rebuild(&dir, &config, keys, choices, watch))
@@ -79,6 +80,14 @@ impl RebuildManifest {
         )];
         if assumes_virtual_nodes {
             lines.push("the log does not tell that number: if the node had another, set virtual_nodes, or keys move between hosts".into());
+        }
+        if assumes_shards && manifest.shards < config.shards {
+            lines.push(format!(
+                "the folder has {}, and the log cannot confirm that: if the node had {}, restore \
+                 the others and repeat this with --force",
+                print::count(manifest.shards, "shard"),
+                config.shards
+            ));
         }
         lines.extend(kept.iter().map(|path| format!("kept {path}")));
         let facts = FolderFacts {

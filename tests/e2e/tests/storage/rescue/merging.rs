@@ -77,6 +77,15 @@ fn a_folder_older_than_the_tombstones_counts_only_if_its_slots_need_it() {
     assert_eq!(names(dir, "--from a --from b"), ["new", "old"]);
     write(dir, "b", 30, &group("b", 2), &[put("new", 30, 0)]);
     assert_eq!(names(dir, "--from a --from b"), ["new"]);
+
+    // With `refuse`, a dead host stays in its groups.
+    for host in ["b", "c"] {
+        write(dir, host, 30, &group("abc", 2), &[put("new", 30, 0)]);
+    }
+    let all = "--from a --from b --from c";
+    expect(dir, &format!("backup other {all}"), 2, "`minority` decides");
+    let refusing = config("minority = refuse\ndata_dir = a");
+    assert_eq!(names(dir, &format!("{all} {refusing}")), ["new"]);
 }
 
 #[test]
