@@ -232,6 +232,12 @@ impl Core {
         self.roster = Some(Box::new(Roster::new(name, remembered, self.levels.is_open)));
     }
 
+    /// The hosts in the groups that this one belongs to, whether they run or not.
+    #[must_use]
+    pub fn group_hosts(&self) -> Vec<NodeName> {
+        self.owner.marked_hosts()
+    }
+
     /// The roster, if this core has one.
     #[must_use]
     pub fn roster(&self) -> Option<&Roster> {

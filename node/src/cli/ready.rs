@@ -41,10 +41,14 @@ impl Ready {
             false => wait(&self.admin, self.level, self.wait),
         };
         let (is_ready, said) = match answer {
-// An older node ignores the question.
-Ok(answer) if self.to_stop && answer.status == 200 && !answer.text().contains("ready to stop") => {
-(false, "the node runs an older version, and cannot tell: use `chordite ready --level` on all hosts".into())
-}
+            // An older node ignores the question.
+            Ok(answer)
+                if self.to_stop
+                    && answer.status == 200
+                    && !answer.text().contains("ready to stop") =>
+            {
+                (false, TOO_OLD.into())
+            }
             Ok(answer) => (answer.status == 200, answer.text().trim_end().to_owned()),
             Err(failure) => (false, failure.message),
         };
@@ -72,3 +76,6 @@ fn wait_for(admin: &AdminArgs, path: &str, limit: Duration) -> Result<Response, 
         thread::sleep(Duration::from_millis(200));
     }
 }
+
+const TOO_OLD: &str = "the node runs an older version, and cannot tell: use `chordite ready \
+                       --level` on all hosts";

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
+use proto::peer::NodeName;
 use serde::Deserialize;
 
 use super::survey::Survey;
@@ -34,7 +35,9 @@ pub(super) async fn post(
         return Err(Refusal(StatusCode::CONFLICT, why));
     }
     if !is_on(query.force.as_deref())
-        && let Some(why) = obstacle(&Survey::take(&node).await?, &node.current().config)
+        && let survey = Survey::take(&node).await?
+        && let absent = survey.absent_voters(&node).await?
+        && let Some(why) = obstacle(&survey, &absent, &node.current().config)
     {
         let why = format!("the node stays, because {why}; --force begins to leave nevertheless");
         return Err(Refusal(StatusCode::CONFLICT, why));
@@ -44,12 +47,12 @@ pub(super) async fn post(
     Ok("other nodes have all values of this node\n")
 }
 
-fn obstacle(survey: &Survey, config: &Config) -> Option<String> {
+fn obstacle(survey: &Survey, absent: &[NodeName], config: &Config) -> Option<String> {
     let mut others = survey.hosts();
     let own = others.remove(survey.own.as_str())?;
     if config.minority == Minority::Refuse
-        && others.len() <= survey.replication() / 2
-        && let Some(down) = survey.down().first()
+        && others.len() < survey.majority(absent.len())
+        && let Some(down) = absent.first()
     {
         return Some(format!(
             "{down} is down, so the others would have no majority: start it, or add a host"

@@ -75,6 +75,21 @@ impl Survey {
         self.reports.values().flat_map(|it| &it.down).collect()
     }
 
+    /// The hosts that count towards the asked node's majorities and do not answer, forgotten ones too.
+    pub(super) async fn absent_voters(&self, node: &Node) -> Result<Vec<NodeName>, NoAnswer> {
+        let (mut voters, hosts) = (
+            node.input(|core, _| core.group_hosts()).await?,
+            self.hosts(),
+        );
+        voters.retain(|it| !hosts.contains_key(it.as_str()));
+        Ok(voters)
+    }
+
+    /// The hosts that a majority needs while so many voters are absent.
+    pub(super) fn majority(&self, absent: usize) -> usize {
+        self.replication().min(self.hosts().len() + absent) / 2 + 1
+    }
+
     /// The number of copies: the largest setting.
     pub(super) fn replication(&self) -> usize {
         self.reports

@@ -7,13 +7,15 @@ use proto::slot::SLOTS;
 use super::readiness::Check;
 use super::survey::Survey;
 use crate::config::{Config, Minority};
-use crate::runtime::node::Node;
+use crate::runtime::node::{NoAnswer, Node};
 
 pub(super) async fn checks(node: &Node) -> Vec<Check> {
-    let reasons = match Survey::take(node).await {
-        Ok(survey) => obstacles(&survey, &node.current().config),
-        Err(error) => vec![error.to_string()],
+    let judged = async {
+        let survey = Survey::take(node).await?;
+        let absent = survey.absent_voters(node).await?.len();
+        Ok::<_, NoAnswer>(obstacles(&survey, absent, &node.current().config))
     };
+    let reasons = judged.await.unwrap_or_else(|error| vec![error.to_string()]);
     if reasons.is_empty() {
         return vec![(true, "can stop".into())];
     }
@@ -23,7 +25,7 @@ pub(super) async fn checks(node: &Node) -> Vec<Check> {
         .collect()
 }
 
-fn obstacles(survey: &Survey, config: &Config) -> Vec<String> {
+fn obstacles(survey: &Survey, absent: usize, config: &Config) -> Vec<String> {
     let hosts = survey.hosts();
     if !hosts.contains_key(survey.own.as_str()) {
         return vec![
@@ -54,8 +56,7 @@ fn obstacles(survey: &Survey, config: &Config) -> Vec<String> {
     let copies = survey.replication().min(hosts.len());
     let needed = match config.minority {
         Minority::Serve => 1,
-        // The groups keep the hosts that are down until others replace them.
-        Minority::Refuse => survey.replication() / 2 + 1,
+        Minority::Refuse => survey.majority(absent),
     };
     let needed = needed.max(config.write_quorum_min.into());
     if copies <= needed {

@@ -78,6 +78,9 @@ fn the_page_shows_the_ring_and_changes_values() {
     let told =
         format!("return document.getElementById('events').textContent.includes('{name} is gone')");
     wait_for(&browser, "the page tells which node is gone", &told);
+    let down =
+        format!("return document.getElementById('doubt').innerText.includes('{name} is down')");
+    wait_for(&browser, "the page warns of the missing node", &down);
 }
 
 #[test]

@@ -39,6 +39,7 @@ fn a_dead_host_shows_everywhere_until_it_returns_or_is_forgotten() {
     hosts.wait_down(0);
     assert!(!hosts.command(1, &["ring"]).contains(&dead));
     hosts.fails(1, &["ready", "--to-stop"], 1, "needs 2 of its hosts");
+    hosts.fails(1, &["leave"], 5, "no majority");
     let stored = peers::read(&hosts.data(0)).unwrap().unwrap();
     assert_eq!(
         Vec::from_iter(stored.members.into_keys()),
