@@ -397,7 +397,7 @@ pub const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 const AUTO: &str = "auto";
 
 /// The codes of the words of `bootstrap_expect`, above all its numbers.
-const EXPECT_ALL: usize = usize::MAX;
+pub(crate) const EXPECT_ALL: usize = usize::MAX;
 const EXPECT_NEVER: usize = usize::MAX - 1;
 const EXPECT_NOW: usize = usize::MAX - 2;
 

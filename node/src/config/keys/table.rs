@@ -276,7 +276,8 @@ pub const KEYS: &[Key] = &[
             set: |c, i| c.minority = Minority::ALL[i],
         },
         "Whether hosts that reach at most half of a slot's copies serve it, the same for all \
-         members; `refuse` needs data_dir, and a bootstrap_expect above half of the bootstrappers",
+         members; `refuse` needs data_dir, and a number in bootstrap_expect has to be above half of \
+         the bootstrappers",
     ),
     live(dht(
         "bootstrap_expect",

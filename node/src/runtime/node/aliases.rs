@@ -91,13 +91,14 @@ fn expand(config: &Config, known: &BTreeMap<NodeName, Alias>) -> Vec<NodeName> {
         }
     }
     // A node that is among its bootstrappers may found a ring. A name may still lack some nodes, so that
-    // takes a second one, and all of those that it has, or with a number more than half.
+    // takes a second one, and more than half of those that it has. No name shows that it has all.
     let silent: usize = known
         .values()
         .map(|it| it.addresses.saturating_sub(it.nodes.len().max(1)))
         .sum();
     let lacks_nodes = match config.founding_rule() {
         FoundingRule::Votes(count) => count <= (names.len() + silent).max(2) / 2,
+        FoundingRule::All => true,
         _ => silent > 0 || names.len() < 2,
     };
     if lacks_nodes && !config.bootstrapper.contains(&config.advertise) {
@@ -172,9 +173,14 @@ mod tests {
     #[test]
     fn founding_through_an_alias_takes_a_majority_of_its_addresses() {
         let [service, other] = ["service:1", "other:1"].map(|it| NodeName::parse(it).unwrap());
-        for (bootstrap_expect, addresses, may_found) in
-            [(1, 1, false), (2, 3, true), (2, 5, false), (3, 5, true)]
-        {
+        let all = crate::config::EXPECT_ALL;
+        for (bootstrap_expect, addresses, may_found) in [
+            (1, 1, false),
+            (2, 3, true),
+            (2, 5, false),
+            (3, 5, true),
+            (all, 2, false),
+        ] {
             let config = Config {
                 bootstrapper: vec![service.clone()],
                 bootstrap_expect,
