@@ -16,22 +16,26 @@ pub(super) fn examine(config: &Config) -> Option<Finding> {
         &config.bootstrapper,
         &config.advertise,
     );
+    let level = Manifest::read(dir).ok()??.level;
+    let members = peers::read(dir).ok().flatten().map(|it| it.members);
+    let is_service = members
+        .as_ref()
+        .is_some_and(|all| !listed.iter().any(|it| it == own || all.contains_key(it)));
     let founders = match config.founding_rule() {
         FoundingRule::Now => 1,
+        FoundingRule::Votes(count @ 2..) if is_service => count,
         _ if !listed.is_empty() && !listed.contains(own) => return None,
         FoundingRule::Votes(count) => count,
         FoundingRule::All => listed.len().max(1),
         _ => return None,
     };
-    let level = Manifest::read(dir).ok()??.level;
-    let hosts = match peers::read(dir) {
-        Ok(Some(peers)) => {
-            BTreeSet::from_iter(peers.members.keys().chain(listed).chain([own])).len()
-        }
+    let hosts = match members {
+        Some(members) if is_service => members.len() + 1,
+        Some(members) => BTreeSet::from_iter(members.keys().chain(listed).chain([own])).len(),
         // Earlier versions keep no list, but they store this level when they meet a second host.
-        _ if level == Level::New => listed.len().max(2),
-        _ if level > Level::New => listed.len(),
-        _ => return None,
+        None if level == Level::New => listed.len().max(2),
+        None if level > Level::New => listed.len(),
+        None => return None,
     };
     (founders < hosts).then(|| {
         Finding::warn(

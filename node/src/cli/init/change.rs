@@ -63,8 +63,11 @@ impl Change<'_> {
             .map(|it| self.edit(it))
             .collect::<Result<Vec<_>, _>>()?;
         let shared = shared_settings(&drafts);
+        let old = drafts.len();
         for name in self.named.iter().filter(|it| !self.folder.has_bundle(it)) {
-            drafts.push(self.create(name, &shared)?);
+            let new = self.create(name, &shared)?;
+            warn_of_missing(&drafts[..old], &new);
+            drafts.push(new);
         }
         drafts.sort_by_key(|draft| {
             self.named
@@ -254,9 +257,23 @@ fn shared_settings(drafts: &[Draft]) -> Settings {
     SHARED.into_iter().filter_map(agreed).collect()
 }
 
+/// Names the settings that the operator has added to all old bundles, and that a new one lacks.
+fn warn_of_missing(old: &[Draft], new: &Draft) {
+    for key in keys::KEYS {
+        let has = |draft: &Draft| edit::value(&draft.text, key.name).is_some();
+        if !old.is_empty() && old.iter().all(has) && !has(new) {
+            eprintln!(
+                "chordite: all other bundles set {}, and that of {} does not: add it with --set \
+                 if the host needs it",
+                key.name, new.name
+            );
+        }
+    }
+}
+
 const BOOTSTRAPPER: &str = "bootstrapper";
 const EXPECT: &str = "bootstrap_expect";
-const SHARED: [&str; 12] = [
+const SHARED: [&str; 14] = [
     "minority",
     "replication",
     "write_quorum",
@@ -269,4 +286,6 @@ const SHARED: [&str; 12] = [
     "flush",
     "tombstone_age",
     "requirepass",
+    "client_ca",
+    "encryption_key_file",
 ];

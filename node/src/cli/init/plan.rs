@@ -50,7 +50,10 @@ impl Plan {
     pub(super) fn covers(&self, settings: &Settings, san: &[String]) -> bool {
         let has = |(key, value): (&String, &String)| match self.settings.get(key) {
             Some(own) => own == value,
-            None => key == "bootstrapper" && edit::items(value).eq(&self.bootstrappers),
+            None => {
+                key == "bootstrapper"
+                    && edit::items(value).all(|name| self.bootstrappers.iter().any(|it| it == name))
+            }
         };
         settings.iter().all(has) && san.iter().all(|it| self.san.contains(it))
     }

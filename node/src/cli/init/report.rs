@@ -7,6 +7,7 @@ use node::ca;
 use node::config::{Config, Minority};
 use node::exit::Exit;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use proto::chord::FoundingRule;
 use proto::peer::NodeName;
 
 use super::change::{Change, Draft, Mode};
@@ -122,7 +123,11 @@ impl Report<'_> {
             gone,
             ..
         } = self.change;
-        if matches!(mode, Mode::Create | Mode::Repeat) {
+        let only_joins = self
+            .drafts
+            .iter()
+            .any(|it| it.config.founding_rule() == FoundingRule::Never);
+        if matches!(mode, Mode::Create | Mode::Repeat) && !only_joins {
             return "A new ring starts when all its bootstrappers run.\n".into();
         }
         let mut said = format!("The hosts are {}.\n", plan::list(hosts));
@@ -136,7 +141,16 @@ impl Report<'_> {
                 );
             }
         }
-        if self.drafts[0].config.data_dir.is_some() {
+        let is_unchanged =
+            |it: &&NodeName| !self.changed.contains(it) && !self.change.named.contains(it);
+        let unchanged = Vec::from_iter(hosts.iter().filter(is_unchanged).cloned());
+        if !unchanged.is_empty() {
+            let names = plan::list(&unchanged);
+            said += &format!(
+                "Install the bundles of {names} too, unless you have since the last run.\n"
+            );
+        }
+        if only_joins {
             said += "These bundles only join a ring. If it has never run, start it with `chordite found` on one host.\n";
         }
         said

@@ -91,6 +91,22 @@ fn all_bundles_follow_added_and_removed_hosts_and_keep_their_edits() {
 }
 
 #[test]
+fn a_new_bundle_keeps_the_protection_of_the_others_and_names_the_settings_that_it_lacks() {
+    check(
+        r"
+        chordite init a b
+        for host in a b; do
+          chordite init --add $host --set encryption_key_file=/etc/disk.key --set client_ca=ca.pem --set zone=$host
+        done
+        chordite init --add c 2>&1 > /dev/null | grep 'all other bundles set zone'
+        has 'encryption_key_file = /etc/disk.key' c
+        has 'client_ca = ca.pem' c
+        chordite init --add c | grep 'Install the bundles of a:7501, b:7501 too'
+    ",
+    );
+}
+
+#[test]
 fn flags_apply_to_bundles_that_exist() {
     if skip::find("openssl").is_none() {
         return;
@@ -152,6 +168,7 @@ fn a_folder_of_e2d31c5_that_lists_only_its_first_host_is_brought_up_to_date() {
         has 'bootstrapper = a:7501, b:7501, c:7501' a b c
         has 'bootstrap_expect = never' a b c
         test -s chordite-ring/ca/app-ca.pem
+        chordite init a b c --set bootstrapper=a:7501 | grep 'chordite found'
     "#,
     );
 }
