@@ -62,7 +62,8 @@ impl Leave {
             timeout: self.limit,
             ..self.admin.clone()
         };
-        let path = format!("/leave?force={}", self.force);
+        let check_ms = u32::try_from(self.limit.as_millis() / 4).unwrap_or(u32::MAX);
+        let path = format!("/leave?force={}&check_ms={check_ms}", self.force);
         // The answer comes when other nodes have all values.
         let leaving = thread::spawn(move || patient.post(&path));
         let mut left = 0;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
@@ -21,6 +22,8 @@ use crate::runtime::node::control::Call;
 #[derive(Deserialize)]
 pub(super) struct LeaveQuery {
     force: Option<String>,
+    /// The node begins to leave if silent hosts hold up the check for longer.
+    check_ms: Option<u32>,
 }
 
 /// Answers when other nodes have all values of this one.
@@ -34,8 +37,10 @@ pub(super) async fn post(
         let why = "there is no other node to take the values".to_owned();
         return Err(Refusal(StatusCode::CONFLICT, why));
     }
+    let patience = Duration::from_millis(query.check_ms.unwrap_or(u32::MAX).into());
     if !is_on(query.force.as_deref())
-        && let survey = Survey::take(&node).await?
+        && let Ok(survey) = tokio::time::timeout(patience, Survey::take(&node)).await
+        && let survey = survey?
         && let absent = survey.absent_voters(&node).await?
         && let Some(why) = obstacle(&survey, &absent, &node.current().config)
     {
