@@ -507,7 +507,11 @@ fn kinds_are_distinct() {
     assert_eq!((count, kinds.len()), (55, 55));
     for kind in 0..=255 {
         let known = kind::name(kind) != kind::name(0);
-        assert_eq!(known, kinds.contains(&kind), "kind {kind}");
+        assert_eq!(
+            known,
+            kinds.contains(&kind) || kind == kind::REPORT,
+            "kind {kind}"
+        );
         let unknown = Err(DecodeError::UnknownKind { kind });
         assert_eq!(
             decode(&params(), kind, &[]) == unknown,

@@ -67,13 +67,15 @@ impl Hosts {
         assert_eq!(process.wait(secs(40)).code, Some(0));
     }
 
-    /// Stops all hosts, and gives them the manifests of b630adb.
+    /// Stops all hosts, and gives them the manifests of a ring that is not upgraded.
     fn stop_at_format_2(&mut self) {
         for host in 0..3 {
             self.stop(host);
             let (path, mut manifest) = self.manifest(host);
             manifest["format"] = 2.into();
-            for field in ["level", "founder", "virtual_nodes"] {
+            // Without a level, the node would refuse this manifest over a log of format 3.
+            manifest["level"] = "compatible".into();
+            for field in ["founder", "virtual_nodes"] {
                 manifest.as_object_mut().expect("an object").remove(field);
             }
             fs::write(path, manifest.to_string()).expect("the folder is ours");

@@ -5,6 +5,15 @@ use proto::chord::{FoundingRule, Waiting};
 use super::*;
 
 impl RingNet {
+    /// Four hosts that exist, and do not run.
+    fn stopped() -> Self {
+        let mut net = Self::boot(plan(0, 16), 4);
+        net.settle(seconds(10));
+        (0..4).for_each(|host| net.kill(host));
+        net.run(seconds(30));
+        net
+    }
+
     fn start_with(&mut self, host: u32, bootstrap: &[u32], prepare: impl FnOnce(&mut Ring)) {
         let config = self.config(bootstrap.iter().copied().map(name).collect());
         let mut ring = Ring::new(&config, &name(host), 1, 0, TAG_RING, 0);
@@ -86,7 +95,7 @@ fn a_first_host_joins_the_hosts_that_it_remembers_or_starts_at_once() {
 
 #[test]
 fn no_other_host_votes_in_place_of_a_listed_one() {
-    let mut net = RingNet::empty(plan(0, 16));
+    let mut net = RingNet::stopped();
     for host in 0..3 {
         net.start_by(host, &[0, 1, 3], FoundingRule::All);
     }
@@ -101,7 +110,7 @@ fn no_other_host_votes_in_place_of_a_listed_one() {
 
 #[test]
 fn a_host_of_an_existing_ring_prevents_a_founding_until_it_gets_the_order() {
-    let mut net = RingNet::empty(plan(0, 16));
+    let mut net = RingNet::stopped();
     net.start_by(0, &[0, 1], FoundingRule::All);
     net.start_by(1, &[1], FoundingRule::Never);
     net.run(seconds(60));
@@ -114,9 +123,7 @@ fn a_host_of_an_existing_ring_prevents_a_founding_until_it_gets_the_order() {
 
 #[test]
 fn hosts_restart_their_ring_without_any_bootstrapper() {
-    let mut net = RingNet::boot(plan(0, 16), 4);
-    net.settle(seconds(10));
-    (0..4).for_each(|host| net.kill(host));
+    let mut net = RingNet::stopped();
     let now = net.time();
     for host in 1..4 {
         net.start_with(host, &[0], |ring| {
