@@ -515,7 +515,7 @@ fn kinds_are_distinct() {
         let unknown = Err(DecodeError::UnknownKind { kind });
         assert_eq!(
             decode(&params(), kind, &[]) == unknown,
-            !known,
+            !kinds.contains(&kind),
             "kind {kind}"
         );
     }

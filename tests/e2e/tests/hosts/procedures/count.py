@@ -1,7 +1,9 @@
-"""Raises and reads 100 counters through all hosts, and exits at the first wrong answer.
+"""Raises and reads 100 counters through all hosts, and exits at the first
+wrong answer.
 
-The file `order` has a number, the URL and the hosts. After a pass without any error, this program
-prints "served NUMBER". Without hosts it sends nothing.
+The file `order` has a number, the URL and the hosts. After a pass without
+any error, this program prints "served NUMBER". Without hosts it sends
+nothing.
 """
 
 import random
@@ -22,7 +24,9 @@ own = threading.local()
 
 @cache
 def context(url):
-    return ssl.create_default_context(cafile=parse_qs(url.query)["ssl_ca_certs"][0])
+    return ssl.create_default_context(
+        cafile=parse_qs(url.query)["ssl_ca_certs"][0]
+    )
 
 
 def ask(stream, command):
@@ -39,7 +43,9 @@ def ask(stream, command):
 
 def connect(url, host):
     plain = socket.create_connection((host, url.port), timeout=30)
-    stream = context(url).wrap_socket(plain, server_hostname=host).makefile("rwb")
+    stream = (
+        context(url).wrap_socket(plain, server_hostname=host).makefile("rwb")
+    )
     if ask(stream, f"AUTH {url.password}") != "+OK":
         raise ConnectionError("not admitted")
     return stream
@@ -63,7 +69,9 @@ def count(url, host, key):
         return f"{host}: {answer}"
     value = 0 if answer == "$-1" else int(answer[1:])
     least, most = values[key] + step, values[key] + unknown[key]
-    assert least <= value <= most, f"{time.ctime()}: {command} at {host} is {answer}, not {least} to {most}"
+    assert (
+        least <= value <= most
+    ), f"{time.ctime()}: {command} at {host} is {answer}, not {least} to {most}"
     values[key], unknown[key] = value, most - value
     return None
 
@@ -73,9 +81,23 @@ with ThreadPoolExecutor(8) as pool:
     while True:
         number, address, *hosts = Path("order").read_text().split()
         keys = range(len(values)) if hosts else []
-        errors = set(pool.map(lambda key: count(urlsplit(address), random.choice(hosts), key), keys)) - {None}
-        state = f"failed {number}: {min(errors)}" if errors else f"served {number}"
+        errors = set(
+            pool.map(
+                lambda key: count(
+                    urlsplit(address), random.choice(hosts), key
+                ),
+                keys,
+            )
+        ) - {None}
+        state = (
+            f"failed {number}: {min(errors)}" if errors else f"served {number}"
+        )
         if state != last:
-            print(time.strftime("%T"), f"total {sum(values)}, unknown {sum(unknown)},", state, flush=True)
+            print(
+                time.strftime("%T"),
+                f"total {sum(values)}, unknown {sum(unknown)},",
+                state,
+                flush=True,
+            )
         last = state
         time.sleep(0.1)
