@@ -7,6 +7,7 @@ use harness::test_slots::Permit;
 use harness::{namespace, rounds, skip};
 
 use self::site::Site;
+use super::shells::{blocks, document};
 
 /// The first host listed only itself, so it founded a second ring and all counters began again.
 #[test]
@@ -23,6 +24,28 @@ fn a_grown_ring_keeps_its_counters_when_the_first_host_loses_its_disk() {
     refuse_minorities(&mut site, &said);
     site.settle();
     change_password(&mut site);
+}
+
+/// The guide went on to remove the host's bundle. An operator's shell does not stop at a failure.
+#[test]
+fn the_guide_keeps_the_bundle_of_a_host_whose_leave_is_refused() {
+    if !can_run() {
+        return;
+    }
+    let _permit = Permit::take(1);
+    let site = Site::new(1, 1, "--set virtual_nodes=2");
+    // This host never starts, so no node can take the values.
+    site.hosts.sh("chordite init --add 10.77.0.2");
+    for heading in ["## Retire a host", "## Change an address"] {
+        let block = &blocks(&document("docs/INSTALLING.md"), heading)[0];
+        let block = block.replace("10.77.0.3", "10.77.0.1");
+        site.hosts.sh(&format!(
+            "cat > block <<'END'\n{block}END
+             fails 5 'no other node' sh block
+             test -d chordite-ring/10.77.0.1
+             ssh root@10.77.0.1 chordite ready"
+        ));
+    }
 }
 
 #[test]
