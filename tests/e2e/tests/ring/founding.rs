@@ -62,6 +62,33 @@ fn blank_bootstrappers_meet_once_and_one_of_them_founds() {
 }
 
 #[test]
+fn serve_with_found_starts_the_ring_that_blank_nodes_wait_for() {
+    let _permit = Permit::take(2);
+    let found = |plan: Plan| {
+        plan.start_with(|command| {
+            command.arg("--found");
+        })
+    };
+    let [first, second] = plans(&["bootstrap_expect = never"]).map(start);
+    assert_waits(&first, "bootstrap_expect");
+    assert_waits(&second, "bootstrap_expect");
+    let mut nodes = [found(stop(first)), second];
+    nodes.iter_mut().for_each(Serve::wait_ready);
+    let plans = nodes.map(stop);
+    let founders = plans.each_ref().map(|it| manifest(it).is_founder());
+    assert_eq!(founders, [true, false]);
+
+    // A blank node with the flag joins a ring that it finds.
+    let [first, second] = plans;
+    fs::remove_dir_all(second.dir.join("data")).expect("the folder is ours");
+    let first = start(first);
+    wait_member(&first);
+    let second = found(second);
+    wait_member(&second);
+    assert!(!manifest(&stop(second)).is_founder());
+}
+
+#[test]
 fn a_folder_keeps_its_places_and_an_old_one_needs_an_upgrade_to_refuse() {
     let _permit = Permit::take(1);
     let [mut plan] = plans(&[]);
