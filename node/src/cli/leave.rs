@@ -48,6 +48,7 @@ pub(crate) struct Repair {
 #[derive(Deserialize, Debug)]
 struct Status {
     copies: Copies,
+    leave_warning: Option<String>,
 }
 
 #[derive(Deserialize, Debug)]
@@ -66,17 +67,27 @@ impl Leave {
         let path = format!("/leave?force={}&check_ms={check_ms}", self.force);
         // The answer comes when other nodes have all values.
         let leaving = thread::spawn(move || patient.post(&path));
+        let mut has_warned = false;
+        let mut warn_once = |warning: Option<&str>| {
+            if let Some(warning) = warning
+                && !mem::replace(&mut has_warned, true)
+            {
+                eprintln!("warning: {warning}");
+            }
+        };
         let mut left = 0;
         while !leaving.is_finished() {
             if let Ok(answer) = self.admin.get("/status") {
-                let now = admin::parse::<Status>(&answer)?.copies.slots_leaving;
+                let status = admin::parse::<Status>(&answer)?;
+                warn_once(status.leave_warning.as_deref());
+                let now = status.copies.slots_leaving;
                 if mem::replace(&mut left, now) != now && now > 0 {
                     eprintln!("{} to move", print::count(now, "slot"));
                 }
             }
             thread::sleep(PAUSE);
         }
-        match leaving.join().expect("the request does not panic") {
+        let said = match leaving.join().expect("the request does not panic") {
             Err(_) if left > 0 => {
                 let left = print::count(left, "slot");
                 let why =
@@ -85,6 +96,8 @@ impl Leave {
             }
             said => said?,
         };
+        // A node with few values ends between two questions for the progress.
+        warn_once(said.lines().find_map(|it| it.strip_prefix("warning: ")));
         print::done(
             &format!("{node} has left the ring"),
             self.json,

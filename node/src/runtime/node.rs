@@ -5,7 +5,7 @@ use std::fs;
 use std::io;
 use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -91,6 +91,8 @@ pub(crate) struct Retirement {
     pub(crate) done: Notify,
     /// A signal ends the node although it still has values to move.
     pub(crate) cut_short: Notify,
+    /// Set if the node has begun to leave because the check of the other hosts took too long.
+    pub(crate) warning: OnceLock<String>,
 }
 
 /// The settings that a reload replaces.

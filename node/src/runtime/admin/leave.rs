@@ -30,26 +30,44 @@ pub(super) struct LeaveQuery {
 pub(super) async fn post(
     State(node): State<Arc<Node>>,
     query: Result<Query<LeaveQuery>, QueryRejection>,
-) -> Result<&'static str, Refusal> {
+) -> Result<String, Refusal> {
     let Query(query) = query.map_err(bad_query)?;
     let relieved = node.retirement.done.notified();
     if node.ask(0, Call::Report).await?.members_known == 0 {
         let why = "there is no other node to take the values".to_owned();
         return Err(Refusal(StatusCode::CONFLICT, why));
     }
-    let patience = Duration::from_millis(query.check_ms.unwrap_or(u32::MAX).into());
-    if !is_on(query.force.as_deref())
-        && let Ok(survey) = tokio::time::timeout(patience, Survey::take(&node)).await
-        && let survey = survey?
-        && let absent = survey.absent_voters(&node).await?
-        && let Some(why) = obstacle(&survey, &absent, &node.current().config)
-    {
-        let why = format!("the node stays, because {why}; --force begins to leave nevertheless");
-        return Err(Refusal(StatusCode::CONFLICT, why));
+    if !is_on(query.force.as_deref()) {
+        check(&node, query.check_ms.unwrap_or(u32::MAX)).await?;
     }
     node.retirement.begun.notify_one();
     relieved.await;
-    Ok("other nodes have all values of this node\n")
+    let done = "other nodes have all values of this node\n";
+    Ok(match node.retirement.warning.get() {
+        Some(warning) => format!("{done}warning: {warning}\n"),
+        None => done.to_owned(),
+    })
+}
+
+/// Refuses if there is an obstacle. Leaves a warning if the hosts do not answer in time.
+async fn check(node: &Node, limit_ms: u32) -> Result<(), Refusal> {
+    let limit = Duration::from_millis(limit_ms.into());
+    let Ok(survey) = tokio::time::timeout(limit, Survey::take(node)).await else {
+        let warning = format!(
+            "not all hosts answered within {limit_ms} ms, so the node leaves without the check of \
+             their room and majority: run `chordite ring` on another host"
+        );
+        tracing::warn!("{warning}");
+        node.retirement.warning.get_or_init(|| warning);
+        return Ok(());
+    };
+    let survey = survey?;
+    let absent = survey.absent_voters(node).await?;
+    let Some(why) = obstacle(&survey, &absent, &node.current().config) else {
+        return Ok(());
+    };
+    let why = format!("the node stays, because {why}; --force begins to leave nevertheless");
+    Err(Refusal(StatusCode::CONFLICT, why))
 }
 
 fn obstacle(survey: &Survey, absent: &[NodeName], config: &Config) -> Option<String> {

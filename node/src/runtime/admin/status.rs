@@ -51,6 +51,9 @@ pub(super) struct NodeStatus {
     doubt: DoubtStatus,
     /// The hosts that this node misses, each with the reason.
     hosts_down: BTreeMap<String, String>,
+    /// Present while the node leaves although the check of the other hosts has not ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leave_warning: Option<String>,
     /// The ring's time minus that of the host, while the host's clock is wrong; otherwise 0.
     clock_correction_ms: i64,
     /// `None` without a data folder.
@@ -190,6 +193,7 @@ impl NodeStatus {
                 .iter()
                 .flat_map(|it| it.hosts_down.clone())
                 .collect(),
+            leave_warning: node.retirement.warning.get().cloned(),
             clock_correction_ms: reports.first().map_or(0, |core| core.clock_correction_ms),
             wal: config
                 .data_dir

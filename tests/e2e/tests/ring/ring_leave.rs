@@ -91,6 +91,9 @@ fn leave_tells_its_progress_and_fails_at_its_limit_while_no_node_takes_the_value
     assert_eq!(said.code, Some(5), "{said:?}");
     assert!(said.stderr.contains(" to move\n"), "{said:?}");
     assert!(said.stderr.contains("keep its data folder"), "{said:?}");
+    // The silent node holds up the check, which was once skipped without a word.
+    let warnings = said.stderr.matches("leaves without the check");
+    assert_eq!(warnings.count(), 1, "{said:?}");
     // The node goes on without the command.
     ring.signal(1, Signal::CONT);
     ring.wait_end(0, secs(30));
