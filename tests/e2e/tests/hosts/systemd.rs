@@ -137,11 +137,12 @@ const FROM_TARBALL: &str = "
 ";
 
 /// The other hosts stand still for longer than the unit's limit for a stop.
+/// Without `--force` the node would stay, because they have no majority.
 const SLOW_LEAVE: &str = r#"
     on='ssh root@10.77.0.4'
     others() { for host in 1 2 3; do ssh root@10.77.0.$host systemctl kill -s $1 chordite; done; }
     others STOP
-    $on chordite leave &
+    $on chordite leave --force &
     sleep 40
     kill -0 $!
     others CONT
