@@ -59,7 +59,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 pub(crate) use self::context::NO_ROUND;
-use self::context::{Context, Host, PROBE_ROUND};
+use self::context::{Context, Host, PROBE_ROUND, Unhashed};
 pub use self::doubt::{DoubtReport, DoubtRules};
 use self::evidence::Evidence;
 pub use self::output::{Copies, CopiesReport, ReplicaConfig, ReplicaOutput};
@@ -88,6 +88,7 @@ pub struct Replica {
     probe_at: Option<Duration>,
     /// No slot has anything to do before this time.
     next_look: Option<Duration>,
+    steps: Unhashed<u64>,
 }
 
 impl Replica {
@@ -112,6 +113,7 @@ impl Replica {
             untold: BTreeSet::new(),
             probe_at: None,
             next_look: None,
+            steps: Unhashed(0),
         }
     }
 
@@ -536,6 +538,7 @@ impl Replica {
         input: impl FnOnce(&mut SlotState, &mut Context<'_>),
     ) {
         let was_whole = self.is_whole();
+        self.steps.0 += 1;
         let state = self.slots.get_mut(slot);
         let mut cx = Context {
             slot,

@@ -1,10 +1,11 @@
 //! The subcommands of `sim`, one file each: `seed` and `many` run whole nodes under faults,
-//! `planted` counts the seeds until planted bugs are found, `model` explores small rings
+//! `failover` does so at the scale of a deployed ring, `planted` counts the seeds until planted bugs are found, `model` explores small rings
 //! exhaustively, `papers` and `churn` measure large rings, and `hops` and `replay` predict the
 //! lookups of a given ring.
 
 mod churn;
 mod copies;
+mod failover;
 mod hops;
 mod many;
 mod model;
@@ -32,6 +33,8 @@ enum What {
     Seed(seed::Seed),
     /// Run many seeds and count what happened.
     Many(many::Many),
+    /// Let hosts come and go in rings of full scale, and show what clients notice.
+    Failover(failover::Failover),
     /// Count the seeds until each planted bug is found.
     #[cfg(feature = "planted")]
     Planted(planted::Planted),
@@ -62,6 +65,7 @@ impl Sim {
         match self.what {
             What::Seed(seed) => seed.run(),
             What::Many(many) => many.run(),
+            What::Failover(failover) => failover.run(),
             #[cfg(feature = "planted")]
             What::Planted(planted) => planted.run(),
             What::Model(model) => model.run(),

@@ -13,6 +13,7 @@ mod clock;
 mod clock_history;
 mod drive;
 mod entries;
+pub mod failover;
 mod faults;
 mod held;
 pub mod history;
@@ -38,6 +39,7 @@ pub mod tally;
 mod turn;
 pub mod watch;
 mod wire;
+mod work;
 pub mod world;
 
 pub use self::clock::HostClock;

@@ -36,6 +36,12 @@ impl Replica {
             .unwrap_or_default()
     }
 
+    /// The number of steps that the slots have taken, as a measure of work.
+    #[must_use]
+    pub const fn steps(&self) -> u64 {
+        self.steps.0
+    }
+
     /// The ticket of the last standing that was set.
     pub(crate) const fn ticket(&self) -> u64 {
         self.host.ticket

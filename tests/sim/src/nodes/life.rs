@@ -39,8 +39,12 @@ impl World {
         for core in 0..cores {
             let seed = self.dice.roll();
             let name = &self.names[node];
-            let config = self.setup.core(name, core, names.clone(), seed);
+            let mut config = self.setup.core(name, core, names.clone(), seed);
+            config.copies.compare_interval = self.compare_interval;
             let mut core = Core::new(config);
+            if let Some(ring) = core.ring_mut().filter(|_| self.work.is_charged) {
+                ring.want_hosts(self.setup.copies + 1);
+            }
             core.restore_level(self.hosts[node].level);
             if let Some(config) = self.setup.kademlia {
                 core.use_kademlia(config);

@@ -115,7 +115,7 @@ impl World {
             return;
         };
         let mut inbox = mem::take(&mut seat.inbox);
-        let epoch = epoch_of(&seat.core);
+        let (epoch, steps) = (epoch_of(&seat.core), seat.core.replica().steps());
         if self.setup.compares_clocks {
             seat.core.handle_clock(now, now.mono);
             assert_eq!(
@@ -144,7 +144,9 @@ impl World {
         if seat.inbox.is_empty() {
             seat.inbox = inbox;
         }
+        let steps = seat.core.replica().steps() - steps;
         self.ring_changed |= epoch != epoch_of(&seat.core);
+        self.work.count_steps(steps);
         self.set_alarm(to);
         self.keep_busy(to);
         self.look_after(to);
@@ -217,7 +219,7 @@ impl World {
         let peer = self.names[self.net.link(link).node(peer)].clone();
         let zone = self.setup.zone_of(&peer);
         // Some links have no streams, as those to an earlier release.
-        let cores = if self.dice.below(8) == 0 {
+        let cores = if self.dice.below(8) == 0 && !self.work.is_charged {
             0
         } else {
             self.setup.cores
@@ -267,6 +269,7 @@ impl World {
     fn hand_frames(&mut self, to: Place, link: LinkId, sender: Side, bytes: &[u8], now: Now) {
         let peer = self.names[self.net.link(link).node(sender)].clone();
         let batch = self.setup.frames_per_batch;
+        self.work.count_received(bytes);
         for (index, frame) in frames(bytes).enumerate() {
             let frame = frame.expect("cores send complete frames");
             if index > 0 && index % batch == 0 {
@@ -347,6 +350,7 @@ impl World {
         let (min, max) = self.setup.turn;
         let (stall_one_in, stall_max) = self.hosts[usize::from(to.node)].stalls;
         let mut busy = nanos(min) + self.dice.below(nanos(max.saturating_sub(min)) + 1);
+        busy += self.work.end_turn();
         if stall_one_in > 0 && self.dice.one_in(stall_one_in) {
             self.tally.count(FaultKind::Stall);
             busy += self.dice.below(nanos(stall_max));

@@ -229,6 +229,7 @@ impl World {
         let mut copy = None;
         if let Cargo::Frames(bytes) = &cargo {
             delay += bytes.len() as u64 * NANOS_PER_BYTE;
+            self.work.count_sent(bytes);
             let is_doubled = path.duplicate_one_in > 0 && self.dice.one_in(path.duplicate_one_in);
             if is_doubled && toward == Side::Acceptor {
                 copy = repeatable(bytes);

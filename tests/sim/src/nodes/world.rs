@@ -29,9 +29,10 @@ use super::link::{Cargo, LinkId};
 use super::net::{Net, Side};
 use super::node_events::{NodeEvent, NodeState, Step};
 use super::observe::DoubtWatch;
-use super::setup::Setup;
+use super::setup::{COMPARE_INTERVAL, Setup};
 use super::tally::Tally;
 use super::watch::{Digest, Line, Watcher};
+use super::work::Work;
 use crate::disk::DiskImage;
 
 /// The simulated hosts and the network between them.
@@ -52,6 +53,9 @@ pub struct World {
     pub(super) pushes: VecDeque<(usize, Vec<u8>)>,
     pub(super) digest: Option<Digest>,
     pub(super) doubts: BTreeMap<Slot, DoubtWatch>,
+    pub(super) work: Work,
+    /// The time between two comparisons of the same copies.
+    pub(super) compare_interval: Duration,
     watcher: Option<Watcher>,
     tickets: u64,
     steps: u64,
@@ -127,6 +131,8 @@ impl World {
             ring_changed: false,
             digest: None,
             doubts: BTreeMap::new(),
+            work: Work::default(),
+            compare_interval: COMPARE_INTERVAL,
             watcher: None,
             tickets: 0,
             steps: 0,

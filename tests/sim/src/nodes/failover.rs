@@ -1,0 +1,352 @@
+//! Hosts come and go in a ring as `chordite init` makes it: 32 virtual nodes, all slots, and turns
+//! that take time for their work. Clients count all the while. A seed chooses the size of the ring,
+//! its `minority`, and the order of the events.
+
+mod counting;
+
+use std::fmt;
+use std::time::Duration;
+
+use engine::core::Core;
+use engine::replica::DoubtRules;
+use engine::wal::settings::SyncPolicy;
+use harness::random::Dice;
+use proto::chord::invariant::is_ideal;
+use proto::kademlia::KademliaConfig;
+use proto::peer::RingParams;
+
+use self::counting::Clients;
+use super::{DiskMood, LogSetup, NodeEvent, NodeState, Setup, World};
+
+/// The load and the faults that clients have met during one event.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Outcome {
+    pub event: &'static str,
+    pub longest_wait: Duration,
+    /// The errors of clients, each with its time since the event and its node.
+    pub errors: Vec<String>,
+    pub frames: u64,
+    pub bytes: u64,
+    /// The steps of slots.
+    pub steps: u64,
+    /// How often a core gave up a host that ran and was in reach.
+    pub live_given_up: u64,
+    /// The promise that the ring has broken, if any.
+    pub failure: Option<String>,
+}
+
+/// One seed.
+pub struct Failover {
+    world: World,
+    clients: Clients,
+    dice: Dice,
+    /// The hosts that have begun the ring. One more joins and leaves.
+    hosts: usize,
+    outcomes: Vec<Outcome>,
+}
+
+/// The promise for the clients during an event.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Promise {
+    /// They get no error, and hardly wait.
+    Unnoticed,
+    /// Only requests in progress at the event may fail.
+    Failover,
+}
+
+type Events = fn(&mut Failover, usize);
+
+impl Failover {
+    /// Forms the ring of a seed.
+    #[must_use]
+    pub fn new(seed: u64, is_kademlia: bool) -> Self {
+        let hosts = if seed % 2 == 0 { 5 } else { 3 };
+        let mut world = World::new(Setup {
+            cores: 1 + (seed / 4 % 2) as u8,
+            params: RingParams {
+                ring: format!("sim{seed}").into(),
+                successors: 16,
+                virtual_nodes_max: 64,
+                value_max: 4_096,
+            },
+            virtual_nodes: VIRTUAL_NODES,
+            repair_delay: Duration::from_secs(30),
+            doubt: DoubtRules {
+                needs_majority: seed / 2 % 2 == 0,
+                ..DoubtRules::standard(true)
+            },
+            compares_clocks: true,
+            kademlia: is_kademlia.then(KademliaConfig::default),
+            log: Some(LogSetup {
+                sync: SyncPolicy::Always,
+                segment_bytes: 1 << 20,
+                space_percent: 200,
+            }),
+            ..Setup::new(seed, hosts + 1)
+        });
+        world.work.is_charged = true;
+        world.compare_interval = Duration::from_secs(60);
+        world.start(0, &[]);
+        (1..hosts).for_each(|node| world.start(node, &[0]));
+        Self {
+            world,
+            clients: Clients::new(seed),
+            dice: Dice::new(!seed),
+            hosts,
+            outcomes: Vec::new(),
+        }
+    }
+
+    /// The world, to watch it.
+    pub const fn world_mut(&mut self) -> &mut World {
+        &mut self.world
+    }
+
+    /// Goes through the events whose names `is_wanted` accepts.
+    pub fn run(mut self, is_wanted: impl Fn(&str) -> bool) -> Vec<Outcome> {
+        self.observe("form", Promise::Failover, Self::settle);
+        let mut events = Vec::from_iter(EVENTS.into_iter().filter(|(name, _)| is_wanted(name)));
+        while !events.is_empty() {
+            let (_, events) = events.swap_remove(self.dice.index(events.len()));
+            let victim = 1 + self.dice.index(self.hosts - 1);
+            self.clients.gateways = (0..self.hosts).filter(|it| *it != victim).collect();
+            events(&mut self, victim);
+        }
+        self.outcomes
+    }
+
+    fn restart(&mut self, victim: usize) {
+        self.observe("stop", Promise::Unnoticed, |it| it.stop(victim, false));
+        self.observe("start", Promise::Unnoticed, |it| it.start(victim));
+    }
+
+    fn kill(&mut self, victim: usize) {
+        self.observe("kill", Promise::Failover, |it| {
+            it.world.kill(victim);
+            it.last()
+        });
+        self.observe("start", Promise::Unnoticed, |it| it.start(victim));
+    }
+
+    fn pause(&mut self, victim: usize) {
+        self.observe("pause", Promise::Failover, |it| {
+            it.world.pause(victim);
+            let time = Duration::from_millis(1_000 + it.dice.below(3_000));
+            it.run_for(time)
+        });
+        self.observe("wake", Promise::Unnoticed, |it| {
+            it.world.resume(victim);
+            it.settle()
+        });
+    }
+
+    fn isolate(&mut self, victim: usize) {
+        let pairs = Vec::from_iter(self.clients.gateways.iter().map(|it| (*it, victim)));
+        self.cut("isolate", &pairs);
+    }
+
+    fn break_link(&mut self, victim: usize) {
+        self.clients.gateways.push(victim);
+        self.cut("link", &[(0, victim)]);
+    }
+
+    /// Two hosts do not reach two others, and one reaches all.
+    fn bridge(&mut self, victim: usize) {
+        if self.hosts == 5 {
+            self.clients.gateways.push(victim);
+            self.cut("bridge", &[(1, 3), (1, 4), (2, 3), (2, 4)]);
+        }
+    }
+
+    fn join(&mut self, _: usize) {
+        let joiner = self.hosts;
+        self.observe("join", Promise::Unnoticed, |it| it.start(joiner));
+        self.observe("leave", Promise::Unnoticed, |it| it.stop(joiner, true));
+        self.world.wipe(joiner);
+    }
+
+    fn fill_disk(&mut self, victim: usize) {
+        let mood = self.world.disk(victim);
+        let is_full = true;
+        self.world.set_disk(victim, DiskMood { is_full, ..mood });
+        self.observe("fill", Promise::Failover, |it| it.fill(victim));
+        self.observe("full", Promise::Failover, Self::last);
+        self.observe("full restart", Promise::Failover, |it| {
+            it.world.kill(victim);
+            it.run_for(Duration::from_secs(1))?;
+            it.world.start(victim, &[0]);
+            it.last()
+        });
+        self.observe("room", Promise::Unnoticed, |it| {
+            it.world.set_disk(victim, mood);
+            it.settle()
+        });
+    }
+
+    fn cut(&mut self, event: &'static str, pairs: &[(usize, usize)]) {
+        self.observe(event, Promise::Failover, |it| {
+            for (a, b) in pairs {
+                it.world.partition(*a, *b);
+            }
+            it.last()
+        });
+        self.observe("heal", Promise::Unnoticed, |it| {
+            it.world.heal_all();
+            it.run_for(Duration::from_secs(3))?;
+            it.settle()
+        });
+    }
+
+    fn start(&mut self, node: usize) -> Result<(), String> {
+        self.world.start(node, &[0]);
+        self.settle()
+    }
+
+    fn stop(&mut self, node: usize, is_for_good: bool) -> Result<(), String> {
+        match is_for_good {
+            true => self.world.leave_for_good(node),
+            false => self.world.leave(node),
+        };
+        self.run_until("the host has stopped", |it| {
+            it.world.state(node) == NodeState::Down
+        })?;
+        self.run_for(Duration::from_secs(2))
+    }
+
+    /// Writes long values until all logs of a host refuse more.
+    fn fill(&mut self, node: usize) -> Result<(), String> {
+        self.clients.is_filling = true;
+        let filled = self.run_until("the disk is full", |it| {
+            let mut cores = (0..it.world.setup.cores).filter_map(|core| it.world.core(node, core));
+            cores.all(|core| core.summary().refuses_writes)
+        });
+        self.clients.is_filling = false;
+        self.clients.began = self.world.now();
+        filled
+    }
+
+    /// Lets a fault last.
+    fn last(&mut self) -> Result<(), String> {
+        let time = Duration::from_millis(3_000 + self.dice.below(2_000));
+        self.run_for(time)
+    }
+
+    /// Waits until the running hosts form an ideal ring with all copies.
+    fn settle(&mut self) -> Result<(), String> {
+        self.run_for(Duration::from_secs(1))?;
+        self.run_until("the ring is in sync", |it| {
+            let is_whole = |core: &Core| {
+                let report = core.copies_report();
+                core.is_member() && report.unserved + report.incomplete() == 0
+            };
+            it.world.cores().all(is_whole) && is_ideal(&it.world.member_states(), 16)
+        })
+    }
+
+    fn run_until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) -> Result<(), String> {
+        let deadline = self.world.now() + SETTLE_MAX;
+        while !holds(self) {
+            if self.world.now() > deadline {
+                return Err(format!("timed out waiting until {what}"));
+            }
+            self.run_for(Duration::from_millis(200))?;
+        }
+        Ok(())
+    }
+
+    fn run_for(&mut self, time: Duration) -> Result<(), String> {
+        self.clients.run(&mut self.world, time)?;
+        while let Some(event) = self.world.poll_event() {
+            if matches!(
+                event,
+                NodeEvent::Misbehaved { .. }
+                    | NodeEvent::Refused { .. }
+                    | NodeEvent::Stopped {
+                        gracefully: false,
+                        ..
+                    }
+            ) {
+                return Err(format!("{event:?}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets an event happen, and judges what the clients have met.
+    fn observe(
+        &mut self,
+        event: &'static str,
+        promise: Promise,
+        happen: impl FnOnce(&mut Self) -> Result<(), String>,
+    ) {
+        self.world.note(0, None, || format!("event: {event}"));
+        self.clients.began = self.world.now();
+        let work = |world: &World| [world.work.frames, world.work.bytes, world.work.steps];
+        let before = work(&self.world);
+        let ended = happen(self).and_then(|()| self.clients.finish(&mut self.world));
+        let after = work(&self.world);
+        let [frames, bytes, steps] = [0, 1, 2].map(|at| after[at] - before[at]);
+        let (longest_wait, errors) = self.clients.take_results();
+        let live_given_up = std::mem::take(&mut self.world.work.live_given_up);
+        let (wait_max, errors_until) = match promise {
+            Promise::Unnoticed => (UNNOTICED_WAIT_MAX, None),
+            Promise::Failover => (FAILOVER_WAIT_MAX, Some(FAILOVER_WAIT_MAX)),
+        };
+        let failure = ended.err().or_else(|| {
+            if let Some((_, error)) = errors.iter().find(|(at, _)| Some(*at) > errors_until) {
+                Some(format!("a client got an error: {error}"))
+            } else if live_given_up > 0 {
+                Some("a live host was given up".into())
+            } else {
+                (longest_wait > wait_max).then(|| format!("a client waited for {longest_wait:?}"))
+            }
+        });
+        self.outcomes.push(Outcome {
+            event,
+            longest_wait,
+            errors: errors.into_iter().map(|(_, error)| error).collect(),
+            frames,
+            bytes,
+            steps,
+            live_given_up,
+            failure,
+        });
+    }
+}
+
+impl fmt::Display for Failover {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Setup {
+            seed, cores, doubt, ..
+        } = self.world.setup();
+        let minority = if doubt.needs_majority {
+            "refuse"
+        } else {
+            "serve"
+        };
+        let hosts = self.hosts;
+        write!(
+            f,
+            "seed {seed}: {hosts} hosts of {cores} cores, minority = {minority}"
+        )
+    }
+}
+
+/// The events come in pairs, of which the second one undoes the first.
+const EVENTS: [(&str, Events); 8] = [
+    ("stop", Failover::restart),
+    ("kill", Failover::kill),
+    ("pause", Failover::pause),
+    ("isolate", Failover::isolate),
+    ("link", Failover::break_link),
+    ("bridge", Failover::bridge),
+    ("join", Failover::join),
+    ("full", Failover::fill_disk),
+];
+
+const VIRTUAL_NODES: u16 = 32;
+/// The longest waits of a client, in simulated time.
+const UNNOTICED_WAIT_MAX: Duration = Duration::from_millis(300);
+const FAILOVER_WAIT_MAX: Duration = Duration::from_millis(1_400);
+const SETTLE_MAX: Duration = Duration::from_secs(60);

@@ -1,0 +1,157 @@
+//! Clients that increment counters, and check each answer against the ones before.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use engine::request::Ticket;
+use harness::random::Dice;
+use proto::key::Key;
+use proto::message::{
+    Action, Answer, Change, Condition, Edit, Expiry, FailureCode, Request, Returned,
+};
+
+use crate::nodes::{Asked, World};
+
+pub(super) struct Clients {
+    /// The nodes that get requests.
+    pub(super) gateways: Vec<usize>,
+    /// Whether long values are written besides, whose answers do not count.
+    pub(super) is_filling: bool,
+    /// When the present event began.
+    pub(super) began: Duration,
+    counters: Vec<Counter>,
+    /// The counter and the time of each request without an answer.
+    open: BTreeMap<Ticket, (usize, Duration)>,
+    longest_wait: Duration,
+    /// Each error, with the time from the event to its request.
+    errors: Vec<(Duration, String)>,
+    dice: Dice,
+}
+
+#[derive(Clone, Default)]
+struct Counter {
+    /// The last value that a client saw, and the increments with an unknown outcome since the start.
+    value: u64,
+    unknown: u64,
+    is_asked: bool,
+}
+
+impl Clients {
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            gateways: Vec::new(),
+            is_filling: false,
+            began: Duration::ZERO,
+            counters: vec![Counter::default(); COUNTERS],
+            open: BTreeMap::new(),
+            longest_wait: Duration::ZERO,
+            errors: Vec::new(),
+            dice: Dice::new(seed),
+        }
+    }
+
+    /// Runs the world under load. Fails at a wrong count.
+    pub(super) fn run(&mut self, world: &mut World, time: Duration) -> Result<(), String> {
+        let end = world.now() + time;
+        while world.now() < end {
+            self.ask(world);
+            self.pass_time(world)?;
+        }
+        Ok(())
+    }
+
+    /// Waits for all answers.
+    pub(super) fn finish(&mut self, world: &mut World) -> Result<(), String> {
+        let deadline = world.now() + world.setup().request_deadline * 2;
+        while !self.open.is_empty() {
+            if world.now() > deadline {
+                return Err("a request got no answer".into());
+            }
+            self.pass_time(world)?;
+        }
+        Ok(())
+    }
+
+    /// The longest wait and the errors since the last call.
+    pub(super) fn take_results(&mut self) -> (Duration, Vec<(Duration, String)>) {
+        (
+            std::mem::take(&mut self.longest_wait),
+            std::mem::take(&mut self.errors),
+        )
+    }
+
+    fn ask(&mut self, world: &mut World) {
+        let number = self.dice.index(COUNTERS);
+        if self.gateways.is_empty() || self.counters[number].is_asked {
+            return;
+        }
+        let node = self.gateways[self.dice.index(self.gateways.len())];
+        let core = self.dice.below(world.setup().cores.into()) as u8;
+        if self.is_filling {
+            let key = Key::from_name(&format!("long{}", number % LONG_KEYS));
+            world.ask(node, core, Asked::Key(Request::put(key, 0, vec![1; 4_000])));
+        }
+        let mut request = Request::get(key(number));
+        request.action = Action::Change(Change {
+            edit: Edit::Add,
+            returned: Returned::New,
+            ..Change::put(Condition::Always, Expiry::Keep, b"1".to_vec())
+        });
+        if let Some(ticket) = world.ask(node, core, Asked::Key(request)) {
+            self.counters[number].is_asked = true;
+            self.open.insert(ticket, (number, world.now()));
+        }
+    }
+
+    fn pass_time(&mut self, world: &mut World) -> Result<(), String> {
+        world.run_for(PAUSE);
+        while let Some((node, ticket, answer)) = world.poll_answer() {
+            let Some((number, since)) = self.open.remove(&ticket) else {
+                continue;
+            };
+            self.longest_wait = self.longest_wait.max(world.now() - since);
+            let counter = &mut self.counters[number];
+            counter.is_asked = false;
+            let slot = key(number).slot().number();
+            if let Answer::Failed(failed) = &answer {
+                counter.unknown += u64::from(failed.code == FailureCode::Unknown);
+                let (at, id) = (since.saturating_sub(self.began), ticket.0);
+                let error = format!("request {id} at {at:.2?} to {node}, slot {slot}: {failed:?}");
+                self.errors.push((at, error));
+            } else if !counter.accepts(&answer) {
+                let Counter { value, unknown, .. } = counter;
+                return Err(format!(
+                    "slot {slot}: after {value} and {unknown} unknown, {node} answers {answer:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Counter {
+    /// Whether an answer has the next value. Increments with an unknown outcome may count once.
+    fn accepts(&mut self, answer: &Answer<Vec<u8>>) -> bool {
+        let Answer::Changed(changed) = answer else {
+            return false;
+        };
+        let value = changed.value.as_deref().unwrap_or_default();
+        let value = str::from_utf8(value).ok().and_then(|it| it.parse().ok());
+        let skipped = value.and_then(|value: u64| value.checked_sub(self.value + 1));
+        let Some(skipped) = skipped.filter(|it| *it <= self.unknown) else {
+            return false;
+        };
+        self.value += 1 + skipped;
+        self.unknown -= skipped;
+        true
+    }
+}
+
+fn key(number: usize) -> Key {
+    Key::from_name(&format!("counter{number}"))
+}
+
+const COUNTERS: usize = 1_000;
+const LONG_KEYS: usize = 200;
+/// The time between two requests.
+const PAUSE: Duration = Duration::from_millis(2);
