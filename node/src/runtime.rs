@@ -8,6 +8,7 @@
 //! ring, flushes its logs, closes all connections and ends the workers (`node::stop`).
 
 mod admin;
+mod aside;
 mod buffer_pool;
 mod busy_poll;
 mod clock;

@@ -20,6 +20,9 @@ pub(crate) struct Ready {
     /// Tell instead whether the ring serves all keys if this host stops now
     #[arg(long)]
     to_stop: bool,
+    /// Tell instead whether it can serve or relay any key, as a load balancer asks
+    #[arg(long, conflicts_with_all = ["level", "to_stop"])]
+    serving: bool,
     /// Wait so long for it
     #[arg(long, value_name = "TIME", default_value = "0", value_parser = duration::parse_or_zero)]
     wait: Duration,
@@ -38,6 +41,7 @@ impl Ready {
                 &format!("/readyz?to-stop&level={}", self.level),
                 self.wait,
             ),
+            false if self.serving => wait_for(&self.admin, "/readyz?serving", self.wait),
             false => wait(&self.admin, self.level, self.wait),
         };
         let (is_ready, said) = match answer {

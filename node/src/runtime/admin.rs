@@ -41,7 +41,9 @@ pub(crate) mod own_hosts;
 mod questions;
 mod readiness;
 mod routing;
+mod sentinel;
 pub(crate) mod server;
+mod serving;
 mod status;
 mod survey;
 mod to_stop;
@@ -159,6 +161,7 @@ async fn livez() -> &'static str {
 struct ReadyQuery {
     verbose: Option<String>,
     level: Option<String>,
+    serving: Option<String>,
     #[serde(rename = "to-stop")]
     to_stop: Option<String>,
 }
@@ -172,8 +175,15 @@ async fn readyz(
     let is_to_stop = is_on(query.to_stop.as_deref());
     let mut checks = match is_to_stop {
         true => to_stop::checks(&node).await,
+        false if is_on(query.serving.as_deref()) => {
+            serving::checks(&node, reports.as_deref()).await
+        }
         false => readiness::checks(&node, reports.as_deref()),
     };
+    if reports.is_ok() {
+        // A script that has waited for this answer must not find the node still aside.
+        serving::is_aside(&node).await;
+    }
     if is_on(query.level.as_deref()) {
         checks.extend(readiness::level(reports.as_deref().unwrap_or_default()));
     }

@@ -4,7 +4,7 @@
 //! cores read it to tell clients where a key is.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::{SLOTS, Slot};
 use tokio::sync::{Mutex, Notify};
 
+use super::aside::Aside;
 use crate::config::Config;
 use crate::engine::operators::member::RingMember;
 
@@ -22,6 +23,8 @@ pub(crate) struct Cluster {
     /// Held while the admin thread makes a new map.
     pub(crate) renewal: Mutex<()>,
     pub(crate) renewed: Notify,
+    /// While the node is aside, no map is valid.
+    pub(crate) aside: Aside,
 }
 
 /// The hosts of the ring and their slots.
@@ -71,19 +74,9 @@ impl Cluster {
 impl SlotMap {
     /// Makes a map for this host from the members of the ring in ascending order.
     pub(crate) fn new(members: &[RingMember], config: &Config, now: Duration) -> Self {
-        // If clients cannot reach this node at its name, they use the address they have.
-        let address = match port_for_others(config) {
-            0 => config.cluster_address.ip().to_string(),
-            _ => config.advertise.host().to_owned(),
-        };
-        let own = Host {
-            id: id_of(&config.ring_params(), &config.advertise),
-            address,
-            port: config.cluster_address.port(),
-        };
         let mut map = Self {
             made: now,
-            hosts: vec![own],
+            hosts: vec![own_host(config, config.cluster_address)],
             ranges: Vec::new(),
         };
         let mut known = BTreeMap::from([(config.advertise.as_str(), 0)]);
@@ -112,7 +105,7 @@ impl SlotMap {
 
     /// Whether another map should be made.
     pub(crate) fn is_old(&self, now: Duration) -> bool {
-        self.made + RENEWED_EVERY <= now
+        self.ranges.is_empty() || self.made + RENEWED_EVERY <= now
     }
 
     fn add(&mut self, first: u16, last: u16, host: usize) {
@@ -188,15 +181,33 @@ impl Redirects {
 /// The port for clients of Redis Cluster that other hosts tell them, together with the host of this
 /// node's name; 0 if clients cannot reach it there.
 pub(crate) fn port_for_others(config: &Config) -> u16 {
-    let (name, ip) = (config.advertise.host(), config.cluster_address.ip());
-    let is_reachable = match name.parse::<IpAddr>() {
-        Ok(own) => ip.is_unspecified() || ip == own,
-        Err(_) => name == "localhost" || !ip.is_loopback(),
-    };
-    if is_reachable {
+    if is_behind_name(config, config.cluster_address.ip()) {
         config.cluster_address.port()
     } else {
         0
+    }
+}
+
+/// This host, for the clients of the port at `listener`.
+pub(crate) fn own_host(config: &Config, listener: SocketAddr) -> Host {
+    // If clients cannot reach this node at its name, they use the address they have.
+    let address = match is_behind_name(config, listener.ip()) {
+        true => config.advertise.host().to_owned(),
+        false => listener.ip().to_string(),
+    };
+    Host {
+        id: id_of(&config.ring_params(), &config.advertise),
+        address,
+        port: listener.port(),
+    }
+}
+
+/// Whether the host of this node's name leads to a port that listens at `ip`.
+fn is_behind_name(config: &Config, ip: IpAddr) -> bool {
+    let name = config.advertise.host();
+    match name.parse::<IpAddr>() {
+        Ok(own) => ip.is_unspecified() || ip == own,
+        Err(_) => name == "localhost" || !ip.is_loopback(),
     }
 }
 

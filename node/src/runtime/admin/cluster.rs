@@ -7,14 +7,21 @@ use std::time::Duration;
 use proto::slot::SLOTS;
 use tokio::time::timeout;
 
+use super::serving;
 use crate::engine::operators::AdminRequest;
+use crate::engine::operators::member::RingMember;
 use crate::engine::redis::reply;
+use crate::runtime::aside::CLUSTER_DOWN;
 use crate::runtime::cluster::{Host, Range, SlotMap};
 use crate::runtime::front::resp::question::Part;
 use crate::runtime::node::{NoAnswer, Node};
 
 /// The map of the ring. If a silent node holds up a new one, the last one has to do.
 pub(super) async fn current(node: &Arc<Node>) -> Result<Arc<SlotMap>, NoAnswer> {
+    if serving::is_aside(node).await {
+        let map = SlotMap::new(&[], &node.current().config, node.start.elapsed());
+        return Ok(Arc::new(map));
+    }
     let last = match node.cluster.last() {
         None => return renew(Arc::clone(node)).await,
         Some(map) if !map.is_old(node.start.elapsed()) => return Ok(map),
@@ -28,6 +35,16 @@ pub(super) async fn current(node: &Arc<Node>) -> Result<Arc<SlotMap>, NoAnswer> 
     Ok(node.cluster.last().unwrap_or(last))
 }
 
+/// The same, for callers that can do without a map, and whose clients wait for a failover.
+pub(super) async fn at_hand(node: &Arc<Node>) -> Option<Arc<SlotMap>> {
+    let own = Arc::clone(node);
+    let current = tokio::spawn(async move { current(&own).await });
+    match timeout(SHORT_PATIENCE, current).await {
+        Ok(Ok(Ok(map))) => Some(map),
+        _ => node.cluster.last(),
+    }
+}
+
 /// Makes a new map, unless there is one.
 async fn renew(node: Arc<Node>) -> Result<Arc<SlotMap>, NoAnswer> {
     let _one_at_a_time = node.cluster.renewal.lock().await;
@@ -35,21 +52,34 @@ async fn renew(node: Arc<Node>) -> Result<Arc<SlotMap>, NoAnswer> {
     if let Some(map) = node.cluster.last().filter(|map| !map.is_old(now)) {
         return Ok(map);
     }
-    let members = super::members(&node, AdminRequest::Ring).await?;
+    let mut members = super::members(&node, AdminRequest::Ring).await?;
+    if is_deserted(&node, &members).await? {
+        members.clear();
+    }
     let map = SlotMap::new(&members, &node.current().config, node.start.elapsed());
     Ok(node.cluster.renew(map))
+}
+
+/// Whether no other host has answered, although this one needs a majority. It may not have stepped
+/// aside yet, and a client that takes a map with only this host forgets all others.
+async fn is_deserted(node: &Node, members: &[RingMember]) -> Result<bool, NoAnswer> {
+    let own = node.current().config.advertise.to_string();
+    let is_other = |it: &RingMember| it.phase == "member" && it.node != own;
+    if members.iter().any(is_other) {
+        return Ok(false);
+    }
+    node.input(|core, _| core.replica().needs_majority() && core.group_hosts().len() > 1)
+        .await
 }
 
 /// Writes the reply to a subcommand.
 pub(super) fn write(map: &SlotMap, part: Part, is_resp3: bool, out: &mut Vec<u8>) {
     let own = &map.hosts[0];
     match part {
-        Part::Slots => {
+        Part::SlotsOrError if map.ranges.is_empty() => reply::error(out, CLUSTER_DOWN),
+        Part::Slots | Part::SlotsOrError => {
             reply::array(out, map.ranges.len());
-            // This host comes first, because the client has just reached it. redis-py 4.3 asks the
-            // hosts in this order for the next map, and never gets one if the first has died.
-            let ranges = (0..map.hosts.len()).flat_map(|host| ranges_of(map, host));
-            for Range { first, last, host } in ranges {
+            for &Range { first, last, host } in &map.ranges {
                 reply::array(out, 3);
                 reply::integer(out, first.into());
                 reply::integer(out, last.into());
@@ -62,9 +92,12 @@ pub(super) fn write(map: &SlotMap, part: Part, is_resp3: bool, out: &mut Vec<u8>
             }
         }
         Part::Shards => {
-            reply::array(out, map.hosts.len());
-            for (index, host) in map.hosts.iter().enumerate() {
-                write_shard(host, &ranges_of(map, index), is_resp3, out);
+            let hosts = map.hosts.iter().enumerate();
+            let mut shards = Vec::from_iter(hosts.map(|(index, it)| (it, ranges_of(map, index))));
+            shards.sort_by_key(|(host, ranges)| (ranges.first().map(|it| it.first), &host.id));
+            reply::array(out, shards.len());
+            for (host, ranges) in &shards {
+                write_shard(host, ranges, is_resp3, out);
             }
         }
         Part::Nodes => reply::text(out, &nodes(map), is_resp3),
@@ -145,3 +178,4 @@ fn info(map: &SlotMap) -> String {
 
 /// How long an answer waits for a new map. Clients wait for about a second.
 const PATIENCE: Duration = Duration::from_millis(500);
+const SHORT_PATIENCE: Duration = Duration::from_millis(50);

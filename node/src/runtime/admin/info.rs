@@ -140,7 +140,7 @@ async fn keyspace(node: &Node) -> Result<String, NoAnswer> {
     Ok((0..DATABASES.into()).filter_map(line).collect())
 }
 
-async fn each_core<T: Send + 'static>(
+pub(super) async fn each_core<T: Send + 'static>(
     node: &Node,
     look: impl FnOnce(&Rc<ApiConnections>) -> T + Clone + Send + Sync + 'static,
 ) -> Result<Vec<T>, NoAnswer> {
@@ -168,6 +168,18 @@ fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Sectio
     let (connections, commands) = (
         sum(|core| core.api.connections),
         sum(|core| core.api.commands),
+    );
+    // Clients of Sentinel and load balancers avoid a replica.
+    let role = match node.cluster.aside.is_on() {
+        true => vec![
+            ("role", "slave".into()),
+            ("master_link_status", "down".into()),
+        ],
+        false => vec![("role", "master".into())],
+    };
+    let in_doubt = (
+        "slots_in_doubt",
+        sum(|core| core.doubt.in_doubt).to_string(),
     );
     let uptime_s = node.start.elapsed().as_secs();
     let clients: usize = reports.iter().map(|core| core.api_open).sum();
@@ -239,16 +251,7 @@ fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Sectio
                 ),
             ],
         ),
-        (
-            "Replication",
-            vec![
-                ("role", "master".into()),
-                (
-                    "slots_in_doubt",
-                    sum(|core| core.doubt.in_doubt).to_string(),
-                ),
-            ],
-        ),
+        ("Replication", [role, vec![in_doubt]].concat()),
         (
             "Cluster",
             vec![("cluster_enabled", u8::from(is_cluster).to_string())],

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 
-use super::{Refusal, cluster, flush, info, keys};
+use super::{Refusal, cluster, flush, info, keys, sentinel};
 use crate::engine::redis::reply;
 use crate::engine::scan::ScanRequest;
 use crate::runtime::front::resp::question::{About, Question};
@@ -101,6 +101,9 @@ async fn write_answer(
         About::Cluster(part) => {
             let map = cluster::current(node).await?;
             cluster::write(&map, *part, question.is_resp3, out);
+        }
+        About::Sentinel(part, service) => {
+            sentinel::write(node, (*part, service), question.is_resp3, out).await;
         }
         About::SlotSize(slot) => {
             let core = usize::from(slot.core(u8::try_from(node.cores.len()).unwrap_or(1)));

@@ -32,7 +32,6 @@ pub(super) fn is_ready(checks: &[Check]) -> bool {
 /// The conditions for a node whose start is complete.
 fn of_serving(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Check> {
     let cores = reports.unwrap_or_default();
-    let is_member = reports.is_ok() && cores.iter().all(|core| core.is_member);
     let now = wall_clock();
     let current = node.current();
     let certificate = match current.identity.expiry.notice(now) {
@@ -41,10 +40,7 @@ fn of_serving(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Che
     };
     let mut checks = vec![
         (reports.is_ok(), "cores answer".into()),
-        match cores.first().and_then(|core| core.waiting.as_ref()) {
-            Some(why) if !is_member => (false, format!("member of the ring: {why}")),
-            _ => (is_member, "member of the ring".into()),
-        },
+        membership(cores),
         (!node.is_stopping(), "not stopping".into()),
         (!current.identity.expiry.has_passed(now), certificate),
     ];
@@ -67,6 +63,14 @@ fn of_serving(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Che
         });
     }
     checks
+}
+
+pub(super) fn membership(cores: &[CoreReport]) -> Check {
+    let is_member = !cores.is_empty() && cores.iter().all(|core| core.is_member);
+    match cores.first().and_then(|core| core.waiting.as_ref()) {
+        Some(why) if !is_member => (false, format!("member of the ring: {why}")),
+        _ => (is_member, "member of the ring".into()),
+    }
 }
 
 /// Whether the node goes by the clock of its host.

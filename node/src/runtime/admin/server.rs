@@ -29,7 +29,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::access::{self, Asked, Grant};
-use super::{questions, router, values_router};
+use super::{questions, router, serving, values_router};
 use crate::runtime::limits::{
     ACCEPT_PAUSE, ADMIN_CONNECTIONS_MAX, ADMIN_PEER_DEADLINE, LINGER_DEADLINE, PLACE_PAUSE,
 };
@@ -39,6 +39,7 @@ use crate::runtime::rate_limits::{Client, RateLimits, Service};
 /// Serves at all addresses, until the task is dropped.
 pub(crate) async fn serve(node: Arc<Node>, listeners: Vec<(Service, net::TcpListener)>) {
     tokio::spawn(questions::serve(Arc::clone(&node)));
+    tokio::spawn(serving::watch(Arc::clone(&node)));
     let servers = listeners.into_iter().map(|(service, listener)| {
         let server = Server {
             service,

@@ -41,7 +41,7 @@ pub(crate) struct ApiConnections {
     pub(super) lifetimes: Cell<Lifetimes>,
     pub(super) value_max: usize,
     /// The map of the ring for clients of Redis Cluster.
-    pub(super) cluster: Arc<Cluster>,
+    pub(crate) cluster: Arc<Cluster>,
     /// Where questions about the whole node go.
     pub(super) questions: flume::Sender<Question>,
     /// The number of the next session.

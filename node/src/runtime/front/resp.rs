@@ -6,11 +6,13 @@
 pub(crate) mod clients;
 pub(crate) mod commands;
 mod describe;
+pub(crate) mod dismissal;
 mod keys;
 mod oversize;
 mod pubsub;
 pub(crate) mod question;
 mod scripts;
+mod sentinel;
 mod server;
 mod task;
 mod transaction;
@@ -69,6 +71,8 @@ pub(crate) struct Session {
     is_local: bool,
     /// Only for clients of Redis Cluster. The node tells these which node has a key.
     redirects: Option<Redirects>,
+    /// When the client first needed the ring while the node was aside.
+    refused_at: Option<Duration>,
     transaction: Option<Box<Transaction>>,
     watches: Watches,
     subscriptions: Subscriptions,
@@ -144,6 +148,7 @@ impl Session {
             login: None,
             is_local,
             redirects: is_cluster.then(Redirects::default),
+            refused_at: None,
             transaction: None,
             watches: Watches::None,
             subscriptions: Subscriptions::default(),
@@ -489,6 +494,9 @@ impl<'a> Turn<'a> {
 
     #[inline(always)]
     fn run(&mut self, command: &Command) -> Done {
+        if self.connections.cluster.aside.is_on() {
+            dismissal::check(self, command)?;
+        }
         if self.session.transaction.is_some() {
             return match (command.on_keys, command.run) {
                 (None, Some(run)) => run(self),

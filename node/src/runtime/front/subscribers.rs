@@ -48,7 +48,7 @@ impl Subscribers {
         ))
     }
 
-    /// Passes on a broker's message, and closes the clients that are too far behind.
+    /// Passes on a broker's message.
     pub(crate) fn deliver(&self, shell: &Shell, push: &[u8]) {
         let [topic, text] = Bulks(push).array();
         let topic = Topic::from_bytes(topic);
@@ -63,6 +63,18 @@ impl Subscribers {
         {
             return;
         }
+        self.push(shell, &topic, text);
+    }
+
+    /// Sends a message of this node to its own subscribers only.
+    pub(crate) fn announce(&self, shell: &Shell, channel: &[u8], text: &[u8]) {
+        if let Ok(topic) = Topic::new(Topic::CHANNEL, channel) {
+            self.push(shell, &topic, text);
+        }
+    }
+
+    /// Gives a message to its subscribers, and closes those that are too far behind.
+    fn push(&self, shell: &Shell, topic: &Topic, text: &[u8]) {
         for (wanted, clients) in self.clients.borrow().matching(topic.as_bytes()) {
             let words: &[&[u8]] = match wanted.sign() {
                 Topic::PATTERN => &[b"pmessage", wanted.name(), topic.name(), text],

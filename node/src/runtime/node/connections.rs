@@ -10,6 +10,7 @@ use super::pending::Pending;
 use super::ring_log::RingLog;
 use super::{Current, renewal};
 use crate::engine::output::Output;
+use crate::runtime::aside::Lookout;
 use crate::runtime::cluster::Cluster;
 use crate::runtime::front::Answered;
 use crate::runtime::front::connections::ApiConnections;
@@ -26,6 +27,7 @@ pub(crate) struct Connections {
     /// Requests of the admin thread in progress.
     pub(crate) pending: Pending,
     ring_log: RingLog,
+    lookout: Lookout,
 }
 
 impl Connections {
@@ -45,6 +47,7 @@ impl Connections {
             links: Rc::new(links),
             pending: Pending::default(),
             ring_log: RingLog::default(),
+            lookout: Lookout::default(),
         });
         let transport: Rc<dyn Transport> = Rc::clone(&connections) as _;
         shell.connect(Rc::downgrade(&transport));
@@ -119,6 +122,7 @@ impl Transport for Connections {
 
     fn end_turn(&self) {
         self.shell.look(|core| {
+            self.lookout.look(core, &self.api.cluster.aside);
             if let Some(ring) = core.ring() {
                 let now = self.shell.last_turn();
                 self.ring_log.look(ring, &self.links, now);

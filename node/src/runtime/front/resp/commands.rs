@@ -1,6 +1,6 @@
 //! The table of all commands.
 
-use super::{Done, Turn, clients, describe, keys, pubsub, scripts, server, transaction};
+use super::{Done, Turn, clients, describe, keys, pubsub, scripts, sentinel, server, transaction};
 use crate::engine::redis::table::{KEY_COMMANDS, KeyCommand};
 use crate::runtime::front::users::Role;
 
@@ -204,9 +204,11 @@ const OTHERS: &[Command] = &[
     command("readonly", 1, NO_KEY, READ, server::okay),
     command("readwrite", 1, NO_KEY, READ, server::okay),
     command("reset", 1, NO_KEY, ANYONE, server::reset),
+    command("role", 1, NO_KEY, READ, sentinel::role),
     command("scan", -2, NO_KEY, READ, server::scan),
     command("script", -2, NO_KEY, READ, scripts::script),
     command("select", 2, NO_KEY, READ, server::select),
+    command("sentinel", -2, NO_KEY, READ, sentinel::sentinel),
     command("slowlog", -2, NO_KEY, READ, server::slowlog),
     command("spublish", 3, ONE_KEY, WRITE, pubsub::publish),
     command("ssubscribe", -2, ALL_KEYS, READ, pubsub::subscribe),

@@ -36,6 +36,8 @@ pub(crate) enum About {
     },
     /// The hosts of the ring and their slots.
     Cluster(Part),
+    /// The node that plain clients should use, with the name of the service that they seek.
+    Sentinel(Discovery, Vec<u8>),
     /// The number of values in a slot that this node has.
     SlotSize(Slot),
     /// The removal of all values of the database, or of all databases.
@@ -59,9 +61,22 @@ pub(crate) enum Slowlog {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Part {
     Slots,
+    /// The same, but an error in place of an empty list.
+    SlotsOrError,
     Shards,
     Nodes,
     Info,
+    MyId,
+}
+
+/// A subcommand of `SENTINEL`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Discovery {
+    Address,
+    Masters,
+    Master,
+    Replicas,
+    Sentinels,
     MyId,
 }
 

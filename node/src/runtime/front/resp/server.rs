@@ -153,6 +153,8 @@ pub(super) fn hello(turn: &mut Turn<'_>) -> Done {
     let id = i64::try_from(turn.session.id).unwrap_or(i64::MAX);
     let is_cluster = turn.session.redirects.is_some();
     let mode = if is_cluster { "cluster" } else { "standalone" };
+    let is_aside = turn.connections.cluster.aside.is_on();
+    let role = if is_aside { "replica" } else { "master" };
     turn.answer(|out| {
         reply::map(out, 7, is_resp3);
         for (name, value) in [("server", "redis"), ("version", REDIS_VERSION)] {
@@ -163,7 +165,7 @@ pub(super) fn hello(turn: &mut Turn<'_>) -> Done {
             reply::bulk(out, name.as_bytes());
             reply::integer(out, number);
         }
-        for (name, value) in [("mode", mode), ("role", "master")] {
+        for (name, value) in [("mode", mode), ("role", role)] {
             reply::bulk(out, name.as_bytes());
             reply::bulk(out, value.as_bytes());
         }
@@ -269,6 +271,7 @@ pub(super) fn cluster(turn: &mut Turn<'_>) -> Done {
         turn.word(1).to_ascii_uppercase().as_slice(),
         turn.words.len(),
     ) {
+        (b"SLOTS", 2) if is_ioredis(turn) => Part::SlotsOrError,
         (b"SLOTS", 2) => Part::Slots,
         (b"SHARDS", 2) => Part::Shards,
         (b"NODES", 2) => Part::Nodes,
@@ -291,6 +294,13 @@ pub(super) fn cluster(turn: &mut Turn<'_>) -> Done {
         (other, _) => return Err(unknown_part("CLUSTER", other)),
     };
     turn.question(About::Cluster(part))
+}
+
+/// ioredis takes an empty map for the end of the cluster, and drops all its connections. After an
+/// error it asks the next node. redis-py 4.3 gives up at an error, and goes on after an empty map.
+fn is_ioredis(turn: &Turn<'_>) -> bool {
+    let meter = turn.queue.meter.as_ref();
+    meter.is_some_and(|it| it.name.starts_with(b"ioredis-cluster("))
 }
 
 pub(super) fn dbsize(turn: &mut Turn<'_>) -> Done {
