@@ -88,9 +88,11 @@ spec:
           livenessProbe:
             httpGet: {path: /livez, port: admin}
             timeoutSeconds: 5
+          # A pod gets clients as soon as it can relay. The pace of an update comes from preStop.
           readinessProbe:
-            httpGet: {path: /readyz, port: admin}
-            periodSeconds: 5
+            httpGet: {path: "/readyz?serving", port: admin}
+            periodSeconds: 2
+            failureThreshold: 2
             timeoutSeconds: 5
           resources:
             requests: {cpu: 500m}

@@ -1,5 +1,5 @@
 //! The guide for Kubernetes, with real nodes. A script stands in for `kubectl` and the kubelets, and
-//! takes the arguments, the variables and the hook of the pods from the manifest.
+//! takes the arguments, the variables, the probe and the hook of the pods from the manifest.
 
 use std::fs;
 
