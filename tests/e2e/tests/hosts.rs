@@ -6,6 +6,7 @@ mod certificates;
 mod containers;
 mod doctor;
 mod exclusion;
+mod failover;
 mod kubernetes;
 mod memory;
 mod procedures;

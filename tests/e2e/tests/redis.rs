@@ -5,8 +5,8 @@ mod budgets;
 mod commands;
 mod differential;
 mod flush;
-mod libraries;
-mod node_clients;
+pub(crate) mod libraries;
+pub(crate) mod node_clients;
 mod patterns;
 mod pipeline;
 mod redis_cluster;
@@ -14,6 +14,7 @@ mod redis_errors;
 mod redis_py;
 mod scan;
 mod scripts;
+mod sentinel;
 
 use std::net::SocketAddr;
 

@@ -37,14 +37,14 @@ const NODE_PACKAGES: [&str; 9] = [
     "socket.io-client@4.8.4",
 ];
 
-fn fetch_python_packages(folder: &Path) -> bool {
+pub(crate) fn fetch_python_packages(folder: &Path, packages: &[&str]) -> bool {
     if !skip::has_module("pip") {
         return false;
     }
     let folder = folder.to_str().expect("a folder of ours");
     let install = ["-m", "pip", "install", "--target", folder];
     let quiet = ["--quiet", "--disable-pip-version-check", "--no-compile"];
-    let args = [&install[..], &quiet, &PYTHON_PACKAGES].concat();
+    let args = [&install[..], &quiet, packages].concat();
     let fetched = Process::finish(Path::new(PYTHON), &args, secs(180));
     let is_fetched = fetched.code == Some(0);
     let error = fetched.stderr;
@@ -73,7 +73,7 @@ fn assert_passes(interpreter: &str, name: &str, folder: &Path) {
 #[ignore = "long: fetches libraries"]
 fn caches_and_locks_of_python_work_unchanged() {
     let folder = workdir::create("python-libraries");
-    if fetch_python_packages(&folder) {
+    if fetch_python_packages(&folder, &PYTHON_PACKAGES) {
         assert_passes(PYTHON, "caches.py", &folder);
     }
 }

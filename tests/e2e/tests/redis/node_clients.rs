@@ -18,7 +18,7 @@ use harness::{binaries, workdir};
 const PACKAGES: [&str; 2] = ["redis@6.4.0", "ioredis@6.2.0"];
 
 /// Fetches the clients.
-pub(super) fn fetch(folder: &Path, packages: &[&str]) -> bool {
+pub(crate) fn fetch(folder: &Path, packages: &[&str]) -> bool {
     let folder = folder.to_str().expect("a folder of ours");
     let install = ["npm", "install", "--prefix", folder];
     let quiet = ["--no-audit", "--no-fund", "--ignore-scripts"];

@@ -29,12 +29,9 @@ fn ranges(connection: &mut Connection) -> Ranges {
         .query(connection)
         .expect("a list of slots");
     let shown = slots.into_iter();
-    let mut ranges: Ranges = shown
+    shown
         .map(|(first, last, node)| (first, last, node.1))
-        .collect();
-    // Each node names its own slots first.
-    ranges.sort_unstable();
-    ranges
+        .collect()
 }
 
 #[test]
@@ -50,6 +47,11 @@ fn all_nodes_name_the_same_owner_for_each_slot() {
     assert!(all.windows(2).all(|pair| pair[0].1 + 1 == pair[1].0));
     let named: BTreeSet<u16> = all.iter().map(|range| range.2).collect();
     assert_eq!(named.len(), 3);
+
+    for command in ["CLUSTER SLOTS", "CLUSTER SHARDS"] {
+        let answers = BTreeSet::from_iter(connections.iter_mut().map(|it| run(it, command)));
+        assert_eq!(answers.len(), 1, "{answers:?}");
+    }
 
     let first = &mut connections[0];
     assert_eq!(run(first, "CLUSTER KEYSLOT {user}.name"), "5474");
@@ -305,7 +307,8 @@ fn redis_py_follows_when_a_node_dies_and_when_one_joins() {
     if !has_module("redis") {
         return;
     }
-    follow_with_python(Path::new(""), 0);
+    // Version 4.3 finds no other node if that of slot 0 has died.
+    follow_with_python(Path::new(""), false);
 }
 
 /// The version of the distribution may be too old for this.
@@ -314,15 +317,20 @@ fn redis_py_follows_when_a_node_dies_and_when_one_joins() {
 fn a_new_redis_py_survives_the_node_from_which_it_has_its_map() {
     let folder = workdir::create("redis-py-cluster");
     if super::redis_py::fetch(&folder) {
-        follow_with_python(&folder, 3);
+        follow_with_python(&folder, true);
     }
 }
 
-/// Kills the last node and starts it again. Python looks for redis-py in `folder` first, and the
-/// client that sees the kill knows only the node `seed` when it starts.
-fn follow_with_python(folder: &Path, seed: usize) {
+/// Kills a node and starts it again. Python looks for redis-py in `folder` first. If `kills_first`,
+/// the node that dies is the first in the map, and the only one that the client knows at its start.
+fn follow_with_python(folder: &Path, kills_first: bool) {
     let mut ring = Ring::with(4, &["repair_delay=1s"]);
-    let ports = [0, seed, 3].map(|index| ring.nodes[index].cluster.port().to_string());
+    let first_port = ranges(&mut connect(ring.nodes[0].cluster))[0].2;
+    let is_first = |index: &usize| ring.nodes[*index].cluster.port() == first_port;
+    let victim = (0..4).find(|it| is_first(it) == kills_first).unwrap();
+    let others = ring.all_but(&[victim]);
+    let seed = if kills_first { victim } else { others[0] };
+    let ports = [others[0], seed, victim].map(|index| ring.nodes[index].cluster.port().to_string());
     let [first, seed, last] = &ports;
     let start = |port: &str, what: &str| {
         let args = ["-c", PYTHON, port, last, what];
@@ -333,12 +341,12 @@ fn follow_with_python(folder: &Path, seed: usize) {
         client
     };
     let client = start(seed, "dies");
-    ring.kill(3);
-    ring.wait_whole(&[0, 1, 2]);
+    ring.kill(victim);
+    ring.wait_whole(&others);
     client.signal(Signal::USR1);
     expect(&client, "done");
     let client = start(first, "joins");
-    ring.restart(3);
+    ring.restart(victim);
     ring.wait_whole(&ring.all());
     client.signal(Signal::USR1);
     expect(&client, "done");

@@ -7,8 +7,8 @@ use std::net::TcpStream;
 use harness::certs::Authority;
 use harness::deadline::{self, secs};
 use harness::namespace::{self, Switch};
-use harness::ports;
 use harness::serve::{Plan, Serve};
+use harness::{http, ports};
 
 use crate::redis::{connect, run};
 
@@ -49,6 +49,10 @@ fn a_node_outside_of_a_ring_does_not_say_that_a_key_is_absent() {
         let refusal = run(&mut connection, command);
         assert!(refusal.starts_with("CLUSTERDOWN"), "{refusal}");
     }
+    let named = run(&mut connection, "SENTINEL get-master-addr-by-name mymaster");
+    assert_eq!(named, "nil");
+    let probe = http::get(node.plan.admin(), "/readyz?serving", secs(20));
+    assert_eq!(probe.expect("an answer").status, 503);
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicU64;
 use harness::binaries;
 use harness::deadline::{self, secs};
 use harness::durable::{self, Durable};
+use harness::http;
 use harness::mounts::{self, Disk, Mount};
 use harness::pass_through::{Fault, PassThrough};
 use harness::process::Process;
@@ -211,6 +212,10 @@ fn until_full(writer: &mut Writer, node: &Durable) {
 /// Checks how an operator and a client see a full disk, and that reads go on.
 fn is_full(writers: &mut [Writer], node: &Durable) {
     node.wait_readyz(503, &["full"], secs(20));
+    deadline::until("load balancers keep the node", secs(20), || {
+        let probe = http::get(node.plan.admin(), "/readyz?serving", secs(20));
+        (probe.ok()?.status == 200).then_some(())
+    });
     // The log tries again every second, and for a moment the disk may not look full.
     deadline::until("the metric shows a full disk", secs(20), || {
         (node.metric("chordite_wal_full") == Some(1.0)).then_some(())

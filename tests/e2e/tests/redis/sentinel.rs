@@ -1,0 +1,103 @@
+//! The discovery of Redis Sentinel, and the connections of a node that steps aside.
+//! `hosts/failover.rs` has real clients.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
+
+use harness::deadline::{self, secs};
+use harness::http;
+use harness::ring::Ring;
+
+use crate::redis::{connect, run};
+
+#[test]
+fn each_node_names_itself_as_the_master_and_the_others_as_sentinels() {
+    let ring = Ring::shared(3, &[]);
+    for node in &ring.nodes {
+        let own = format!("['127.0.0.1' '{}']", node.resp.port());
+        for address in [node.resp, node.cluster] {
+            let named = run(
+                &mut connect(address),
+                "SENTINEL get-master-addr-by-name mymaster",
+            );
+            assert_eq!(named, own);
+        }
+    }
+    let first = &mut connect(ring.nodes[0].resp);
+    let others = deadline::until("the node knows the others", secs(10), || {
+        let others = run(first, "SENTINEL SENTINELS mymaster");
+        (others.matches("'flags' 'sentinel'").count() == 2).then_some(others)
+    });
+    for node in &ring.nodes[1..] {
+        assert!(others.contains(&format!("'port' '{}'", node.cluster.port())));
+    }
+    let master = run(first, "SENTINEL MASTER mymaster");
+    assert!(master.contains("'flags' 'master'") && master.contains("'num-other-sentinels' '2'"));
+    assert!(run(first, "SENTINEL MASTERS").contains(&master));
+    for (command, start) in [
+        ("SENTINEL REPLICAS mymaster", "[]"),
+        ("SENTINEL SLAVES mymaster", "[]"),
+        ("ROLE", "['master' 0 []]"),
+        ("SENTINEL GET-MASTER-ADDR-BY-NAME other", "nil"),
+        ("SENTINEL MASTER other", "ERR No such master"),
+        ("SENTINEL MASTER", "ERR unknown subcommand"),
+        ("SENTINEL FAILOVER mymaster", "ERR unknown subcommand"),
+    ] {
+        let said = run(first, command);
+        assert!(said.starts_with(start), "{command}: {said}");
+    }
+}
+
+#[test]
+fn a_node_announces_a_lost_host_and_closes_plain_clients_when_it_is_the_last() {
+    let ring = Ring::with(3, &["minority=refuse", "bootstrap_expect=2"]);
+    ring.wait_whole(&ring.all());
+    let (resp, admin) = (ring.nodes[0].resp, ring.nodes[0].admin);
+    let probe = || {
+        http::get(admin, "/readyz?serving", secs(20))
+            .unwrap()
+            .status
+    };
+    let mut subscriber = send(resp, "SUBSCRIBE +switch-master");
+    read_until(&mut subscriber, ":1");
+    let mut idle = send(resp, "PING");
+    let mut of_cluster = connect(ring.nodes[0].cluster);
+
+    ring.kill(2);
+    let message = read_until(&mut subscriber, "mymaster ");
+    assert!(message.ends_with(&format!(" 127.0.0.1 {}", resp.port())));
+    ring.wait_whole(&[0, 1]);
+    assert_eq!(probe(), 200);
+
+    ring.kill(1);
+    assert_eq!(rest(&mut idle), "+PONG\r\n");
+    rest(&mut subscriber);
+    assert_eq!(probe(), 503);
+    assert!(run(&mut of_cluster, "GET fruit").starts_with("CLUSTERDOWN"));
+    // A later client is closed only if it needs the ring, and it gets its answers first.
+    let mut operator = connect(resp);
+    assert!(run(&mut operator, "ROLE").starts_with("['slave'"));
+    let answers = rest(&mut send(resp, "GET fruit\r\nINCR count"));
+    assert_eq!(answers.matches("-NOREPLICAS").count(), 2, "{answers}");
+    assert_eq!(run(&mut operator, "PING"), "PONG");
+}
+
+fn send(address: SocketAddr, commands: &str) -> BufReader<TcpStream> {
+    let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(secs(30))).unwrap();
+    write!(stream, "{commands}\r\n").unwrap();
+    BufReader::new(stream)
+}
+
+/// The first line with this start.
+fn read_until(stream: &mut BufReader<TcpStream>, start: &str) -> String {
+    let mut lines = stream.lines().map(Result::unwrap);
+    lines.find(|it| it.starts_with(start)).expect(start)
+}
+
+/// All that the node sends until it closes the connection.
+fn rest(stream: &mut BufReader<TcpStream>) -> String {
+    let mut text = String::new();
+    stream.read_to_string(&mut text).expect("an orderly end");
+    text
+}
