@@ -46,7 +46,9 @@ pub(super) async fn write(
             let map = cluster::at_hand(node).await;
             reply::array(out, others(map.as_deref()).len());
             for host in others(map.as_deref()) {
-                write_instance((&host.id, "sentinel"), host, &[], is_resp3, out);
+                // Older versions of go-redis dial the name.
+                let name = format!("{}:{}", host.address, host.port);
+                write_instance((&name, "sentinel"), host, &[], is_resp3, out);
             }
         }
     }

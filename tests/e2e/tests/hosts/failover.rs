@@ -194,5 +194,4 @@ const ASIDE: &str = r#"
     cli 7301 role | grep ^slave
     cli 7301 info replication | grep role:slave
     cli 7301 get fruit | grep '^NOREPLICAS.*in doubt'
-    fails 1 NOREPLICAS redis-cli --tls --cacert chordite-ring/ca/app-ca.pem -h 10.77.0.1 -p 7301 -e get fruit
 "#;

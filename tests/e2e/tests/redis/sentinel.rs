@@ -73,13 +73,44 @@ fn a_node_announces_a_lost_host_and_closes_plain_clients_when_it_is_the_last() {
     assert_eq!(rest(&mut idle), "+PONG\r\n");
     rest(&mut subscriber);
     assert_eq!(probe(), 503);
-    assert!(run(&mut of_cluster, "GET fruit").starts_with("CLUSTERDOWN"));
+    for (command, start) in [
+        ("GET fruit", "CLUSTERDOWN"),
+        ("MULTI", "OK"),
+        ("INCR count", "CLUSTERDOWN"),
+        ("EXEC", "EXECABORT"),
+        ("CLUSTER SLOTS", "[]"),
+        ("CLIENT SETNAME ioredis-cluster(refresher)", "OK"),
+        ("CLUSTER SLOTS", "CLUSTERDOWN"),
+    ] {
+        let said = run(&mut of_cluster, command);
+        assert!(said.starts_with(start), "{command}: {said}");
+    }
     // A later client is closed only if it needs the ring, and it gets its answers first.
     let mut operator = connect(resp);
     assert!(run(&mut operator, "ROLE").starts_with("['slave'"));
     let answers = rest(&mut send(resp, "GET fruit\r\nINCR count"));
     assert_eq!(answers.matches("-NOREPLICAS").count(), 2, "{answers}");
     assert_eq!(run(&mut operator, "PING"), "PONG");
+}
+
+#[test]
+#[ignore = "long: five nodes"]
+fn two_nodes_that_reach_only_each_other_step_aside_until_a_third_is_back() {
+    let settings = ["minority=refuse", "bootstrap_expect=3", "replication=5"];
+    let mut ring = Ring::with(5, &settings);
+    ring.wait_whole(&ring.all());
+    let wait_probes = |ring: &Ring, status| {
+        for node in &ring.nodes[..2] {
+            deadline::until(&format!("the probe gets {status}"), secs(60), || {
+                let probe = http::get(node.admin, "/readyz?serving", secs(20));
+                (probe.ok()?.status == status).then_some(())
+            });
+        }
+    };
+    (2..5).for_each(|index| ring.kill(index));
+    wait_probes(&ring, 503);
+    ring.restart(2);
+    wait_probes(&ring, 200);
 }
 
 fn send(address: SocketAddr, commands: &str) -> BufReader<TcpStream> {
