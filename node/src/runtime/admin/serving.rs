@@ -57,7 +57,7 @@ pub(super) async fn watch(node: Arc<Node>) {
     let mut hosts = BTreeSet::new();
     loop {
         let sight = look(&node).await.ok();
-        if sight.is_some_and(|it| it.depends_on_others())
+        if sight.is_some_and(Sight::depends_on_others)
             && survey.as_ref().is_none_or(JoinHandle::is_finished)
         {
             // Silent hosts hold up a survey for seconds, so the looks go on meanwhile.
@@ -65,7 +65,7 @@ pub(super) async fn watch(node: Arc<Node>) {
         }
         tell_losses(&node, &mut hosts).await;
         let news = node.cluster.aside.news.notified();
-        if node.cluster.aside.is_on() || sight.is_none_or(|it| it.is_uncertain()) {
+        if node.cluster.aside.is_on() || sight.is_none_or(Sight::is_uncertain) {
             let _ = timeout(LOOK_PAUSE, news).await;
         } else {
             news.await;

@@ -494,8 +494,8 @@ impl<'a> Turn<'a> {
 
     #[inline(always)]
     fn run(&mut self, command: &Command) -> Done {
-        if self.connections.cluster.aside.is_on() {
-            dismissal::check(self, command)?;
+        if self.connections.cluster.aside.is_on() && dismissal::refuse(self, command) {
+            return Ok(());
         }
         if self.session.transaction.is_some() {
             return match (command.on_keys, command.run) {

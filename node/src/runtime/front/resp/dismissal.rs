@@ -4,24 +4,27 @@
 use std::time::Duration;
 
 use super::commands::Command;
-use super::{Done, Session, Turn, error};
+use super::{Session, Turn};
+use crate::engine::redis::reply;
 use crate::runtime::aside::CLUSTER_DOWN;
 use crate::runtime::front::connections::ApiConnections;
 
-/// Checks a command on a node that is aside. A plain client gets the answer of the engine, which
-/// names the missing hosts.
+/// Refuses a command on a node that is aside, and returns whether it has. A plain client gets the
+/// answer of the engine instead, which names the missing hosts.
 #[cold]
-pub(super) fn check(turn: &mut Turn<'_>, command: &Command) -> Done {
+pub(super) fn refuse(turn: &mut Turn<'_>, command: &Command) -> bool {
     let has_begun = turn.session.next_word > 0 || turn.session.attempt.is_some();
     if has_begun || !needs_ring(command) {
-        return Ok(());
+        return false;
     }
     if turn.session.redirects.is_none() {
         turn.session.refused_at.get_or_insert(turn.now.mono);
-        return Ok(());
+        return false;
     }
     turn.session.spoil();
-    error(CLUSTER_DOWN)
+    // In a transaction too, the error must not wait for EXEC.
+    turn.queue.answer_now(|out| reply::error(out, CLUSTER_DOWN));
+    true
 }
 
 /// Closes connections after the answers to the commands that have arrived. If the node `has_just`
