@@ -47,6 +47,16 @@ impl Process {
 
     /// Like `start`; `prepare` may change the command, such as its environment.
     pub fn start_with(program: &Path, args: &[&str], prepare: impl FnOnce(&mut Command)) -> Self {
+        Self::start_on(None, program, args, prepare)
+    }
+
+    /// Like `start_with`, bound to `core` if there is one.
+    pub(crate) fn start_on(
+        core: Option<usize>,
+        program: &Path,
+        args: &[&str],
+        prepare: impl FnOnce(&mut Command),
+    ) -> Self {
         let name = program
             .file_name()
             .map_or_else(String::new, |name| name.to_string_lossy().into_owned());
@@ -58,7 +68,7 @@ impl Process {
             .env_remove(rounds::SEED)
             .env_remove(rounds::ROUNDS);
         prepare(&mut command);
-        Self::spawn(command, None, &dir, &name)
+        Self::spawn(command, core, &dir, &name)
             .unwrap_or_else(|error| panic!("cannot start {name}: {error}"))
     }
 

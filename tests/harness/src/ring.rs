@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use proto::peer::NodeName;
 use rustix::process::Signal;
+use rustix::thread::sched_getcpu;
 
 use crate::circle::{self, Circle, Node};
 use crate::deadline::{self, secs};
@@ -30,6 +31,8 @@ pub struct Ring {
     pub dir: PathBuf,
     /// The arguments of `dev`, without the number of nodes.
     args: Vec<String>,
+    /// The core that `dev` and its nodes are bound to.
+    core: Option<usize>,
     restarted: Vec<Process>,
     _permit: Option<Permit>,
 }
@@ -53,7 +56,13 @@ impl Ring {
     /// Like `alone`, with all files in `dir`, for example on a disk of its own.
     pub fn alone_in(dir: &Path, nodes: usize, settings: &[&str]) -> Self {
         let permit = Some(Permit::whole_machine());
-        Self::launch(permit, dir.to_path_buf(), nodes, nodes, settings)
+        Self::launch(permit, dir.to_path_buf(), nodes, nodes, settings, None)
+    }
+
+    /// Like `alone`, with all nodes on one core.
+    pub fn on_one_core(nodes: usize, settings: &[&str]) -> Self {
+        let (permit, core) = (Some(Permit::whole_machine()), Some(sched_getcpu()));
+        Self::launch(permit, folder(nodes), nodes, nodes, settings, core)
     }
 
     /// Like `with`, without a permit: for a ring that several tests share.
@@ -64,11 +73,11 @@ impl Ring {
     /// Like `with`. [`Ring::resize`] may change the number of nodes, up to `most`.
     pub fn resizable(nodes: usize, most: usize, settings: &[&str]) -> Self {
         let permit = Some(Permit::take(most));
-        Self::launch(permit, folder(nodes), nodes, most, settings)
+        Self::launch(permit, folder(nodes), nodes, most, settings, None)
     }
 
     fn under(permit: Option<Permit>, nodes: usize, settings: &[&str]) -> Self {
-        Self::launch(permit, folder(nodes), nodes, nodes, settings)
+        Self::launch(permit, folder(nodes), nodes, nodes, settings, None)
     }
 
     fn launch(
@@ -77,6 +86,7 @@ impl Ring {
         nodes: usize,
         most: usize,
         settings: &[&str],
+        core: Option<usize>,
     ) -> Self {
         let most = u16::try_from(most).expect("a small ring");
         let mut args = vec!["--dir".to_owned(), dir.display().to_string()];
@@ -92,10 +102,11 @@ impl Ring {
         for setting in settings {
             args.extend(["--set".to_owned(), (*setting).to_owned()]);
         }
-        let dev = start_dev(nodes, &args);
+        let dev = start_dev(nodes, &args, core);
         let mut ring = Self {
             dev,
             args,
+            core,
             circle: Circle {
                 places: circle::places(settings),
                 ..Circle::default()
@@ -136,7 +147,7 @@ impl Ring {
 
     /// Starts `dev` again in the same folder, without waiting for the ring.
     pub fn begin(&mut self, nodes: usize) {
-        self.dev = start_dev(nodes, &self.args);
+        self.dev = start_dev(nodes, &self.args, self.core);
     }
 
     /// Waits until `dev` says that its ring of `nodes` nodes is ready.
@@ -315,14 +326,14 @@ fn folder(nodes: usize) -> PathBuf {
     workdir::create(&format!("ring-of-{nodes}"))
 }
 
-fn start_dev(nodes: usize, args: &[String]) -> Process {
+fn start_dev(nodes: usize, args: &[String], core: Option<usize>) -> Process {
     let nodes = nodes.to_string();
     let mut all = vec!["dev", "--nodes", &nodes];
     // Other nodes inherit this variable, with which the long tier repeats tests.
     let routing = std::env::var("CHORDITE_ROUTING").map(|it| format!("--set=routing={it}"));
     all.extend(routing.as_deref().ok());
     all.extend(args.iter().map(String::as_str));
-    Process::start(&binaries::chordite(), &all)
+    Process::start_on(core, &binaries::chordite(), &all, |_| {})
 }
 
 /// The ring's name, from the configuration that `dev` wrote.
