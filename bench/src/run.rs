@@ -4,6 +4,7 @@
 //! are measured seconds apart. Every second round goes through the subjects backwards, so that none
 //! is always first.
 
+pub mod failover;
 pub mod forecast;
 pub mod log_watch;
 pub mod overlays;
@@ -20,11 +21,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use harness::binaries::workspace_dir;
 use harness::machine::Machine;
+use loadgen::report::{SUMMARY_FILE, Summary};
 use time::UtcDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::binaries::Binaries;
-use crate::measure::{Figures, Measure};
+use crate::measure::{self, Figures, Measure};
 use crate::process;
 use crate::report;
 use crate::report::result::{ResultFile, Rounds, SCHEMA};
@@ -68,6 +70,9 @@ impl RunOptions {
 /// Runs the scenario `name`, or the one in the file of that name. Returns the result and the folder
 /// that holds it. Fails if a process fails or an answer is wrong.
 pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf)> {
+    if name == failover::NAME {
+        return failover::run(options);
+    }
     let mut scenario = load_scenario(name)?;
     scenario.rounds = options.rounds.unwrap_or(scenario.rounds);
     scenario.seconds = options.seconds.unwrap_or(scenario.seconds);
@@ -197,20 +202,32 @@ impl<'a> Round<'a> {
                     load: load.name.clone(),
                 };
                 steps.next(format!("round {number}: {} at {}", subject.name, load.name));
-                let folder = cell.folder(number);
+                let folder = self.files.join(cell.folder(number));
                 self.taken += 1;
                 let given = Given {
                     turn: self.taken,
                     rate: rate_of(&cell, load, &found_before)?,
                     batch: batch_of(load, &found_before)?,
                 };
-                let turn = self.turn(subject, load, given, &self.files.join(folder));
+                let turn = self.turn(subject, load, given, &folder);
                 let found = turn.with_context(|| format!("{} at {}", subject.name, load.name))?;
                 self.rounds.add(&cell, &found.figures);
+                self.add_kinds(&cell, &folder)?;
                 found_before.insert(cell.clone(), found.figures);
                 for reason in found.limits {
                     self.rounds.note(&cell, number, reason);
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the percentiles of those kinds of request that goals name.
+    fn add_kinds(&mut self, cell: &Cell, folder: &Path) -> Result<()> {
+        for (part, kind) in self.turns.scenario.kinds_of(cell) {
+            let summary = Summary::read(&folder.join(SUMMARY_FILE))?;
+            if let Some(found) = summary.operations.iter().find(|it| it.kind == kind) {
+                self.rounds.add(part, &measure::percentiles(&found.latency));
             }
         }
         Ok(())
@@ -350,7 +367,7 @@ pub(crate) fn load_scenario(name: &str) -> Result<Scenario> {
         Some(text) => text.to_owned(),
         None => input::text(&scenario_file(name)).with_context(|| {
             let names = built_in::names().join(", ");
-            format!("cannot read scenario {name} (available: {names})")
+            format!("cannot read scenario {name} (available: {names}, failover, overlays)")
         })?,
     };
     Scenario::parse(&text).with_context(|| name.to_owned())

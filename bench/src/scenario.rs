@@ -21,7 +21,8 @@
 //!                                # `gateway_echo` (several processes, for one connection)
 //! copies = 0                     # gateway_echo: its far end and `copies` − 1 followers write to
 //!                                # the disk; 0: nothing is written. valkey: a primary and its replicas
-//! settings = { fsync = "never" } # ring: `--set key=value`; other programs: `--key value`
+//! settings = { fsync = "never" } # ring: `--set key=value`, on top of the choices of `chordite init`;
+//!                                # other programs: `--key value`
 //! nodes = 1                      # valkey: primaries. The following fields are only for a ring
 //! build = "../old/target/release" # folder with another `chordite` than the run's
 //! shards = 1                     # 0: the node's own default
@@ -74,7 +75,8 @@
 //! [[goal]]
 //! name = "GET over the floor, depth 1"
 //! measure = "cpu_per_request"    # see `measure.rs`
-//! of = "node/get-d1"             # subject/load; `node/*`: a goal for each load of the subject
+//! of = "node/get-d1"             # subject/load; `node/*`: a goal for each load of the subject;
+//!                                # `node/mix:get`: percentiles of its `get`, `put` or `lookup` alone
 //! over = "echo/get-d1"           # left out: the figure itself is judged, not a ratio
 //! at_most = 1.15                 # or `at_least`; left out: the figure is only shown
 //! ```
@@ -220,6 +222,18 @@ pub struct Cell {
 }
 
 impl Cell {
+    /// The cell `subject/load` and the kind of request, if this is `subject/load:kind`.
+    pub(crate) fn split_kind(&self) -> Option<(Self, &str)> {
+        let (load, kind) = self.load.rsplit_once(':')?;
+        let whole = Self {
+            subject: self.subject.clone(),
+            load: load.to_owned(),
+        };
+        ["get", "put", "lookup"]
+            .contains(&kind)
+            .then_some((whole, kind))
+    }
+
     /// The name of the folder with the files of its turn in a round.
     pub(crate) fn folder(&self, round: u32) -> String {
         format!("{}-{}-{round}", self.subject, self.load)
@@ -260,6 +274,20 @@ impl Scenario {
         let all = load.subjects.is_empty();
         let named = move |subject: &&Subject| all || load.subjects.contains(&subject.name);
         self.subject.iter().filter(named)
+    }
+
+    /// The cells that goals name for single kinds of request of `cell`, each with its kind.
+    pub(crate) fn kinds_of<'a>(&'a self, cell: &Cell) -> BTreeMap<&'a Cell, &'a str> {
+        let cells = |goal: &'a Goal| std::iter::once(&goal.of).chain(&goal.over);
+        let with_kind = |part: &'a Cell| {
+            let (whole, kind) = part.split_kind()?;
+            (whole == *cell).then_some((part, kind))
+        };
+        self.goal
+            .iter()
+            .flat_map(cells)
+            .filter_map(with_kind)
+            .collect()
     }
 
     /// Replaces a goal for all loads of a subject by one goal for each load.
@@ -307,6 +335,8 @@ impl Scenario {
         }
         for goal in &self.goal {
             for cell in std::iter::once(&goal.of).chain(&goal.over) {
+                let whole = cell.split_kind().filter(|_| !loads.contains(&cell.load));
+                let cell = whole.as_ref().map_or(cell, |(whole, _)| whole);
                 known("subject", &cell.subject, &subjects)?;
                 known("load", &cell.load, &loads)?;
             }
@@ -460,6 +490,16 @@ mod tests {
     }
 
     #[test]
+    fn a_goal_can_name_one_kind_of_request() {
+        let goal = "[[goal]]\nname = 'g'\nmeasure = 'p99'\nof = 'node/get:lookup'\n";
+        let scenario = Scenario::parse(&format!("{SMALL}\n{goal}")).unwrap();
+        let kinds = scenario.kinds_of(&Cell::try_from("node/get".to_owned()).unwrap());
+        assert_eq!(Vec::from_iter(kinds), [(&scenario.goal[0].of, "lookup")]);
+        let wrong = goal.replace("lookup", "scan");
+        assert!(Scenario::parse(&format!("{SMALL}\n{wrong}")).is_err());
+    }
+
+    #[test]
     fn a_disk_is_written_to_in_batches_of_one_size_and_asked_nothing() {
         let disk = |load: &str| {
             let subject = "[[subject]]\nname = \"disk\"\nkind = \"disk\"";
@@ -506,7 +546,7 @@ mod tests {
         let scenario = Scenario::parse(built_in::text("default").unwrap()).unwrap();
         for ring in &scenario.subject {
             assert_eq!(ring.settings["fsync"], "always");
-            assert_eq!(ring.settings["replication"], "3");
+            assert_eq!(ring.settings.len(), 1, "`chordite init` chooses the others");
         }
         let loads = || scenario.load.iter();
         assert!(loads().all(|it| it.rate.is_some() && it.protocol == Protocol::Native));

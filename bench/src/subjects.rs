@@ -1,7 +1,8 @@
 //! The servers that a scenario measures.
 
 pub mod admin;
+pub(crate) mod etcd;
 pub mod ring;
 pub mod rival;
 pub mod subject;
-mod valkey;
+pub(crate) mod valkey;

@@ -47,8 +47,13 @@ pub fn write(results: &Path) -> Result<()> {
 /// The goals that scenarios have today, with their latest figures.
 fn read(results: &Path) -> Result<Vec<Tale>> {
     let mut goals = BTreeMap::new();
+    let mut scenarios = vec![(run::failover::NAME.to_owned(), run::failover::goals()?)];
     for name in run::stored()? {
-        for goal in run::load_scenario(&name)?.goal {
+        let goals = run::load_scenario(&name)?.goal;
+        scenarios.push((name, goals));
+    }
+    for (name, of_scenario) in scenarios {
+        for goal in of_scenario {
             if let Some(bound) = goal.bound() {
                 let cell = String::from(goal.of.clone());
                 goals.insert((name.clone(), goal.name, cell), (bound, None));

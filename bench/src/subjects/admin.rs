@@ -14,7 +14,17 @@ pub fn fetch(address: SocketAddr, path: &str) -> io::Result<String> {
 /// Sends a request without a body and returns the body of the answer. Any status other than 200 is
 /// an error.
 pub fn ask(address: SocketAddr, method: &str, path: &str) -> io::Result<String> {
-    let reply = harness::http::request(address, method, path, "", PATIENCE)?;
+    ask_within(address, method, path, PATIENCE)
+}
+
+/// Like [`ask`], with a time limit of its own.
+pub(crate) fn ask_within(
+    address: SocketAddr,
+    method: &str,
+    path: &str,
+    limit: Duration,
+) -> io::Result<String> {
+    let reply = harness::http::request(address, method, path, "", limit)?;
     match reply.status {
         200 => Ok(reply.body),
         status => Err(io::Error::other(format!(

@@ -2,15 +2,15 @@
 //!
 //! The kernel chooses all ports. `chordite dev` prints a line `node I pid P api A p2p B admin C`
 //! for each node, then `ready`. A single node can be killed and started again from its files by
-//! `chordite serve`.
+//! `chordite serve`. Settings that the caller leaves open are those of `chordite init`.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use harness::machine;
 use harness::ring::node_line;
+use harness::{deployed, http, machine};
 use serde::Deserialize;
 
 use crate::binaries::Binaries;
@@ -33,6 +33,21 @@ pub struct RingOptions {
     pub descriptors: Option<u32>,
     /// Core of all processes; `None` lets the kernel choose.
     pub core: Option<usize>,
+}
+
+impl RingOptions {
+    /// Adds the settings that `chordite init` chooses for a ring of this size.
+    fn as_deployed(&self, chordite: &Path, folder: &Path) -> io::Result<Self> {
+        let mut options = self.clone();
+        // `init` plans for data folders, and `minority = refuse` needs them.
+        let is_in_memory = |(key, value): &(String, String)| key == "data_dir" && value.is_empty();
+        if self.nodes > 1 && !self.settings.iter().any(is_in_memory) {
+            let mut chosen = deployed::settings(chordite, self.nodes.into(), folder)?;
+            chosen.retain(|key, _| self.settings.iter().all(|(own, _)| own != key));
+            options.settings.extend(chosen);
+        }
+        Ok(options)
+    }
 }
 
 /// A running ring; dropping it kills it.
@@ -76,6 +91,7 @@ impl Ring {
             return Self::start_apart(binaries, folder, options);
         }
         std::fs::create_dir_all(folder)?;
+        let options = &options.as_deployed(&binaries.chordite, &folder.join("init"))?;
         let ring_folder = folder.join("ring");
         let mut dev = match options.descriptors {
             None => Program::new(&binaries.chordite),
@@ -296,10 +312,22 @@ impl Ring {
     /// Lets `chordite dev` do something to a node: `kill` it or `start` it again, for instance.
     pub fn order(&mut self, number: usize, order: &str) -> Result<(), RingError> {
         let path = format!("/fleet/{number}/{order}");
-        let answer = admin::ask(self.page, "POST", &path)?;
+        let answer = admin::ask_within(self.page, "POST", &path, STOP_WITHIN)?;
         let state: FleetNode = serde_json::from_str(&answer)?;
         self.nodes[number].pid = state.pid;
         Ok(())
+    }
+
+    /// Lets `chordite dev` start one more node, and returns its number.
+    pub(crate) fn add(&mut self) -> Result<usize, RingError> {
+        let reply = http::request(self.page, "POST", "/fleet", "", START_WITHIN)?;
+        if reply.status != 201 {
+            return Err(io::Error::other(reply.body).into());
+        }
+        // `dev` prints the line of the node before it answers.
+        let node = self.host.stdout().lines().rev().find_map(parse_node);
+        self.nodes.extend(node);
+        Ok(self.nodes.len() - 1)
     }
 
     /// Stops all nodes gracefully.

@@ -15,14 +15,14 @@ use crate::subjects::rival::{Brand, Rival};
 
 /// The running servers; dropping them kills them.
 #[derive(Debug)]
-pub(super) struct Valkey {
-    pub(super) primaries: Vec<Rival>,
-    pub(super) replicas: Vec<Rival>,
+pub(crate) struct Valkey {
+    pub(crate) primaries: Vec<Rival>,
+    pub(crate) replicas: Vec<Rival>,
 }
 
 impl Valkey {
     /// Starts the servers, and waits until every replica follows its primary.
-    pub(super) fn start(folder: &Path, subject: &Subject, core: Option<usize>) -> Result<Self> {
+    pub(crate) fn start(folder: &Path, subject: &Subject, core: Option<usize>) -> Result<Self> {
         let (nodes, copies) = (
             usize::from(subject.nodes),
             usize::from(subject.copies.max(1)),
@@ -57,7 +57,7 @@ impl Valkey {
         })
     }
 
-    pub(super) fn about(&self) -> Result<String> {
+    pub(crate) fn about(&self) -> Result<String> {
         let version = Program::new(brand().program()).arg("--version").capture()?;
         let version = version.split(" sha=").next().unwrap_or_default().trim();
         let (primaries, replicas) = (self.primaries.len(), self.replicas.len());
@@ -68,7 +68,7 @@ impl Valkey {
 }
 
 /// Valkey, unless only Redis is installed.
-pub(super) fn brand() -> Brand {
+pub(crate) fn brand() -> Brand {
     let mut brands = [Brand::Valkey, Brand::Redis].into_iter();
     brands
         .find(|brand| process::is_installed(brand.program()))

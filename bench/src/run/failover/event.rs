@@ -1,0 +1,120 @@
+//! One event, such as the stop of a host, and what the clients have noticed of it.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use harness::counting::{Clients, Outcome, Tally};
+
+use crate::measure::{Figures, Measure};
+use crate::report::result::Rounds;
+use crate::scenario::Cell;
+
+#[derive(Debug)]
+pub(super) struct Event {
+    pub(super) subject: &'static str,
+    pub(super) name: &'static str,
+    pub(super) began: Instant,
+    pub(super) tally: Tally,
+}
+
+/// The clients of one subject in one round, and the events so far.
+#[derive(Debug)]
+pub(super) struct Witness {
+    subject: &'static str,
+    clients: Clients,
+    hold: Duration,
+    pub(super) events: Vec<Event>,
+}
+
+impl Witness {
+    /// Starts the clients, and lets them write all their keys. `keys` has to be a new name.
+    pub(super) fn start<F>(
+        subject: &'static str,
+        keys: &str,
+        hold: Duration,
+        client: impl Fn() -> F,
+    ) -> Result<Self>
+    where
+        F: FnMut(&str) -> Outcome + Send + 'static,
+    {
+        let clients = Clients::start(keys, (0..CLIENTS).map(|_| client()));
+        let witness = Self {
+            subject,
+            clients,
+            hold,
+            events: Vec::new(),
+        };
+        witness.wait_served("the first writes")?;
+        let wrong = witness.clients.take().wrong;
+        ensure!(wrong.is_empty(), "wrong counts before any event: {wrong:?}");
+        Ok(witness)
+    }
+
+    /// The event lasts from the start of `action` until `hold` after its end, and then until all
+    /// keys are served. So no wait reaches into the next event.
+    pub(super) fn see(
+        &mut self,
+        name: &'static str,
+        action: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        let began = Instant::now();
+        action().context(name)?;
+        std::thread::sleep(self.hold);
+        self.wait_served(name)?;
+        self.events.push(Event {
+            subject: self.subject,
+            name,
+            began,
+            tally: self.clients.take(),
+        });
+        Ok(())
+    }
+
+    fn wait_served(&self, after: &str) -> Result<()> {
+        ensure!(
+            self.clients.wait_all_keys(SERVED_WITHIN),
+            "keys are not served {SERVED_WITHIN:?} after {after}; the last error: {:?}",
+            self.clients.take().errors.last()
+        );
+        Ok(())
+    }
+}
+
+/// Adds the figures of the events of one round. Notes quote the first error and wrong count.
+pub(super) fn record(events: &[Event], round: u32, rounds: &mut Rounds) {
+    let mut wrong = BTreeMap::new();
+    for event in events {
+        let (cell, tally) = (cell(event.subject, event.name), &event.tally);
+        let figures = Figures::from([
+            (Measure::Slowest, tally.longest_wait().as_secs_f64() * 1e6),
+            (Measure::Faults, tally.errors.len() as f64),
+        ]);
+        rounds.add(&cell, &figures);
+        *wrong.entry(event.subject).or_insert(0) += tally.wrong.len();
+        // The clients of the others give up requests on purpose.
+        let errors = tally
+            .errors
+            .first()
+            .filter(|_| event.subject == super::hosts::NAME);
+        for text in errors.into_iter().chain(tally.wrong.first()) {
+            rounds.note(&cell, round, text.clone());
+        }
+    }
+    // etcd's puts tell no count.
+    wrong.remove(super::rivals::Rival::Etcd.name());
+    for (subject, count) in wrong {
+        let figures = Figures::from([(Measure::Faults, count as f64)]);
+        rounds.add(&cell(subject, "counts"), &figures);
+    }
+}
+
+pub(super) fn cell(subject: &str, event: &str) -> Cell {
+    Cell {
+        subject: subject.to_owned(),
+        load: event.to_owned(),
+    }
+}
+
+const CLIENTS: usize = 40;
+const SERVED_WITHIN: Duration = Duration::from_secs(60);

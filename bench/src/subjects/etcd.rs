@@ -1,0 +1,141 @@
+//! Three members of etcd from `PATH` with their default settings, asked through their JSON gateway.
+
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Result;
+use harness::http;
+
+use crate::deadline;
+use crate::process::{Process, Program};
+
+/// The running members; dropping them kills them.
+#[derive(Debug)]
+pub(crate) struct Etcd {
+    pub(crate) members: Vec<Member>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Member {
+    pub(crate) process: Process,
+    pub(crate) address: SocketAddr,
+}
+
+/// A client that keeps its connection for as long as its requests succeed.
+#[derive(Debug)]
+pub(crate) struct Client {
+    address: SocketAddr,
+    patience: Duration,
+    stream: Option<BufReader<TcpStream>>,
+}
+
+impl Etcd {
+    pub(crate) fn start(folder: &Path) -> Result<Self> {
+        std::fs::create_dir_all(folder)?;
+        let addresses = free_addresses(2 * MEMBERS)?;
+        let (clients, peers) = addresses.split_at(MEMBERS);
+        let all = (0..MEMBERS).map(|number| format!("m{number}=http://{}", peers[number]));
+        let all = Vec::from_iter(all).join(",");
+        let mut members = Vec::new();
+        for (number, (address, peer)) in clients.iter().zip(peers).enumerate() {
+            let name = format!("m{number}");
+            let program = Program::new(PROGRAM).folder(folder).args([
+                format!("--name={name}"),
+                format!("--listen-client-urls=http://{address}"),
+                format!("--advertise-client-urls=http://{address}"),
+                format!("--listen-peer-urls=http://{peer}"),
+                format!("--initial-advertise-peer-urls=http://{peer}"),
+                format!("--initial-cluster={all}"),
+            ]);
+            members.push(Member {
+                process: program.spawn(folder, &name)?,
+                address: *address,
+            });
+        }
+        Ok(Self { members })
+    }
+
+    /// Waits until all members name the same leader, and returns its number.
+    pub(crate) fn leader(&self) -> Result<usize> {
+        let status = |member: &Member| {
+            let path = "/v3/maintenance/status";
+            let reply = http::request(member.address, "POST", path, "{}", STATUS_WITHIN).ok()?;
+            Some(reply.json()).filter(|it| it["leader"].is_string())
+        };
+        let agreed = || {
+            let all: Vec<_> = self.members.iter().map(status).collect::<Option<_>>()?;
+            let leader = &all[0]["leader"];
+            let number = all
+                .iter()
+                .position(|it| it["header"]["member_id"] == *leader);
+            number.filter(|_| all.iter().all(|it| it["leader"] == *leader))
+        };
+        let what = "a leader of etcd";
+        Ok(deadline::wait_calmly(what, ELECTED_WITHIN, PAUSE, agreed)?)
+    }
+
+    pub(crate) fn about() -> Result<String> {
+        let said = Program::new(PROGRAM).arg("--version").capture()?;
+        let version = said.lines().next().and_then(|it| it.rsplit(' ').next());
+        Ok(format!(
+            "version {}, {MEMBERS} members, defaults: a heartbeat every 100 ms, an election after 1000 ms",
+            version.unwrap_or_default()
+        ))
+    }
+}
+
+impl Client {
+    pub(crate) const fn new(address: SocketAddr, patience: Duration) -> Self {
+        Self {
+            address,
+            patience,
+            stream: None,
+        }
+    }
+
+    /// Stores an empty value.
+    pub(crate) fn put(&mut self, key: &str) -> io::Result<()> {
+        let mut stream = match self.stream.take() {
+            Some(stream) => stream,
+            None => BufReader::new(TcpStream::connect_timeout(&self.address, self.patience)?),
+        };
+        // The gateway wants Base64, and groups of four hexadecimal digits are that.
+        let key: String = key.bytes().map(|byte| format!("{byte:04x}")).collect();
+        let body = format!(r#"{{"key":"{key}"}}"#);
+        let request = format!(
+            "POST /v3/kv/put HTTP/1.1\r\nHost: {}\r\nContent-Length: {}\r\n\r\n{body}",
+            self.address,
+            body.len()
+        );
+        stream.get_ref().set_read_timeout(Some(self.patience))?;
+        stream.get_mut().write_all(request.as_bytes())?;
+        let head = (&mut stream).lines();
+        let head = head.take_while(|line| !line.as_ref().is_ok_and(String::is_empty));
+        let head: Vec<String> = head.collect::<io::Result<_>>()?;
+        let length = |line: &String| line.strip_prefix("Content-Length: ")?.parse().ok();
+        match (head.first(), head.iter().find_map(length)) {
+            (Some(status), Some(length)) if status.contains(" 200 ") => {
+                stream.read_exact(&mut vec![0; length])?;
+                self.stream = Some(stream);
+                Ok(())
+            }
+            (status, _) => Err(io::Error::other(format!("etcd has answered {status:?}"))),
+        }
+    }
+}
+
+/// The ports are free now. If another program takes one first, a member refuses to start.
+fn free_addresses(count: usize) -> io::Result<Vec<SocketAddr>> {
+    let listeners = (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
+    let listeners: Vec<_> = listeners.collect::<io::Result<_>>()?;
+    listeners.iter().map(TcpListener::local_addr).collect()
+}
+
+pub(crate) const PROGRAM: &str = "etcd";
+
+const MEMBERS: usize = 3;
+const STATUS_WITHIN: Duration = Duration::from_secs(2);
+const ELECTED_WITHIN: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(200);
