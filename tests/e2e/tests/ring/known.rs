@@ -3,6 +3,7 @@
 
 mod clocks;
 mod cuts;
+mod failover;
 pub(crate) mod hosts;
 mod losses;
 mod moves;

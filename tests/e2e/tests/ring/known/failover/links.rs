@@ -1,0 +1,34 @@
+//! Some hosts do not reach each other, and each slot still has a connected majority.
+
+use harness::namespace::{self, Switch};
+
+use super::super::stock::Stock;
+use super::{between, expect_served, ring};
+
+#[test]
+fn all_hosts_serve_all_keys_while_two_do_not_reach_each_other() {
+    serve_across(3, &[1], &[2], &[0, 1, 2]);
+}
+
+/// Of any three hosts, two are on the same side or one reaches all.
+#[test]
+fn all_keys_are_served_while_two_hosts_do_not_reach_two_others() {
+    serve_across(5, &[0, 1], &[2, 3], &[4]);
+}
+
+fn serve_across(count: usize, these: &[usize], those: &[usize], through: &[usize]) {
+    if !namespace::are_available() {
+        return;
+    }
+    let hosts = ring(count, Some(Switch::create(count)));
+    let mut stock = hosts.at(0, || Stock::fill(hosts.resp(0)));
+    between(&hosts, these, those, Switch::mute);
+    expect_served(&hosts, through, "the cut");
+    for host in through {
+        let errors = hosts.at(*host, || stock.round(hosts.resp(*host)));
+        assert_eq!(errors.first(), None, "older keys through host {host}");
+    }
+    between(&hosts, these, those, Switch::unmute);
+    hosts.wait_level();
+    hosts.at(1, || stock.wait_whole(hosts.resp(1)));
+}

@@ -1,0 +1,41 @@
+//! A host falls silent and comes back. Only the silence may cost errors.
+
+use harness::deadline;
+use harness::namespace::{self, Switch};
+use harness::process;
+use rustix::process::Signal;
+
+use super::{FAULT_LASTS, Hosts, between, counting, errors_until_served, expect_unnoticed, ring};
+
+#[test]
+fn no_request_fails_when_a_silent_host_wakes() {
+    let hosts = ring(5, None);
+    let pid = hosts.running[&4].process.pid();
+    heal(
+        &hosts,
+        || process::pause(pid),
+        || process::signal(pid, Signal::CONT),
+    );
+}
+
+#[test]
+#[ignore = "long: lets a cut last"]
+fn no_request_fails_when_the_cut_of_a_host_is_mended() {
+    if !namespace::are_available() {
+        return;
+    }
+    let hosts = ring(5, Some(Switch::create(5)));
+    let change = |change| between(&hosts, &[0, 1, 2, 3], &[4], change);
+    heal(&hosts, || change(Switch::mute), || change(Switch::unmute));
+}
+
+fn heal(hosts: &Hosts, silence: impl FnOnce(), healing: impl FnOnce()) {
+    let clients = hosts.at(0, || counting(hosts.resp(0)));
+    expect_unnoticed(&clients, "at rest");
+    silence();
+    deadline::pass(FAULT_LASTS);
+    errors_until_served(&clients, "silence");
+    healing();
+    hosts.wait_level();
+    expect_unnoticed(&clients, "healing");
+}
