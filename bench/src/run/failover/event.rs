@@ -18,6 +18,20 @@ pub(super) struct Event {
     pub(super) tally: Tally,
 }
 
+impl Event {
+    /// The time until the last long wait has ended. It is above the longest wait if keys stall one
+    /// after the other.
+    fn settled(&self) -> Duration {
+        let long = self
+            .tally
+            .waits
+            .iter()
+            .filter(|(_, wait)| *wait > LONG_WAIT);
+        let ends = long.map(|(sent, wait)| *sent + *wait - self.began);
+        ends.max().unwrap_or_default()
+    }
+}
+
 /// The clients of one subject in one round, and the events so far.
 #[derive(Debug)]
 pub(super) struct Witness {
@@ -89,6 +103,7 @@ pub(super) fn record(events: &[Event], round: u32, rounds: &mut Rounds) {
         let figures = Figures::from([
             (Measure::Slowest, tally.longest_wait().as_secs_f64() * 1e6),
             (Measure::Faults, tally.errors.len() as f64),
+            (Measure::SettleSeconds, event.settled().as_secs_f64()),
         ]);
         rounds.add(&cell, &figures);
         *wrong.entry(event.subject).or_insert(0) += tally.wrong.len();
@@ -117,4 +132,5 @@ pub(super) fn cell(subject: &str, event: &str) -> Cell {
 }
 
 const CLIENTS: usize = 40;
+const LONG_WAIT: Duration = Duration::from_millis(250);
 const SERVED_WITHIN: Duration = Duration::from_secs(60);
