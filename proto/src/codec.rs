@@ -22,16 +22,20 @@ mod error;
 mod group;
 pub mod kind;
 mod labelled;
+mod peers;
 pub(crate) mod protocol_1;
 mod report;
 mod scan;
+mod slots;
 mod stream;
 
 pub use decode::decode;
 pub use encode::{encode, encode_flagged};
 pub use error::DecodeError;
 pub use kind::allowed;
+pub use peers::{TUNNEL_BYTES_MAX, decode_rumour, decode_tunnel, encode_rumour, encode_tunnel};
 pub use report::{decode_report, encode_report};
+pub use slots::{join_slots, split_slots};
 pub use stream::AppendFrame;
 
 use crate::frame::{Frame, FrameError};

@@ -12,6 +12,7 @@ mod data;
 pub mod group;
 pub mod health;
 pub mod level;
+pub mod peers;
 pub mod report;
 pub mod scan;
 pub mod stream;

@@ -307,6 +307,24 @@ impl Ring {
         self.settle(now);
     }
 
+    /// `node` is down, as the caller has found out. All members drop it at once.
+    pub fn handle_down(&mut self, node: &NodeName, now: Now) {
+        self.founding.handle_unreachable(node);
+        for member in &mut self.members {
+            member.handle_down(node, now.mono);
+        }
+        self.settle(now);
+    }
+
+    /// `node` answers again after it was down, or it had given up this host. It may have formed
+    /// another ring meanwhile, so all members look for their places there.
+    pub fn handle_return(&mut self, node: &NodeName, now: Now) {
+        for member in &mut self.members {
+            member.handle_return(node, now.mono);
+        }
+        self.settle(now);
+    }
+
     /// Handles the result of a lookup.
     pub fn handle_lookup(&mut self, ticket: u64, result: LookupResult, now: Now) {
         if self.is_outside() {

@@ -240,6 +240,19 @@ impl Router {
         self.arcs.forget(target);
     }
 
+    /// Drops all cached arcs of a node that has left the ring.
+    pub fn forget_node(&mut self, node: &NodeName) {
+        self.arcs.forget_node(node);
+    }
+
+    /// Lookups try `node` last, or as usual again, because the caller has news of it.
+    pub fn set_suspect(&mut self, node: &NodeName, is_suspect: bool, now: Now) {
+        match is_suspect {
+            true => self.suspect(node, now.mono),
+            false => self.trust(node),
+        }
+    }
+
     /// Looks up the owner of `target`. Ends in a [`RouterOutput::Done`] with `ticket`, possibly at
     /// once. With `via` the lookup starts at that node, and the routing view and the arc cache are
     /// ignored.

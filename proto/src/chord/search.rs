@@ -7,6 +7,7 @@ use crate::id::Id;
 use crate::kademlia::Converged;
 use crate::message::{FindSuccessor, Found, LookupFailure, LookupMode, RequestId, Route};
 use crate::peer::{NodeName, Peer};
+use crate::time::Now;
 
 use super::LookupFound;
 use super::bounds::{RETRY_PAUSE_MAX, RETRY_PAUSE_MIN};
@@ -122,6 +123,21 @@ impl Router {
         search.failure = Some(reason);
         let pause = RETRY_PAUSE_MIN * (1 << search.attempts.min(6));
         self.set_search_timer(lookup, now + pause.min(RETRY_PAUSE_MAX));
+    }
+
+    /// Repeats the lookups that have failed, because the ring has changed since. If `paths_changed`,
+    /// repeats all, because their messages may be lost.
+    pub fn retry_lookups(&mut self, paths_changed: bool, now: Now) {
+        let mut repeated = Vec::new();
+        for (lookup, search) in &mut self.searches {
+            if search.failure.is_some() || paths_changed && search.via.is_none() {
+                search.attempts = 0;
+                repeated.push(*lookup);
+            }
+        }
+        for lookup in repeated {
+            self.set_search_timer(lookup, now.mono);
+        }
     }
 
     pub(super) fn search_timeout(&mut self, lookup: RequestId, now: Duration) {

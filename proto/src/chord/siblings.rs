@@ -81,6 +81,29 @@ impl Chord {
             .filter(|it| it.id().is_between(&self.me.id(), &head.id()))
     }
 
+    pub(super) fn handle_down(&mut self, host: &NodeName, now: Duration) {
+        self.cache.failed(host);
+        if self.phase == Phase::Member {
+            let changes = self.changes();
+            self.drop_host(host, now);
+            self.news.has_changed |= self.changes() != changes;
+        } else {
+            for ask in self.asks.give_up(host) {
+                self.member_dead(&ask, now);
+            }
+        }
+    }
+
+    pub(super) fn handle_return(&mut self, host: &NodeName, now: Duration) {
+        if self.phase == Phase::Member {
+            self.unbury_host(host);
+            self.hasten_round(now, SOON);
+            if !self.is_looking(Reason::Merge, now) {
+                self.look_up(Reason::Merge, self.me.id(), Some(host.clone()), now);
+            }
+        }
+    }
+
     fn take_news(&mut self, news: &News, now: Duration) {
         if let Some(host) = news.gone.as_ref().filter(|host| *host != self.me.name()) {
             self.drop_host(host, now);

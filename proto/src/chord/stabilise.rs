@@ -268,6 +268,12 @@ impl Chord {
         }
     }
 
+    /// Forgets the deaths so far, because a host is back. The graves of members do not name their hosts.
+    pub(super) fn unbury_host(&mut self, host: &NodeName) {
+        self.stabilising.graves.clear();
+        self.stabilising.host_graves.retain(|(it, _)| it != host);
+    }
+
     /// Forgets that a member and its host were dead, because the member has spoken.
     pub(super) fn unbury_with_host(&mut self, who: &Peer) {
         self.unbury(who);

@@ -27,6 +27,9 @@
 //! Only for peers that take reports:
 //! 106  Report
 //!
+//! Only for peers that take rumours:
+//! 107  Rumour         108  Tunnel           109  Slots
+//!
 //! Only with `routing = kademlia`:
 //! 100  FindNode       101  Nodes
 //! ```
@@ -150,6 +153,12 @@ pub const PUSH: u8 = 104;
 pub const EVICT: u8 = 105;
 /// `Report`, which [`super::decode_report`] reads.
 pub const REPORT: u8 = 106;
+/// `Rumour`, which [`super::decode_rumour`] reads.
+pub const RUMOUR: u8 = 107;
+/// `Tunnel`, which [`super::decode_tunnel`] reads.
+pub const TUNNEL: u8 = 108;
+/// Messages about many slots, which [`super::split_slots`] reads.
+pub const SLOTS: u8 = 109;
 
 /// The kind of a message.
 #[inline]
@@ -299,6 +308,9 @@ pub const fn name(kind: u8) -> &'static str {
         PUSH => "Push",
         EVICT => "Evict",
         REPORT => "Report",
+        RUMOUR => "Rumour",
+        TUNNEL => "Tunnel",
+        SLOTS => "Slots",
         ACK => "Ack",
         LABELLED_REQUEST => "LabelledRequest",
         LABELLED_ASK => "LabelledAsk",

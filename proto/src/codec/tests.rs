@@ -509,7 +509,7 @@ fn kinds_are_distinct() {
         let known = kind::name(kind) != kind::name(0);
         assert_eq!(
             known,
-            kinds.contains(&kind) || kind == kind::REPORT,
+            kinds.contains(&kind) || (kind::REPORT..=kind::SLOTS).contains(&kind),
             "kind {kind}"
         );
         let unknown = Err(DecodeError::UnknownKind { kind });
