@@ -14,6 +14,12 @@ groups:
         labels: {severity: page}
         annotations:
           summary: "a host of the ring is down, and its copies are not replaced: chordite ring names it"
+      - alert: ChorditeLinkBroken
+        expr: chordite_peers_relayed > 0
+        for: 5m
+        labels: {severity: warn}
+        annotations:
+          summary: "{{ $labels.instance }} reaches a host only through a third one: its log names the host"
       - alert: ChorditeNotMember
         expr: chordite_member == 0
         for: 1m

@@ -31,6 +31,7 @@ use proto::copy_rules::{CopyRules, Zone};
 use proto::kademlia::{FEATURE_KADEMLIA, KademliaConfig};
 use proto::lifetimes::Lifetimes;
 use proto::message::level::{FEATURE_FORMAT_3, FEATURE_MAJORITY};
+use proto::message::peers::FEATURE_PEERS;
 use proto::message::report::FEATURE_REPORTS;
 use proto::message::stream::feature_streams;
 use proto::peer::{NodeName, RingParams};
@@ -278,6 +279,7 @@ impl Config {
         FEATURE_FORMAT_3
             | feature_streams(self.shards)
             | FEATURE_REPORTS
+            | FEATURE_PEERS
             | majority
             | routing
             | self.eviction.features()

@@ -1,5 +1,5 @@
-//! One core of a node. It passes each input to the state machine that it concerns (ring, router,
-//! gateway, owner, levels, scans or operators), and passes their outputs to each other and to the
+//! One core of a node. It passes each input to the state machine that it concerns (peers, ring,
+//! router, gateway, owner, levels, scans or operators), and passes their outputs to each other and to the
 //! outbox. `dispatch` decides which of them gets a request.
 //!
 //! Drain rule: after any call that takes `&mut self`, call [`Core::poll_output`] until it returns
@@ -10,6 +10,7 @@ mod config;
 mod exchange;
 mod frames;
 mod lazy;
+mod paths;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -47,6 +48,8 @@ use super::operators::{AdminAnswer, AdminRequest, Operators};
 use super::outbox::Outbox;
 use super::output::Output;
 use super::owner::{LocalRead, Located, Owner, OwnerConfig, Prepared};
+use super::peers::Peers;
+use super::peers::tunnels::Tunnels;
 use super::replica::{CopiesReport, DoubtReport, DoubtRules, Replica, ReplicaConfig};
 use super::request::{AHEAD_MAX, Asker, AtOnce, Taker, Terms, Ticket};
 use super::roster::{Remembered, Roster};
@@ -62,6 +65,8 @@ use super::wal::recovery::FoundFile;
 pub struct Core {
     config: CoreConfig,
     ring: Option<Lazy<Ring>>,
+    peers: Peers,
+    tunnels: Tunnels,
     router: Router,
     gateway: Gateway,
     owner: Lazy<Owner>,
@@ -133,6 +138,8 @@ impl Core {
         owner.programs.time_max = (config.copies.reach_timeout / 5).min(PROGRAM_TIME_MAX);
         Self {
             ring: (core == 0).then(make_ring).map(Lazy::new),
+            peers: Peers::new(name.clone(), config.copies.reach_timeout),
+            tunnels: Tunnels::default(),
             router: Router::new(config.router.clone(), router_ids, seed ^ u64::from(core)),
             gateway: Gateway::new(gateway, core, TAG_OPERATION),
             owner: Lazy::new(owner),
@@ -313,18 +320,25 @@ impl Core {
     /// answered.
     pub fn handle_unreachable(&mut self, name: &NodeName, was_up: bool, now: Now) {
         self.now = now;
+        self.peers.handle_unreachable(name, was_up, now.mono);
+        paths::drain(self);
+    }
+
+    /// A peer runs, but its settings or certificates allow no link. Call this before
+    /// [`Core::handle_unreachable`].
+    pub fn handle_refusal(&mut self, name: &NodeName, reason: String, now: Now) {
+        self.now = now;
         if let Some(ring) = &mut self.ring {
-            ring.handle_unreachable(name, now);
+            ring.handle_refusal(name, reason, now);
         }
-        self.operators.handle_unreachable(name);
-        self.levels.handle_unreachable(name);
-        if let Some(roster) = &mut self.roster {
-            roster.handle_unreachable(name);
-        }
-        self.scans.handle_unreachable(name, now);
-        self.router.handle_unreachable(name, now);
-        self.gateway.handle_unreachable(name, was_up, now);
-        self.owner.handle_unreachable(name, now);
+        self.peers.handle_refusal(name, now.mono);
+        paths::drain(self);
+    }
+
+    /// The failure detector, for reports.
+    #[must_use]
+    pub const fn peers(&self) -> &Peers {
+        &self.peers
     }
 
     /// The bytes of messages on each of this core's links that has more than
@@ -370,11 +384,10 @@ impl Core {
             let answer = AdminAnswer::Doubt(None);
             self.outbox.push(Output::Admin { ticket, answer });
         }
+        paths::handle_timeout(self);
         if let Some(ring) = &mut self.ring {
-            ring.excuse(
-                |host, since| self.owner.replica().has_heard(host, since, now.mono),
-                now,
-            );
+            // The members only repeat their requests: the detector tells them who is down.
+            ring.excuse(|_, _| true, now);
             ring.handle_timeout(now);
         }
         if let Some(roster) = &mut self.roster {
@@ -395,6 +408,7 @@ impl Core {
         let parts = [
             ring.and_then(|ring| ring.timeout(Ring::poll_timeout)),
             self.roster().and_then(Roster::poll_timeout),
+            self.peers.poll_timeout(),
             self.operators.poll_timeout(),
             self.inquiries.poll_timeout(),
             self.clock.poll_timeout(),
@@ -411,7 +425,13 @@ impl Core {
     /// The next effect. Call this until it returns `None` at the end of a turn: the records that
     /// the turn has appended to the log then become one batch.
     pub fn poll_output(&mut self) -> Option<Output> {
-        while !self.has_output() && self.owner.is_changed() {
+        loop {
+            if let Some(output) = self.poll_decided() {
+                return Some(output);
+            }
+            if !self.owner.is_changed() {
+                return None;
+            }
             if let Some(job) = self.owner.poll_job(self.now) {
                 return Some(Output::Disk(job));
             }
@@ -423,25 +443,23 @@ impl Core {
                 self.owner.note_drained(Owner::poll_timeout);
             }
         }
-        self.outbox.pop()
     }
 
     /// The next effect in the middle of a turn: like [`Core::poll_output`], but the log's batch
     /// stays open.
     pub fn poll_decided(&mut self) -> Option<Output> {
-        if self.has_output() {
-            self.outbox.pop()
-        } else {
-            None
+        loop {
+            if self.outbox.is_empty() {
+                self.settle();
+            }
+            if let Some(output) = self.outbox.pop_first() {
+                return Some(output);
+            }
+            let output = self.outbox.pop()?;
+            if let Some(output) = paths::pass(self, output) {
+                return Some(output);
+            }
         }
-    }
-
-    /// Whether the outbox has an output, after the machines have filled it.
-    fn has_output(&mut self) -> bool {
-        if self.outbox.is_empty() {
-            self.settle();
-        }
-        !self.outbox.is_empty()
     }
 }
 
@@ -847,8 +865,6 @@ const TAG_ROUTER: u8 = 2;
 const TAG_OPERATION: u8 = 3;
 /// Request ids of a crawl.
 const TAG_CRAWL: u8 = 4;
-/// Request ids about copies: the instance is the slot, and the sequence number is the exchange.
-const TAG_COPIES: u8 = 5;
 /// Request ids of levels.
 const TAG_LEVEL: u8 = 6;
 /// Request ids of scans: the instance is the slot.
@@ -857,5 +873,14 @@ const TAG_SCAN: u8 = 7;
 const TAG_HEALTH: u8 = 8;
 /// Request ids of the roster.
 const TAG_ROSTER: u8 = 9;
+/// Request ids about copies: the instance is the slot, and the sequence number is the exchange. The
+/// answers to this tag may come in sets of slots. Nodes without `FEATURE_PEERS` use the tag 5.
+const TAG_COPIES: u8 = 10;
+/// Request ids of the failure detector: the sequence number is that of a tunnel.
+const TAG_PEERS: u8 = 11;
+/// Request ids of the tunnels that this core carries.
+const TAG_CARRIED: u8 = 12;
+/// The link of a frame that this node sent to itself; the shell gives no link this number.
+const NO_LINK: u64 = u64::MAX;
 /// Less than a gateway waits for an answer.
 const PROGRAM_TIME_MAX: Duration = Duration::from_millis(200);

@@ -107,7 +107,7 @@ pub(super) fn check_hand_over(
     {
         return Ok(());
     }
-    owner.hasten();
+    owner.hasten(request.slot(), now);
     Err(owner.former_host(request.slot(), now))
 }
 

@@ -14,7 +14,7 @@ mod relay;
 mod retries;
 mod slot_map;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use proto::chord::{LookupResult, Router};
@@ -36,7 +36,6 @@ use self::operation::{Operation, Operations, Stage, Task};
 use self::order::Order;
 use self::output::Step;
 pub(super) use self::output::{GatewayOutput, Wanted};
-use self::retries::Lost;
 use self::slot_map::SlotMap;
 use super::counters::Counters;
 use super::request::{Asker, Terms, failure};
@@ -71,8 +70,8 @@ pub(super) struct Gateway {
     own_until: Duration,
     outputs: VecDeque<Step>,
     sweep: Sweep,
-    /// The peers that were lost since the last sweep, and when.
-    lost: BTreeMap<NodeName, Lost>,
+    /// The peers that are suspects or down. They get no requests.
+    avoided: BTreeSet<NodeName>,
     clocks: Clocks,
     /// Whether the node stops. It then refuses native clients, so that they go to another node.
     refuses_clients: bool,
@@ -94,7 +93,7 @@ impl Gateway {
             slot_map: SlotMap::default(),
             outputs: VecDeque::new(),
             sweep: Sweep::default(),
-            lost: BTreeMap::new(),
+            avoided: BTreeSet::new(),
             clocks: Clocks::default(),
             refuses_clients: false,
             writes: config.seed,
@@ -149,7 +148,8 @@ impl Gateway {
         let (terms, relay_at) = self.terms(asker, request.write_id(), now);
         let number = self.admit_request(&terms, request, relay_at)?;
         self.counters.gateway_requests += 1;
-        let Some(host) = self.slot_map.host(request.slot(), router, now.mono) else {
+        let host = self.slot_map.host(request.slot(), router, now.mono);
+        let Some(host) = host.filter(|it| !self.avoided.contains(&it.name)) else {
             self.begin(number, router, now);
             return None;
         };
@@ -195,6 +195,7 @@ impl Gateway {
     /// The keys that this node serves may be others from now on.
     pub(super) fn handle_view(&mut self, now: Now) {
         self.own_until = now.mono + self.config.request_deadline;
+        self.wake(|_| true);
     }
 
     /// Handles a request for the owner of a position.
@@ -281,6 +282,7 @@ impl Gateway {
         }
         if let Message::Late { at_ms } = message {
             self.clocks.note(from.clone(), *at_ms, now);
+            operation.was_late = true;
         }
         if matches!(operation.stage, Stage::Relay { .. }) {
             return self.relay_answered(number, message.clone(), router, now);
@@ -344,13 +346,7 @@ impl Gateway {
         if !self.sweep.begin(now.mono) {
             return;
         }
-        let lost = std::mem::take(&mut self.lost);
-        let is_lost = |operation: &Operation| retries::is_lost(operation, &lost);
-        let is_due = |it: &Operation| it.due() <= now.mono || !lost.is_empty() && is_lost(it);
-        // If a peer is dead, a new link to it fails at once, and writes need not wait for longer.
-        let broken = lost.iter().filter(|(_, lost)| lost.was_up);
-        self.outputs
-            .extend(broken.map(|(name, _)| Step::Dial(name.clone())));
+        let is_due = |it: &Operation| it.due() <= now.mono;
         let mut relays = relay::PER_SWEEP;
         for number in self.operations.select(is_due) {
             let Some(operation) = self.operations.get_mut(number) else {
@@ -367,8 +363,7 @@ impl Gateway {
                 relays -= 1;
                 self.relay(number, router, now);
             } else {
-                let is_lost = is_lost(operation);
-                self.move_on(number, is_lost, router, now);
+                self.move_on(number, router, now);
             }
         }
         let due = self.operations.next_due();
@@ -385,14 +380,15 @@ impl Gateway {
         loop {
             return Some(match self.outputs.pop_front()? {
                 Step::Lookup(wanted) => GatewayOutput::Lookup(wanted),
-                Step::Dial(to) => GatewayOutput::Ask {
-                    to,
-                    number: RequestId(0),
-                    message: Message::Ping,
-                    is_relayed: false,
-                },
                 Step::Serve(number) => GatewayOutput::Serve(number),
                 Step::Begin(number) => GatewayOutput::Begin(number),
+                Step::Wake(number) => match self.operations.get_mut(number) {
+                    Some(it) if it.stage == Stage::WOKEN => {
+                        it.stage = Stage::Lookup;
+                        GatewayOutput::Begin(number)
+                    }
+                    _ => continue,
+                },
                 Step::Answer(asker, answer) => GatewayOutput::Answer(asker, answer),
                 Step::EndIfStuck { peer, silence } => GatewayOutput::EndIfStuck { peer, silence },
                 // The operation may have ended in the meantime.
@@ -555,6 +551,10 @@ impl Gateway {
         router: &Router,
         now: Now,
     ) {
+        if self.avoided.contains(name) {
+            // A write that is not sent cannot end as unknown.
+            return self.back_off(number, now);
+        }
         let Some((number, operation)) = self.operations.next_attempt(number) else {
             return;
         };
@@ -572,18 +572,21 @@ impl Gateway {
         self.sweep.expect(operation.due());
     }
 
-    /// Continues an operation that has waited long enough, or whose peer `is_lost`.
-    fn move_on(&mut self, number: RequestId, is_lost: bool, router: &mut Router, now: Now) {
+    /// Continues an operation that has waited long enough.
+    fn move_on(&mut self, number: RequestId, router: &mut Router, now: Now) {
         let Some(operation) = self.operations.get_mut(number) else {
             return;
         };
+        let is_avoided = operation.peer().is_some_and(|it| self.avoided.contains(it));
         match operation.stage {
             Stage::Pause { until } if until <= now.mono => self.begin(number, router, now),
             Stage::Owner { until, .. } | Stage::Relay { until, .. } if until <= now.mono => {
+                if !is_avoided && operation.wait_longer(now) {
+                    return;
+                }
                 self.counters.owner_timeouts += 1;
                 self.missed(number, router, now);
             }
-            Stage::Owner { .. } if is_lost => self.missed(number, router, now),
             _ => {}
         }
     }

@@ -20,6 +20,7 @@ pub mod operators;
 mod outbox;
 pub mod output;
 pub mod owner;
+pub mod peers;
 pub mod redis;
 pub mod replica;
 pub mod request;

@@ -26,6 +26,10 @@ pub(super) struct Outbox {
     queue: VecDeque<Output>,
     /// Levels to store. They overtake the queue, whose outputs may still grow.
     pub(super) levels: VecDeque<Level>,
+    /// The outputs of the failure detector. They overtake the queue, and take no other path.
+    pub(super) direct: VecDeque<Output>,
+    /// The number of messages about single slots since the queue was last empty.
+    slot_messages: usize,
     /// The number of outputs taken out so far. The indices in the maps below count these as well.
     popped: usize,
     links: BTreeMap<u64, usize>,
@@ -55,6 +59,8 @@ impl Outbox {
             core,
             queue: VecDeque::new(),
             levels: VecDeque::new(),
+            direct: VecDeque::new(),
+            slot_messages: 0,
             popped: 0,
             links: BTreeMap::new(),
             peers: BTreeMap::new(),
@@ -70,7 +76,7 @@ impl Outbox {
         codec::encode(self.frames(index), request, message);
     }
 
-    /// The same for a whole frame, which is not copied.
+    /// The same for whole frames, which are not copied.
     pub(super) fn send_frame(&mut self, to: NodeName, frames: Vec<u8>) {
         let index = self.push(Output::Send {
             to: to.clone(),
@@ -188,15 +194,31 @@ impl Outbox {
 
     /// Whether there is no output.
     pub(super) fn is_empty(&self) -> bool {
-        self.queue.is_empty() && self.levels.is_empty()
+        self.queue.is_empty() && self.levels.is_empty() && self.direct.is_empty()
     }
 
-    /// Takes out the next output.
+    /// Counts a message about a slot.
+    pub(super) const fn note_slot(&mut self) {
+        self.slot_messages += 1;
+    }
+
+    /// Whether the outputs may have messages about slots that can share a frame.
+    pub(super) const fn has_slots(&self) -> bool {
+        self.slot_messages > 1
+    }
+
+    /// Takes out the next of the outputs that overtake the queue.
+    pub(super) fn pop_first(&mut self) -> Option<Output> {
+        let level = self.levels.pop_front().map(Output::Level);
+        level.or_else(|| self.direct.pop_front())
+    }
+
+    /// Takes out the next output of the queue.
     pub(super) fn pop(&mut self) -> Option<Output> {
-        if let Some(level) = self.levels.pop_front() {
-            return Some(Output::Level(level));
-        }
-        let output = self.queue.pop_front()?;
+        let Some(output) = self.queue.pop_front() else {
+            self.slot_messages = 0;
+            return None;
+        };
         self.popped += 1;
         match &output {
             Output::Send { to, frames } => {

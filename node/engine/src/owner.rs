@@ -117,8 +117,8 @@ pub struct Owner {
     /// The last reply to a write that did not have to wait.
     seen: Option<Answer<ShortValue>>,
     /// The state of the log that the copies know: the last lsn and the last standing on the disk,
-    /// and whether it is stuck.
-    committed: (Lsn, u64, bool),
+    /// and whether it is stuck and full.
+    committed: (Lsn, u64, [bool; 2]),
     marking: Marking,
     /// Records that were set aside, until the shell saves them.
     set_aside: Vec<Copied>,
@@ -209,7 +209,7 @@ impl Owner {
             displaced: Vec::new(),
             watched: Box::new([Duration::ZERO; _]),
             seen: None,
-            committed: (Lsn(0), 0, false),
+            committed: (Lsn(0), 0, [false; 2]),
             marking: Marking::new(tie, config.shard.tombstone_age_ms),
             set_aside: Vec::new(),
             wards: BTreeSet::new(),
@@ -337,7 +337,7 @@ impl Owner {
     }
 
     /// The host that gets the requests of a slot which this one does not serve: the next one on a
-    /// detour, or before a claim the deputy or the next host on the ring.
+    /// detour, or before a claim the deputy, the followed host or the next one on the ring.
     pub(super) fn former_host(&self, slot: Slot, now: Now) -> Option<NodeName> {
         if let Some(host) = self.replica.detour(slot, now.mono) {
             return Some(host.clone());
@@ -347,8 +347,9 @@ impl Owner {
             return Some(deputy.clone());
         }
         let mut hosts = own.successors.iter().map(Peer::name);
-        let next = hosts.find(|host| *host != own.me.name())?;
-        self.replica.may_serve(slot, next).then(|| next.clone())
+        let next = hosts.find(|host| *host != own.me.name());
+        let distance = slot.position().distance_to(&own.me.id());
+        self.replica.server(slot, Some(distance), next).cloned()
     }
 
     /// Whether this core serves the key of a request now, or another core of this node has the key.
@@ -558,6 +559,9 @@ impl Owner {
         if self.settling.due().is_some_and(|at| at <= now.mono) {
             self.follow_view(now);
         }
+        if self.settling.poll_merged(now.mono) {
+            self.replica.end_merge(&mut self.shard, now);
+        }
         self.replica.handle_timeout(&mut self.shard, now);
         self.marking
             .handle_timeout(Slot::new(self.config.core.into()), &mut self.shard, now);
@@ -582,7 +586,7 @@ impl Owner {
             self.shard.poll_timeout(),
             self.sweep.next(),
             copies,
-            self.settling.due(),
+            self.settling.due().or(self.settling.merged_at()),
             self.marking.poll_timeout(),
             self.evictor.poll_timeout(self.shard.store()),
         ];

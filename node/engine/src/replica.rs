@@ -13,7 +13,7 @@
 //! - `stream` sends the writes, and counts the hosts that have them. `writes` has their way,
 //!   through `senders` and `receipts`, which all slots share.
 //!
-//! This file passes each input to the slots that it concerns.
+//! This file passes each input to the slots that it concerns. `scheduler` paces their work.
 //!
 //! After any call that takes `&mut self`, call [`Replica::poll_output`] until it returns `None`,
 //! then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
@@ -23,6 +23,7 @@ mod context;
 mod detours;
 mod doubt;
 mod evidence;
+mod floor_table;
 mod floors;
 mod follower;
 mod group;
@@ -31,19 +32,18 @@ pub mod message;
 mod output;
 mod placement;
 mod queries;
-mod queue;
 mod reach;
 mod receipts;
 mod records;
 mod repair;
 mod route;
+mod scheduler;
 mod senders;
 mod session;
 mod slot;
 mod slots;
-mod strain;
 mod stream;
-mod window;
+mod unhashed;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,17 +58,19 @@ use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 
-pub(crate) use self::context::NO_ROUND;
-use self::context::{Context, Host, PROBE_ROUND, Unhashed};
+use self::context::{Context, Host};
 pub use self::doubt::{DoubtReport, DoubtRules};
 use self::evidence::Evidence;
+pub(crate) use self::message::{NO_ROUND, PUSHED};
+use self::message::{PROBE_ROUND, ROOM_ROUND};
 pub use self::output::{Copies, CopiesReport, ReplicaConfig, ReplicaOutput};
 pub use self::placement::{Placement, Placement as Places, choose_hosts};
-use self::reach::{LOOK_PAUSE, RETRY};
+use self::reach::LOOK_PAUSE;
 use self::receipts::Receipts;
 use self::slot::Loss;
 pub use self::slot::{SlotState, SlotState as Share};
 use self::slots::Slots;
+use self::unhashed::Unhashed;
 use super::mail::SharedView;
 use super::wal::names::Lsn;
 
@@ -81,11 +83,15 @@ pub struct Replica {
     /// Whether this host has left the ring on purpose, and whether it had no records then.
     is_retired: bool,
     was_empty: bool,
+    /// It leaves when its writes are answered, and at this time at the latest.
+    leaves_by: Option<Duration>,
     /// Hosts that were told that this one leaves, and those of them that have not confirmed it.
     told: BTreeSet<NodeName>,
     untold: BTreeSet<NodeName>,
-    /// When the hosts that slots in doubt wait for are tried next.
+    /// When the hosts are tried next that slots in doubt wait for, or that a full host may yield to.
     probe_at: Option<Duration>,
+    /// When the disk was last seen full.
+    full_at: Duration,
     /// No slot has anything to do before this time.
     next_look: Option<Duration>,
     steps: Unhashed<u64>,
@@ -109,9 +115,11 @@ impl Replica {
             receipts: Receipts::default(),
             is_retired: false,
             was_empty: false,
+            leaves_by: None,
             told: BTreeSet::new(),
             untold: BTreeSet::new(),
             probe_at: None,
+            full_at: Duration::ZERO,
             next_look: None,
             steps: Unhashed(0),
         }
@@ -251,10 +259,6 @@ impl Replica {
         {
             self.advance_all(copies, now);
         }
-        // The last writes of a dead host may arrive after the end of the link.
-        if !matches!(ask.bare(), Ask::Store { .. }) {
-            self.host.reach.note_request(from, now.mono);
-        }
         // After many joins at once, the serving host is not among the successors of its other slots either.
         if ask == Ask::Remind
             && !self.slots.doubtful.is_empty()
@@ -293,6 +297,9 @@ impl Replica {
             return;
         };
         self.host.reach.note_answer(from, now.mono);
+        if round == ROOM_ROUND {
+            return self.note_room(from, reply != Reply::Failed, copies, now);
+        }
         let is_refusal = reply == Reply::Failed && state.leadership.is_leading();
         if is_refusal {
             self.host.reach.refuse(slot, from, now.mono);
@@ -304,6 +311,7 @@ impl Replica {
                 let peer = self.host.senders.id(from);
                 self.host.senders.end_single(peer, number);
                 self.confirm(slot, peer, number, copies.committed());
+                self.hand_over(copies, now);
             }
             Reply::Fetched { .. } if round == PROBE_ROUND => {
                 let misses = |evidence: &Evidence| evidence.missing().any(|it| it == from);
@@ -341,15 +349,58 @@ impl Replica {
         }
     }
 
-    /// The link to a host is refused, broken or silent.
+    /// Stretches the deadlines of progress, because this core or a peer is short of processor time.
+    pub(crate) const fn set_slack(&mut self, slack: Duration) {
+        self.host.slack.0 = slack;
+    }
+
+    /// A host has a path again.
+    pub(crate) fn handle_up(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
+        if self.host.reach.hear(host) {
+            self.advance_all(copies, now);
+        }
+    }
+
+    /// A partition has healed. The other side has probably served the slots that are in doubt here, or
+    /// all if this host was alone. Returns whether there are any: they wait for [`Replica::end_merge`].
+    pub(crate) fn begin_merge(&mut self, copies: &mut impl Copies, now: Now) -> bool {
+        let was_alone = self.lacks_hosts() && self.keeps_marks();
+        let slots = self
+            .slots
+            .select(|it| !it.leadership.is_holder() && (was_alone || it.leadership.has_doubt()));
+        self.host.is_merging |= !slots.is_empty();
+        self.step_each(slots, copies, now, SlotState::give_way);
+        self.host.is_merging
+    }
+
+    /// The rings of both sides have become one.
+    pub(crate) fn end_merge(&mut self, copies: &mut impl Copies, now: Now) {
+        self.host.is_merging = false;
+        self.advance_all(copies, now);
+    }
+
+    /// A client waits for a slot, so its next step needs no credit.
+    pub(crate) fn hurry(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {
+        if self.host.scheduler.is_waiting(slot) && !self.is_serving(slot) {
+            self.host.scheduler.hurried = Some(slot);
+            self.step(slot, copies, now, |_, _| {});
+        }
+    }
+
+    /// Whether a slot has become known since the last call.
+    pub(crate) fn take_opened(&mut self) -> bool {
+        std::mem::take(&mut self.slots.has_opened.0)
+    }
+
+    /// The path to a host has ended: the link is refused, broken or silent.
     pub fn handle_unreachable(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
         // A host that leaves has to remember which others have left.
         if !self.host.is_leaving {
             self.host.left.remove(host);
         }
         self.untold.remove(host);
-        if self.keeps_marks() {
-            self.host.reach.note_link_ended(host, now.mono);
+        if let Some(writable) = &mut self.host.writable {
+            writable.remove(host);
         }
         self.host.senders.close(host);
         self.lose(host, Loss::Link, copies, now);
@@ -377,6 +428,13 @@ impl Replica {
         }
     }
 
+    /// Other hosts have taken this one for down, and may have begun to serve its slots.
+    pub(crate) fn handle_given_up(&mut self, copies: &mut impl Copies, now: Now) {
+        if !planted::is(Bug::SleeperAnswers) {
+            self.step_each(self.slots.all(), copies, now, SlotState::handle_given_up);
+        }
+    }
+
     /// The log has dropped all records from this lsn on.
     pub fn handle_dropped(&mut self, from: Lsn, copies: &mut impl Copies, now: Now) {
         let kept = Lsn(from.0.saturating_sub(1));
@@ -399,16 +457,24 @@ impl Replica {
         for slot in self.slots.take_waiting() {
             self.step(slot, copies, now, |_, _| {});
         }
+        self.hand_over(copies, now);
+        if self.keeps_marks() && copies.is_full() {
+            self.full_at = now.mono;
+            if self.host.writable.is_none() {
+                (self.host.writable, self.probe_at) = (Some(BTreeSet::new()), Some(now.mono));
+                self.probe(copies, now);
+                self.expect(self.probe_at);
+            }
+        }
     }
 
     /// Call this at the time given by [`Replica::poll_timeout`].
     pub fn handle_timeout(&mut self, copies: &mut impl Copies, now: Now) {
-        let Some(due) = self.next_look.take_if(|at| *at <= now.mono) else {
+        if self.next_look.take_if(|at| *at <= now.mono).is_none() {
             return;
-        };
-        self.host.strain.0.handle_timeout(due, now.mono);
+        }
         self.retry_away(copies, now);
-        self.probe_missing(now);
+        self.probe(copies, now);
         self.replace_lost(copies, now);
         if let Some(slot) = self.host.setting_aside.pop_first() {
             self.step(slot, copies, now, |state, cx| {
@@ -418,10 +484,9 @@ impl Replica {
                 }
             });
         }
-        self.open_windows(copies, now);
-        let reach_timeout = self.host.config.reach_timeout;
-        let due = self.slots.take_due(reach_timeout, now.mono);
-        let (mut silent, mut excused) = (BTreeSet::new(), Vec::new());
+        let patience = self.host.urgent_patience();
+        let due = self.slots.take_due(patience, now.mono);
+        let mut stalled = BTreeSet::from_iter(self.check_streams(copies, now));
         for &slot in &due {
             let cx = Context {
                 slot,
@@ -429,39 +494,15 @@ impl Replica {
                 host: &mut self.host,
                 copies,
             };
-            let state = self.slots.get_mut(slot);
-            let mut hosts = state.silent(&cx);
-            hosts.retain(|it| {
-                !(self.host.may_be_unread(it, now.mono) && self.host.strain.0.spare(it, now.mono))
-            });
-            if hosts.is_empty() && state.overdue(&self.host, now.mono).next().is_some() {
-                excused.push(slot);
-            }
-            silent.extend(hosts);
+            stalled.extend(self.slots.get_mut(slot).stalled(&cx));
         }
-        silent.extend(self.check_streams(copies, now));
-        for host in self.host.reach.still_silent(silent) {
-            self.lose(&host, Loss::Silence, copies, now);
+        for host in stalled {
+            self.lose(&host, Loss::Stall, copies, now);
         }
-        for (at, slot) in due.into_iter().enumerate() {
-            if at < self.slots.portion() || !self.slots.defer(slot, &self.host) {
-                self.step(slot, copies, now, SlotState::handle_timeout);
-            }
-        }
-        for _ in 0..self.slots.portion() {
-            let Some(slot) = self.slots.pop_deferred() else {
-                break;
-            };
-            self.step(slot, copies, now, SlotState::handle_timeout);
-        }
-
-        for slot in excused {
-            self.slots
-                .put_off(slot, now.mono + RETRY.min(reach_timeout / 2));
-        }
-        self.start_queued(copies, now);
+        self.step_each(due, copies, now, SlotState::handle_timeout);
+        self.hand_over(copies, now);
         let next = [
-            self.slots.next_due(reach_timeout),
+            self.slots.next_due(patience),
             self.host
                 .senders
                 .waiting()
@@ -469,10 +510,10 @@ impl Replica {
                 .min(),
             self.host.reach.retry_at(),
             self.places().next_given_up(),
-            self.host.queue.next_due(now.mono),
+            self.host.scheduler.next_due(now.mono),
             self.probe_at,
-            self.slots.has_backlog().then_some(now.mono),
-            self.host.has_backlog().then_some(now.mono),
+            self.leaves_by,
+            self.host.setting_aside.first().map(|_| now.mono),
         ];
         self.next_look = next
             .into_iter()
@@ -501,11 +542,20 @@ impl Replica {
         }
     }
 
-    /// Stops to serve, because this host is about to leave the ring: for good, or until it starts
-    /// again. See [`Replica::has_handed_over`].
+    /// Finishes the writes in progress and stops to serve, because this host is about to leave the
+    /// ring: for good, or until it starts again. See [`Replica::has_handed_over`].
     pub fn retire(&mut self, is_for_good: bool, copies: &impl Copies, now: Now) {
         (self.is_retired, self.host.is_gone) = (true, is_for_good);
-        self.leave(copies, now);
+        if self.is_quiet() {
+            return self.leave(copies, now);
+        }
+        let until = now.mono + self.host.config.reach_timeout;
+        self.leaves_by = Some(until);
+        self.expect(self.leaves_by);
+        for slot in self.slots.select(|it| it.leadership.is_leading()) {
+            self.slots.get_mut(slot).stream.yield_until(Some(until * 2));
+            self.refile(slot, copies, now);
+        }
     }
 
     /// When [`Replica::handle_timeout`] is due, in monotonic time.
@@ -529,8 +579,20 @@ impl Replica {
 }
 
 impl Replica {
-    /// Passes an input to a slot, and lets it take its next steps.
+    /// Passes an input to a slot, and lets it take its next steps. Then the slots go on that have
+    /// waited for the credit that it returns.
     fn step(
+        &mut self,
+        slot: Slot,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
+    ) {
+        self.step_alone(slot, copies, now, input);
+        self.resume(copies, now);
+    }
+
+    fn step_alone(
         &mut self,
         slot: Slot,
         copies: &mut dyn Copies,
@@ -548,13 +610,19 @@ impl Replica {
         };
         input(state, &mut cx);
         state.advance(&mut cx);
+        self.host.scheduler.hurried = None;
         self.refile(slot, copies, now);
         if self.is_whole() && !was_whole {
             self.host.reminding.clear();
-            self.host.reach.end_claims();
             self.host.is_new = false;
         }
-        self.start_queued(copies, now);
+    }
+
+    fn resume(&mut self, copies: &mut dyn Copies, now: Now) {
+        while let Some(slot) = self.host.scheduler.next(now.mono) {
+            self.step_alone(slot, copies, now, |_, _| {});
+        }
+        self.expect(self.host.scheduler.next_due(now.mono));
     }
 
     /// The same for the slots that are meant, and not idle.
@@ -568,7 +636,6 @@ impl Replica {
         self.step_each(self.slots.select(is_meant), copies, now, input);
     }
 
-    /// All slots get the input at once, but only a portion go on unless they must.
     fn step_each(
         &mut self,
         slots: Vec<Slot>,
@@ -576,23 +643,10 @@ impl Replica {
         now: Now,
         input: impl Fn(&mut SlotState, &mut Context<'_>),
     ) {
-        for (at, slot) in slots.into_iter().enumerate() {
-            input(
-                self.slots.get_mut(slot),
-                &mut Context {
-                    slot,
-                    now,
-                    host: &mut self.host,
-                    copies,
-                },
-            );
-            if at >= self.slots.portion() && self.slots.defer(slot, &self.host) {
-                self.refile(slot, copies, now);
-                self.expect(Some(now.mono + LOOK_PAUSE));
-            } else {
-                self.step(slot, copies, now, |_, _| {});
-            }
+        for slot in slots {
+            self.step_alone(slot, copies, now, &input);
         }
+        self.resume(copies, now);
     }
 
     fn advance_all(&mut self, copies: &mut dyn Copies, now: Now) {
@@ -610,7 +664,12 @@ impl Replica {
                 at
             }
         }));
-        self.expect(self.host.has_backlog().then(|| now.mono + LOOK_PAUSE));
+        self.expect(
+            self.host
+                .setting_aside
+                .first()
+                .map(|_| now.mono + LOOK_PAUSE),
+        );
         if self.probe_at.is_none() && !self.slots.doubtful.is_empty() {
             self.probe_at = Some(now.mono + PROBE_PAUSE);
             self.expect(self.probe_at);
@@ -621,37 +680,30 @@ impl Replica {
         self.next_look = self.next_look.into_iter().chain(due).min();
     }
 
-    /// Lets waiting slots claim and offer, as far as there is room.
-    fn open_windows(&mut self, copies: &mut dyn Copies, now: Now) {
-        let is_strained = self.host.strain.0.holds(now.mono);
-        while let Some(slot) = self.host.claims.next(is_strained, now.mono) {
+    /// Goes on with the hand-overs that have waited for the answers to writes.
+    #[inline]
+    fn hand_over(&mut self, copies: &mut dyn Copies, now: Now) {
+        while let Some(slot) = self.slots.drained.pop() {
             self.step(slot, copies, now, |_, _| {});
         }
-        while let Some(slot) = self.host.offers.next(is_strained, now.mono) {
-            self.step(slot, copies, now, |state, cx| {
-                state.follower.offer_by(now.mono);
-                state.handle_timeout(cx);
-            });
+        if self
+            .leaves_by
+            .is_some_and(|at| at <= now.mono || self.is_quiet())
+        {
+            self.leave(copies, now);
         }
     }
 
-    /// Starts queued sessions as far as their limits allow.
-    fn start_queued(&mut self, copies: &mut dyn Copies, now: Now) {
-        while let Some(slot) = self.host.queue.next(now.mono) {
-            let state = self.slots.get_mut(slot);
-            let mandate = state.sending(&self.host).mandate;
-            state.repair.start_queued(
-                mandate,
-                &mut Context {
-                    slot,
-                    now,
-                    host: &mut self.host,
-                    copies,
-                },
-            );
-            self.refile(slot, copies, now);
+    /// Another host has told this one, whose disk is full, whether it has room.
+    fn note_room(&mut self, host: &NodeName, has_room: bool, copies: &mut dyn Copies, now: Now) {
+        let Some(writable) = &mut self.host.writable else {
+            return;
+        };
+        if !has_room {
+            writable.remove(host);
+        } else if writable.insert(host.clone()) {
+            self.advance_all(copies, now);
         }
-        self.expect(self.host.queue.next_due(now.mono));
     }
 
     /// Goes on without a host that is out of reach or does not do its part.
@@ -679,11 +731,11 @@ impl Replica {
 
     /// Stops to serve, because this host is in no ring.
     fn leave(&mut self, copies: &dyn Copies, now: Now) {
+        self.leaves_by = None;
         if std::mem::replace(&mut self.host.is_leaving, true) {
             return;
         }
         self.was_empty = copies.committed() == copies.appended();
-        self.host.queue.clear();
         for slot in self.slots.all() {
             self.was_empty &= !copies.has_records(slot);
             self.slots
@@ -761,8 +813,9 @@ impl Replica {
         }
     }
 
-    /// Tries to reach the hosts that the claims of slots in doubt have missed.
-    fn probe_missing(&mut self, now: Now) {
+    /// Tries to reach the hosts that the claims of slots in doubt have missed. A full host asks its
+    /// neighbours whether they have room.
+    fn probe(&mut self, copies: &dyn Copies, now: Now) {
         if self.probe_at.take_if(|at| *at <= now.mono).is_none() {
             return;
         }
@@ -775,9 +828,29 @@ impl Replica {
                 .flat_map(Evidence::missing);
             missing.extend(hosts.map(|host| (host, slot)));
         }
-        for (host, slot) in missing {
+        let mut asked = Vec::from_iter(
+            missing
+                .into_iter()
+                .map(|(host, slot)| (host.clone(), slot, PROBE_ROUND)),
+        );
+        if copies.is_full() {
+            self.full_at = now.mono;
+        } else if now.mono >= self.full_at + ROOM_TIME {
+            self.host.writable = None;
+        }
+        if self.host.writable.is_some() {
+            self.probe_at = Some(now.mono + PROBE_PAUSE);
+            let hosts = BTreeSet::from_iter(self.places().neighbours());
+            let slot = self.slots.iter().next().map(|(slot, _)| slot);
+            asked.extend(
+                hosts
+                    .into_iter()
+                    .filter_map(|it| Some((it.clone(), slot?, ROOM_ROUND))),
+            );
+        }
+        for (host, slot, round) in asked {
             self.host
-                .ask(host, slot, PROBE_ROUND, Ask::Fetch { keys: Vec::new() });
+                .ask(&host, slot, round, Ask::Fetch { keys: Vec::new() });
             self.probe_at = Some(now.mono + PROBE_PAUSE);
         }
     }
@@ -800,9 +873,9 @@ impl Replica {
     }
 }
 
-/// The number of a `Store` that makes copies equal and is not a client's write.
-pub(super) const PUSHED: u64 = 0;
-
+/// A full host takes its slots back when it has had room for so long. Compaction may free a segment
+/// that is full again at once.
+const ROOM_TIME: Duration = Duration::from_secs(3);
 const PROBE_PAUSE: Duration = Duration::from_millis(400);
 /// The copies of a lost host are replaced within this share of `repair_delay`, but within no more
 /// than this time, in so many portions.

@@ -424,6 +424,12 @@ impl Shard {
         matches!(&self.backing, Backing::Open(log) if log.is_backed_up(value_bytes))
     }
 
+    /// Whether the log refuses writes because its disk is full.
+    #[inline]
+    pub(crate) fn is_full(&self) -> bool {
+        matches!(&self.backing, Backing::Open(log) if log.lacks_room())
+    }
+
     /// The reason why the log refuses writes now, if it does.
     #[must_use]
     pub fn refusal(&self) -> Option<AppendError> {

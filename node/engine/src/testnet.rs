@@ -9,6 +9,7 @@ use proto::codec;
 use proto::copy_rules::Zone;
 use proto::frame::Frame;
 use proto::id::Id;
+use proto::message::level::FEATURE_FORMAT_3;
 use proto::message::{Answer, LookupAnswer, LookupMode, Request, Role};
 use proto::peer::{NodeName, RingParams};
 use proto::slot::Slot;
@@ -119,6 +120,13 @@ impl TestNet {
             self.on((node, core), |core, now| core.recover(&files, now));
         }
         self.deliver();
+        // A node that starts dials the others.
+        for other in (0..self.nodes.len()).filter(|other| *other != node) {
+            self.on((other, 0), |core, _| {
+                let met = core.handle_hello(&name(node), FEATURE_FORMAT_3, false);
+                met.expect("all nodes have the same version");
+            });
+        }
         self.on((node, 0), Core::start);
     }
 

@@ -131,10 +131,9 @@ pub(crate) const DIAL_DEADLINE: Duration = Duration::from_secs(2);
 /// How long a peer may still read the last answer when its connection is being closed.
 pub(crate) const LINGER_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Shortest and longest pause before a peer that could not be reached is dialled again.
-pub(crate) const REDIAL_PAUSE_MIN: Duration = Duration::from_millis(50);
-/// See [`REDIAL_PAUSE_MIN`].
-pub(crate) const REDIAL_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Age of an attempt to connect at which news of the peer starts another one. The kernel would wait
+/// for a second or more.
+pub(crate) const CONNECT_AGE_MIN: Duration = Duration::from_millis(20);
 
 /// Links of one core in each direction.
 pub(crate) const LINKS_MAX: usize = 4096;

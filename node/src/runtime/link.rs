@@ -20,7 +20,7 @@ use super::deadlines::Watchdog;
 use super::descriptors::accepts_per_turn;
 use super::limits::{
     HANDSHAKE_AGE_MIN, HANDSHAKE_DEADLINE, LINK_DIALLING_BYTES_MAX, LINK_OUTPUT_BYTES_MAX,
-    LINK_STUCK_AGES, REDIAL_PAUSE_MAX, REDIAL_PAUSE_MIN,
+    LINK_STUCK_AGES,
 };
 use super::listen::Acceptor;
 use super::notify::{First, Gate, Notify, race};
@@ -48,7 +48,8 @@ pub(crate) struct Links {
     /// Accepted links in order of arrival, with the time. A link that has finished its handshake is
     /// removed when it comes to the front.
     strangers: RefCell<VecDeque<(u64, Duration)>>,
-    dialled: RefCell<HashMap<NodeName, Dialled>>,
+    /// This core's own links, which are up or being dialled.
+    dialled: RefCell<HashMap<NodeName, Rc<PeerLink>>>,
     /// Links whose empty queues have got frames in this turn.
     filled: RefCell<Vec<Rc<PeerLink>>>,
     /// Notified when an accepted link has ended.
@@ -88,15 +89,6 @@ pub(crate) enum Drain {
     Clients,
     /// These, and the requests of other nodes.
     All,
-}
-
-/// This core's own link to a peer.
-#[derive(Clone)]
-enum Dialled {
-    /// The link is up or being dialled.
-    Link(Rc<PeerLink>),
-    /// The last attempt failed: do not dial again before `until`.
-    Down { until: Duration, pause: Duration },
 }
 
 impl Links {
@@ -149,29 +141,18 @@ impl Links {
     pub(crate) fn send(self: &Rc<Self>, to: NodeName, frames: Vec<u8>) {
         let shell = &self.shell;
         let mut dialled = self.dialled.borrow_mut();
-        let now = shell.now().mono;
-        let pause = match dialled.get(&to) {
-            Some(Dialled::Link(link)) => {
-                let limit = if link.is_up() {
-                    LINK_OUTPUT_BYTES_MAX
-                } else {
-                    LINK_DIALLING_BYTES_MAX
-                };
-                link.send(self, frames, limit);
-                return self
-                    .is_congested
-                    .update(|it| it || link.congestion().is_some());
-            }
-            Some(Dialled::Down { until, .. }) if now < *until => {
-                return self.unreachable.borrow_mut().push(to);
-            }
-            Some(Dialled::Down { pause, .. }) => *pause,
-            None => Duration::ZERO,
-        };
-        let links_max = shell.connections_max.dialled;
-        if dialled.len() >= links_max {
-            dialled.retain(|_, dialled| dialled.is_needed(now));
+        if let Some(link) = dialled.get(&to) {
+            let limit = if link.is_up() {
+                LINK_OUTPUT_BYTES_MAX
+            } else {
+                LINK_DIALLING_BYTES_MAX
+            };
+            link.send(self, frames, limit);
+            return self
+                .is_congested
+                .update(|it| it || link.congestion().is_some());
         }
+        let links_max = shell.connections_max.dialled;
         if dialled.len() >= links_max {
             shell.warn("dialled links full", |left_out| {
                 tracing::warn!(
@@ -193,29 +174,26 @@ impl Links {
         let link = Rc::new(PeerLink::new(shell, Side::Dialled(to.clone()), machine));
         link.send(self, frames, LINK_DIALLING_BYTES_MAX);
         bump(&self.counts.dialled, 1);
-        dialled.insert(to.clone(), Dialled::Link(Rc::clone(&link)));
-        shell.spawn(dial::live(Rc::clone(self), to, link, pause));
+        dialled.insert(to.clone(), Rc::clone(&link));
+        shell.spawn(dial::live(Rc::clone(self), to, link));
     }
 
     /// This core's own link to a peer, which is dialled now if there is none.
     fn own_link(self: &Rc<Self>, to: &NodeName) -> Option<Rc<PeerLink>> {
-        if let Some(Dialled::Down { until, .. }) = self.dialled.borrow_mut().get_mut(to) {
-            *until = Duration::ZERO;
-        }
         self.send(to.clone(), Vec::new());
-        match self.dialled.borrow().get(to)? {
-            Dialled::Link(link) => Some(Rc::clone(link)),
-            Dialled::Down { .. } => None,
-        }
+        self.dialled.borrow().get(to).cloned()
     }
 
     /// Ends this core's own link to a peer if the network does not deliver what was sent. The peer
-    /// has not answered a write for as long as `silence`.
+    /// has not answered for as long as `silence`. A link without a connection connects again.
     pub(crate) fn end_if_stuck(&self, peer: &NodeName, silence: Duration) {
         let shell = &self.shell;
-        let Some(Dialled::Link(link)) = self.dialled.borrow().get(peer).cloned() else {
+        let Some(link) = self.dialled.borrow().get(peer).cloned() else {
             return;
         };
+        if link.is_connecting() {
+            return link.connect_again(shell.now().mono);
+        }
         // Later bytes may still be on their way, so the age must be well below `silence`.
         let [min, max] = LINK_STUCK_AGES;
         link.end_if_stuck((silence / 2).clamp(min, max), shell.now().mono);
@@ -229,22 +207,9 @@ impl Links {
         }
     }
 
-    /// Call this when a dialled link has ended. Each failure in a row doubles the pause before the
-    /// next attempt; a link that was up may be dialled again at once.
-    pub(crate) fn down(&self, name: &NodeName, was_up: bool, last_pause: Duration, now: Duration) {
-        let mut dialled = self.dialled.borrow_mut();
-        if was_up {
-            dialled.remove(name);
-            return;
-        }
-        let pause = (last_pause * 2).clamp(REDIAL_PAUSE_MIN, REDIAL_PAUSE_MAX);
-        dialled.insert(
-            name.clone(),
-            Dialled::Down {
-                until: now + pause,
-                pause,
-            },
-        );
+    /// Call this when a dialled link has ended. The engine paces the next attempts.
+    pub(crate) fn remove_dialled(&self, name: &NodeName) {
+        self.dialled.borrow_mut().remove(name);
     }
 
     /// Sends answers on an accepted link, if it still exists.
@@ -258,10 +223,9 @@ impl Links {
     pub(crate) fn poll_congestion(&self) -> Option<BTreeMap<NodeName, usize>> {
         self.is_congested.get().then(|| {
             let dialled = self.dialled.borrow();
-            let peers = BTreeMap::from_iter(dialled.iter().filter_map(|(name, it)| match it {
-                Dialled::Link(link) => Some((name.clone(), link.congestion()?)),
-                Dialled::Down { .. } => None,
-            }));
+            let lagging = dialled.iter();
+            let lagging = lagging.filter_map(|(name, it)| Some((name.clone(), it.congestion()?)));
+            let peers = BTreeMap::from_iter(lagging);
             self.is_congested.set(!peers.is_empty());
             peers
         })
@@ -337,16 +301,14 @@ impl Links {
         for link in self.accepted.borrow().iter() {
             act(link);
         }
-        for dialled in self.dialled.borrow().values() {
-            if let Dialled::Link(link) = dialled {
-                act(link);
-            }
+        for link in self.dialled.borrow().values() {
+            act(link);
         }
     }
 
     /// How many links are open: accepted, and dialled ones that are up.
     pub(crate) fn open(&self) -> (usize, usize) {
-        let is_up = |dialled: &&Dialled| matches!(dialled, Dialled::Link(link) if link.is_up());
+        let is_up = |link: &&Rc<PeerLink>| link.is_up();
         let dialled = self.dialled.borrow().values().filter(is_up).count();
         (self.accepted.borrow().len(), dialled)
     }
@@ -434,31 +396,18 @@ impl Acceptor for Links {
 }
 
 /// Closes links beyond `kept_max`, as far as they are idle, the oldest first.
-fn close_idle(dialled: &mut HashMap<NodeName, Dialled>, kept_max: usize, now: Duration) {
+fn close_idle(dialled: &mut HashMap<NodeName, Rc<PeerLink>>, kept_max: usize, now: Duration) {
     if dialled.len() <= kept_max {
         return;
     }
-    dialled.retain(|_, it| it.is_needed(now));
-    let idle = dialled.iter().filter_map(|(name, it)| match it {
-        Dialled::Link(link) => Some((link.idle_since(now)?, name.clone())),
-        Dialled::Down { .. } => None,
-    });
+    let idle = dialled.iter();
+    let idle = idle.filter_map(|(name, it)| Some((it.idle_since(now)?, name.clone())));
     for (_, name) in BTreeSet::from_iter(idle) {
         if dialled.len() > kept_max
-            && let Some(Dialled::Link(link)) = dialled.remove(&name)
+            && let Some(link) = dialled.remove(&name)
         {
             link.set_end(end::LinkEnd::Idle);
             link.end();
-        }
-    }
-}
-
-impl Dialled {
-    /// Whether the entry has to stay: there is a link, or the peer must not be dialled yet.
-    fn is_needed(&self, now: Duration) -> bool {
-        match self {
-            Self::Link(_) => true,
-            Self::Down { until, .. } => now < *until,
         }
     }
 }

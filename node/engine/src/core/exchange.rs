@@ -1,6 +1,7 @@
 //! Passes mail of other cores to a core's machines, and the outputs of these machines to each other
 //! and to the outbox.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,12 +19,12 @@ use proto::message::{
     Action, Answer, FailureCode, GetNeighbours, LookupMode, Message, ReplyTo, Request, RequestId,
     Role,
 };
-use proto::peer::Peer;
+use proto::peer::{NodeName, Peer};
 
 use proto::time::Now;
 
 use super::frames::Sender;
-use super::{Core, TAG_COPIES, TAG_HEALTH, TAG_LEVEL, TAG_ROSTER, TAG_SCAN};
+use super::{Core, NO_LINK, TAG_COPIES, TAG_HEALTH, TAG_LEVEL, TAG_ROSTER, TAG_SCAN};
 use crate::clock::RingClock;
 use crate::dispatch::{self, Detour};
 use crate::gateway::{GatewayOutput, Wanted};
@@ -134,7 +135,13 @@ impl Core {
                 let name = &from;
                 self.take_frame(&Sender { reply, name, role }, &header, &body);
             }
-            Mail::Reply { link, frames } => self.outbox.relay(link, &frames),
+            Mail::Reply { link, frames } => {
+                let first = codec::frames(&frames).flatten().next();
+                if first.is_some_and(|it| it.header.kind != kind::ACK) {
+                    self.outbox.note_slot();
+                }
+                self.outbox.relay(link, &frames);
+            }
             Mail::Request { .. } => unreachable!("requests are served in batches"),
             Mail::Answer { asker, answer } => {
                 self.pass_answer(asker, answer.map(|span| values.get(span)));
@@ -252,7 +259,12 @@ impl Core {
             );
         }
         self.drain_broker();
-
+        if self.owner.without_effects().take_opened() {
+            let replica = self.owner.replica();
+            self.gateway.wake_served(|slot| replica.is_serving(slot));
+            while self.drain_gateway() {}
+            return self.drain_owner();
+        }
         loop {
             if let Some((asker, answer)) = self.owner.poll_answer(now) {
                 self.outbox.answer(asker, answer);
@@ -334,7 +346,7 @@ impl Core {
         terms: Terms,
         request: Request<&[u8]>,
     ) -> Taker {
-        self.owner.hasten();
+        self.owner.hasten(request.key.slot(), self.now);
         match detour {
             Detour::Retry(host) => {
                 self.tell_later(terms.asker, &request);
@@ -377,9 +389,11 @@ impl Core {
                 ask,
             } => {
                 let ask = for_ring(Message::CopiesAsk(ask), &self.levels);
+                self.outbox.note_slot();
                 self.outbox.send(&to, id(slot.number(), round), &ask);
             }
             ReplicaOutput::Reply { to, reply } => {
+                self.outbox.note_slot();
                 self.outbox
                     .reply(to, &for_ring(Message::CopiesReply(reply), &self.levels));
             }
@@ -450,11 +464,7 @@ impl Core {
     /// Tells the clock and the roster the hosts around this one.
     fn take_neighbours(&mut self, view: &SharedView) {
         let own = self.config.name.clone();
-        let near = view
-            .own
-            .iter()
-            .flat_map(|it| it.successors.iter().chain(&it.predecessor));
-        let hosts = near.map(Peer::name).filter(|host| **host != own);
+        let hosts = neighbours(view, &own);
         if let Some(roster) = &mut self.roster {
             let listed = view.is_serving().then(|| hosts.clone().cloned().collect());
             roster.handle_listed(listed, self.now);
@@ -462,6 +472,18 @@ impl Core {
         if view.is_serving() {
             self.steer_clock(|clock, now| clock.handle_hosts(hosts, now));
         }
+    }
+
+    /// Tells the detector the hosts around this one. No request may go to one that has left.
+    fn follow_neighbours(&mut self, view: &SharedView) {
+        let hosts = BTreeSet::from_iter(neighbours(view, &self.config.name));
+        let before = BTreeSet::from_iter(neighbours(&self.view, &self.config.name));
+        let leavers = self.owner.replica().leavers();
+        for host in before.difference(&hosts).copied().chain(leavers) {
+            self.router.forget_node(host);
+        }
+        self.peers
+            .set_neighbours(hosts.into_iter().cloned().collect());
     }
 
     fn drain_roster(&mut self) {
@@ -491,6 +513,8 @@ impl Core {
             self.router.set_view(Arc::clone(view));
             // The pointers to distant members change often, and no key moves with them.
             if view.own != self.view.own {
+                self.follow_neighbours(view);
+                self.router.retry_lookups(false, self.now);
                 self.gateway.handle_view(self.now);
                 self.pager.forget();
                 self.ring_changed_at = self.now.mono;
@@ -758,23 +782,39 @@ impl Core {
         let request = lookup_of(message);
         let mut frame = Vec::new();
         codec::encode(&mut frame, request, message);
-        let reply = ReplyTo {
-            core: self.config.core,
-            link: NO_LINK,
-            request,
-        };
-        if let (Ok(Some(frame)), true) = (Frame::split(&frame), request.core() < self.config.cores)
-        {
-            let mail = Mail::Frame {
-                reply,
-                from: self.config.name.clone(),
-                role: Role::Node,
-                header: frame.header,
-                body: frame.body.to_vec(),
-            };
-            self.outbox.mail(request.core(), mail);
+        if request.core() < self.config.cores {
+            self.mail_frame(request.core(), &frame);
         }
     }
+
+    /// Sends a frame of this node to one of its cores.
+    pub(super) fn mail_frame(&mut self, to: u8, frame: &[u8]) {
+        let Ok(Some(Frame { header, body, .. })) = Frame::split(frame) else {
+            return;
+        };
+        let mail = Mail::Frame {
+            reply: ReplyTo {
+                core: self.config.core,
+                link: NO_LINK,
+                request: header.request,
+            },
+            from: self.config.name.clone(),
+            role: Role::Node,
+            header,
+            body: body.to_vec(),
+        };
+        self.outbox.mail(to, mail);
+    }
+}
+
+/// The other hosts in the successor lists and predecessors of a view, with repetitions.
+fn neighbours<'a>(
+    view: &'a SharedView,
+    own: &'a NodeName,
+) -> impl Iterator<Item = &'a NodeName> + Clone {
+    let near = view.own.iter();
+    let near = near.flat_map(|it| it.successors.iter().chain(&it.predecessor));
+    near.map(Peer::name).filter(move |host| *host != own)
 }
 
 /// The message in a form that every node of the ring may get.
@@ -795,9 +835,6 @@ const fn lookup_of(message: &Message<'_>) -> RequestId {
         _ => RequestId(0),
     }
 }
-
-/// The link of a frame that this node sent to itself; the shell gives no link this number.
-const NO_LINK: u64 = u64::MAX;
 
 /// Marks the lookups of the gateway and of scans. Tickets of the ring never have this bit.
 const OPERATION_TICKET: u64 = 1 << 63;

@@ -23,9 +23,10 @@ use smallvec::SmallVec;
 use thiserror::Error;
 
 use super::exchange::for_ring;
+use super::paths;
 use super::{
-    Core, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_OPERATION, TAG_RING, TAG_ROSTER,
-    TAG_ROUTER, TAG_SCAN,
+    Core, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_OPERATION, TAG_PEERS, TAG_RING,
+    TAG_ROSTER, TAG_ROUTER, TAG_SCAN,
 };
 use crate::dispatch;
 use crate::levels::TooOld;
@@ -33,6 +34,7 @@ use crate::mail::Mail;
 use crate::operators::AdminAnswer;
 use crate::operators::inquiries::Inquiry;
 use crate::output::Output;
+use crate::peers::tunnels::is_tunnel;
 use crate::request::{AHEAD_MAX, Asker, Ticket};
 use crate::shard::Phase;
 use crate::store::Probe;
@@ -67,6 +69,12 @@ impl Core {
     /// Any host can be a peer. Call this after [`Core::restore_level`], and before any input.
     pub const fn set_open(&mut self, is_open: bool) {
         self.levels.is_open = is_open;
+        self.peers.is_open = is_open;
+    }
+
+    /// Tells the time ahead of [`Core::handle_hello`], which takes none.
+    pub const fn note_time(&mut self, now: Now) {
+        self.now = now;
     }
 
     /// A link to a node with these features is up. After an error, the shell refuses the link.
@@ -85,6 +93,9 @@ impl Core {
             }
         }
         if *name != self.config.name {
+            self.peers
+                .handle_hello(name, features, is_dialled, self.now.mono);
+            paths::drain(self);
             self.steer_clock(|clock, _| clock.handle_link(name));
         }
         Ok(())
@@ -112,20 +123,26 @@ impl Core {
         let mut level = Some(self.level_request());
         for frame in codec::frames(frames).map_while(Result::ok) {
             let kind = frame.header.kind;
-            // A stream ends with its link.
-            if kind == kind::APPEND || kind::needs_format_3(kind) && self.levels.is_old(peer) {
+            // Streams and tunnels end with their links.
+            let is_over = matches!(kind, kind::APPEND | kind::TUNNEL);
+            if is_over || kind::needs_format_3(kind) && self.levels.is_old(peer) {
                 continue;
             }
             // A peer that has missed the upgrade would drop the names.
             if let Some((id, level)) = level.take_if(|_| kind::needs_upgrade(kind)) {
                 codec::encode(&mut kept, id, &level);
             }
-            let is_request = kind != kind::PING && codec::allowed(Role::Client, kind);
-            if !is_request || self.gateway.is_waiting_for(frame.header.request, peer) {
+            if self.is_wanted(&frame.header, peer) {
                 kept.extend_from_slice(frame.bytes);
             }
         }
         *frames = kept;
+    }
+
+    /// Whether a frame may still be sent: it is no request that the gateway has given up.
+    pub(super) fn is_wanted(&mut self, header: &Header, peer: &NodeName) -> bool {
+        let is_request = header.kind != kind::PING && codec::allowed(Role::Client, header.kind);
+        !is_request || self.gateway.is_waiting_for(header.request, peer)
     }
 
     /// Handles frames from a link that this core accepted, and returns their number. `from` and
@@ -140,6 +157,9 @@ impl Core {
         now: Now,
     ) -> usize {
         self.now = now;
+        if role == Role::Node && !is_tunnel(link) {
+            self.peers.handle_requests(from);
+        }
         let core = self.config.core;
         let sender = |header: &Header| Sender {
             reply: ReplyTo {
@@ -185,6 +205,16 @@ impl Core {
         if header.kind == kind::LEVEL {
             self.note_level(body);
         }
+        if header.kind == kind::SLOTS
+            && let Ok(messages) = codec::split_slots(body)
+        {
+            for (header, body) in messages {
+                let mut sender = *sender;
+                sender.reply.request = header.request;
+                self.route_frame(&sender, header, body);
+            }
+            return;
+        }
         let Some(home) = self.home(&header) else {
             return self.take_frame(sender, &header, body);
         };
@@ -218,7 +248,21 @@ impl Core {
     ) -> Result<(), BrokenRule> {
         self.now = now;
         self.counters.frames_in += 1;
-        let request = frame.header.request;
+        let is_pong = frame.header.kind == kind::PONG;
+        let is_path = self.peers.handle_answer(from, is_pong, now.mono);
+        paths::drain(self);
+        self.take_answer_frame(from, frame, is_path)
+    }
+
+    /// Handles an answer. `is_path` says that it came the way that requests to its sender take now.
+    #[inline(always)]
+    pub(super) fn take_answer_frame(
+        &mut self,
+        from: &NodeName,
+        frame: &Frame<'_>,
+        is_path: bool,
+    ) -> Result<(), BrokenRule> {
+        let (request, now) = (frame.header.request, self.now);
         let taken = match codec::decode(&self.config.params, frame.header.kind, frame.body) {
             Ok(ref message) if request.tag() == TAG_OPERATION => {
                 let (gateway, router) = (&mut self.gateway, &mut self.router);
@@ -228,11 +272,27 @@ impl Core {
                 }
                 return Ok(());
             }
+            // The copies count on the order of the answers, which two paths do not keep.
+            Ok(_) if request.tag() == TAG_COPIES && !is_path => Ok(()),
             Ok(message) => self.take_answer(request, from, for_ring(message, &self.levels)),
-            Err(_) if frame.header.kind == kind::REPORT => self.take_report(from, frame.body),
-            Err(error) => Err(error.into()),
+            Err(error) => match frame.header.kind {
+                kind::SLOTS if !is_path => Ok(()),
+                kind::SLOTS => self.take_slot_answers(from, frame.body),
+                kind::REPORT => self.take_report(from, frame.body),
+                kind::RUMOUR | kind::TUNNEL => paths::take_answer(self, from, frame),
+                _ => Err(error.into()),
+            },
         };
         taken.inspect_err(|_| self.counters.misbehaviours += 1)
+    }
+
+    #[inline(never)]
+    fn take_slot_answers(&mut self, from: &NodeName, body: &[u8]) -> Result<(), BrokenRule> {
+        for (header, body) in codec::split_slots(body)? {
+            let message = codec::decode(&self.config.params, header.kind, body)?;
+            self.take_answer(header.request, from, for_ring(message, &self.levels))?;
+        }
+        Ok(())
     }
 
     /// Handles an answer that is not for the gateway.
@@ -256,6 +316,7 @@ impl Core {
                     roster.handle_probed(from, matches!(message, Message::Neighbours(_)), now);
                 }
             }
+            TAG_PEERS => {}
             TAG_CRAWL => self.operators.handle_answer(request, from, message),
             TAG_LEVEL | TAG_SCAN => match message {
                 Message::Level(report) => {
@@ -328,6 +389,9 @@ impl Core {
         let taken = match codec::decode(&self.config.params, header.kind, body) {
             Ok(message) => self.take_message(sender, header, for_ring(message, &self.levels)),
             Err(_) if header.kind == kind::REPORT => self.answer_report(sender, body),
+            Err(_) if matches!(header.kind, kind::RUMOUR | kind::TUNNEL) => {
+                paths::take_request(self, sender, header.kind, body)
+            }
             Err(error) => Err(error.into()),
         };
         if let Err(broken) = taken {

@@ -62,6 +62,13 @@ pub(super) enum Stage {
     Pause { until: Duration },
 }
 
+impl Stage {
+    /// A pause that an event has ended. A sweep leaves it to the output that begins the next attempt.
+    pub(super) const WOKEN: Self = Self::Pause {
+        until: Duration::MAX,
+    };
+}
+
 /// One operation.
 #[derive(Debug)]
 pub(super) struct Operation {
@@ -83,6 +90,10 @@ pub(super) struct Operation {
     pub(super) failures: u16,
     /// Whether it was sent to a host that the ring does not name for the key.
     pub(super) is_diverted: bool,
+    /// Whether the path on which it was last sent has ended, so that no answer comes.
+    pub(super) is_stranded: bool,
+    /// Whether a peer has read an attempt too late.
+    pub(super) was_late: bool,
 }
 
 impl Operation {
@@ -101,6 +112,8 @@ impl Operation {
             asked: 0,
             failures: 0,
             is_diverted: false,
+            is_stranded: false,
+            was_late: false,
         }
     }
 
@@ -158,8 +171,12 @@ impl Operation {
         } else {
             READ_PATIENCE_MIN
         };
-        let until = now.mono + patience_min.max(rto * OWNER_PATIENCE_RTOS);
-        let given_up = if self.relay_at > now.mono {
+        // The client of a write that is not repeated waits for this time if the peer falls silent.
+        let until = match self.is_repeatable() || self.was_late {
+            true => now.mono + patience_min.max(rto * OWNER_PATIENCE_RTOS),
+            false => now.mono + patience_min,
+        };
+        let given_up = if self.relay_at > now.mono && self.is_repeatable() {
             until.min(self.relay_at)
         } else {
             until
@@ -188,9 +205,20 @@ impl Operation {
         }
     }
 
+    /// Gives a live peer more time for a write that cannot be repeated, because its answer still
+    /// tells the outcome. Returns whether it does.
+    pub(super) fn wait_longer(&mut self, now: Now) -> bool {
+        let may_wait = !self.is_repeatable() && !self.is_stranded;
+        if may_wait && let Stage::Owner { until, .. } | Stage::Relay { until, .. } = &mut self.stage
+        {
+            *until = now.mono + READ_PATIENCE_MIN;
+        }
+        may_wait
+    }
+
     /// Whether an owner may have applied a write, although no owner has confirmed it.
     pub(super) fn may_be_applied(&self) -> bool {
-        let is_sent = self.asked > 0 || self.terms.is_doubtful;
+        let is_sent = self.peer().is_some() || self.terms.is_doubtful;
         is_sent && self.is_write() && !planted::is(Bug::TimeoutIsFailure)
     }
 
@@ -350,7 +378,7 @@ impl Operations {
         if operation.is_write() && operation.asked > 0 {
             slot.generation = slot.generation.wrapping_add(1);
         }
-        operation.asked = operation.asked.saturating_add(1);
+        (operation.asked, operation.is_stranded) = (operation.asked.saturating_add(1), false);
         let number = RequestId::of(self.core, self.tag, number.instance(), slot.generation);
         Some((number, operation))
     }
@@ -387,10 +415,13 @@ impl Operations {
         self.free = Vec::new();
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Operation> {
+        self.slots.iter().filter_map(|slot| slot.operation.as_ref())
+    }
+
     /// When the first operation is due.
     pub(super) fn next_due(&self) -> Option<Duration> {
-        let under_way = self.slots.iter().filter_map(|slot| slot.operation.as_ref());
-        under_way.map(Operation::due).min()
+        self.iter().map(Operation::due).min()
     }
 
     /// The numbers of all operations for which `wanted` returns true, in the order of their slots.

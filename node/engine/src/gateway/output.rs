@@ -51,10 +51,10 @@ pub(super) enum Step {
         number: RequestId,
         is_relayed: bool,
     },
-    /// Find out whether a new link to a peer can be made.
-    Dial(NodeName),
     Serve(RequestId),
     Begin(RequestId),
+    /// Begin an operation, unless something else has ended its pause meanwhile.
+    Wake(RequestId),
     Answer(Asker, Answer<Vec<u8>>),
     EndIfStuck {
         peer: NodeName,

@@ -59,7 +59,8 @@ impl Gateway {
             Stage::Owner { name, .. } => Some(name),
             _ => operation.silent.as_ref(),
         };
-        let Some(name) = router.detour(&operation.position, silent, now).cloned() else {
+        let name = router.detour(&operation.position, silent, now);
+        let Some(name) = name.filter(|it| !self.avoided.contains(it)).cloned() else {
             // A suspicion may end before the request does.
             operation.relay_at = now.mono + patience;
             return;

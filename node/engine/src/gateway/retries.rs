@@ -1,34 +1,80 @@
 //! Attempts that have failed, and the pauses before the next ones.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::chord::Router;
 use proto::message::{Answer, FailureCode, Message, Request, RequestId};
 use proto::peer::NodeName;
+use proto::slot::Slot;
 use proto::time::Now;
 
 use super::Gateway;
 use super::operation::{Operation, Stage, Task};
+use super::output::Step;
 use crate::request::{Terms, failure};
 
-/// When a link to a peer broke or could not be made.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Lost {
-    at: Duration,
-    /// Whether there was a link. The peer may still apply writes that it has received over it.
-    pub(super) was_up: bool,
-}
-
 impl Gateway {
-    /// The link to a peer broke, or could not be made. The next sweep moves on the operations that
-    /// wait for the peer, because looking through all operations for each lost peer would cost too
-    /// much.
-    pub(crate) fn handle_unreachable(&mut self, name: &NodeName, was_up: bool, now: Now) {
-        if self.operations.len() > 0 {
-            let at = now.mono;
-            self.lost.insert(name.clone(), Lost { at, was_up });
-            self.sweep.expect(at);
+    /// The path to a peer has ended. If it `was_up`, the peer may still apply the writes on it, so they
+    /// wait for their time limits. Otherwise it could apply one after the client's next write.
+    pub(crate) fn handle_lost(&mut self, host: &NodeName, was_up: bool, now: Now) {
+        for number in self.operations.select(|it| it.peer() == Some(host)) {
+            let Some(operation) = self.operations.get_mut(number) else {
+                continue;
+            };
+            operation.is_stranded |= was_up && operation.is_write();
+            if !operation.is_stranded {
+                operation.route.timeouts = operation.route.timeouts.saturating_add(1);
+                operation.silent = Some(host.clone());
+                self.back_off(number, now);
+            }
+        }
+    }
+
+    /// A peer is down. If it `is_dead`, the writes that it has received need not wait any longer.
+    pub(crate) fn handle_down(&mut self, host: &NodeName, is_dead: bool, now: Now) {
+        for number in self
+            .operations
+            .select(|it| is_dead && it.peer() == Some(host))
+        {
+            if let Some(Stage::Owner { until, .. } | Stage::Relay { until, .. }) =
+                self.operations.get_mut(number).map(|it| &mut it.stage)
+            {
+                *until = now.mono;
+                self.sweep.expect(now.mono);
+            }
+        }
+        self.wake(|_| true);
+    }
+
+    /// Holds back the requests for a peer, or lets them go on.
+    pub(crate) fn set_avoided(&mut self, host: &NodeName, is_avoided: bool) {
+        if is_avoided {
+            self.avoided.insert(host.clone());
+        } else if self.avoided.remove(host) {
+            self.wake(|_| true);
+        }
+    }
+
+    /// The peers whose answers operations wait for.
+    pub(crate) fn awaited(&self) -> Vec<NodeName> {
+        let hosts = BTreeSet::from_iter(self.operations.iter().filter_map(Operation::peer));
+        hosts.into_iter().cloned().collect()
+    }
+
+    /// Ends the pauses of the requests whose slots this core serves by now.
+    pub(crate) fn wake_served(&mut self, is_served: impl Fn(Slot) -> bool) {
+        self.wake(|it| matches!(&it.task, Task::Request(it) if it.slot.is_some_and(&is_served)));
+    }
+
+    /// Ends pauses, because the event that they wait for may have come.
+    pub(super) fn wake(&mut self, is_meant: impl Fn(&Operation) -> bool) {
+        let is_paused = |it: &Operation| matches!(it.stage, Stage::Pause { .. }) && is_meant(it);
+        for number in self.operations.select(is_paused) {
+            if let Some(operation) = self.operations.get_mut(number) {
+                (operation.stage, operation.failures) = (Stage::WOKEN, operation.failures.min(1));
+                self.outputs.push_back(Step::Wake(number));
+            }
         }
     }
 
@@ -116,7 +162,10 @@ impl Gateway {
             let is_own = router.owns(&operation.position);
             self.seek(number, is_own, router, now);
         } else {
-            self.back_off(number, now);
+            // A hand-over at another host ends soon, and no event here tells when.
+            let waited = now.mono.saturating_sub(operation.terms.since);
+            let pause = (waited / 8).clamp(PAUSE_MIN, PAUSE_MIN * (1 << PAUSE_DOUBLINGS));
+            self.pause_until(number, now.mono + pause);
         }
     }
 
@@ -156,7 +205,11 @@ impl Gateway {
             }
             self.outputs.extend(operation.note_silence(now));
             let is_passed_on = operation.is_passed_on(router) && operation.is_write();
-            if operation.is_repeatable() && !is_passed_on {
+            let is_avoided = operation.peer().is_some_and(|it| self.avoided.contains(it));
+            if operation.is_repeatable() && !is_passed_on && is_avoided {
+                // A lookup would find the same owner, until that is down.
+                self.back_off(number, now);
+            } else if operation.is_repeatable() && !is_passed_on {
                 self.pause(number, router, now);
             } else {
                 router.forget(&operation.position);
@@ -164,17 +217,6 @@ impl Gateway {
             }
         }
     }
-}
-
-/// Whether the peer of an operation was lost, so that another attempt may begin. After a link has
-/// broken, a write waits until no new link can be made, or until the peer must not apply it any
-/// more. Otherwise the peer could apply it after the client's next write.
-pub(super) fn is_lost(operation: &Operation, lost: &BTreeMap<NodeName, Lost>) -> bool {
-    let Stage::Owner { name, since, .. } = &operation.stage else {
-        return false;
-    };
-    let lost = lost.get(name).filter(|lost| lost.at >= *since);
-    lost.is_some_and(|lost| !lost.was_up || !operation.is_write())
 }
 
 /// Whether a peer has refused a request for a reason that may pass soon, and has changed nothing.
@@ -192,52 +234,3 @@ pub(super) fn is_refusal(message: &Message<'_>) -> bool {
 /// The first pause before the next attempt. It doubles up to [`PAUSE_DOUBLINGS`] times.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_DOUBLINGS: u16 = 5;
-
-#[cfg(test)]
-mod tests {
-    use proto::id::Id;
-    use proto::key::Key;
-
-    use super::*;
-    use crate::request::{Asker, Ticket};
-
-    #[test]
-    fn a_write_is_not_repeated_at_once_when_a_link_breaks() {
-        let name = NodeName::parse("a:1").unwrap();
-        let second = Duration::from_secs(1);
-        let may_repeat = |request: Request<Vec<u8>>, at: Duration, was_up: bool| {
-            let terms = Terms {
-                asker: Asker::Front {
-                    core: 0,
-                    ticket: Ticket(1),
-                },
-                since: Duration::ZERO,
-                deadline: second * 5,
-                is_doubtful: false,
-            };
-            let mut operation =
-                Operation::new(terms, Task::Request(request), Id::ZERO, Duration::MAX);
-            operation.stage = Stage::Owner {
-                name: name.clone(),
-                since: second,
-                until: second * 2,
-            };
-            is_lost(
-                &operation,
-                &BTreeMap::from([(name.clone(), Lost { at, was_up })]),
-            )
-        };
-        let key = Key::from_name("key");
-        let put = || Request::put(key, 0, vec![1]);
-        assert!(
-            !may_repeat(put(), second, true),
-            "the peer may still apply it"
-        );
-        assert!(may_repeat(put(), second, false), "the peer is dead");
-        assert!(may_repeat(Request::get(key), second, true));
-        assert!(
-            !may_repeat(put(), second / 2, false),
-            "lost before it was asked"
-        );
-    }
-}

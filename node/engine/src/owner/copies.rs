@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use proto::copy_rules::Zone;
 use proto::key::Key;
@@ -69,8 +70,33 @@ impl Owner {
     }
 
     /// A request cannot be served now.
-    pub(crate) fn hasten(&mut self) {
+    pub(crate) fn hasten(&mut self, slot: Slot, now: Now) {
         self.settling.hasten();
+        self.replica.hurry(slot, &mut self.shard, now);
+    }
+
+    pub(crate) const fn set_slack(&mut self, slack: Duration) {
+        self.replica.set_slack(slack);
+    }
+
+    /// Whether this core has begun to serve a slot since the last call.
+    pub(crate) fn take_opened(&mut self) -> bool {
+        self.replica.take_opened()
+    }
+
+    /// A host has a path again. It `is_back` from behind a partition.
+    pub(crate) fn handle_up(&mut self, host: &NodeName, is_back: bool, now: Now) {
+        if is_back && self.replica.begin_merge(&mut self.shard, now) {
+            self.settling.begin_merge(now.mono);
+        }
+        self.replica.handle_up(host, &mut self.shard, now);
+        self.look_around();
+    }
+
+    /// Other hosts have taken this one for down.
+    pub(crate) fn handle_given_up(&mut self, now: Now) {
+        self.replica.handle_given_up(&mut self.shard, now);
+        self.look_around();
     }
 
     /// Handles a request of another host about the copies of a slot.
@@ -284,7 +310,7 @@ impl Owner {
         let committed = (
             self.shard.committed(),
             self.shard.standings_synced(),
-            is_stuck,
+            [is_stuck, self.shard.is_full()],
         );
         if std::mem::replace(&mut self.committed, committed) != committed {
             self.replica.handle_committed(&mut self.shard, now);
@@ -470,6 +496,10 @@ impl Copies for Shard {
 
     fn standings_synced(&self) -> u64 {
         self.standings_synced()
+    }
+
+    fn is_full(&self) -> bool {
+        self.is_full()
     }
 
     fn is_stuck(&self) -> bool {

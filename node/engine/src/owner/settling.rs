@@ -21,6 +21,8 @@ pub(super) struct Settling {
     wait: Option<Wait>,
     /// The next urgent view waits until then.
     rests_until: Duration,
+    /// After a partition, the rings of both sides are one by then, or when a view has settled.
+    merged_at: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -64,6 +66,19 @@ impl Settling {
         }
     }
 
+    pub(super) fn begin_merge(&mut self, now: Duration) {
+        self.merged_at = Some(now + WAIT_MAX / 3);
+    }
+
+    pub(super) const fn merged_at(&self) -> Option<Duration> {
+        self.merged_at
+    }
+
+    /// Whether the merge has just ended, and the copies follow its result.
+    pub(super) fn poll_merged(&mut self, now: Duration) -> bool {
+        self.wait.is_none() && self.merged_at.take_if(|at| *at <= now).is_some()
+    }
+
     /// When the copies have to follow, unless they do already.
     pub(super) fn due(&self) -> Option<Duration> {
         let wait = self.wait.as_ref()?;
@@ -74,6 +89,7 @@ impl Settling {
     pub(super) fn end(&mut self, expects_more: bool, now: Duration) {
         if self.wait.take().is_some() && expects_more {
             self.rests_until = now + URGENT_PAUSE;
+            self.merged_at = self.merged_at.and(Some(now));
         }
     }
 }

@@ -1,5 +1,6 @@
 //! A host that the ring names copies a slot before it claims it. Meanwhile the old host goes on to
 //! serve, sends the records, and gets the requests. That also lasts while the named host has no room.
+//! The old host finishes its writes before it tells the named one to claim, so none ends as unknown.
 
 use std::time::Duration;
 
@@ -9,8 +10,9 @@ use proto::message::copies::Reply;
 use proto::message::group::{GroupAsk, GroupReply, Progress};
 use proto::peer::NodeName;
 
-use super::context::{Context, Host, Unhashed};
+use super::context::{Context, Host};
 use super::reach::RETRY;
+use super::unhashed::Unhashed;
 
 /// The side of the named host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -68,6 +70,11 @@ impl CatchUp {
         self.due
     }
 
+    /// The source, if it owes an answer.
+    pub(super) fn asked(&self) -> Option<&NodeName> {
+        self.is_asked.then_some(&self.source)
+    }
+
     pub(super) fn silent(&self, now: Duration) -> Option<&NodeName> {
         (self.is_asked && self.due <= now).then_some(&self.source)
     }
@@ -99,13 +106,15 @@ impl CatchUp {
         let timeout = if is_patient {
             cx.host.patience()
         } else {
-            cx.host.config.reach_timeout
+            cx.host.urgent_patience()
         };
         (self.is_asked, self.due) = (true, cx.now.mono + timeout);
+        let has_room = cx.host.writable.is_none() && !cx.copies.is_full();
+        self.is_full |= !has_room;
         let (at_ms, is_full) = (cx.now.wall_ms, self.is_full);
         let ask = GroupAsk::CatchUp {
             member: cx.member(),
-            digest: cx.digest(at_ms),
+            digest: if has_room { cx.digest(at_ms) } else { NO_ROOM },
             at_ms,
             is_full,
         };
@@ -113,7 +122,12 @@ impl CatchUp {
     }
 }
 
-fn next_source(hint: Option<&NodeName>, tried: &[NodeName], cx: &Context<'_>) -> Option<NodeName> {
+/// The host to ask next, apart from those that were `tried`.
+pub(super) fn next_source(
+    hint: Option<&NodeName>,
+    tried: &[NodeName],
+    cx: &Context<'_>,
+) -> Option<NodeName> {
     let host = &*cx.host;
     let mut hosts = hint.into_iter().chain(host.placement.hosts_after(cx.slot));
     hosts
@@ -131,17 +145,34 @@ struct Learner {
     /// Its request, until it is told to claim.
     to: Option<Unhashed<ReplyTo>>,
     is_full: bool,
+    lacks: Lack,
     /// It is forgotten then, unless it asks again.
     until: Duration,
 }
 
+/// The thing that a learner needs before it claims.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) enum Lack {
+    Nothing,
+    Records,
+    /// Room on its disk. It asks again when it has some.
+    Room,
+}
+
 impl Learners {
-    pub(super) fn add(&mut self, host: &NodeName, to: ReplyTo, is_full: bool, now: Duration) {
+    pub(super) fn add(
+        &mut self,
+        (host, to): (&NodeName, ReplyTo),
+        lacks: Lack,
+        is_full: bool,
+        now: Duration,
+    ) {
         self.remove(host);
         self.0.push(Learner {
             host: host.clone(),
             to: Some(Unhashed(to)),
             is_full,
+            lacks,
             until: now + REPEAT_PAUSE * 2,
         });
     }
@@ -160,6 +191,19 @@ impl Learners {
 
     pub(super) const fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    pub(super) fn lack_of(&self, host: &NodeName) -> Option<Lack> {
+        self.0.iter().find(|it| it.host == *host).map(|it| it.lacks)
+    }
+
+    pub(super) fn lack_records(&self) -> bool {
+        self.0.iter().any(|it| it.lacks == Lack::Records)
+    }
+
+    /// Whether [`Learners::release`] would tell any learner to claim.
+    pub(super) fn has_ready(&self, has_records: impl Fn(&NodeName, bool) -> bool) -> bool {
+        self.0.iter().any(|it| it.is_ready(&has_records))
     }
 
     /// Whether this host has to serve in place of one without room.
@@ -188,20 +232,16 @@ impl Learners {
         }
     }
 
-    /// Tells the learners to claim for which `is_ready` returns true. Its second argument says
-    /// whether the learner is full.
+    /// Tells the learners to claim that lack nothing, or for which `has_records` returns true. Its
+    /// second argument says whether the learner is full.
     pub(super) fn release(
         &mut self,
-        is_ready: impl Fn(&NodeName, bool) -> bool,
+        has_records: impl Fn(&NodeName, bool) -> bool,
         term: Term,
         host: &mut Host,
         now: Duration,
     ) {
-        for learner in self
-            .0
-            .iter_mut()
-            .filter(|it| is_ready(&it.host, it.is_full))
-        {
+        for learner in self.0.iter_mut().filter(|it| it.is_ready(&has_records)) {
             if let Some(Unhashed(to)) = learner.to.take() {
                 (learner.until, learner.is_full) = (now + RETRY, false);
                 host.reply(
@@ -213,5 +253,18 @@ impl Learners {
     }
 }
 
+impl Learner {
+    fn is_ready(&self, has_records: impl Fn(&NodeName, bool) -> bool) -> bool {
+        self.to.is_some()
+            && match self.lacks {
+                Lack::Nothing => true,
+                Lack::Records => has_records(&self.host, self.is_full),
+                Lack::Room => false,
+            }
+    }
+}
+
+/// A host whose disk is full names this digest instead of its own.
+pub(super) const NO_ROOM: u64 = u64::MAX;
 /// The time between two requests of a host that waits.
 const REPEAT_PAUSE: Duration = Duration::from_secs(2);

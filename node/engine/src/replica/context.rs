@@ -1,29 +1,29 @@
 //! The state that all slots of a core share, and the context in which one slot takes a step.
 
 use std::collections::{BTreeSet, VecDeque};
-use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::floors::Floors;
 use proto::mark::{Mark, Standing, Term};
 use proto::message::ReplyTo;
-use proto::message::copies::{Ask, Reply};
-use proto::message::group::{GroupAsk, GroupReply, Mandate};
+use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::group::{GroupAsk, GroupReply};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 
 use super::detours::Detours;
-use super::message::copy_of;
-use super::queue::Queue;
+use super::doubt::DoubtRules;
+use super::floor_table::Floors;
+use super::message::{NO_ROUND, PUSHED, copy_of, record_of};
+use super::output::{Copies, ReplicaConfig, ReplicaOutput};
+use super::placement::Placement;
 use super::reach::Reach;
-use super::route::Route;
+use super::records::size;
+use super::route::{Route, Write};
+use super::scheduler::{Scheduler, Work};
 use super::senders::Senders;
-use super::strain::Strain;
-use super::stream::Write;
-use super::window::Window;
-use super::{Copies, DoubtRules, PUSHED, Placement, ReplicaConfig, ReplicaOutput};
+use super::unhashed::Unhashed;
 
 /// This host, as one core knows it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -34,21 +34,24 @@ pub(super) struct Host {
     pub(super) tie: Option<u64>,
     pub(super) placement: Placement,
     pub(super) reach: Reach,
+    /// The deadlines of progress count on this time beyond `reach_timeout`.
+    pub(super) slack: Unhashed<Duration>,
     pub(super) detours: Unhashed<Detours>,
     pub(super) floors: Unhashed<Floors>,
     /// Large slots with stale records that are still to be set aside.
     pub(super) setting_aside: BTreeSet<Slot>,
-    /// The claims of a host that has just joined, and the offers.
-    pub(super) claims: Window,
-    pub(super) offers: Window,
-    pub(super) strain: Unhashed<Strain>,
-    pub(super) queue: Queue,
+    pub(super) scheduler: Scheduler,
+    /// While this host's disk is full: the hosts that have said since then that theirs have room.
+    pub(super) writable: Option<BTreeSet<NodeName>>,
     /// Hosts that have left the ring and may still hand over records.
     pub(super) left: BTreeSet<NodeName>,
     /// Hosts that serve slots of this one. They may not be among the hosts after this one.
     pub(super) reminding: BTreeSet<NodeName>,
     /// Whether this host has not served all its slots since it joined the ring.
     pub(super) is_new: bool,
+    /// Whether a partition has just healed. The ring still names this host for too many slots, so
+    /// it claims none.
+    pub(super) is_merging: bool,
     /// Whether this host leaves the ring or has left it, and whether it will not come back.
     pub(super) is_leaving: bool,
     pub(super) is_gone: bool,
@@ -80,16 +83,16 @@ impl Host {
             tie: None,
             placement,
             reach: Reach::default(),
+            slack: Unhashed::default(),
             detours: Unhashed::default(),
             floors: Unhashed::default(),
             setting_aside: BTreeSet::new(),
-            claims: Window::default(),
-            offers: Window::default(),
-            strain: Unhashed::default(),
-            queue: Queue::default(),
+            scheduler: Scheduler::default(),
+            writable: None,
             left: BTreeSet::new(),
             reminding: BTreeSet::new(),
             is_new: true,
+            is_merging: false,
             is_leaving: false,
             is_gone: false,
 
@@ -121,20 +124,13 @@ impl Host {
 
     /// The time that a host has for an answer for which no client waits.
     pub(super) fn patience(&self) -> Duration {
-        self.config.reach_timeout * PATIENCE
+        (self.config.reach_timeout + self.slack.0) * PATIENCE
     }
 
-    /// Whether slots wait for the next look.
-    pub(super) fn has_backlog(&self) -> bool {
-        !self.setting_aside.is_empty() || self.claims.has_queue() || self.offers.has_queue()
-    }
-
-    /// Whether another host has shown life lately, and this core is too busy to expect more.
-    pub(super) fn may_be_unread(&self, host: &NodeName, now: Duration) -> bool {
-        self.strain.0.holds(now)
-            && self
-                .reach
-                .has_answered(host, now.saturating_sub(self.patience()))
+    /// The same if clients may wait. The failure detector notices a silent host much sooner, so this
+    /// concerns one whose disk or core hangs.
+    pub(super) fn urgent_patience(&self) -> Duration {
+        self.patience() / 2
     }
 
     pub(super) fn ask(&mut self, to: &NodeName, slot: Slot, round: u32, ask: Ask) {
@@ -195,12 +191,6 @@ impl Context<'_> {
         self.host.reply(to, Reply::Group(reply));
     }
 
-    pub(super) fn tell_floor(&mut self, to: ReplyTo) {
-        if let Some(floor) = super::floors::own(self) {
-            self.reply_group(to, GroupReply::Floor(floor));
-        }
-    }
-
     pub(super) fn holders(&self) -> Arc<[NodeName]> {
         self.host.placement.holders(self.slot)
     }
@@ -210,8 +200,31 @@ impl Context<'_> {
         self.host.placement.member_number(self.slot)
     }
 
-    pub(super) fn is_strained(&self) -> bool {
-        self.host.strain.0.holds(self.now.mono)
+    /// Whether the slot may send requests to these hosts. If not, it takes another step when it may.
+    pub(super) fn admit<'a>(
+        &mut self,
+        work: Work,
+        hosts: impl IntoIterator<Item = &'a NodeName>,
+    ) -> bool {
+        let scheduler = &mut self.host.scheduler;
+        scheduler.admit(self.slot, work, hosts, self.now.mono)
+    }
+
+    /// Notes records that were sent or taken to make copies equal.
+    pub(super) fn pace(&mut self, records: &[Copied]) {
+        let bytes = records.iter().map(|it| size(&record_of(it))).sum();
+        let rate = self.host.config.repair_rate;
+        self.host.scheduler.pace(bytes, rate, self.now.mono);
+    }
+
+    /// The time of the slot's comparison, so many intervals from now. Each slot has its own time within
+    /// the interval, and only a few times differ, so that the work comes in small portions.
+    pub(super) fn next_comparison(&self, cycles: u32) -> Duration {
+        let interval = self.host.config.compare_interval;
+        let cycle = self.now.mono.as_nanos() / interval.as_nanos().max(1);
+        let cycle = u32::try_from(cycle).unwrap_or(u32::MAX - cycles);
+        interval * (cycle + cycles)
+            + interval / PORTIONS * (u32::from(self.slot.number()) % PORTIONS)
     }
 
     pub(super) fn is_due(&self, at: Option<Duration>) -> bool {
@@ -298,29 +311,7 @@ impl Context<'_> {
     }
 }
 
-/// The request with the sender's term, if the ring keeps marks.
-pub(super) fn in_term(mandate: Option<Mandate>, ask: Ask) -> Ask {
-    match mandate {
-        Some(mandate) => Ask::InTerm(mandate, Box::new(ask)),
-        None => ask,
-    }
-}
-
-/// A part of the state that depends on all earlier steps and not on their outcome, such as the
-/// number of a request. Hashes leave it out. The explorer hashes whether an answer is awaited
-/// instead.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Unhashed<T>(pub(super) T);
-
-impl<T> Hash for Unhashed<T> {
-    fn hash<H: Hasher>(&self, _: &mut H) {}
-}
-
-/// The round of a request whose answer says by itself what it belongs to. Other even rounds are
-/// those of offers, and odd ones those of sessions.
-pub(crate) const NO_ROUND: u32 = u32::MAX - 1;
-/// The round of a request that only finds out whether a host is in reach.
-pub(super) const PROBE_ROUND: u32 = u32::MAX - 3;
-
 const PATIENCE: u32 = 8;
+/// The number of times within an interval at which slots are compared.
+const PORTIONS: u32 = 12;
 const INTERNED_MAX: usize = 1_024;

@@ -8,7 +8,7 @@ use proto::message::group::Holding;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
 
-use super::DoubtRules;
+use super::doubt::DoubtRules;
 
 /// The answers to one claim, the claimant's own among them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]

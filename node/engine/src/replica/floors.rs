@@ -4,77 +4,19 @@
 //! all records. If the copy has no record of a key, a value up to the floor was deleted. A wrong
 //! guess only evicts a value, so the rule applies to those values that the policy may evict.
 
-use std::collections::BTreeMap;
-
-use proto::mark::Standing;
+use proto::message::ReplyTo;
 use proto::message::copies::{Copied, Entry};
-use proto::slot::{Slot, SlotSet};
+use proto::message::group::GroupReply;
 use proto::version::Version;
 
-use super::Copies;
 use super::context::Context;
-use super::slots::Slots;
 use crate::store::Eviction;
 use crate::store::record::Record;
 
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Floors {
-    pub(super) eviction: Eviction,
-    /// The slots that were live at the last look. Before the first, the log speaks for all of its groups.
-    live: Option<SlotSet>,
-    /// The floors that have changed since the start.
-    exact: BTreeMap<Slot, u64>,
-    /// The log gets this bound of all floors, so that many slots have equal standings.
-    bound: u64,
-}
-
-impl Floors {
-    /// Logs the floors that have risen.
-    pub(super) fn log(&mut self, slots: &Slots, copies: &mut impl Copies) {
-        let live: SlotSet = slots
-            .iter()
-            .filter(|(_, it)| it.follower.is_live())
-            .map(|(slot, _)| slot)
-            .collect();
-        let mut unlogged = Vec::new();
-        for (slot, _) in slots.iter() {
-            let (floor, standing) = (copies.dropped_stamp(slot), copies.standing(slot));
-            let is_complete = || {
-                self.live.as_ref().map_or_else(
-                    || standing.is_member(),
-                    |it| it.contains(slot) || live.contains(slot),
-                )
-            };
-            if floor > 0
-                && !standing.is_void
-                && is_complete()
-                && self.raise(slot, floor, standing.floor)
-            {
-                unlogged.push(slot);
-            }
-        }
-        for slot in unlogged {
-            copies.set_standing(
-                slot,
-                Standing {
-                    floor: self.bound,
-                    ..copies.standing(slot).clone()
-                },
-            );
-        }
-        self.live = Some(live);
-    }
-
-    /// The copy is removed.
-    pub(super) fn clear(&mut self, slot: Slot) {
-        self.exact.remove(&slot);
-    }
-
-    /// Returns whether the log has a lower floor.
-    fn raise(&mut self, slot: Slot, floor: u64, logged: u64) -> bool {
-        let exact = self.exact.entry(slot).or_insert(logged);
-        (*exact, self.bound) = (floor.max(*exact), floor.max(self.bound));
-        floor > logged
+/// Sends the floor of this host's copy ahead of an answer.
+pub(super) fn tell(to: ReplyTo, cx: &mut Context<'_>) {
+    if let Some(floor) = own(cx) {
+        cx.reply_group(to, GroupReply::Floor(floor));
     }
 }
 

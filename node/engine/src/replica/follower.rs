@@ -13,11 +13,13 @@ use proto::message::group::{CopyState, GroupAsk, GroupReply, Holding};
 use proto::peer::{NodeName, Peer};
 use proto::planted::{self, Bug};
 
-use super::ReplicaOutput;
-use super::context::{Context, Host, Unhashed};
+use super::context::{Context, Host};
+use super::floors;
 use super::message::record_of;
+use super::output::ReplicaOutput;
 use super::reach::{HAND_OVER_PAUSE, RETRY};
-use super::slots::next_comparison;
+use super::scheduler::Work;
+use super::unhashed::Unhashed;
 use crate::wal::names::Lsn;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -37,7 +39,11 @@ pub(super) struct Follower {
     /// Whether the followed host owes the answer to a check whether it serves, and to an offer.
     is_checked: bool,
     is_offered: bool,
-    /// The deadline of the last check. The slot is not claimed before.
+    /// Whether an offer is due, and waits for credit.
+    is_queued: bool,
+    /// When the followed host counts as stalled, if it owes such an answer.
+    answer_by: Duration,
+    /// The slot is not claimed before this time, because the followed host was asked.
     checked_until: Option<Duration>,
     /// When the copy is offered next, and the offers in a row that may have had newer records.
     offer_at: Option<Duration>,
@@ -99,10 +105,6 @@ impl Follower {
         self.is_dropping
     }
 
-    pub(super) const fn is_offered(&self) -> bool {
-        self.is_offered
-    }
-
     pub(super) const fn is_owing(&self) -> bool {
         self.is_owing
     }
@@ -112,7 +114,7 @@ impl Follower {
     }
 
     pub(super) const fn is_checking(&self) -> bool {
-        self.checked_until.is_some()
+        self.is_checked || self.checked_until.is_some()
     }
 
     /// Whether no serving host is known to have seen this copy.
@@ -131,12 +133,21 @@ impl Follower {
     }
 
     pub(super) fn next_due(&self) -> Option<Duration> {
-        self.offer_at.into_iter().chain(self.checked_until).min()
+        let answer_by = self.asked().map(|_| self.answer_by);
+        [self.offer_at, self.checked_until, answer_by]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// The followed host, if it owes the answer to a check or an offer.
+    pub(super) fn asked(&self) -> Option<&NodeName> {
+        self.followed()
+            .filter(|_| self.is_checked || self.is_offered)
     }
 
     pub(super) fn silent(&self, now: Duration) -> Option<&NodeName> {
-        self.followed()
-            .filter(|_| self.is_checked && self.checked_until.is_some_and(|at| at <= now))
+        self.asked().filter(|_| self.answer_by <= now)
     }
 
     pub(super) fn holding(&self, digest: u64, cx: &Context<'_>) -> Holding {
@@ -164,6 +175,7 @@ impl Follower {
     /// Follows no host any more, and ignores the answers to earlier offers.
     pub(super) fn unfollow(&mut self) {
         self.void_answers();
+        self.is_queued = false;
         (
             self.followed,
             self.checked_until,
@@ -183,7 +195,7 @@ impl Follower {
 
     /// Follows a host that claims the slot.
     pub(super) fn follow_claim(&mut self, host: &NodeName, distance: Id, now: Duration) {
-        if self.is_offered {
+        if self.is_offered || self.is_queued {
             self.offer_again(now);
         }
         let offer_at = self.offer_at;
@@ -300,14 +312,27 @@ impl Follower {
     pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
         while let Some(first) = self.deferred.front()
             && first.lsn <= cx.copies.committed()
-            && cx.is_logged(first.ticket)
+            && (cx.is_logged(first.ticket) || cx.copies.is_stuck())
         {
-            let (to, answer) = (first.to.0, first.answer);
+            let (to, answer, is_logged) = (first.to.0, first.answer, cx.is_logged(first.ticket));
             self.deferred.pop_front();
-            self.send(to, answer, cx);
+            match is_logged {
+                true => self.send(to, answer, cx),
+                false => self.refuse(to, answer, cx),
+            }
             if self.deferred.is_empty() {
                 self.deferred = VecDeque::new();
             }
+        }
+    }
+
+    /// The log takes no standing. The sender goes on without this host, which counts for no majority.
+    fn refuse(&mut self, to: ReplyTo, answer: Answer, cx: &mut Context<'_>) {
+        self.lapse();
+        cx.host.reply(to, Reply::Failed);
+        if let Answer::Marked(term, step, copy) = answer {
+            let copy = copy.min(CopyState::Merged);
+            self.send(to, Answer::Marked(term, step, copy), cx);
         }
     }
 
@@ -315,7 +340,7 @@ impl Follower {
         let clock = cx.copies.stamp();
         let reply = match answer {
             Answer::Held { at_ms } if cx.host.keeps_marks() => {
-                cx.tell_floor(to);
+                floors::tell(to, cx);
                 let holding = Box::new(self.holding(cx.digest(at_ms), cx));
                 Reply::Group(GroupReply::Held { holding, clock })
             }
@@ -393,12 +418,14 @@ impl Follower {
 
     /// Handles the timers. A host that is about to claim the slot offers nothing.
     pub(super) fn handle_timeout(&mut self, will_claim: bool, cx: &mut Context<'_>) {
-        if !self.is_checked && cx.is_due(self.checked_until) {
-            self.checked_until = None;
+        self.checked_until.take_if(|at| *at <= cx.now.mono);
+        if self.offer_at.take_if(|at| *at <= cx.now.mono).is_some() && !will_claim {
+            self.offer(cx);
         }
-        if self.offer_at.take_if(|at| *at <= cx.now.mono).is_none() || will_claim {
-            return;
-        }
+    }
+
+    /// Offers the copy, or removes more of one that is released.
+    fn offer(&mut self, cx: &mut Context<'_>) {
         let has_records = cx.copies.has_records(cx.slot);
         self.is_dropping &= has_records && !cx.copies.is_stuck();
         if self.is_dropping {
@@ -411,8 +438,9 @@ impl Follower {
             self.has_led = false;
             return;
         }
-        let is_strained = cx.is_strained();
-        if !cx.host.offers.admit(cx.slot, is_strained, cx.now.mono) {
+        let host = self.followed().or_else(|| self.peek_nearest(cx)).cloned();
+        self.is_queued = !cx.admit(Work::Background, &host);
+        if self.is_queued {
             return;
         }
         if self.followed.is_none()
@@ -427,11 +455,11 @@ impl Follower {
     }
 
     /// Plans the next offer, unless there is one.
-    pub(super) fn plan(&mut self, cx: &Context<'_>) {
-        if self.offer_at.is_some()
-            || !cx.host.placement.has_others()
-            || cx.host.offers.is_waiting(cx.slot)
-        {
+    pub(super) fn plan(&mut self, will_claim: bool, cx: &mut Context<'_>) {
+        if std::mem::take(&mut self.is_queued) && !will_claim {
+            self.offer(cx);
+        }
+        if self.offer_at.is_some() || !cx.host.placement.has_others() || self.is_queued {
             return;
         }
         let has_copy = || {
@@ -447,11 +475,12 @@ impl Follower {
             // No host has asked for this copy, which may have what the others lack.
             cx.now.mono + RETRY
         } else {
-            next_comparison(3, cx)
+            cx.next_comparison(3)
         });
     }
 
-    fn send_offer(&self, cx: &mut Context<'_>) {
+    fn send_offer(&mut self, cx: &mut Context<'_>) {
+        self.answer_by = cx.now.mono + cx.host.urgent_patience();
         let Some(host) = self.followed() else { return };
         let (at_ms, is_gone) = (cx.now.wall_ms, cx.host.is_gone);
         // While records are on their way to the disk, the digest differs from that of every copy.
@@ -536,10 +565,16 @@ impl Follower {
 
     /// The host that the ring names for the slot, as far as this one can tell.
     pub(super) fn nearest(&mut self, cx: &Context<'_>) -> Option<NodeName> {
+        let nearest = self.peek_nearest(cx).cloned();
         // Another host's word counts only once: it may be out of date.
-        let told = self.nearest.take().filter(|host| host != cx.host.name());
+        self.nearest = None;
+        nearest
+    }
+
+    fn peek_nearest<'a>(&'a self, cx: &'a Context<'_>) -> Option<&'a NodeName> {
+        let told = self.nearest.as_ref().filter(|host| *host != cx.host.name());
         let may_ask = |peer: &Peer| !cx.host.is_leaving || !cx.host.reach.is_lost(peer.name());
-        told.or_else(|| Some(cx.host.placement.other(cx.slot, may_ask)?.name().clone()))
+        told.or_else(|| Some(cx.host.placement.other(cx.slot, may_ask)?.name()))
     }
 }
 

@@ -181,7 +181,7 @@ impl Group {
     }
 
     /// The hosts whose answers are awaited, each with the time of the request.
-    pub(super) fn awaited(&self) -> impl Iterator<Item = (&NodeName, Duration)> {
+    pub(super) fn awaited(&self) -> impl Iterator<Item = (&NodeName, Duration)> + Clone {
         let awaited = self.members.iter().filter(|it| it.is_awaited());
         awaited.map(|it| (&it.host, it.since))
     }

@@ -13,13 +13,14 @@ use proto::message::group::{Holding, Mandate};
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
 
-use super::catch_up::CatchUp;
+use super::catch_up::{CatchUp, next_source};
 use super::context::{Context, Host};
 use super::evidence::{Evidence, Patience, Verdict};
 use super::group::Group;
 use super::reach::{HAND_OVER_PAUSE, RETRY};
 use super::records::take_head_start;
 use super::repair::Repair;
+use super::scheduler::Work;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Leadership {
@@ -34,6 +35,10 @@ pub(super) struct Leadership {
     floor: u64,
     /// Whether the next claim begins without catching up.
     is_caught_up: bool,
+    /// Whether the serving host has stopped for this one, whose claim must not wait then.
+    is_heir: bool,
+    /// Whether another host may serve the slot, although this one has not heard of it.
+    has_rival: bool,
     /// Claims that were refused in a row.
     refused: u32,
     /// When a holder may claim, and when a serving host reminds the one that the ring names.
@@ -101,6 +106,11 @@ impl Leadership {
     /// Whether this host answers only the requests that need no complete copy.
     pub(super) fn is_in_doubt(&self) -> bool {
         self.doubtful().is_some() && self.awaited().is_some()
+    }
+
+    /// Whether the last claim has ended in doubt.
+    pub(super) const fn has_doubt(&self) -> bool {
+        self.doubt.is_some()
     }
 
     /// The hosts that a slot in doubt waits for, also while it is claimed again.
@@ -206,7 +216,7 @@ impl Leadership {
     /// Another host is to serve the slot.
     pub(super) fn resign(&mut self) {
         self.stop();
-        (self.is_caught_up, self.doubt) = (false, None);
+        (self.is_caught_up, self.is_heir, self.doubt) = (false, false, None);
     }
 
     /// Claims again after a pause. `at_once` spares the first claims in a row the pause.
@@ -214,6 +224,15 @@ impl Leadership {
         let pause = CLAIM_PAUSE_MIN * (1 << self.refused);
         self.due = (!at_once || self.refused > 1).then_some(now + pause);
         self.refused = CLAIM_PAUSE_DOUBLINGS.min(self.refused + 1);
+    }
+
+    /// The next claim begins with a catch-up.
+    pub(super) const fn expect_rival(&mut self) {
+        (self.has_rival, self.is_caught_up, self.refused) = (true, false, 0);
+    }
+
+    pub(super) const fn has_rival(&self) -> bool {
+        self.has_rival
     }
 
     pub(super) const fn was_refused(&self) -> bool {
@@ -244,9 +263,12 @@ impl Leadership {
         self.due.take_if(|at| *at <= cx.now.mono).is_some() && self.is_leading() && !self.is_named
     }
 
-    pub(super) fn plan_reminder(&mut self, now: Duration) {
+    pub(super) fn plan_reminder(&mut self, cx: &Context<'_>) {
         if !self.is_named {
-            self.due.get_or_insert(now + RETRY);
+            // The other host takes its slots one after the other, and needs no reminder meanwhile.
+            let is_busy = cx.host.reach.is_being_claimed(cx.now.mono);
+            let pause = if is_busy { RETRY * 4 } else { RETRY };
+            self.due.get_or_insert(cx.now.mono + pause);
         }
     }
 
@@ -278,7 +300,10 @@ impl Leadership {
     /// Begins to catch up, unless that is done. Returns whether the claim has to wait for it.
     pub(super) fn must_catch_up(&mut self, hint: Option<&NodeName>, cx: &mut Context<'_>) -> bool {
         if !self.is_caught_up && self.catch_up().is_none() {
-            self.approach(hint, false, cx);
+            let source = next_source(hint, &[], cx);
+            if cx.admit(Work::Background, &source) {
+                self.approach(hint, false, cx);
+            }
         }
         !self.is_caught_up
     }
@@ -309,13 +334,12 @@ impl Leadership {
             && catch_up.source() == from
             && !goes_on(catch_up)
         {
-            (self.role, self.is_caught_up) = (Role::Holder, true);
+            (self.role, self.is_caught_up, self.is_heir) = (Role::Holder, true, true);
         }
     }
 
-    /// Asks the next hosts for their copies, and to follow this one. A host that has just
-    /// joined the ring claims only some slots at the same time, because others still serve the
-    /// rest, and so does a strained one. Returns whether the claim has begun.
+    /// Asks the next hosts for their copies, and to follow this one, if they have credit.
+    /// Returns whether the claim has begun.
     pub(super) fn claim(
         &mut self,
         own: Holding,
@@ -323,16 +347,6 @@ impl Leadership {
         cx: &mut Context<'_>,
     ) -> bool {
         assert!(self.is_holder(), "one claim at a time");
-        let is_strained = cx.is_strained();
-        if (cx.host.is_new || is_strained && self.is_named)
-            && !cx.host.claims.admit(cx.slot, is_strained, cx.now.mono)
-        {
-            return false;
-        }
-        // With marks the head start waits until the slot is known: a host that starts alone may have a wrong clock.
-        if !cx.host.keeps_marks() {
-            take_head_start(cx.copies, cx.now);
-        }
         let host = &*cx.host;
         let mut hosts: BTreeSet<_> = cx.holders().iter().cloned().collect();
         if !planted::is(Bug::ClaimAsksFew) {
@@ -350,7 +364,16 @@ impl Leadership {
             .filter(|_| !planted::is(Bug::LeaverNotAsked));
         let witnesses = self.doubt.iter().flat_map(|it| &it.witnesses);
         hosts.extend(host.reminding.iter().chain(left).chain(witnesses).cloned());
-        let mut evidence = Box::<Evidence>::default();
+        // A holder that the ring does not name would forget its claim while it waits.
+        let may_wait = self.is_named && !std::mem::take(&mut self.is_heir);
+        if may_wait && !cx.admit(Work::Urgent, &hosts) {
+            return false;
+        }
+        // With marks the head start waits until the slot is known: a host that starts alone may have a wrong clock.
+        if !cx.host.keeps_marks() {
+            take_head_start(cx.copies, cx.now);
+        }
+        let (host, mut evidence) = (&*cx.host, Box::<Evidence>::default());
         if let Some(tie) = host.tie {
             let counter = self
                 .seen
@@ -458,7 +481,10 @@ impl Leadership {
         }
         let verdict = evidence.verdict(patience);
         if verdict == Verdict::InDoubt {
-            cx.log_term(self.term);
+            // A host that is cut off would come back with a higher term, and depose the serving one.
+            if !cx.host.needs_majority() || evidence.answers().len() > 1 {
+                cx.log_term(self.term);
+            }
             let since = cx.now.mono;
             let doubt = self.doubt.get_or_insert_with(|| {
                 Box::new(Doubt {
@@ -483,6 +509,8 @@ impl Leadership {
         cx.host.given_up += u64::from(verdict == Verdict::GivenUp);
         let group = Group::succeed(self.term, &evidence, verdict, cx);
         (self.role, self.doubt) = (Role::Known(Box::new(group)), None);
+        // If this host loses the slot and its copy falls behind, another one has to hand over.
+        (self.is_caught_up, self.has_rival) = (false, false);
     }
 
     /// Makes the first mark of a slot that had none. A serving host goes on without a claim.

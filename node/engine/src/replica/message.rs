@@ -1,6 +1,8 @@
-//! Turns records into the form in which they travel between hosts, and back.
+//! Turns records into the form in which they travel between hosts, and back. Also has the numbers
+//! in messages that have a special meaning.
 
-use proto::message::copies::{Copied, Entry};
+use proto::message::copies::{Ask, Copied, Entry};
+use proto::message::group::Mandate;
 use proto::message::stream::Streamed;
 
 use crate::store::Newest;
@@ -62,3 +64,22 @@ pub(super) const fn newest_of(entry: &Entry) -> Newest {
         end_ms: entry.end_ms,
     }
 }
+
+/// The request with the sender's term, if the ring keeps marks.
+pub(super) fn in_term(mandate: Option<Mandate>, ask: Ask) -> Ask {
+    match mandate {
+        Some(mandate) => Ask::InTerm(mandate, Box::new(ask)),
+        None => ask,
+    }
+}
+
+/// The round of a request whose answer says by itself what it belongs to. Other even rounds are
+/// those of offers, and odd ones those of sessions.
+pub(crate) const NO_ROUND: u32 = u32::MAX - 1;
+/// The round of a request that only finds out whether a host is in reach.
+pub(super) const PROBE_ROUND: u32 = u32::MAX - 3;
+/// The round of one that finds out whether a host has room on its disk.
+pub(super) const ROOM_ROUND: u32 = u32::MAX - 5;
+
+/// The number of a `Store` that makes copies equal and is not a client's write.
+pub(crate) const PUSHED: u64 = 0;

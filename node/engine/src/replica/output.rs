@@ -190,6 +190,11 @@ pub trait Copies {
         0
     }
 
+    /// Whether the log takes no values, because its disk is full.
+    fn is_full(&self) -> bool {
+        false
+    }
+
     /// Whether the log takes no standings, for a reason that lasts.
     fn is_stuck(&self) -> bool {
         false

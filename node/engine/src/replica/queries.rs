@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::id::Id;
 use proto::key::Key;
 use proto::peer::NodeName;
 use proto::slot::Slot;
@@ -174,17 +175,25 @@ impl Replica {
     /// claim it, and follows no other.
     #[must_use]
     pub fn may_serve(&self, slot: Slot, next: &NodeName) -> bool {
+        self.server(slot, self.places().own_distance(slot), Some(next)) == Some(next)
+    }
+
+    /// The host that probably serves a slot until this one, at the distance `own`, claims it: the one
+    /// that it follows, or else the `next` one on the ring.
+    pub(crate) fn server<'a>(
+        &'a self,
+        slot: Slot,
+        own: Option<Id>,
+        next: Option<&'a NodeName>,
+    ) -> Option<&'a NodeName> {
         let state = self
             .slots
             .get(slot)
             .filter(|it| it.leadership.is_holder() && it.leadership.catch_up().is_none())
-            .filter(|it| !it.leadership.was_refused());
-        // A host that is nearer to the slot would pass the request back.
-        let own = || self.places().own_distance(slot);
-        state.is_some_and(|it| {
-            it.followed()
-                .is_none_or(|host| host == next && it.follower.nearer_than(own()).is_none())
-        })
+            .filter(|it| !it.leadership.was_refused())
+            // A host that is nearer to the slot would pass the request back.
+            .filter(|it| it.follower.nearer_than(own).is_none())?;
+        state.followed().or(next)
     }
 
     /// The next host on the way to the one that serves a slot although another one claims it.
@@ -197,10 +206,15 @@ impl Replica {
             .then_some(host)
     }
 
-    /// Whether a host has answered any request about copies after this time, or its answers may
-    /// wait unread.
-    pub(crate) fn has_heard(&self, host: &NodeName, since: Duration, now: Duration) -> bool {
-        self.host.reach.has_answered(host, since) || self.host.may_be_unread(host, now)
+    /// The hosts that have told this one that they leave the ring, and still run.
+    pub(crate) fn leavers(&self) -> impl Iterator<Item = &NodeName> {
+        self.host.left.iter()
+    }
+
+    /// The hosts that owe answers. Some come twice.
+    pub(crate) fn awaited_hosts(&self) -> impl Iterator<Item = &NodeName> {
+        let streams = self.host.senders.waiting().map(|(host, _)| host);
+        streams.chain(self.host.scheduler.awaited_hosts())
     }
 
     /// The host that serves a slot until this one has its records.
@@ -223,7 +237,7 @@ impl Replica {
     /// Whether all hosts after this one know that it leaves.
     #[must_use]
     pub fn has_told(&self) -> bool {
-        self.untold.is_empty()
+        self.untold.is_empty() && self.leaves_by.is_none()
     }
 
     /// Whether this host, which has left the ring, may end. If it has left for good, all hosts that

@@ -1,4 +1,5 @@
-//! Which of the other hosts answer.
+//! The hosts that the copies go on without: those without a path, those that make no progress, and
+//! those that refuse records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,7 +7,7 @@ use std::time::Duration;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
-use super::context::Unhashed;
+use super::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Reach {
@@ -21,16 +22,11 @@ pub(super) struct Reach {
     /// The last of these that was tried again, and whether any has refused since.
     retried: Option<(Slot, NodeName)>,
     has_refused: bool,
-    /// Hosts that have not answered since their links ended, each with the time of its first request
-    /// since then.
-    undialled: BTreeMap<NodeName, Option<Duration>>,
+    /// The number of them that were tried again last time.
+    retried_count: usize,
     retry_at: Option<Duration>,
-    /// Hosts that were silent at the last look.
-    suspects: BTreeSet<NodeName>,
     /// When other hosts last answered any request.
     heard_at: Unhashed<BTreeMap<NodeName, Duration>>,
-    /// When other hosts last answered one of this host's claims.
-    answered_at: BTreeMap<NodeName, Duration>,
     /// When another host last claimed a slot that this one served.
     claimed_at: Option<Duration>,
 }
@@ -87,24 +83,7 @@ impl Reach {
         self.epoch.0
     }
 
-    pub(super) fn note_link_ended(&mut self, host: &NodeName, now: Duration) {
-        if self.undialled.len() >= UNDIALLED_MAX {
-            self.undialled.clear();
-        }
-        self.undialled
-            .entry(host.clone())
-            .or_default()
-            .take_if(|since| now >= *since + RETURN_TIME * 4);
-    }
-
-    pub(super) fn note_request(&mut self, host: &NodeName, now: Duration) {
-        if let Some(since) = self.undialled.get_mut(host) {
-            since.get_or_insert(now);
-        }
-    }
-
     pub(super) fn note_answer(&mut self, host: &NodeName, now: Duration) {
-        self.undialled.remove(host);
         match self.heard_at.0.get_mut(host) {
             Some(at) => *at = now,
             None => drop(self.heard_at.0.insert(host.clone(), now)),
@@ -116,26 +95,6 @@ impl Reach {
         self.heard_at.0.get(host).is_some_and(|at| *at > since)
     }
 
-    /// Whether a host has just come back. The shell may not dial it yet, which must not pass for its
-    /// death.
-    pub(super) fn is_returning(&self, host: &NodeName, now: Duration) -> bool {
-        self.undialled
-            .get(host)
-            .copied()
-            .flatten()
-            .is_some_and(|since| now < since + RETURN_TIME)
-    }
-
-    /// A host has answered a claim.
-    pub(super) fn note_claim_answered(&mut self, host: &NodeName, now: Duration) {
-        self.answered_at.insert(host.clone(), now);
-    }
-
-    /// When a host last answered a claim.
-    pub(super) fn claim_answered_at(&self, host: &NodeName) -> Option<Duration> {
-        self.answered_at.get(host).copied()
-    }
-
     /// Another host has claimed a slot that this one served.
     pub(super) fn note_claim(&mut self, now: Duration) {
         self.claimed_at = Some(now);
@@ -143,22 +102,7 @@ impl Reach {
 
     /// Whether another host takes over slots of this one, and claims the next ones soon.
     pub(super) fn is_being_claimed(&self, now: Duration) -> bool {
-        self.claimed_at.is_some_and(|at| now < at + HAND_OVER_PAUSE)
-    }
-
-    /// This host has claimed all its slots.
-    pub(super) fn end_claims(&mut self) {
-        self.answered_at.clear();
-    }
-
-    /// Which of these silent hosts were silent at the last look, too. The answers of the others may
-    /// have arrived while this core was busy, so they get another look.
-    pub(super) fn still_silent(&mut self, silent: BTreeSet<NodeName>) -> BTreeSet<NodeName> {
-        let (still, new) = silent
-            .into_iter()
-            .partition(|host| self.suspects.contains(host));
-        self.suspects = new;
-        still
+        self.claimed_at.is_some_and(|at| now < at + RETRY)
     }
 
     pub(super) const fn retry_at(&self) -> Option<Duration> {
@@ -166,15 +110,14 @@ impl Reach {
     }
 
     /// The lost hosts to try again, and the slots whose refusals have ended, if it is time to do so.
-    /// While hosts go on to refuse, only some slots take their turn: each attempt sends records.
+    /// Each attempt sends records, so few slots take their turn, and more only if none is refused.
     pub(super) fn take_retries(&mut self, now: Duration) -> (Vec<NodeName>, Vec<Slot>) {
         if self.retry_at.is_none_or(|at| at > now) {
             return Default::default();
         }
-        let most = if std::mem::take(&mut self.has_refused) {
-            RETRIED_SLOTS
-        } else {
-            usize::MAX
+        self.retried_count = match std::mem::take(&mut self.has_refused) {
+            true => RETRIED_SLOTS,
+            false => (self.retried_count * RETRIED_GROWTH).clamp(RETRIED_SLOTS, u16::MAX.into()),
         };
         let (later, earlier): (Vec<_>, Vec<_>) = self
             .refusing
@@ -183,7 +126,7 @@ impl Reach {
         let retried: Vec<_> = later
             .into_iter()
             .chain(earlier)
-            .take(most)
+            .take(self.retried_count)
             .cloned()
             .collect();
         for refusal in &retried {
@@ -211,7 +154,5 @@ pub(super) const HAND_OVER_PAUSE: Duration = Duration::from_millis(100);
 pub(super) const RETRY: Duration = Duration::from_secs(1);
 /// The least time between two looks at all slots for what is due.
 pub(super) const LOOK_PAUSE: Duration = Duration::from_millis(20);
-const RETRIED_SLOTS: usize = 128;
-/// The longest pause of the shell after a dial that found no listener.
-const RETURN_TIME: Duration = Duration::from_secs(1);
-const UNDIALLED_MAX: usize = 4_096;
+const RETRIED_SLOTS: usize = 32;
+const RETRIED_GROWTH: usize = 24;

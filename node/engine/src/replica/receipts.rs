@@ -8,7 +8,7 @@ use proto::message::stream::Ack;
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
 
-use super::ReplicaOutput;
+use super::output::ReplicaOutput;
 use crate::wal::names::Lsn;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]

@@ -8,8 +8,8 @@ use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::stamp_at;
 
-use super::Copies;
 use super::message::{copy_of, entry_of, newest_of, record_of};
+use super::output::Copies;
 use crate::store::KeyRange;
 use crate::store::record::{Record, is_expired};
 

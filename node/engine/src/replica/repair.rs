@@ -3,15 +3,17 @@
 
 use std::time::Duration;
 
-use super::floors;
 use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::group::Mandate;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
 
-use super::context::{Context, Host, Unhashed, in_term};
-use super::message::record_of;
+use super::context::{Context, Host};
+use super::floors;
+use super::message::{in_term, record_of};
+use super::scheduler::Work;
 use super::session::{Sending, Stage, SyncSession};
+use super::unhashed::Unhashed;
 use crate::shard::WriteError;
 use crate::wal::names::Lsn;
 
@@ -89,7 +91,7 @@ impl Repair {
 
     pub(super) fn next_due(&self, host: &Host, now: Duration) -> Option<Duration> {
         let sessions = self.sessions.iter().filter_map(|it| match it.stage {
-            Stage::Resting => host.queue.rests_until(now).or(Some(now)),
+            Stage::Resting => host.scheduler.rests_until(now).or(Some(now)),
             _ => it.until(host),
         });
         sessions.chain(self.rest_until).min()
@@ -143,15 +145,6 @@ impl Repair {
                 session.held = Some(digest);
             }
         }
-    }
-
-    /// Whether the claim waits, and only for hosts that are out of reach. It causes no load then.
-    pub(super) fn waits_only_for_lost(&self, host: &Host) -> bool {
-        !self.is_between_sources()
-            && self
-                .sessions
-                .iter()
-                .all(|it| it.stage == Stage::Syncing || host.reach.is_lost(&it.host))
     }
 
     /// Whether all hosts have answered the claim, and no copy is being taken.
@@ -243,13 +236,21 @@ impl Repair {
         }
     }
 
-    pub(super) fn start_queued(&mut self, mandate: Option<Mandate>, cx: &mut Context<'_>) {
-        for session in self
+    /// Starts the sessions that wait for credit, if the slot gets it.
+    pub(super) fn start_queued(&mut self, sending: Sending, cx: &mut Context<'_>) {
+        let work = match sending.is_urgent {
+            true => Work::Urgent,
+            false => Work::Repair,
+        };
+        let queued = self
             .sessions
             .iter_mut()
-            .filter(|it| it.stage == Stage::Queued)
-        {
-            session.start(self.is_claim, mandate, cx);
+            .filter(|it| it.stage == Stage::Queued);
+        let mut queued = Vec::from_iter(queued);
+        if !queued.is_empty() && cx.admit(work, queued.iter().map(|it| &it.host)) {
+            for session in &mut queued {
+                session.start(self.is_claim, sending.mandate, cx);
+            }
         }
     }
 
@@ -286,9 +287,7 @@ impl Repair {
                 );
                 self.take(from, &new, is_bound, cx)?;
                 if !self.is_claim {
-                    cx.host
-                        .queue
-                        .pace(records, cx.host.config.repair_rate, cx.now.mono);
+                    cx.pace(records);
                 }
             }
             _ => {}

@@ -11,9 +11,8 @@ use proto::message::stream::{Ack, Streamed};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
-use super::ReplicaOutput;
-use super::context::{NO_ROUND, in_term};
-use super::message::{copy_of, unstreamed};
+use super::message::{NO_ROUND, copy_of, in_term, unstreamed};
+use super::output::ReplicaOutput;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Senders {

@@ -7,14 +7,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::floors;
 use proto::key::Key;
 use proto::message::copies::{Ask, Copied, Entry, Reply};
 use proto::message::group::{GroupAsk, Mandate};
 use proto::peer::NodeName;
 
-use super::context::{Context, Host, Unhashed, in_term};
-use super::{PUSHED, records};
+use super::context::{Context, Host};
+use super::message::{PUSHED, in_term};
+use super::unhashed::Unhashed;
+use super::{floors, records};
 use crate::wal::names::Lsn;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -62,7 +63,7 @@ pub(super) enum Stage {
     },
     /// The own disk does not have all records yet, or the claimant takes another copy first.
     Syncing,
-    /// The session goes on when fewer slots are at it.
+    /// The session goes on when the other host has credit.
     Queued,
     /// The digest of the slot was sent.
     Comparing,
@@ -108,30 +109,25 @@ impl SyncSession {
     }
 
     /// Whether digests or records are on their way.
-    pub(super) const fn is_moving(&self) -> bool {
+    const fn is_moving(&self) -> bool {
         matches!(
             self.stage,
             Stage::Comparing | Stage::Skipping | Stage::Listing | Stage::Fetching | Stage::Pushing
         )
     }
 
-    /// When the other host counts as silent, if it does not answer.
+    /// When the other host counts as stalled, if it does not answer.
     pub(super) fn until(&self, host: &Host) -> Option<Duration> {
-        let Stage::Claimed { at, is_patient } = self.stage else {
-            return self.is_moving().then(|| self.since + host.patience());
-        };
-        // A busy host answers one claim after the other.
-        let answered_at = host
-            .reach
-            .claim_answered_at(&self.host)
-            .unwrap_or(at)
-            .max(at);
-        let latest = at + host.patience();
-        Some(if is_patient {
-            latest
-        } else {
-            latest.min(answered_at + host.config.reach_timeout)
-        })
+        match self.stage {
+            Stage::Claimed { at, is_patient } if !is_patient => Some(at + host.urgent_patience()),
+            Stage::Claimed { at, .. } => Some(at + host.patience()),
+            _ => self.is_moving().then(|| self.since + host.patience()),
+        }
+    }
+
+    /// Whether the other host owes an answer.
+    pub(super) const fn is_asking(&self) -> bool {
+        self.is_moving() || matches!(self.stage, Stage::Claimed { .. })
     }
 
     /// Leaves the queue. The digest of a claimed copy is known to differ.
@@ -189,7 +185,7 @@ impl SyncSession {
         }
         if !self.owed.is_empty()
             && !sending.is_urgent
-            && cx.host.queue.rests_until(cx.now.mono).is_some()
+            && cx.host.scheduler.rests_until(cx.now.mono).is_some()
         {
             self.stage = Stage::Resting;
             return;
@@ -204,9 +200,7 @@ impl SyncSession {
             return self.turn_page(cx);
         }
         if !sending.is_urgent {
-            cx.host
-                .queue
-                .pace(&records, cx.host.config.repair_rate, cx.now.mono);
+            cx.pace(&records);
         }
         let ask = Ask::Store {
             member: cx.member(),

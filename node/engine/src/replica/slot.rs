@@ -3,6 +3,7 @@
 
 mod asks;
 mod replies;
+mod routing;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,19 +14,20 @@ use proto::peer::NodeName;
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
 
-use super::Copies;
-use super::catch_up::Learners;
-use super::context::{Context, Host, NO_ROUND};
+use self::routing::route_of;
+use super::catch_up::{Lack, Learners};
+use super::context::{Context, Host};
 use super::follower::Follower;
 use super::group::Group;
 use super::leadership::Leadership;
-use super::reach::{LOOK_PAUSE, RETRY};
+use super::message::NO_ROUND;
+use super::output::Copies;
+use super::reach::RETRY;
 use super::repair::Repair;
 use super::route::Route;
+use super::scheduler::Work;
 use super::session::Sending;
-use super::slots::next_comparison;
 use super::stream::Stream;
-
 use crate::wal::names::Lsn;
 
 /// This host's part in one slot.
@@ -43,9 +45,10 @@ pub struct SlotState {
 /// The way in which another host fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Loss {
-    /// The link to it has ended. The host may still be there.
+    /// The path to it has ended. The host may still be there.
     Link,
-    Silence,
+    /// It has missed a deadline of progress.
+    Stall,
     /// It answers, and stores no records.
     Refusal,
 }
@@ -121,8 +124,8 @@ impl SlotState {
     pub(super) fn is_urgent(&self) -> bool {
         !self.leadership.is_known()
             || !self.stream.is_empty()
-            || self.stream.is_draining()
-            || !self.learners.is_empty()
+            || self.stream.is_closed()
+            || self.learners.lack_records()
     }
 
     /// Whether there may be something to do after a change of the ring.
@@ -143,22 +146,14 @@ impl SlotState {
             && self.learners.is_empty()
     }
 
-    /// Whether the next step may wait: no client does, and the hosts that are in sync get all writes
-    /// meanwhile, because the group names them.
-    pub(super) fn may_lag(&self, host: &Host) -> bool {
-        let is_idle = |group: &Group| {
-            group.awaited().next().is_none()
-                && !group.is_logging()
-                && self
-                    .repair
-                    .in_sync()
-                    .iter()
-                    .all(|it| group.mark().names(it))
-        };
-        !self.is_urgent()
-            && !host.needs_majority()
-            && self.repair.sessions().is_empty()
-            && self.leadership.group().is_some_and(is_idle)
+    /// The hosts that owe answers, apart from those to writes.
+    pub(super) fn asked(&self) -> impl Iterator<Item = &NodeName> + Clone {
+        let sessions = self.repair.sessions().iter().filter(|it| it.is_asking());
+        let members = self.leadership.group().map(Group::awaited);
+        let members = members.into_iter().flatten().map(|(it, _)| it);
+        let source = self.leadership.catch_up().and_then(|it| it.asked());
+        let others = sessions.map(|it| &it.host).chain(members);
+        others.chain(source).chain(self.follower.asked())
     }
 
     /// Whether the loss of a host may change anything.
@@ -184,7 +179,7 @@ impl SlotState {
             self.repair.next_due(host, now),
             self.follower.next_due(),
             self.learners.next_due(),
-            self.stream.is_draining().then(|| now + LOOK_PAUSE),
+            self.stream.next_due(),
             self.compare_at,
         ];
         times.into_iter().flatten().min()
@@ -201,6 +196,9 @@ impl SlotState {
         if self.leadership.has_hope(cx) || self.lacks_majority(cx.host) {
             self.reclaim(cx);
         }
+        if cx.host.writable.is_some() {
+            self.step_aside(cx);
+        }
         if self.leadership.is_holder() {
             self.aspire(cx);
         }
@@ -210,18 +208,12 @@ impl SlotState {
         if self.leadership.is_leading() {
             self.lead(cx);
         } else if self.leadership.is_holder() {
-            self.follower.plan(cx);
+            self.follower.plan(self.is_meant(), cx);
         }
-        let (is_complete, repair) = (self.leadership.is_complete(), &self.repair);
-        let is_ready = |host: &NodeName, is_full: bool| {
-            if is_complete {
-                repair.is_in_sync(host)
-            } else {
-                !is_full
-            }
-        };
-        self.learners
-            .release(is_ready, self.leadership.term(), cx.host, cx.now.mono);
+        if !self.repair.sessions().is_empty() {
+            self.repair.start_queued(self.sending(cx.host), cx);
+        }
+        self.hand_over(cx);
 
         let is_holder = self.leadership.is_holder();
         assert!(
@@ -236,6 +228,59 @@ impl SlotState {
             self.leadership.is_leading() || self.stream.is_empty(),
             "only a leader has writes"
         );
+    }
+
+    /// Tells the learners to claim that have the records. A serving host first finishes its writes,
+    /// and takes no more until the claim has had its time.
+    fn hand_over(&mut self, cx: &mut Context<'_>) {
+        let (is_complete, repair) = (self.leadership.is_complete(), &self.repair);
+        let has_records = |host: &NodeName, is_full: bool| match is_complete {
+            true => repair.is_in_sync(host),
+            false => !is_full,
+        };
+        let is_over = cx.is_due(self.stream.yields_until());
+        if !self.learners.has_ready(has_records) {
+            if is_over {
+                self.stream.yield_until(None);
+            }
+            return;
+        }
+        let may_release = self.stream.is_empty() || is_over;
+        if self.leadership.is_leading() && (may_release || self.stream.yields_until().is_none()) {
+            let until = cx.now.mono + cx.host.config.reach_timeout;
+            self.stream.yield_until(Some(until));
+        }
+        if may_release {
+            let term = self.leadership.term();
+            self.learners
+                .release(has_records, term, cx.host, cx.now.mono);
+        }
+    }
+
+    /// This host's disk is full. It lets the next host of the group serve, if enough of them have room.
+    fn step_aside(&mut self, cx: &mut Context<'_>) {
+        let (Some(group), Some(writable)) = (self.leadership.group(), &cx.host.writable) else {
+            return;
+        };
+        let host = &*cx.host;
+        let is_able = |it: &NodeName| {
+            writable.contains(it) && group.mark().names(it) && !host.reach.is_away(cx.slot, it)
+        };
+        let able = Vec::from_iter(host.placement.hosts_after(cx.slot).filter(|it| is_able(it)));
+        let is_enough = able.len() >= host.config.write_quorum_min
+            && (!host.needs_majority() || able.len() * 2 > group.mark().group.len());
+        let Some(deputy) = able.first().filter(|_| is_enough).copied().cloned() else {
+            return;
+        };
+        if self.stream.is_empty() && cx.admit(Work::Urgent, [&deputy]) {
+            self.stop(cx.host);
+            self.learners.refer(&deputy, cx.host);
+            self.leadership.approach(Some(&deputy), true, cx);
+        } else {
+            // Writes wait for the deputy, instead of failing here.
+            let until = cx.now.mono + cx.host.config.reach_timeout;
+            self.stream.yield_until(Some(until));
+        }
     }
 
     /// Whether the ring names this host, or a host without room has asked it to serve.
@@ -253,7 +298,7 @@ impl SlotState {
         if !self.is_meant() {
             return self.leadership.resign();
         }
-        if self.leadership.is_pausing() || self.follower.is_checking() {
+        if self.leadership.is_pausing() || self.follower.is_checking() || cx.host.is_merging {
             return;
         }
         if self.followed().is_some()
@@ -265,7 +310,9 @@ impl SlotState {
             // The ring does not tell of that host yet, or not any more.
             return self.follower.check(cx);
         }
-        let may_lag = cx.host.keeps_marks() && !self.is_live() && !self.learners.has_full();
+        // Even a host with all records lets the serving one finish its writes.
+        let has_rival = !self.is_live() || self.followed().is_some() || self.leadership.has_rival();
+        let may_lag = cx.host.keeps_marks() && has_rival && !self.learners.has_full();
         let is_behind = may_lag || self.leadership.catch_up().is_some();
         if !is_behind || !self.leadership.must_catch_up(self.follower.followed(), cx) {
             self.claim(cx);
@@ -319,9 +366,9 @@ impl SlotState {
     }
 
     fn lead(&mut self, cx: &mut Context<'_>) {
-        self.leadership.plan_reminder(cx.now.mono);
+        self.leadership.plan_reminder(cx);
         if self.compare_at.is_none() && cx.host.placement.has_others() {
-            self.compare_at = Some(next_comparison(1, cx));
+            self.compare_at = Some(cx.next_comparison(1));
         }
         if self.leadership.is_complete() {
             self.end_sessions(cx);
@@ -340,6 +387,7 @@ impl SlotState {
                     || learners.contains(other)
                     || group.is_some_and(|it| it.involves(other));
                 group.is_some_and(|it| it.is_busy_with(other))
+                    || learners.lack_of(other) == Some(Lack::Nothing) && self.stream.is_empty()
                     || !is_needed && host.placement.is_substitute(slot, other)
             };
             // A comparison may set a stale copy aside, so this host has to remember its own one first.
@@ -381,11 +429,11 @@ impl SlotState {
             .route()
             .is_none_or(|it| it.epoch != host.reach.epoch())
         {
-            let route = Route::new(slot, self, host);
+            let route = route_of(slot, self, host);
             self.stream.set_route(Some(host.share_route(route)));
         }
         let route = self.stream.route().expect("it was just set");
-        debug_assert_eq!(*route, Route::new(slot, self, host));
+        debug_assert_eq!(*route, route_of(slot, self, host));
         route
     }
 
@@ -476,10 +524,6 @@ impl SlotState {
         }
         self.learners.remove(host);
         self.leadership.hear_source(host, |it| it.move_on(None, cx));
-        let is_asked = self.leadership.is_claiming() && self.repair.session(host).is_some();
-        if is_asked && cx.host.reach.is_returning(host, cx.now.mono) {
-            return self.retreat(cx);
-        }
         self.abort_session(host, loss == Loss::Link, cx);
         if self.leadership.group_mut().is_some_and(|it| !it.lose(host)) {
             self.reclaim(cx);
@@ -515,6 +559,20 @@ impl SlotState {
         self.follower.lapse();
     }
 
+    /// Other hosts have taken this one for down. If they were wrong, the writes in progress still end.
+    pub(super) fn handle_given_up(&mut self, cx: &mut Context<'_>) {
+        if self.stream.is_empty() {
+            return self.handle_pause(cx);
+        }
+        self.give_way(cx);
+    }
+
+    /// Stops, because another host has probably served the slot meanwhile.
+    pub(super) fn give_way(&mut self, cx: &mut Context<'_>) {
+        self.leadership.expect_rival();
+        self.stream.drain(cx.host, cx.now.mono);
+    }
+
     /// The ring begins to keep marks. The serving host vouches for its copy, and a founder for
     /// all.
     pub(super) fn begin_marks(&mut self, founding: Option<u64>, floor: u64, cx: &mut Context<'_>) {
@@ -536,50 +594,41 @@ impl SlotState {
         self.follower.lapse();
     }
 
-    /// The hosts that have not answered for too long. One that answers other requests is busy, and gets
-    /// more time. To give it up would change all its groups, and make the ring busier still.
-    pub(super) fn silent(&mut self, cx: &Context<'_>) -> Vec<NodeName> {
+    /// The hosts that have missed a deadline of progress. One that answers other requests is busy, and
+    /// gets more time. To go on without it would change all its groups, and make the ring busier still.
+    pub(super) fn stalled(&mut self, cx: &Context<'_>) -> Vec<NodeName> {
         let (host, now) = (&*cx.host, cx.now.mono);
-        let mut silent = Vec::new();
+        let mut stalled = Vec::new();
         if !self.stream.is_empty()
-            && let Some(since) = now.checked_sub(host.config.reach_timeout)
+            && let Some(since) = now.checked_sub(host.urgent_patience())
         {
-            silent = if host.needs_majority() {
+            stalled = if host.needs_majority() {
                 self.targets(cx.slot, host)
             } else {
                 cx.holders()
             }
             .to_vec();
-            silent.retain(|it| {
+            stalled.retain(|it| {
                 !host.reach.is_away(cx.slot, it)
                     && self.stream.is_silent(host.senders.find(it), since)
             });
-            if silent.is_empty() {
+            if stalled.is_empty() {
                 self.stream.extend_waits(since, now);
             }
-            let long_ago = now.saturating_sub(host.patience() / 2);
-            silent.retain(|it| {
-                !host.reach.has_answered(it, since)
-                    || self.stream.is_silent(host.senders.find(it), long_ago)
-            });
         }
-        let lately = now.saturating_sub(host.config.reach_timeout);
+        let lately = now.saturating_sub(host.urgent_patience());
         let late = self
             .overdue(host, now)
             .filter(|it| !host.reach.has_answered(it, lately));
-        silent.extend(
+        stalled.extend(
             late.chain(self.overdue(host, now.saturating_sub(host.patience())))
                 .cloned(),
         );
-        silent
+        stalled
     }
 
     /// The hosts whose answers were due by this time, apart from those to writes.
-    pub(super) fn overdue<'a>(
-        &'a self,
-        host: &'a Host,
-        at: Duration,
-    ) -> impl Iterator<Item = &'a NodeName> {
+    fn overdue<'a>(&'a self, host: &'a Host, at: Duration) -> impl Iterator<Item = &'a NodeName> {
         let sessions = self
             .repair
             .sessions()

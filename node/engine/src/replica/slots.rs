@@ -1,15 +1,16 @@
 //! The table of a core's slots, and the indexes by which the replica finds those that have
 //! something to do.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::mark::Term;
 use proto::slot::{SLOTS, Slot, SlotSet};
 
-use super::SlotState;
-use super::context::{Context, Host, Unhashed};
+use super::context::Host;
 use super::senders::PeerId;
+use super::slot::SlotState;
+use super::unhashed::Unhashed;
 use crate::store::{prefetch, prefetch_whole};
 use crate::wal::names::Lsn;
 
@@ -38,13 +39,12 @@ pub(super) struct Slots {
     pub(super) unserved: Tally,
     /// The slots whose writes go to other hosts even if there are no holders.
     pub(super) shared: Tally,
-    claiming: Tally,
-    offering: Tally,
     /// The slots that are not idle. In a large ring these are few.
     pub(super) active: SlotSet,
-    /// The slots whose next step was put off, the oldest first, and the same as a set.
-    backlog: VecDeque<Slot>,
-    lagging: Tally,
+    /// The slots that take no requests, and whose last writes were just answered.
+    pub(super) drained: Vec<Slot>,
+    /// Whether a slot has become known since the owner last asked.
+    pub(super) has_opened: Unhashed<bool>,
 }
 
 /// A set of slots that knows its size.
@@ -71,10 +71,7 @@ impl Slots {
             doubtful: none(),
             unserved: none(),
             shared: none(),
-            claiming: none(),
-            offering: none(),
             active: slots.iter().copied().collect(),
-            lagging: none(),
             writing: none(),
             admitted: Unhashed(vec![None; slots.len()]),
             states: vec![SlotState::default(); slots.len()],
@@ -97,24 +94,18 @@ impl Slots {
         self.admitted.0[place] = None;
         let leadership = &state.leadership;
         let (is_known, is_in_doubt) = (
-            leadership.is_known() && !state.stream.is_draining(),
+            leadership.is_known() && !state.stream.is_closed(),
             leadership.is_in_doubt(),
         );
+        self.has_opened.0 |= is_known && !self.known.contains(slot);
         self.known.set(slot, is_known);
         self.in_doubt.set(slot, is_in_doubt);
         self.doubtful.set(slot, leadership.doubtful().is_some());
         self.unserved
             .set(slot, leadership.is_named() && !is_known && !is_in_doubt);
         self.shared.set(slot, !state.is_private());
-        self.claiming.set(
-            slot,
-            leadership.is_claiming() && !state.repair.waits_only_for_lost(host),
-        );
         self.active.set(slot, !state.is_idle());
-        self.offering.set(slot, state.follower.is_offered());
-        (host.claims.open, host.offers.open) = (self.claiming.len, self.offering.len);
-        host.queue
-            .set(slot, state.repair.sessions(), state.is_urgent());
+        host.scheduler.set_awaited(slot, state.asked());
         let due = state.next_due(host, now);
         if state.is_waiting(committed) {
             self.waiting.insert(slot);
@@ -150,44 +141,6 @@ impl Slots {
         }
     }
 
-    /// Replaces the plan of a slot, also by a later time.
-    pub(super) fn put_off(&mut self, slot: Slot, at: Duration) {
-        let place = self.place(slot).expect("the core has the slot");
-        if let Some(before) = self.planned[place].take() {
-            self.plans.remove(&(before, slot));
-        }
-        self.plan(slot, at);
-    }
-
-    /// The most steps in a turn that no client waits for.
-    pub(super) fn portion(&self) -> usize {
-        self.slots.len().div_ceil(BACKLOG_PORTIONS)
-    }
-
-    /// Leaves the next step of a slot to a later turn, if it may wait. Returns whether it does.
-    pub(super) fn defer(&mut self, slot: Slot, host: &Host) -> bool {
-        let state = self.get_mut(slot);
-        if !state.may_lag(host) {
-            return false;
-        }
-        state.stream.set_route(None);
-        if !self.lagging.contains(slot) {
-            self.lagging.set(slot, true);
-            self.backlog.push_back(slot);
-        }
-        true
-    }
-
-    pub(super) fn pop_deferred(&mut self) -> Option<Slot> {
-        self.backlog
-            .pop_front()
-            .inspect(|slot| self.lagging.set(*slot, false))
-    }
-
-    pub(super) fn has_backlog(&self) -> bool {
-        !self.backlog.is_empty()
-    }
-
     /// Whether all writes are answered.
     pub(super) fn is_quiet(&self) -> bool {
         self.writing.is_empty()
@@ -198,8 +151,8 @@ impl Slots {
     }
 
     /// The slots that may have something to do by now. They have to be planned again.
-    pub(super) fn take_due(&mut self, reach_timeout: Duration, now: Duration) -> Vec<Slot> {
-        let timeouts = self.write_timeouts(reach_timeout);
+    pub(super) fn take_due(&mut self, patience: Duration, now: Duration) -> Vec<Slot> {
+        let timeouts = self.write_timeouts(patience);
         let late: Vec<_> = timeouts.filter(|(at, _)| *at <= now).collect();
         // By way of the plans, each slot is taken only once.
         late.into_iter().for_each(|(at, slot)| self.plan(slot, at));
@@ -214,20 +167,20 @@ impl Slots {
     }
 
     /// When a slot may have something to do next.
-    pub(super) fn next_due(&self, reach_timeout: Duration) -> Option<Duration> {
+    pub(super) fn next_due(&self, patience: Duration) -> Option<Duration> {
         let next = self
-            .write_timeouts(reach_timeout)
+            .write_timeouts(patience)
             .chain(self.plans.first().copied());
         next.map(|(at, _)| at).min()
     }
 
     /// For each slot with unanswered writes, when the oldest of them has waited too long.
-    fn write_timeouts(&self, reach_timeout: Duration) -> impl Iterator<Item = (Duration, Slot)> {
+    fn write_timeouts(&self, patience: Duration) -> impl Iterator<Item = (Duration, Slot)> {
         let since = |slot: Slot| Some((self.get(slot)?.stream.waiting_since()?, slot));
         self.writing
             .iter()
             .filter_map(since)
-            .map(move |(since, slot)| (since + reach_timeout, slot))
+            .map(move |(since, slot)| (since + patience, slot))
     }
 
     /// The place of a slot in the table. If the slots are evenly spread, as those of a core are,
@@ -292,18 +245,3 @@ impl Tally {
         self.slots.set(slot, is_in);
     }
 }
-
-/// The time of a slot's comparison, so many intervals from now. Each slot has its own time within
-/// the interval, and only a few times differ, so that the work comes in small portions.
-pub(super) fn next_comparison(cycles: u32, cx: &Context<'_>) -> Duration {
-    let interval = cx.host.config.compare_interval;
-    let cycle = cx.now.mono.as_nanos() / interval.as_nanos().max(1);
-    let cycle = u32::try_from(cycle).unwrap_or(u32::MAX - cycles);
-    interval * (cycle + cycles) + interval / PORTIONS * (u32::from(cx.slot.number()) % PORTIONS)
-}
-
-/// The number of times within an interval at which slots are compared.
-const PORTIONS: u32 = 12;
-
-/// A step of all slots takes so many looks.
-const BACKLOG_PORTIONS: usize = 64;

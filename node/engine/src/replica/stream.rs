@@ -13,11 +13,12 @@ use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::stamp_at;
 
-use super::ReplicaOutput;
-use super::context::{Host, Unhashed};
+use super::context::Host;
 use super::message::entry_of;
-use super::route::{Peers, Route};
+use super::output::ReplicaOutput;
+use super::route::{Peers, Route, Write};
 use super::senders::PeerId;
+use super::unhashed::Unhashed;
 use crate::store::record::Record;
 use crate::wal::names::Lsn;
 
@@ -32,6 +33,8 @@ pub(super) struct Stream {
     closed_at: Unhashed<u64>,
     /// No further write is taken, and those in progress have until then.
     drains_until: Option<Duration>,
+    /// The same for a hand-over. The slot is served again then, unless the heir has claimed it.
+    yields_until: Option<Duration>,
     stamps: Stamps,
 }
 
@@ -46,23 +49,6 @@ struct Stamps {
     confirmed: u64,
     /// The bound that goes with the next requests.
     proposed: u64,
-}
-
-/// A write that is not answered yet.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub(super) struct Write {
-    /// Its number in messages. Lsns may be given again.
-    number: u64,
-    lsn: Lsn,
-    key: Key,
-    /// The bound of stamps that went with it.
-    bound: u64,
-    /// When the holders were asked, or when one of them was last given up.
-    since: Duration,
-    /// The holders that were asked to store it.
-    asked: Peers,
-    /// The holders that have it on their disks, in ascending order.
-    confirmed: Peers,
 }
 
 impl Stream {
@@ -221,6 +207,24 @@ impl Stream {
         self.drains_until.is_some()
     }
 
+    /// Takes no further write until this time, so that none is in progress when the heir claims.
+    pub(super) const fn yield_until(&mut self, until: Option<Duration>) {
+        self.yields_until = until;
+    }
+
+    pub(super) const fn yields_until(&self) -> Option<Duration> {
+        self.yields_until
+    }
+
+    /// Whether the slot takes no requests, because another host is about to serve it.
+    pub(super) const fn is_closed(&self) -> bool {
+        self.is_draining() || self.yields_until.is_some()
+    }
+
+    pub(super) fn next_due(&self) -> Option<Duration> {
+        self.drains_until.into_iter().chain(self.yields_until).min()
+    }
+
     pub(super) fn is_drained(&self, now: Duration) -> bool {
         self.drains_until
             .is_some_and(|at| at <= now || self.is_empty())
@@ -314,15 +318,6 @@ impl Stream {
             write.asked.retain(|it| Some(*it) != peer);
             write.confirmed.retain(|it| Some(*it) != peer);
             write.since = now;
-        }
-    }
-}
-
-impl Write {
-    #[inline]
-    fn confirm(&mut self, peer: PeerId) {
-        if let Err(place) = self.confirmed.binary_search(&peer) {
-            self.confirmed.insert(place, peer);
         }
     }
 }

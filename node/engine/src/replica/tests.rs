@@ -205,8 +205,10 @@ fn a_copy_does_not_follow_a_dead_host_for_long() {
     holder.see(vec![named]);
     let asked = holder.offers();
     assert_eq!(asked[0].0, served, "perhaps it serves no longer");
+    let (records, now) = (&mut holder.records, holder.now);
+    holder.replica.handle_unreachable(&served, records, now);
     let asked = holder.pass(Duration::from_secs(2));
-    assert_eq!(asked[0].0, holder.others[0], "no answer came");
+    assert_eq!(asked[0].0, holder.others[0], "it is down");
 }
 
 /// Regression, found by seed 11337: the serving host began to take the records of an offered copy,

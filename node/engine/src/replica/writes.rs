@@ -7,9 +7,8 @@ use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 
-use super::context::NO_ROUND;
 use super::follower::Asker;
-use super::message::unstreamed;
+use super::message::{NO_ROUND, unstreamed};
 use super::senders::{PeerId, Sent};
 use super::slot::Loss;
 use super::{Copies, Replica};
@@ -51,7 +50,7 @@ impl Replica {
             self.slots.waiting.insert(slot);
         }
         self.answer_writes(slot, copies.committed());
-        self.expect(Some(now.mono + self.host.config.reach_timeout));
+        self.expect(Some(now.mono + self.host.urgent_patience()));
     }
 
     /// Like [`Replica::write`], for the records of a transaction.
@@ -148,6 +147,7 @@ impl Replica {
                 self.fail(from, sent, copies, now);
             }
         }
+        self.hand_over(copies, now);
         if is_back {
             self.advance_all(copies, now);
         }
@@ -158,7 +158,9 @@ impl Replica {
     }
 
     pub(crate) fn log_floors(&mut self, copies: &mut impl Copies) {
-        self.host.floors.0.log(&self.slots, copies);
+        let live = self.slots.iter().filter(|(_, it)| it.is_live());
+        let live = live.map(|(slot, _)| slot).collect();
+        self.host.floors.0.log(self.slots.all(), live, copies);
     }
 
     /// The number of cores of another host, or 1 if this core has no link to it.
@@ -247,6 +249,9 @@ impl Replica {
         let state = self.slots.get_mut(slot);
         state.answer_writes(slot, committed, &mut self.host);
         let is_writing = !state.stream.is_empty();
+        if !is_writing && state.stream.is_closed() {
+            self.slots.drained.push(slot);
+        }
         self.slots.writing.set(slot, is_writing);
     }
 

@@ -276,6 +276,11 @@ impl Log {
         self.maker.is_settled() && self.syncs.is_settled()
     }
 
+    /// Whether the disk has no room for another segment, or for a batch.
+    pub(crate) fn lacks_room(&self) -> bool {
+        self.is_full() || self.stall.is_some()
+    }
+
     /// The error, if [`Log::is_settled`] will never be true because the medium is broken.
     #[must_use]
     pub fn unsettled(&self) -> Option<RecoveryError> {

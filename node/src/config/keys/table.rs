@@ -476,7 +476,7 @@ pub const KEYS: &[Key] = &[
         duration(Duration::from_millis(50), seconds(60), |c, v| {
             c.reach_timeout = v;
         }),
-        "Silence after which a host with copies counts as out of reach; the same for all members",
+        "A host that owes an answer is down after 1.5 times this silence; the same for all members",
     ),
     dht(
         "compare_interval",

@@ -1,7 +1,7 @@
 //! The metrics page: the sums of the cores' counts, computed at each request. Nothing is registered
 //! or updated in between, so that counting costs a core one addition.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use std::{fmt, fs};
 
@@ -15,6 +15,7 @@ use rustix::process::{Resource, getrlimit};
 use rustix::time::ClockId;
 
 use crate::engine::latency::{Histogram, Latencies};
+use crate::engine::peers::PeerState;
 use crate::engine::wal::log::{AppendError, LogReport};
 use crate::runtime::node::control::{CoreReport, total_doubt};
 use crate::runtime::node::{Node, resident_bytes};
@@ -139,6 +140,7 @@ impl Figures {
         };
         let mut gauges: Vec<Figure<f64>> = gauges().map(sum).map(floating).into();
         gauges.extend(of_node(node, reports));
+        gauges.extend(of_peers(reports));
         let rows = counters().into_iter().chain(counters_of_copies());
         let mut counters: Vec<Figure<u64>> = rows.map(sum).collect();
         counters.extend(of_limits(node));
@@ -262,6 +264,33 @@ fn of_limits(node: &Node) -> [Figure<u64>; 2] {
             "Times that a client had to wait: too many requests from one address",
             counts.slowed_requests,
         ),
+    ]
+}
+
+/// The findings of the failure detectors. A peer counts with the worst state that a core gives it.
+#[rustfmt::skip]
+fn of_peers(reports: &[CoreReport]) -> [Figure<f64>; 5] {
+    let mut states = BTreeMap::new();
+    for (host, state) in reports.iter().flat_map(|core| &core.peers) {
+        let worst = states.entry(host).or_insert(*state);
+        *worst = (*state).max(*worst);
+    }
+    let count = |name, help, state| {
+        let value = states.values().filter(|it| **it == state).fold(0.0, |sum, _| sum + 1.0);
+        Figure { name, help, unit: None, value }
+    };
+    let lateness = reports.iter().map(|core| core.lateness).max().unwrap_or_default();
+    [
+        count("peers_alive", "Peers that answer", PeerState::Alive),
+        count("peers_suspect", "Peers whose answers are late", PeerState::Suspect),
+        count("peers_relayed", "Peers that this node reaches only through a third host", PeerState::Relayed),
+        count("peers_down", "Peers that this node still needs, and that no host reaches", PeerState::Down),
+        Figure {
+            name: "lateness",
+            help: "Recent lateness of this node's own timers, which stretches its timeouts",
+            unit: Some(Unit::Seconds),
+            value: lateness.as_secs_f64(),
+        },
     ]
 }
 
@@ -394,8 +423,9 @@ const fn bytes() -> Option<Unit> {
 }
 
 #[rustfmt::skip]
-fn counters_of_copies() -> [Row; 6] {
+fn counters_of_copies() -> [Row; 7] {
     [
+        ("peers_given_up", "Times that a core declared a peer down that had answered before", None, |c| c.peers_given_up),
         ("slots_presumed", "Slots taken as known after doubt_wait", None, |c| c.doubt.presumed),
         ("slots_given_up", "Slots whose loss was accepted", None, |c| c.doubt.given_up),
         ("copied_records", "Records sent to complete copies", None, |c| c.counters.copied_records),

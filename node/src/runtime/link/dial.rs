@@ -5,7 +5,6 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::rc::Rc;
 use std::thread;
-use std::time::Duration;
 
 use proto::peer::NodeName;
 use socket2::{Domain, Protocol, Socket, Type};
@@ -19,9 +18,8 @@ use crate::runtime::notify::{First, race};
 use crate::runtime::shell::Shell;
 use crate::runtime::socket::{self, Closer, Purpose};
 
-/// Runs a dialled link. `pause` is how long the last failure kept the peer from being dialled
-/// again.
-pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>, pause: Duration) {
+/// Runs a dialled link.
+pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>) {
     let shell = &links.shell;
     let end = match connect(&links, &name, &link)
         .await
@@ -35,13 +33,11 @@ pub(super) async fn live(links: Rc<Links>, name: NodeName, link: Rc<PeerLink>, p
         return;
     }
     let was_up = link.is_up();
-    links.down(&name, was_up, pause, shell.now().mono);
+    links.remove_dialled(&name);
     report(&links, &link, &end);
     shell.input(|core, now| {
-        if end.is_refusal()
-            && let Some(ring) = core.ring_mut()
-        {
-            ring.handle_refusal(&name, end.to_string(), now);
+        if end.is_refusal() {
+            core.handle_refusal(&name, end.to_string(), now);
         }
         if !was_up && let Some(roster) = core.roster_mut() {
             roster.handle_dial_failed(&name, end.is_refusal().then(|| end.to_string()), now);
@@ -69,7 +65,14 @@ async fn session(links: &Rc<Links>, link: &Rc<PeerLink>, stream: TcpStream) -> L
 async fn connect(links: &Links, name: &NodeName, link: &PeerLink) -> io::Result<TcpStream> {
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for address in resolve(links, name).await? {
-        match connect_to(&links.shell, address, link).await {
+        let connected = loop {
+            link.connecting_since.set(Some(links.shell.now().mono));
+            let connected = connect_to(&links.shell, address, link).await;
+            if link.connecting_since.take().is_some() || link.is_ending() {
+                break connected;
+            }
+        };
+        match connected {
             Ok(stream) => return Ok(stream),
             Err(error) => last = error,
         }

@@ -24,8 +24,8 @@ use crate::engine::store::Eviction;
 use crate::runtime::count::bump;
 use crate::runtime::deadlines::Watchdog;
 use crate::runtime::limits::{
-    BYTES_PER_WORK, LINK_FRAMES_PER_BATCH, LINK_OUTPUT_BYTES_PAUSE, REQUESTS_ALLOWANCE,
-    WORK_PER_LOOK,
+    BYTES_PER_WORK, CONNECT_AGE_MIN, LINK_FRAMES_PER_BATCH, LINK_OUTPUT_BYTES_PAUSE,
+    REQUESTS_ALLOWANCE, WORK_PER_LOOK,
 };
 use crate::runtime::notify::{Gate, Notify, race};
 use crate::runtime::rate_limits::{Client, Refused, Service};
@@ -42,6 +42,8 @@ pub(crate) struct PeerLink {
     peer: OnceCell<(NodeName, Role)>,
     /// Opens when the link is up, or when dialling it has failed.
     pub(super) settled: Gate,
+    /// When the present attempt to connect began. It is taken away to start another one.
+    pub(super) connecting_since: Cell<Option<Duration>>,
     queue: RefCell<SendQueue>,
     writer: Notify,
     reader: Rc<Notify>,
@@ -67,7 +69,7 @@ pub(crate) struct PeerLink {
     progress: Cell<Duration>,
     /// When frames of the peer were last handled.
     heard_at: Cell<Duration>,
-    /// Whether it has carried copies. Their streams must learn of its end, so it is never idle.
+    /// Whether it has carried copies or a tunnel. These must learn of its end, so it is never idle.
     has_copies: Cell<bool>,
 }
 
@@ -95,6 +97,7 @@ impl PeerLink {
             machine: RefCell::new(machine),
             peer: OnceCell::new(),
             settled: Gate::default(),
+            connecting_since: Cell::default(),
             queue: RefCell::default(),
             writer: Notify::default(),
             reader: Rc::default(),
@@ -113,6 +116,18 @@ impl PeerLink {
     /// Whether the handshake is finished, so that the peer is known.
     pub(crate) fn is_up(&self) -> bool {
         self.peer.get().is_some()
+    }
+
+    pub(super) fn is_connecting(&self) -> bool {
+        self.connecting_since.get().is_some()
+    }
+
+    /// Starts the attempt to connect anew, unless it has just begun.
+    pub(super) fn connect_again(&self, now: Duration) {
+        if (self.connecting_since.get()).is_some_and(|since| since + CONNECT_AGE_MIN <= now) {
+            self.connecting_since.set(None);
+            self.cut();
+        }
     }
 
     pub(super) fn has_key_of(&self, other: &Self) -> bool {
@@ -290,9 +305,11 @@ impl PeerLink {
         let zone = hello.copies.zone;
         let shell = &links.shell;
         let is_dialled = matches!(self.side, Side::Dialled(_));
-        if let Err(error) =
-            shell.input(|core, _| core.handle_hello(&hello.name, hello.features, is_dialled))
-        {
+        let met = shell.input(|core, now| {
+            core.note_time(now);
+            core.handle_hello(&hello.name, hello.features, is_dialled)
+        });
+        if let Err(error) = met {
             drop(machine);
             self.queue.borrow_mut().edit(Vec::clear);
             return self.refuse(&error.to_string());

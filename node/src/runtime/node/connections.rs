@@ -106,11 +106,7 @@ impl Transport for Connections {
     }
 
     fn take_unreachable(&self) -> Vec<NodeName> {
-        let unreachable = self.links.take_unreachable();
-        for name in &unreachable {
-            self.ring_log.unreachable(name);
-        }
-        unreachable
+        self.links.take_unreachable()
     }
 
     fn flush(&self) {
@@ -126,6 +122,7 @@ impl Transport for Connections {
             if let Some(ring) = core.ring() {
                 let now = self.shell.last_turn();
                 self.ring_log.look(ring, &self.links, now);
+                self.ring_log.look_at_peers(core.peers());
             }
         });
         self.api.relieve();

@@ -16,6 +16,7 @@ use proto::message::health::ClockState;
 use proto::message::level::Level;
 use proto::message::scan::Tally;
 use proto::message::{Answer, LookupMode, Request, Summary};
+use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 use tokio::sync::oneshot;
@@ -30,6 +31,7 @@ use crate::engine::levels::Levels;
 use crate::engine::operators::inquiries::Inquiry;
 use crate::engine::operators::member::advise_on_doubt;
 use crate::engine::operators::{AdminAnswer, AdminRequest};
+use crate::engine::peers::PeerState;
 use crate::engine::replica::{CopiesReport, DoubtReport};
 use crate::engine::scan::ScanRequest;
 use crate::engine::shard::{Phase, ShardCounters, ShardMemory};
@@ -194,6 +196,11 @@ pub(crate) struct CoreReport {
     pub(crate) operations: usize,
     /// Other members in the routing view. Only core 0, which makes the view, knows them.
     pub(crate) members_known: usize,
+    /// The peers in the core's failure detector.
+    pub(crate) peers: Vec<(NodeName, PeerState)>,
+    pub(crate) peers_given_up: u64,
+    /// By how much the core's timers were late in the last seconds.
+    pub(crate) lateness: Duration,
     pub(crate) kademlia: kademlia::Counts,
     /// The numbers of contacts and of replacements in each bucket.
     pub(crate) buckets: Vec<(usize, usize)>,
@@ -268,6 +275,9 @@ impl CoreReport {
                 recovery: recovery.cloned().unwrap_or_default(),
                 operations: core.operations_len(),
                 members_known: core.members_known(),
+                peers: Vec::from_iter(core.peers().states().map(|(it, state)| (it.clone(), state))),
+                peers_given_up: core.peers().given_up(),
+                lateness: core.peers().lateness(shell.last_turn()),
                 kademlia: kademlia.map(Kademlia::counts).unwrap_or_default(),
                 buckets: kademlia
                     .iter()

@@ -2,13 +2,14 @@
 //! why it waits as long as it has not joined.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use proto::chord::{Ring, RoutingView, Waiting};
 use proto::peer::NodeName;
 
+use crate::engine::peers::{PeerState, Peers};
 use crate::runtime::link::Links;
 
 /// The state that was logged last.
@@ -16,6 +17,9 @@ use crate::runtime::link::Links;
 pub(crate) struct RingLog {
     view: RefCell<Option<Arc<RoutingView>>>,
     is_member: Cell<bool>,
+    /// The number of verdicts at the last look, and the peers that were down or relayed then.
+    verdicts: Cell<u64>,
+    troubled: RefCell<BTreeMap<NodeName, PeerState>>,
     neighbours: RefCell<BTreeSet<NodeName>>,
     /// When the next line about waiting is due, in monotonic time.
     wait_told_at: Cell<Option<Duration>>,
@@ -37,10 +41,30 @@ impl RingLog {
         }
     }
 
-    /// Logs that a node cannot be reached, if it is a neighbour.
-    pub(crate) fn unreachable(&self, name: &NodeName) {
-        if self.neighbours.borrow().contains(name) {
-            tracing::info!("the neighbour {name} cannot be reached");
+    /// Logs the verdicts of the failure detector since the last call.
+    pub(crate) fn look_at_peers(&self, peers: &Peers) {
+        if self.verdicts.replace(peers.verdicts()) == peers.verdicts() {
+            return;
+        }
+        let mut troubled = self.troubled.borrow_mut();
+        let before = std::mem::take(&mut *troubled);
+        for (name, state) in peers.states() {
+            let was = before.get(name).copied();
+            let state = match state {
+                PeerState::Suspect => was.unwrap_or(PeerState::Alive),
+                state => state,
+            };
+            match state {
+                _ if was.unwrap_or(PeerState::Alive) == state => {}
+                PeerState::Down => tracing::info!("{name} is down: no host reaches it"),
+                PeerState::Relayed => tracing::warn!(
+                    "{name} is reached only through a third host: check the network between the two"
+                ),
+                _ => tracing::info!("{name} answers again"),
+            }
+            if state != PeerState::Alive {
+                troubled.insert(name.clone(), state);
+            }
         }
     }
 

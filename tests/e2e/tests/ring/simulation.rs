@@ -5,6 +5,7 @@ use std::thread;
 
 use harness::test_slots::Permit;
 use sim::nodes::campaign::{Campaign, Totals};
+use sim::nodes::failover::Failover;
 use sim::nodes::marks::Mark;
 
 #[test]
@@ -43,6 +44,26 @@ fn simulation_of_many_seeds() {
 fn simulation_with_kademlia() {
     let failures = run(sim::nodes::swarm::KADEMLIA_SEEDS, 20).failures;
     assert!(failures.is_empty(), "{failures:?}");
+}
+
+#[test]
+fn clients_of_a_full_scale_ring_notice_no_restart_and_outlast_a_broken_link() {
+    come_and_go(1, false, |event| ["stop", "pause", "link"].contains(&event));
+}
+
+#[test]
+#[ignore = "long: all events in rings of each size and mode"]
+fn hosts_come_and_go_in_rings_of_full_scale() {
+    (0..8).for_each(|seed| come_and_go(seed, seed % 3 == 2, |_| true));
+}
+
+fn come_and_go(seed: u64, is_kademlia: bool, is_wanted: impl Fn(&str) -> bool) {
+    let _permit = Permit::whole_machine();
+    let outcomes = Failover::new(seed, is_kademlia).run(is_wanted);
+    assert!(outcomes.len() > 1);
+    for outcome in outcomes {
+        assert_eq!(outcome.failure, None, "seed {seed}: {}", outcome.event);
+    }
 }
 
 fn run(from: u64, count: u64) -> Totals {

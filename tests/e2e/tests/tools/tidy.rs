@@ -118,6 +118,7 @@ fn folders_do_not_import_each_other_in_circles() {
     for folder in [
         "node/src",
         "node/engine/src",
+        "node/engine/src/replica",
         "node/src/runtime",
         "loadgen/src",
     ] {

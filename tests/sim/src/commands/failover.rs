@@ -36,7 +36,7 @@ impl Failover {
         let outcomes: Vec<_> = thread::scope(|scope| {
             let threads = thread::available_parallelism().map_or(1, usize::from);
             let threads = Vec::from_iter((0..threads).map(|_| scope.spawn(work)));
-            let ended = threads.into_iter().map(|it| it.join());
+            let ended = threads.into_iter().map(thread::ScopedJoinHandle::join);
             ended.collect::<Result<_, _>>()
         })
         .map_err(|_| anyhow::anyhow!("a seed has panicked"))?;
@@ -57,10 +57,14 @@ impl Failover {
             }));
         }
         let title = ring.to_string();
-        let outcomes = ring.run(|name| self.only.is_empty() || self.only.iter().any(|it| it == name));
+        let outcomes =
+            ring.run(|name| self.only.is_empty() || self.only.iter().any(|it| it == name));
         for (before, outcome) in outcomes.iter().zip(outcomes.iter().skip(1)) {
             if let Some(failure) = &outcome.failure {
-                println!("{title}: {} after {}: {failure}", outcome.event, before.event);
+                println!(
+                    "{title}: {} after {}: {failure}",
+                    outcome.event, before.event
+                );
             }
         }
         outcomes

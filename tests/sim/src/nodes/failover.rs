@@ -61,7 +61,7 @@ impl Failover {
     /// Forms the ring of a seed.
     #[must_use]
     pub fn new(seed: u64, is_kademlia: bool) -> Self {
-        let hosts = if seed % 2 == 0 { 5 } else { 3 };
+        let hosts = if seed.is_multiple_of(2) { 5 } else { 3 };
         let mut world = World::new(Setup {
             cores: 1 + (seed / 4 % 2) as u8,
             params: RingParams {
@@ -73,7 +73,7 @@ impl Failover {
             virtual_nodes: VIRTUAL_NODES,
             repair_delay: Duration::from_secs(30),
             doubt: DoubtRules {
-                needs_majority: seed / 2 % 2 == 0,
+                needs_majority: (seed / 2).is_multiple_of(2),
                 ..DoubtRules::standard(true)
             },
             compares_clocks: true,
@@ -287,7 +287,7 @@ impl Failover {
         let ended = happen(self).and_then(|()| self.clients.finish(&mut self.world));
         let after = work(&self.world);
         let [frames, bytes, steps] = [0, 1, 2].map(|at| after[at] - before[at]);
-        let (longest_wait, errors) = self.clients.take_results();
+        let ((longest_wait, slowest), errors) = self.clients.take_results();
         let live_given_up = std::mem::take(&mut self.world.work.live_given_up);
         let (wait_max, errors_until) = match promise {
             Promise::Unnoticed => (UNNOTICED_WAIT_MAX, None),
@@ -299,7 +299,7 @@ impl Failover {
             } else if live_given_up > 0 {
                 Some("a live host was given up".into())
             } else {
-                (longest_wait > wait_max).then(|| format!("a client waited for {longest_wait:?}"))
+                (longest_wait > wait_max).then(|| format!("{slowest} waited for {longest_wait:?}"))
             }
         });
         self.outcomes.push(Outcome {

@@ -121,24 +121,11 @@ pub(super) struct Seat {
     /// Whether the core accepts links.
     pub(super) is_open: bool,
     /// The core's own link to each node.
-    pub(super) dialled: Vec<Dialled>,
-    /// Nodes that a send found unreachable, until the core is told.
-    pub(super) unreachable: Vec<usize>,
+    pub(super) dialled: Vec<Option<LinkId>>,
     /// The latest sending time among the messages that have arrived from other cores.
     pub(super) mail_latest: u64,
     /// For each core, the arrival time of the last message that this core has sent to it.
     pub(super) mail_at: Vec<u64>,
-}
-
-/// The state of a core's own link to a node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Dialled {
-    /// The core has no link.
-    Nothing,
-    /// The link is up or being dialled.
-    Link(LinkId),
-    /// Dialling failed. The core does not dial again before `until`.
-    Down { until: u64, pause: u64 },
 }
 
 /// An input that a core handles in a turn.
@@ -246,8 +233,7 @@ impl Seat {
             is_due: false,
             is_recovered: false,
             is_open: false,
-            dialled: vec![Dialled::Nothing; nodes],
-            unreachable: Vec::new(),
+            dialled: vec![None; nodes],
             mail_latest: 0,
             mail_at: vec![0; usize::from(cores)],
         }

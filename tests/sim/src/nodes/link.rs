@@ -25,8 +25,6 @@ pub(super) struct Link {
     pub(super) queue_bytes: usize,
     /// Whether the link was ever up for the dialling core.
     pub(super) was_up: bool,
-    /// The pause before this attempt to dial, in nanoseconds. The next pause is twice as long.
-    pub(super) pause: u64,
     to_dialler: Way,
     to_acceptor: Way,
 }
@@ -97,7 +95,7 @@ impl LinkId {
 
 impl Link {
     /// A link that is being dialled.
-    pub(super) fn new(dialler: Place, host: usize, pause: u64) -> Self {
+    pub(super) fn new(dialler: Place, host: usize) -> Self {
         Self {
             dialler,
             host,
@@ -107,7 +105,6 @@ impl Link {
             queue: Vec::new(),
             queue_bytes: 0,
             was_up: false,
-            pause,
             to_dialler: Way::default(),
             to_acceptor: Way::default(),
         }

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
+use engine::core::Core;
 use engine::output::Output;
+use engine::peers::PeerState;
 use engine::wal::disk::{DiskDone, DiskOp};
 use proto::slot::Slot;
 
@@ -11,6 +13,8 @@ use super::entries::CLIENT_LINKS;
 use super::host::{Asked, Input, Place};
 use super::link::LinkId;
 use super::net::Side;
+use super::node_events::NodeState;
+use super::setup::Setup;
 use super::watch::{Spoken, plain};
 use super::world::World;
 use crate::disk::describe;
@@ -47,6 +51,25 @@ impl World {
                 watch.doubted_at = Some(Duration::from_nanos(self.now));
             }
         }
+    }
+
+    /// Counts it if a core has just given up a host that runs and is in its reach. It had given up
+    /// hosts so many times `before`.
+    pub(super) fn count_given_up(&mut self, at: Place, before: u64) {
+        let node = usize::from(at.node);
+        let peers = self.core(node, at.core).map(Core::peers);
+        let Some(peers) = peers.filter(|it| it.given_up() > before) else {
+            return;
+        };
+        let down = peers.states().filter(|(_, it)| *it == PeerState::Down);
+        let is_live = |other: usize| {
+            self.state(other) == NodeState::Serving
+                && !self.is_paused(other)
+                && !self.is_cut(node, other)
+                && !self.is_cut(other, node)
+        };
+        let live = down.filter(|(host, _)| is_live(Setup::node_of(host)));
+        self.work.live_given_up += live.count() as u64;
     }
 
     pub(super) fn observe_timeout(&mut self, to: Place) {

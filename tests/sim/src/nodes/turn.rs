@@ -13,13 +13,14 @@ use engine::wal::disk::DiskJob;
 use proto::codec::frames;
 use proto::message::Role;
 use proto::message::level::{FEATURE_FORMAT_3, Level};
+use proto::message::peers::FEATURE_PEERS;
 use proto::message::report::FEATURE_REPORTS;
 use proto::message::stream::feature_streams;
 use proto::time::Now;
 
 use super::clock::NANOS_PER_MS;
 use super::entries::CLIENT_LINKS;
-use super::host::{Dialled, Input, Place, Stage};
+use super::host::{Input, Place, Stage};
 use super::link::LinkId;
 use super::net::{Side, nanos};
 use super::node_events::NodeEvent;
@@ -115,6 +116,7 @@ impl World {
             return;
         };
         let mut inbox = mem::take(&mut seat.inbox);
+        let given_up = seat.core.peers().given_up();
         let (epoch, steps) = (epoch_of(&seat.core), seat.core.replica().steps());
         if self.setup.compares_clocks {
             seat.core.handle_clock(now, now.mono);
@@ -138,7 +140,6 @@ impl World {
             self.hand(to, input, now);
         }
         self.settle(to, Core::poll_output);
-        self.tell_unreachable(to, now);
         self.note_doubt(to);
         let Some(seat) = self.seat(to) else { return };
         if seat.inbox.is_empty() {
@@ -147,6 +148,7 @@ impl World {
         let steps = seat.core.replica().steps() - steps;
         self.ring_changed |= epoch != epoch_of(&seat.core);
         self.work.count_steps(steps);
+        self.count_given_up(to, given_up);
         self.set_alarm(to);
         self.keep_busy(to);
         self.look_after(to);
@@ -225,9 +227,10 @@ impl World {
             self.setup.cores
         };
         if let Some(seat) = self.seat(to) {
+            seat.core.note_time(now);
             let met = seat.core.handle_hello(
                 &peer,
-                FEATURE_FORMAT_3 | FEATURE_REPORTS | feature_streams(cores),
+                FEATURE_FORMAT_3 | FEATURE_REPORTS | FEATURE_PEERS | feature_streams(cores),
                 is_dialled,
             );
             met.expect("all nodes have the same version");
@@ -297,34 +300,13 @@ impl World {
         }
         let node = self.net.link(link).node(Side::Acceptor);
         let name = self.names[node].clone();
-        let (down, was_up) = (self.down(link), self.net.link(link).was_up);
+        let was_up = self.net.link(link).was_up;
         let Some(seat) = self.seat(to) else { return };
-        if seat.dialled[node] == Dialled::Link(link) {
-            seat.dialled[node] = down;
-        }
+        seat.dialled[node].take_if(|it| *it == link);
         if !was_up && let Some(roster) = seat.core.roster_mut() {
             roster.handle_dial_failed(&name, None, now);
         }
         seat.core.handle_unreachable(&name, was_up, now);
-    }
-
-    /// Tells a core which nodes its sends found unreachable. If the core reacts with sends that
-    /// fail as well, it is told of those in its next turn.
-    fn tell_unreachable(&mut self, to: Place, now: Now) {
-        let Some(seat) = self.seat(to) else { return };
-        for node in mem::take(&mut seat.unreachable) {
-            let name = self.names[node].clone();
-            if let Some(seat) = self.seat(to) {
-                seat.core.handle_unreachable(&name, false, now);
-            }
-            self.settle(to, Core::poll_output);
-        }
-        if self
-            .seat(to)
-            .is_some_and(|seat| !seat.unreachable.is_empty())
-        {
-            self.plan_turn(to);
-        }
     }
 
     fn set_alarm(&mut self, to: Place) {

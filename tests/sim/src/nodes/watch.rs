@@ -4,7 +4,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use proto::codec::{self, frames};
+use proto::codec::{self, frames, kind};
+use proto::frame::Header;
+use proto::message::peers::Tunnel;
 use proto::message::{Action, Answer, Message, Request};
 use proto::peer::RingParams;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -75,16 +77,40 @@ impl fmt::Display for Spoken<'_> {
                 f.write_str("a truncated frame")?;
                 continue;
             };
-            let request = frame.header.request.0;
-            match codec::decode(self.0, frame.header.kind, frame.body) {
-                Ok(message) => write!(f, "#{request:x} {}", Shown(&message))?,
-                Err(_) if frame.header.kind == codec::kind::REPORT => {
-                    write!(f, "#{request:x} {:?}", codec::decode_report(frame.body))?;
-                }
-                Err(error) => write!(f, "#{request:x} {error}")?,
-            }
+            show(self.0, &frame.header, frame.body, f)?;
         }
         Ok(())
+    }
+}
+
+fn show(
+    params: &RingParams,
+    header: &Header,
+    body: &[u8],
+    f: &mut fmt::Formatter<'_>,
+) -> fmt::Result {
+    write!(f, "#{:x} ", header.request.0)?;
+    match header.kind {
+        kind::REPORT => write!(f, "{:?}", codec::decode_report(body)),
+        kind::RUMOUR => write!(f, "{:?}", codec::decode_rumour(body)),
+        kind::TUNNEL => match codec::decode_tunnel(body) {
+            Ok(Tunnel::Frames(frames) | Tunnel::From(_, frames)) => {
+                write!(f, "Tunnel [{}]", Spoken(params, frames))
+            }
+            other => write!(f, "Tunnel {other:?}"),
+        },
+        kind::SLOTS => {
+            f.write_str("Slots")?;
+            let messages = codec::split_slots(body).unwrap_or_default();
+            messages.iter().try_for_each(|(header, body)| {
+                f.write_str("; ")?;
+                show(params, header, body, f)
+            })
+        }
+        kind => match codec::decode(params, kind, body) {
+            Ok(message) => write!(f, "{}", Shown(&message)),
+            Err(error) => write!(f, "{error}"),
+        },
     }
 }
 

@@ -1,5 +1,5 @@
-//! Links between nodes, as `node::runtime` has them: dialled on the first send, with a handshake,
-//! deadlines, and pauses between attempts. A link keeps the order of its messages.
+//! Links between nodes, as `node::runtime` has them: dialled on the first send, with a handshake
+//! and deadlines. A link keeps the order of its messages.
 //!
 //! The kernels below are simulated as well: they refuse connections, retransmit, and reset
 //! connections that they do not know.
@@ -8,7 +8,7 @@ use proto::codec::{frames, kind};
 use proto::peer::NodeName;
 use std::time::Duration;
 
-use super::host::{Dialled, Input, Place};
+use super::host::{Input, Place};
 use super::link::{Cargo, Link, LinkId, Status};
 use super::net::{Side, nanos};
 use super::node_events::NodeEvent;
@@ -19,17 +19,14 @@ use super::world::{Deadline, Event, World};
 impl World {
     /// Sends frames over a core's own link to a node. Dials the node if there is no link.
     pub(super) fn send(&mut self, from: Place, to: &NodeName, frames: Vec<u8>) {
-        let (node, now) = (Setup::node_of(to), self.now);
+        let node = Setup::node_of(to);
         let id = LinkId::of(self.net.links.len());
         let Some(seat) = self.seat(from) else { return };
-        let pause = match seat.dialled[node] {
-            Dialled::Link(link) => return self.send_over(link, frames),
-            Dialled::Down { until, .. } if now < until => return seat.unreachable.push(node),
-            Dialled::Down { pause, .. } => pause,
-            Dialled::Nothing => 0,
-        };
-        seat.dialled[node] = Dialled::Link(id);
-        let mut link = Link::new(from, node, pause);
+        if let Some(link) = seat.dialled[node] {
+            return self.send_over(link, frames);
+        }
+        seat.dialled[node] = Some(id);
+        let mut link = Link::new(from, node);
         link.queue_bytes = frames.len();
         link.queue.push(frames);
         self.net.links.push(link);
@@ -38,15 +35,21 @@ impl World {
     }
 
     /// Closes a core's own link to a node if messages are held back there. The kernel drops them.
+    /// A link without a connection connects again.
     pub(super) fn end_if_stuck(&mut self, from: Place, to: &NodeName) {
         let node = Setup::node_of(to);
         let Some(seat) = self.seat(from) else { return };
-        let Dialled::Link(link) = seat.dialled[node] else {
+        let Some(link) = seat.dialled[node] else {
             return;
         };
         let held = &mut self.net.link_mut(link).way_mut(Side::Acceptor).held;
-        if !held.is_empty() {
-            held.clear();
+        if std::mem::take(held).is_empty() {
+            return;
+        }
+        if self.net.link(link).status(Side::Dialler) == Status::Opening {
+            self.net.link_mut(link).way_mut(Side::Acceptor).is_resuming = false;
+            self.transmit(link, Side::Acceptor, Cargo::Syn);
+        } else {
             self.close_end(link, Side::Dialler);
             self.transmit(link, Side::Acceptor, Cargo::End);
         }
@@ -104,20 +107,6 @@ impl World {
             }
             self.transmit(link, Side::Acceptor, Cargo::Frames(frames));
         }
-    }
-
-    /// The state of a core's connection to a node after a link has ended. If the link was up, the
-    /// core may dial again at once. Each failed attempt in a row doubles the pause before the next
-    /// one.
-    pub(super) fn down(&self, link: LinkId) -> Dialled {
-        let link = self.net.link(link);
-        if link.was_up {
-            return Dialled::Nothing;
-        }
-        let (min, max) = (nanos(REDIAL_PAUSE_MIN), nanos(REDIAL_PAUSE_MAX));
-        let pause = (link.pause * 2).clamp(min, max);
-        let until = self.now + pause;
-        Dialled::Down { until, pause }
     }
 
     /// Closes an end of a link. Its core is told in its next turn.
@@ -369,6 +358,4 @@ const NANOS_PER_BYTE: u64 = 8;
 // The same values as in `node/src/runtime/limits.rs`.
 const DIAL_DEADLINE: Duration = Duration::from_secs(2);
 const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
-const REDIAL_PAUSE_MIN: Duration = Duration::from_millis(50);
-const REDIAL_PAUSE_MAX: Duration = Duration::from_secs(1);
 const DIALLING_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -1,7 +1,6 @@
 //! Checks the right of another host to make a request about a slot, and passes the request to the
 //! machine that it concerns.
 
-use crate::replica::floors;
 use proto::id::Id;
 use proto::mark::Term;
 use proto::message::ReplyTo;
@@ -11,10 +10,12 @@ use proto::peer::{NodeName, Peer};
 use proto::planted::{self, Bug};
 
 use super::SlotState;
+use crate::replica::catch_up::{Lack, NO_ROOM};
 use crate::replica::context::Context;
 use crate::replica::follower::{Answer, Asker};
+use crate::replica::message::{PUSHED, ROOM_ROUND};
 use crate::replica::reach::RETRY;
-use crate::replica::{PUSHED, records};
+use crate::replica::{floors, records};
 
 impl SlotState {
     pub(in crate::replica) fn handle_ask(
@@ -59,7 +60,9 @@ impl SlotState {
                 if cx.standing().is_stale && digest == cx.digest(at_ms) {
                     cx.log(|standing| standing.is_stale = false);
                 }
-                match freshen(mandate, cx) {
+                // A host that cannot log its mark counts for no majority, however equal its copy is.
+                let is_useless = cx.host.needs_majority() && cx.copies.is_stuck();
+                match !is_useless && freshen(mandate, cx) {
                     true => self
                         .follower
                         .defer(asker, Answer::Compared { digest, at_ms }, cx),
@@ -67,7 +70,7 @@ impl SlotState {
                 }
             }
             Ask::List { after, at_ms } => {
-                cx.tell_floor(to);
+                floors::tell(to, cx);
                 let (entries, last) = records::page(cx.slot, (after, None), at_ms, cx.copies);
                 cx.host.reply(
                     to,
@@ -76,6 +79,9 @@ impl SlotState {
                         is_last: last.is_none(),
                     },
                 );
+            }
+            Ask::Fetch { .. } if to.request.sequence() == ROOM_ROUND && cx.copies.is_full() => {
+                cx.host.reply(to, Reply::Failed);
             }
             Ask::Fetch { keys } => {
                 let (records, _) = records::fetch(cx.slot, &keys, cx.copies);
@@ -133,8 +139,10 @@ impl SlotState {
                 at_ms,
                 is_full,
             } => {
-                let reply = self.take_learner(asker, member, (digest, at_ms), is_full, cx);
-                cx.host.reply(to, reply);
+                if let Some(reply) = self.take_learner(asker, member, (digest, at_ms), is_full, cx)
+                {
+                    cx.host.reply(to, reply);
+                }
             }
             GroupAsk::Offer {
                 holding,
@@ -341,7 +349,7 @@ impl SlotState {
         self.follower.end_check();
         self.leadership.set_due(None);
         if self.leadership.is_leading() && self.is_meant() {
-            self.stop(cx.host);
+            self.stream.drain(cx.host, cx.now.mono);
         } else if let Some(host) = self.redirect(from, cx) {
             cx.host.reply(to, Reply::Elsewhere { host });
         }
@@ -355,30 +363,39 @@ impl SlotState {
         (digest, at_ms): (u64, u64),
         is_full: bool,
         cx: &mut Context<'_>,
-    ) -> Reply {
+    ) -> Option<Reply> {
         cx.host.left.remove(from);
         if self.followed() == Some(from) {
             self.follower.unfollow();
         }
         if let Some(host) = self.followed().filter(|_| !cx.host.is_leaving).cloned() {
-            return Reply::Elsewhere { host };
+            return Some(Reply::Elsewhere { host });
         }
-        let is_behind = match self.leadership.is_complete() {
-            true => digest != cx.digest(at_ms),
-            false => is_full && !cx.host.is_leaving,
+        let lacks = match self.leadership.is_complete() {
+            true if digest == NO_ROOM => Some(Lack::Room),
+            true if digest != cx.digest(at_ms) => Some(Lack::Records),
+            true => Some(Lack::Nothing),
+            false if !is_full || cx.host.is_leaving || cx.copies.is_full() => None,
+            false if digest == NO_ROOM => Some(Lack::Room),
+            false => Some(Lack::Records),
         };
         let placement = &cx.host.placement;
         let is_nearer =
             || placement.distance(cx.slot, from, member) < placement.own_distance(cx.slot);
-        let progress = if is_behind && is_nearer() {
-            self.learners.add(from, to, is_full, cx.now.mono);
+        let progress = if let Some(lacks) = lacks.filter(|_| is_nearer()) {
+            self.learners.add((from, to), lacks, is_full, cx.now.mono);
+            if lacks == Lack::Nothing && self.stream.is_empty() {
+                // It is told to claim in this very step.
+                return None;
+            }
             Progress::Wait
         } else if self.leadership.is_holder() && !cx.standing().is_member() {
             Progress::Stranger
         } else {
             Progress::Ready
         };
-        Reply::Group(GroupReply::Progress(cx.standing().term, progress))
+        let term = cx.standing().term;
+        Some(Reply::Group(GroupReply::Progress(term, progress)))
     }
 
     /// Tells whether another host may drop its copy, and takes what is newer there.
@@ -401,7 +418,10 @@ impl SlotState {
             .doubtful()
             .is_some_and(|it| !it.answers().contains_key(from));
         if is_unheard || self.leadership.is_leading() && term > own {
-            self.reclaim(cx);
+            match self.stream.is_empty() {
+                true => self.reclaim(cx),
+                false => self.stream.drain(cx.host, cx.now.mono),
+            }
         }
         // Within one term a copy gets records only from this host.
         let digest = (!cx.host.keeps_marks() || term != own).then_some(holding.digest);

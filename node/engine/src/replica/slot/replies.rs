@@ -48,14 +48,18 @@ impl SlotState {
             Reply::Follows { .. } if is_current && planted::is(Bug::RefusalIgnored) => {
                 self.abort_session(from, false, cx);
             }
-            Reply::Follows { .. } if self.may_finish_writes(from) => {
+            // The other holders may still store the writes in progress, as if this answer came later.
+            Reply::Follows { .. } if !self.stream.is_empty() => {
                 self.stream.drain(cx.host, cx.now.mono);
             }
             // The host has followed another one since it answered the claim, or before.
             Reply::Follows { .. } if !is_claiming => self.stop(cx.host),
-            // The host without room has to turn to that other one.
+            // The host without room has to turn to that other one. At first the answer may be out of date.
             Reply::Follows { host }
-                if is_current && !self.leadership.is_named() && !self.learners.contains(&host) =>
+                if is_current
+                    && !self.leadership.is_named()
+                    && !self.learners.contains(&host)
+                    && (self.leadership.is_rejected() || !self.learners.has_full()) =>
             {
                 self.resign(cx.host, cx.now.mono);
             }
@@ -102,16 +106,6 @@ impl SlotState {
         }
     }
 
-    /// A host outside the group follows any claimant, also one that the group refuses. So the group may
-    /// still store the writes in progress, as it would if that host's answer came later.
-    fn may_finish_writes(&self, refuser: &NodeName) -> bool {
-        !self.stream.is_empty()
-            && self
-                .leadership
-                .group()
-                .is_some_and(|it| !it.mark().names(refuser))
-    }
-
     fn take_progress(&mut self, from: &NodeName, reply: &Reply, cx: &mut Context<'_>) {
         if let Reply::Group(GroupReply::Progress(term, _) | GroupReply::Outdated(term)) = reply {
             self.leadership.note_term(*term);
@@ -136,7 +130,6 @@ impl SlotState {
         clock: u64,
         cx: &mut Context<'_>,
     ) {
-        cx.host.reach.note_claim_answered(from, cx.now.mono);
         cx.host.detours.0.end(cx.slot, from);
         let evidence = self.leadership.evidence().or(self.leadership.doubtful());
         let has_answered = match evidence {
@@ -181,7 +174,7 @@ impl SlotState {
             }
             (&GroupReply::Outdated(term), _) if term > own => {
                 self.leadership.note_term(term);
-                if self.may_finish_writes(from) {
+                if !self.stream.is_empty() {
                     return self.stream.drain(cx.host, cx.now.mono);
                 }
                 self.stop(cx.host);

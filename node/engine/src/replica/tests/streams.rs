@@ -209,21 +209,13 @@ fn after_a_refusal_from_outside_the_group_a_write_needs_its_whole_quorum() {
 }
 
 #[test]
-fn a_core_with_late_timers_waits_longer_for_a_holder() {
-    for is_late in [false, true] {
-        let mut server = server(1);
-        server.write(1);
-        let (start, timeout) = (server.now.mono, server.replica.host.config.reach_timeout);
-        if is_late {
-            server.now.mono += timeout * 2;
-            server
-                .replica
-                .handle_timeout(&mut server.records, server.now);
-        }
-        for (timeouts, is_answered) in [(3, !is_late), (10, true)] {
-            while server.wait(start + timeout * timeouts) {}
-            assert_eq!(server.replica.is_quiet(), is_answered);
-        }
+fn a_write_goes_on_without_a_holder_that_makes_no_progress() {
+    let mut server = server(1);
+    server.write(1);
+    let (start, timeout) = (server.now.mono, server.replica.host.config.reach_timeout);
+    for (timeouts, is_answered) in [(3, false), (5, true)] {
+        while server.wait(start + timeout * timeouts) {}
+        assert_eq!(server.replica.is_quiet(), is_answered);
     }
 }
 

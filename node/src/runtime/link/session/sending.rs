@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use proto::codec;
+use proto::codec::kind::{SLOTS, TUNNEL, is_on_copies};
 
 use super::{FRAME_LOAD, PeerLink, Side};
 use crate::engine::broker::BACKLOG_BYTES_MAX;
@@ -26,7 +27,8 @@ impl PeerLink {
             self.has_copies.set(
                 codec::frames(&frames)
                     .flatten()
-                    .any(|it| codec::kind::is_on_copies(it.header.kind)),
+                    .map(|it| it.header.kind)
+                    .any(|it| is_on_copies(it) || matches!(it, SLOTS | TUNNEL)),
             );
         }
         if queued == 0 {

@@ -22,7 +22,8 @@ pub(super) struct Clients {
     counters: Vec<Counter>,
     /// The counter and the time of each request without an answer.
     open: BTreeMap<Ticket, (usize, Duration)>,
-    longest_wait: Duration,
+    /// The longest wait, and its request.
+    slowest: (Duration, String),
     /// Each error, with the time from the event to its request.
     errors: Vec<(Duration, String)>,
     dice: Dice,
@@ -44,7 +45,7 @@ impl Clients {
             began: Duration::ZERO,
             counters: vec![Counter::default(); COUNTERS],
             open: BTreeMap::new(),
-            longest_wait: Duration::ZERO,
+            slowest: Default::default(),
             errors: Vec::new(),
             dice: Dice::new(seed),
         }
@@ -73,9 +74,9 @@ impl Clients {
     }
 
     /// The longest wait and the errors since the last call.
-    pub(super) fn take_results(&mut self) -> (Duration, Vec<(Duration, String)>) {
+    pub(super) fn take_results(&mut self) -> ((Duration, String), Vec<(Duration, String)>) {
         (
-            std::mem::take(&mut self.longest_wait),
+            std::mem::take(&mut self.slowest),
             std::mem::take(&mut self.errors),
         )
     }
@@ -88,7 +89,7 @@ impl Clients {
         let node = self.gateways[self.dice.index(self.gateways.len())];
         let core = self.dice.below(world.setup().cores.into()) as u8;
         if self.is_filling {
-            let key = Key::from_name(&format!("long{}", number % LONG_KEYS));
+            let key = Key::from_name(format!("long{}", number % LONG_KEYS));
             world.ask(node, core, Asked::Key(Request::put(key, 0, vec![1; 4_000])));
         }
         let mut request = Request::get(key(number));
@@ -109,19 +110,22 @@ impl Clients {
             let Some((number, since)) = self.open.remove(&ticket) else {
                 continue;
             };
-            self.longest_wait = self.longest_wait.max(world.now() - since);
             let counter = &mut self.counters[number];
             counter.is_asked = false;
             let slot = key(number).slot().number();
+            let request = || format!("request {} at {since:.3?} to {node}, slot {slot}", ticket.0);
+            if world.now() - since > self.slowest.0 {
+                self.slowest = (world.now() - since, request());
+            }
             if let Answer::Failed(failed) = &answer {
                 counter.unknown += u64::from(failed.code == FailureCode::Unknown);
-                let (at, id) = (since.saturating_sub(self.began), ticket.0);
-                let error = format!("request {id} at {at:.2?} to {node}, slot {slot}: {failed:?}");
-                self.errors.push((at, error));
+                let error = format!("{}: {}", request(), failed.reason);
+                self.errors.push((since.saturating_sub(self.began), error));
             } else if !counter.accepts(&answer) {
                 let Counter { value, unknown, .. } = counter;
                 return Err(format!(
-                    "slot {slot}: after {value} and {unknown} unknown, {node} answers {answer:?}"
+                    "{}: after {value} and {unknown} unknown comes {answer:?}",
+                    request()
                 ));
             }
         }
@@ -148,7 +152,7 @@ impl Counter {
 }
 
 fn key(number: usize) -> Key {
-    Key::from_name(&format!("counter{number}"))
+    Key::from_name(format!("counter{number}"))
 }
 
 const COUNTERS: usize = 1_000;

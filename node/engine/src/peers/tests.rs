@@ -1,0 +1,147 @@
+//! The decisions of the failure detector.
+
+use proto::message::peers::FEATURE_PEERS;
+
+use super::*;
+
+const REACH_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A core with links to a peer and to a witness.
+struct Rig {
+    peers: Peers,
+    peer: NodeName,
+    witness: NodeName,
+    now: Duration,
+}
+
+impl Rig {
+    fn new() -> Self {
+        let [own, peer, witness] = ["a:1", "b:1", "c:1"].map(|it| NodeName::parse(it).unwrap());
+        let (mut peers, now) = (Peers::new(own, REACH_TIMEOUT), Duration::from_secs(1));
+        for host in [&peer, &witness] {
+            peers.handle_hello(host, FEATURE_PEERS, true, now);
+            peers.handle_answer(host, true, now);
+        }
+        Self {
+            peers,
+            peer,
+            witness,
+            now,
+        }
+    }
+
+    fn state(&self) -> PeerState {
+        self.peers.table[&self.peer].state()
+    }
+
+    fn ask(&mut self) -> Path {
+        self.peers.route(&self.peer, self.now)
+    }
+
+    /// Lets time pass, in which every timer fires `late_ms` late.
+    fn wait(&mut self, ms: u64, late_ms: u64) -> Vec<PeersOutput> {
+        let (end, late) = (self.now + millis(ms), millis(late_ms));
+        while let Some(due) = self.peers.poll_timeout().filter(|due| *due + late <= end) {
+            self.peers.handle_timeout(&[], due + late);
+        }
+        self.now = end;
+        std::iter::from_fn(|| self.peers.poll_output()).collect()
+    }
+
+    fn testify(&mut self, finding: Finding) {
+        let host = self.peer.clone();
+        self.peers
+            .handle_testimony(&self.witness, &Rumour { host, finding }, self.now);
+    }
+}
+
+const fn millis(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+#[test]
+fn a_peer_that_answers_in_time_causes_no_message() {
+    let mut rig = Rig::new();
+    rig.ask();
+    rig.peers.handle_answer(&rig.peer, false, rig.now);
+    assert_eq!(rig.wait(60_000, 0), []);
+    assert_eq!(rig.peers.poll_timeout(), None);
+}
+
+#[test]
+fn a_silent_peer_is_pinged_then_suspected_then_down_until_it_answers() {
+    let mut rig = Rig::new();
+    rig.ask();
+    assert_eq!(rig.wait(200, 0), [PeersOutput::Ping(rig.peer.clone())]);
+    rig.wait(500, 0);
+    assert_eq!(rig.state(), PeerState::Suspect);
+    rig.wait(100, 0);
+    assert_eq!((rig.ask(), rig.peers.given_up()), (Path::Down, 1));
+    rig.peers.handle_answer(&rig.peer, true, rig.now);
+    assert_eq!((rig.state(), rig.ask()), (PeerState::Alive, Path::Direct));
+}
+
+#[test]
+fn a_core_that_is_late_itself_gives_its_peers_more_time() {
+    let mut rig = Rig::new();
+    rig.ask();
+    rig.wait(5_000, 300);
+    assert_eq!(rig.state(), PeerState::Suspect);
+    assert!(rig.peers.lateness(rig.now) > millis(100));
+}
+
+#[test]
+fn a_refused_dial_is_judged_as_soon_as_the_witness_has_answered() {
+    let mut rig = Rig::new();
+    rig.peers.handle_unreachable(&rig.peer, false, rig.now);
+    assert_eq!(rig.ask(), Path::Failing);
+    rig.testify(Finding::Unreached);
+    let (host, is_dead) = (rig.peer.clone(), true);
+    assert!(
+        rig.wait(0, 0)
+            .contains(&PeersOutput::Down { host, is_dead })
+    );
+}
+
+#[test]
+fn a_witness_carries_the_frames_until_the_own_link_works_again() {
+    let mut rig = Rig::new();
+    rig.ask();
+    rig.wait(300, 0);
+    rig.testify(Finding::Reached(FEATURE_PEERS));
+    assert_eq!(rig.ask(), Path::Direct, "the peer may only be slow");
+    rig.wait(500, 0);
+    assert_eq!((rig.state(), rig.peers.given_up()), (PeerState::Relayed, 0));
+    assert!(rig.peers.handle_answer(&rig.peer, true, rig.now));
+    assert_eq!(rig.ask(), Path::Direct);
+}
+
+#[test]
+fn no_witness_carries_frames_in_an_open_ring_or_for_a_refused_peer() {
+    for is_open in [false, true] {
+        let mut rig = Rig::new();
+        match is_open {
+            true => rig.peers.is_open = true,
+            false => rig.peers.handle_refusal(&rig.peer, rig.now),
+        }
+        rig.peers.handle_unreachable(&rig.peer, false, rig.now);
+        rig.testify(Finding::Reached(FEATURE_PEERS));
+        rig.wait(5_000, 0);
+        assert_eq!(rig.state(), PeerState::Down);
+    }
+}
+
+#[test]
+fn a_peer_that_is_down_is_probed_once_a_second_and_forgotten_when_unused() {
+    let mut rig = Rig::new();
+    rig.ask();
+    rig.wait(5_000, 0);
+    let ping = PeersOutput::Ping(rig.peer.clone());
+    assert_eq!(
+        rig.wait(3_000, 0).iter().filter(|it| **it == ping).count(),
+        3
+    );
+    rig.wait(10_000, 0);
+    assert!(!rig.peers.is_down(&rig.peer));
+    assert_eq!(rig.peers.poll_timeout(), None);
+}

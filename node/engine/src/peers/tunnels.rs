@@ -1,0 +1,96 @@
+//! The tunnels of other hosts: those that this core carries as their witness, and those that end here.
+//!
+//! A tunnel is like a link. It keeps the order of its frames, and its origin hears when it ends.
+
+use std::collections::BTreeMap;
+
+use proto::message::ReplyTo;
+use proto::peer::NodeName;
+
+#[derive(Debug, Default)]
+pub(crate) struct Tunnels {
+    carried: BTreeMap<u32, Carried>,
+    /// The tunnels that end here, by the numbers that stand for their links.
+    ends: BTreeMap<u64, ReplyTo>,
+    opened: u32,
+}
+
+#[derive(Debug)]
+struct Carried {
+    origin: NodeName,
+    /// The way back to the origin.
+    reply: ReplyTo,
+    target: NodeName,
+}
+
+impl Tunnels {
+    /// Begins to carry a tunnel. Returns the way to the origin of another one that ends to make room.
+    pub(crate) fn open(
+        &mut self,
+        origin: &NodeName,
+        reply: ReplyTo,
+        target: NodeName,
+    ) -> Option<ReplyTo> {
+        let core = reply.request.core();
+        self.carried.retain(|_, it| {
+            (&it.origin, it.reply.request.core(), &it.target) != (origin, core, &target)
+        });
+        self.opened = self.opened.wrapping_add(1);
+        let carried = Carried {
+            origin: origin.clone(),
+            reply,
+            target,
+        };
+        self.carried.insert(self.opened, carried);
+        let oldest = (self.carried.len() > TUNNELS_MAX).then(|| self.carried.pop_first())??;
+        Some(oldest.1.reply)
+    }
+
+    /// The number and the target of the tunnel whose requests come with this address.
+    pub(crate) fn onward(&self, reply: ReplyTo) -> Option<(u32, &NodeName)> {
+        let (number, carried) = self.carried.iter().find(|(_, it)| it.reply == reply)?;
+        Some((*number, &carried.target))
+    }
+
+    /// The way back for the answers of a target.
+    pub(crate) fn back(&self, number: u32, target: &NodeName) -> Option<ReplyTo> {
+        let carried = self.carried.get(&number)?;
+        (carried.target == *target).then_some(carried.reply)
+    }
+
+    /// Ends the tunnels to a target. Returns the ways to their origins.
+    pub(crate) fn close(&mut self, target: &NodeName) -> Vec<ReplyTo> {
+        let closed = self.carried.values().filter(|it| it.target == *target);
+        let origins = closed.map(|it| it.reply).collect();
+        self.carried.retain(|_, it| it.target != *target);
+        origins
+    }
+
+    /// The number that stands for the link of a tunnel that ends here.
+    pub(crate) fn link(&mut self, reply: ReplyTo) -> u64 {
+        if let Some((link, _)) = self.ends.iter().find(|(_, it)| **it == reply) {
+            return *link;
+        }
+        if self.ends.len() >= TUNNELS_MAX {
+            self.ends.pop_first();
+        }
+        self.opened = self.opened.wrapping_add(1);
+        let link = FIRST_LINK | u64::from(self.opened);
+        self.ends.insert(link, reply);
+        link
+    }
+
+    /// The way to the witness for the answers on such a link.
+    pub(crate) fn end_of(&self, link: u64) -> Option<ReplyTo> {
+        self.ends.get(&link).copied()
+    }
+}
+
+/// Whether a number stands for a tunnel. The shell gives no link such a number.
+pub(crate) const fn is_tunnel(link: u64) -> bool {
+    link >> u32::BITS == FIRST_LINK >> u32::BITS
+}
+
+const FIRST_LINK: u64 = 0xffff_fffe << u32::BITS;
+/// The most tunnels that a core carries, and the most that end at it.
+const TUNNELS_MAX: usize = 1_024;

@@ -1,0 +1,54 @@
+//! Derives the route of a slot's writes from its other machines.
+
+use proto::peer::NodeName;
+use proto::slot::Slot;
+
+use super::SlotState;
+use crate::replica::context::Host;
+use crate::replica::route::{Peers, Route};
+
+pub(super) fn route_of(slot: Slot, state: &SlotState, host: &mut Host) -> Route {
+    let (targets, holders) = (state.targets(slot, host), host.placement.holders(slot));
+    let (group, needs_majority) = (state.leadership.group(), host.needs_majority());
+    let mandate = state.leadership.mandate(0, host);
+    let Host {
+        senders,
+        reach,
+        placement,
+        config,
+        ..
+    } = host;
+    let mut ids = |hosts: &[NodeName], is_meant: &dyn Fn(&NodeName) -> bool| -> Peers {
+        hosts
+            .iter()
+            .filter(|it| is_meant(it))
+            .map(|it| senders.id(it))
+            .collect()
+    };
+    // A host that is away gets the write if it is being compared, or may believe to be live.
+    let may_be_live = |other: &NodeName| {
+        !needs_majority && group.is_some_and(|it| it.keepers().any(|it| it == other))
+    };
+    let is_there = |it: &NodeName| !reach.is_away(slot, it);
+    let mut majorities = Vec::new();
+    if let Some(group) = group.filter(|_| needs_majority) {
+        for hosts in group.groups() {
+            let needed = hosts.len() / 2 + usize::from(!hosts.contains(&placement.name));
+            majorities.push((ids(hosts, &|it| group.counts(it)), needed));
+        }
+    }
+    let reached = ids(&holders, &is_there);
+    Route {
+        epoch: reach.epoch(),
+        member: placement.member_number(slot),
+        mandate: mandate.map(|it| (it.term, it.origin)),
+        targets: ids(&targets, &|it| {
+            is_there(it) || state.repair.session(it).is_some() || may_be_live(it)
+        }),
+        quorum: config.write_quorum.min(1 + reached.len()),
+        holders: reached,
+        majorities,
+        is_single: state.is_private() && !needs_majority && holders.is_empty(),
+        is_repairing: !state.repair.sessions().is_empty(),
+    }
+}
