@@ -28,6 +28,10 @@ sim seed *options:
 sim-many seeds="1000" *options:
     cargo run --release -p chordite-sim --bin sim -- many {{seeds}} {{options}}
 
+# Hosts come and go in simulated rings of full scale: waits, errors and frames (--only, --kademlia)
+sim-failover seeds="200" *options:
+    cargo run --release -p chordite-sim --bin sim -- failover {{seeds}} {{options}}
+
 # The proof: 50,000 seeds, every mark hit, every kind of fault 10,000 times
 sim-proof seeds="50000" *options:
     cargo run --release -p chordite-sim --bin sim -- many {{seeds}} --faults-least 10000 {{options}}
