@@ -169,6 +169,15 @@ impl Levels {
         (peer.answer, peer.is_lost) = (None, true);
     }
 
+    /// A peer has a path again, perhaps without a new link. The last question may have been dropped.
+    pub(crate) fn handle_up(&mut self, host: &NodeName) {
+        let peer = self.peer(host);
+        peer.is_lost = false;
+        if !peer.is_old && peer.answer.is_none() {
+            self.outputs.push_back(LevelOutput::Ask(host.clone()));
+        }
+    }
+
     /// Takes this level, unless the present one is higher.
     pub(crate) fn raise(&mut self, level: Level) {
         if level > self.own {
@@ -178,7 +187,7 @@ impl Levels {
         }
     }
 
-    /// Forgets the peers' answers, and asks again. A lost peer is asked on its next link.
+    /// Forgets the peers' answers, and asks again. A lost peer is asked when it is back.
     pub(crate) fn ask_all(&mut self) {
         for (host, peer) in &mut self.peers {
             peer.answer = None;
@@ -245,6 +254,15 @@ mod tests {
                 .handle_hello(&host(1), 0, false)
                 .is_err()
         );
+    }
+
+    #[test]
+    fn a_peer_that_comes_back_on_the_same_link_is_asked_again() {
+        let mut levels = Levels::stored(Joining);
+        levels.handle_unreachable(&host(1));
+        levels.handle_up(&host(1));
+        assert_eq!(levels.outputs, [LevelOutput::Ask(host(1))]);
+        assert_eq!(levels.report().lost, []);
     }
 
     #[test]

@@ -116,7 +116,8 @@ impl Peers {
 
     /// The peers that this core has a link to or has tried lately.
     pub fn states(&self) -> impl Iterator<Item = (&NodeName, PeerState)> {
-        self.table.iter().map(|(host, peer)| (host, peer.state()))
+        let tried = self.table.iter().filter(|(_, it)| !it.is_dormant());
+        tried.map(|(host, peer)| (host, peer.state()))
     }
 
     /// How often this core has declared a peer down that had answered before.
@@ -449,8 +450,7 @@ impl Peers {
         let Some(peer) = self.table.get_mut(host) else {
             return false;
         };
-        let is_dormant = peer.absence.is_some() && !peer.is_watched();
-        if !is_dormant && !matches!(peer.path, Path::Failing | Path::Down) {
+        if !peer.is_dormant() && !matches!(peer.path, Path::Failing | Path::Down) {
             return false;
         }
         if std::mem::take(&mut peer.has_dropped) {

@@ -61,8 +61,8 @@ use proto::time::Now;
 use self::context::{Context, Host};
 pub use self::doubt::{DoubtReport, DoubtRules};
 use self::evidence::Evidence;
+use self::message::{HAS_ROOM, PROBE_ROUND, ROOM_ROUND};
 pub(crate) use self::message::{NO_ROUND, PUSHED};
-use self::message::{PROBE_ROUND, ROOM_ROUND};
 pub use self::output::{Copies, CopiesReport, ReplicaConfig, ReplicaOutput};
 pub use self::placement::{Placement, Placement as Places, choose_hosts};
 use self::reach::LOOK_PAUSE;
@@ -298,7 +298,7 @@ impl Replica {
         };
         self.host.reach.note_answer(from, now.mono);
         if round == ROOM_ROUND {
-            return self.note_room(from, reply != Reply::Failed, copies, now);
+            return self.note_room(from, reply == HAS_ROOM, copies, now);
         }
         let is_refusal = reply == Reply::Failed && state.leadership.is_leading();
         if is_refusal {

@@ -125,7 +125,9 @@ impl Core {
             let kind = frame.header.kind;
             // Streams and tunnels end with their links.
             let is_over = matches!(kind, kind::APPEND | kind::TUNNEL);
-            if is_over || kind::needs_format_3(kind) && self.levels.is_old(peer) {
+            let is_too_new = kind::needs_format_3(kind) && self.levels.is_old(peer)
+                || matches!(kind, kind::RUMOUR | kind::SLOTS) && !self.peers.is_linked(peer);
+            if is_over || is_too_new {
                 continue;
             }
             // A peer that has missed the upgrade would drop the names.

@@ -254,8 +254,10 @@ fn carry_out(core: &mut Core, output: PeersOutput) {
             if core.peers.is_relayed(&host) {
                 // A witness names only hosts that are not too old.
                 let _ = core.levels.handle_hello(&host, features, true);
-                core.drain_levels();
+            } else {
+                core.levels.handle_up(&host);
             }
+            core.drain_levels();
             core.owner.handle_streams(&host, streams_of(features));
             core.owner.handle_up(&host, is_back, now);
             if let Some(roster) = &mut core.roster {

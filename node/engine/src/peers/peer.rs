@@ -126,6 +126,7 @@ impl Peer {
         match self.path {
             Path::Down => PeerState::Down,
             _ if self.silence.as_ref().is_some_and(|it| it.is_suspect) => PeerState::Suspect,
+            _ if self.absence.is_some() => PeerState::Suspect,
             Path::Tunnel(_) => PeerState::Relayed,
             Path::Direct | Path::Failing => PeerState::Alive,
         }
@@ -144,6 +145,11 @@ impl Peer {
 
     pub(super) fn is_watched(&self) -> bool {
         self.silence.is_some() || self.path != Path::Direct
+    }
+
+    /// Whether it was down when the core stopped to probe it.
+    pub(super) fn is_dormant(&self) -> bool {
+        self.absence.is_some() && !self.is_watched()
     }
 
     /// Whether the core may stop to probe the peer.

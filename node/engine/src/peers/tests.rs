@@ -144,4 +144,7 @@ fn a_peer_that_is_down_is_probed_once_a_second_and_forgotten_when_unused() {
     rig.wait(10_000, 0);
     assert!(!rig.peers.is_down(&rig.peer));
     assert_eq!(rig.peers.poll_timeout(), None);
+    assert!(rig.peers.states().all(|(host, _)| *host != rig.peer));
+    rig.ask();
+    assert_eq!(rig.state(), PeerState::Suspect, "it has not answered");
 }

@@ -1,7 +1,7 @@
 //! Turns records into the form in which they travel between hosts, and back. Also has the numbers
 //! in messages that have a special meaning.
 
-use proto::message::copies::{Ask, Copied, Entry};
+use proto::message::copies::{Ask, Copied, Entry, Reply};
 use proto::message::group::Mandate;
 use proto::message::stream::Streamed;
 
@@ -80,6 +80,9 @@ pub(crate) const NO_ROUND: u32 = u32::MAX - 1;
 pub(super) const PROBE_ROUND: u32 = u32::MAX - 3;
 /// The round of one that finds out whether a host has room on its disk.
 pub(super) const ROOM_ROUND: u32 = u32::MAX - 5;
+/// The answer of a host that has room. Earlier releases cannot serve in place of a full host, and
+/// answer with `Fetched`.
+pub(super) const HAS_ROOM: Reply = Reply::Compared { is_same: true };
 
 /// The number of a `Store` that makes copies equal and is not a client's write.
 pub(crate) const PUSHED: u64 = 0;

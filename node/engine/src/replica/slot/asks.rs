@@ -13,7 +13,7 @@ use super::SlotState;
 use crate::replica::catch_up::{Lack, NO_ROOM};
 use crate::replica::context::Context;
 use crate::replica::follower::{Answer, Asker};
-use crate::replica::message::{PUSHED, ROOM_ROUND};
+use crate::replica::message::{HAS_ROOM, PUSHED, ROOM_ROUND};
 use crate::replica::reach::RETRY;
 use crate::replica::{floors, records};
 
@@ -80,8 +80,10 @@ impl SlotState {
                     },
                 );
             }
-            Ask::Fetch { .. } if to.request.sequence() == ROOM_ROUND && cx.copies.is_full() => {
-                cx.host.reply(to, Reply::Failed);
+            Ask::Fetch { .. } if to.request.sequence() == ROOM_ROUND => {
+                let is_full = cx.copies.is_full();
+                cx.host
+                    .reply(to, if is_full { Reply::Failed } else { HAS_ROOM });
             }
             Ask::Fetch { keys } => {
                 let (records, _) = records::fetch(cx.slot, &keys, cx.copies);
