@@ -7,11 +7,12 @@ use std::sync::mpsc::{self, TryRecvError};
 use std::{fs, thread};
 
 use harness::certs::Authority;
+use harness::counting::{Clients, Outcome};
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
 use harness::serve::{Plan, Serve};
 use harness::test_slots::Permit;
-use harness::{binaries, http, released};
+use harness::{binaries, deployed, http, released, resp};
 use redis::Commands as _;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -27,6 +28,10 @@ struct Hosts {
 
 impl Hosts {
     fn start(program: &Path) -> Self {
+        Self::start_with(program, &[])
+    }
+
+    fn start_with(program: &Path, settings: &[String]) -> Self {
         let (authority, permit) = (Authority::create("test"), Permit::take(6));
         let mut plans: Vec<_> = (0..3).map(|_| Plan::local("upgrade")).collect();
         let names: Vec<_> = plans.iter().map(|plan| plan.name().to_string()).collect();
@@ -34,6 +39,7 @@ impl Hosts {
             plan.settings = ["shards = 2", "data_dir = data", "segment_bytes = 2MiB"]
                 .map(String::from)
                 .into();
+            plan.settings.extend_from_slice(settings);
             plan.bootstrapper.clone_from(&names);
             plan.write(&authority);
         }
@@ -234,6 +240,42 @@ fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
         .as_ref()
         .expect("it runs")
         .wait_log(&["upgraded to format 3"]);
+}
+
+/// Each mix of the two programs also gets a kill, after which they have to agree on new owners.
+#[test]
+#[ignore = "long: builds an earlier release"]
+fn a_ring_of_e2d31c5_is_upgraded_node_by_node_with_exact_counts() {
+    let Some(old) = released::chordite("e2d31c5") else {
+        return;
+    };
+    let new = binaries::chordite();
+    let mut hosts = Hosts::start_with(&old, &deployed::lines(3));
+    let client = |number: usize| {
+        let mut client = resp::Client::new(hosts.plans[number % 3].resp(), secs(20));
+        move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))
+    };
+    let clients = Clients::start("count", (0..12).map(client));
+    let expect_served = |event: &str| {
+        let are_served = clients.wait_all_keys(secs(60));
+        let tally = clients.take();
+        assert!(tally.wrong.is_empty(), "{event}: {:?}", tally.wrong);
+        assert!(are_served, "{event}: {:?}", tally.errors.last());
+    };
+    expect_served("at rest");
+    for host in 0..3 {
+        hosts.replace(host, &new);
+        expect_served(&format!("host {host} is upgraded"));
+        for (victim, program) in [(0, &new), (2, if host == 2 { &new } else { &old })] {
+            let process = hosts.nodes[victim].take().expect("it runs").process;
+            process.signal(Signal::KILL);
+            process.wait(secs(20));
+            hosts.wait_whole();
+            hosts.launch(victim, program);
+            hosts.wait_whole();
+            expect_served(&format!("host {victim} was killed after upgrade {host}"));
+        }
+    }
 }
 
 #[test]
