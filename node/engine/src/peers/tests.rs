@@ -86,8 +86,10 @@ fn a_core_that_is_late_itself_gives_its_peers_more_time() {
     let mut rig = Rig::new();
     rig.ask();
     rig.wait(5_000, 300);
-    assert_eq!(rig.state(), PeerState::Suspect);
+    assert_eq!((rig.state(), rig.peers.given_up()), (PeerState::Alive, 0));
     assert!(rig.peers.lateness(rig.now) > millis(100));
+    rig.wait(60_000, 300);
+    assert_eq!(rig.peers.given_up(), 1, "its patience has a limit");
 }
 
 #[test]
@@ -111,6 +113,8 @@ fn a_witness_carries_the_frames_until_the_own_link_works_again() {
     rig.testify(Finding::Reached(FEATURE_PEERS));
     assert_eq!(rig.ask(), Path::Direct, "the peer may only be slow");
     rig.wait(500, 0);
+    assert_eq!(rig.ask(), Path::Direct, "the witness had to wait too");
+    rig.wait(200, 0);
     assert_eq!((rig.state(), rig.peers.given_up()), (PeerState::Relayed, 0));
     assert!(rig.peers.handle_answer(&rig.peer, true, rig.now));
     assert_eq!(rig.ask(), Path::Direct);
