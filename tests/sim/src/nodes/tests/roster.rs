@@ -1,6 +1,7 @@
 //! The hosts that whole nodes show as down.
 
 use engine::core::Core;
+use proto::slot::Slot;
 use proto::time::Now;
 
 use super::{Setup, World, ring, seconds};
@@ -11,6 +12,8 @@ fn rings(nodes: usize) -> impl Iterator<Item = World> {
         println!("seed {seed}");
         let mut setup = Setup::new(seed, nodes);
         (setup.cores, setup.doubt.needs_majority) = (2, seed % 2 == 1);
+        // The roster is about hosts, and each event costs time for every slot.
+        setup.slots = Slot::all().step_by(17).collect();
         let mut world = ring(setup);
         world.run_for(seconds(5));
         world
