@@ -250,7 +250,9 @@ fn a_ring_of_e2d31c5_is_upgraded_node_by_node_with_exact_counts() {
         return;
     };
     let new = binaries::chordite();
-    let mut hosts = Hosts::start_with(&old, &deployed::lines(3));
+    let mut settings = deployed::lines(3);
+    settings.push("bootstrap_expect = 3".into());
+    let mut hosts = Hosts::start_with(&old, &settings);
     let client = |number: usize| {
         let mut client = resp::Client::new(hosts.plans[number % 3].resp(), secs(20));
         move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))
