@@ -14,22 +14,46 @@
     )
 )]
 
+use std::cell::RefCell;
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use thiserror::Error;
+use xxhash_rust::xxh3::xxh3_64;
 
 use crate::id::Id;
 use crate::limits::{NODE_NAME_BYTES_MAX, RING_NAME_BYTES_MAX, VIRTUAL_NODES_MAX};
 
 /// The `host:port` a node advertises: an IPv4 address, a bracketed IPv6 address or a DNS name with
 /// a port from 1 to 65535. Reference-counted, because routing views carry it to every core.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct NodeName(Arc<str>);
+#[derive(Clone)]
+pub struct NodeName(Arc<Name>);
+
+/// The work on slots compares names all the time, and the hash tells most of them apart.
+struct Name {
+    hash: u64,
+    text: Box<str>,
+}
+
+thread_local! {
+    /// The names that were parsed last, by their hashes. Every mark repeats the names of its group.
+    static RECENT: RefCell<[Option<NodeName>; 256]> = const { RefCell::new([const { None }; 256]) };
+}
 
 impl NodeName {
     /// Parses `host:port`; the host is kept as written, in lower case and without a final dot.
     pub fn parse(text: &str) -> Result<Self, NameError> {
+        let place = usize::from(xxh3_64(text.as_bytes()) as u8);
+        RECENT.with_borrow_mut(|recent| match recent.get_mut(place) {
+            Some(Some(name)) if name.as_str() == text => Ok(name.clone()),
+            Some(other) => Ok(other.insert(Self::parse_anew(text)?).clone()),
+            None => Self::parse_anew(text),
+        })
+    }
+
+    fn parse_anew(text: &str) -> Result<Self, NameError> {
         let bad = |why| {
             Err(NameError {
                 name: text.chars().take(80).collect(),
@@ -51,19 +75,21 @@ impl NodeName {
         }
         let mut name = [host, port].join(":");
         name.make_ascii_lowercase();
-        Ok(Self(name.into()))
+        let (hash, text) = (xxh3_64(name.as_bytes()), name.into());
+        Ok(Self(Arc::new(Name { hash, text })))
     }
 
     /// The name as text, `host:port`.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.0.text
     }
 
     /// The host without brackets: a DNS name, IPv4 or IPv6 address.
     #[must_use]
     pub fn host(&self) -> &str {
-        let host = self.0.rsplit_once(':').map_or(&*self.0, |(host, _)| host);
+        let text = self.as_str();
+        let host = text.rsplit_once(':').map_or(text, |(host, _)| host);
         host.strip_prefix('[')
             .and_then(|host| host.strip_suffix(']'))
             .unwrap_or(host)
@@ -72,7 +98,7 @@ impl NodeName {
     /// The port.
     #[must_use]
     pub fn port(&self) -> u16 {
-        self.0
+        self.as_str()
             .rsplit_once(':')
             .and_then(|(_, port)| port.parse().ok())
             .unwrap_or(0)
@@ -95,15 +121,46 @@ fn is_host(host: &str) -> bool {
     host.len() <= 255 && host.split('.').all(label_ok)
 }
 
+impl PartialEq for NodeName {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || self.0.hash == other.0.hash && self.0.text == other.0.text
+    }
+}
+
+impl Eq for NodeName {}
+
+impl Ord for NodeName {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        match Arc::ptr_eq(&self.0, &other.0) {
+            true => Ordering::Equal,
+            false => self.0.text.cmp(&other.0.text),
+        }
+    }
+}
+
+impl PartialOrd for NodeName {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for NodeName {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.0.text.hash(hasher);
+    }
+}
+
 impl fmt::Display for NodeName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(self.as_str())
     }
 }
 
 impl fmt::Debug for NodeName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(self.as_str())
     }
 }
 
