@@ -76,6 +76,8 @@ pub(crate) enum PeersOutput {
     Dropped(NodeName),
     /// The link to a peer replaces its tunnel, which still brings the answers that it owes.
     Rerouted(NodeName),
+    /// Such a replaced tunnel has ended, and brings no more answers.
+    Stranded(NodeName),
     /// Requests for a peer have to wait, or need not any more.
     Suspect(NodeName, bool),
     /// A peer is down. It `is_dead` if it cannot apply the writes that it has received.
@@ -264,6 +266,13 @@ impl Peers {
         self.table.get(host).is_some_and(|it| it.is_refused)
     }
 
+    /// A peer has opened a tunnel to this host, so the links in the other direction are in question.
+    pub(crate) fn handle_tunnel(&mut self, origin: &NodeName, now: Duration) {
+        let (host, finding) = (origin.clone(), Finding::Unreached);
+        self.tell_cores(origin, finding);
+        self.handle_rumour(origin, None, Rumour { host, finding }, now);
+    }
+
     /// A tunnel of this core has ended.
     pub(crate) fn handle_closed(&mut self, via: &Via, now: Duration) {
         self.close(|it| it == via, now);
@@ -312,6 +321,7 @@ impl Peers {
         }
         let silence = self.expect(&host, now).owe_answer(now);
         silence.is_confirmed |= finding == Finding::Down;
+        silence.is_mutual |= finding == Finding::Unreached;
         if silence.pinged_at.is_none() {
             self.ping(&host, now);
         }

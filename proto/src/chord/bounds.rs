@@ -56,7 +56,7 @@ pub(super) const SEARCHES_MAX: usize = 65_536;
 pub(super) const HOPS_MAX: usize = 65_536;
 
 /// First and longest pause of an origin before it tries a failed lookup again.
-pub(super) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(50);
+pub(super) const RETRY_PAUSE_MIN: Duration = Duration::from_millis(10);
 /// See [`RETRY_PAUSE_MIN`].
 pub(super) const RETRY_PAUSE_MAX: Duration = Duration::from_millis(500);
 

@@ -26,6 +26,8 @@ pub(super) struct Search {
     /// When the lookup is repeated or ended.
     due: Duration,
     attempts: u32,
+    /// The time for the result of the next attempt. It doubles with each one.
+    patience: Duration,
     failure: Option<LookupFailure>,
     /// The progress of an iterative lookup.
     pub(super) trail: Trail,
@@ -52,6 +54,7 @@ impl Search {
             deadline,
             due: now,
             attempts: 0,
+            patience: FIRST_PATIENCE,
             failure: None,
             trail: Trail::default(),
             converging: None,
@@ -121,6 +124,8 @@ impl Router {
             return self.fail_search(lookup, reason);
         }
         search.failure = Some(reason);
+        // The messages get through, so the next attempt needs no more time.
+        search.patience = search.patience.min(FIRST_PATIENCE / 2);
         let pause = RETRY_PAUSE_MIN * (1 << search.attempts.min(6));
         self.set_search_timer(lookup, now + pause.min(RETRY_PAUSE_MAX));
     }
@@ -132,6 +137,11 @@ impl Router {
         for (lookup, search) in &mut self.searches {
             if search.failure.is_some() || paths_changed && search.via.is_none() {
                 search.attempts = 0;
+                // The owner answers on a path of its own, which may be replaced a little later.
+                search.patience = match paths_changed {
+                    true => NEW_PATH_PATIENCE / 2,
+                    false => search.patience.min(FIRST_PATIENCE),
+                };
                 repeated.push(*lookup);
             }
         }
@@ -149,7 +159,8 @@ impl Router {
             return self.fail_search(lookup, reason);
         }
         search.attempts += 1;
-        let patience = FIRST_PATIENCE * (1 << search.attempts.min(4));
+        search.patience = (search.patience * 2).min(FIRST_PATIENCE * 16);
+        let patience = search.patience;
         self.set_search_timer(lookup, now + patience);
         self.attempt(lookup, now);
     }
@@ -195,7 +206,7 @@ impl Router {
             ticket,
             target,
             mode,
-            attempts,
+            patience,
             ..
         } = *search;
         let usable = converged
@@ -213,7 +224,7 @@ impl Router {
             reports.push_back((ticket, converged));
         }
         if self.config.retry {
-            self.set_search_timer(lookup, now + FIRST_PATIENCE * (1 << attempts.min(4)));
+            self.set_search_timer(lookup, now + patience);
         }
         self.seek_owner(lookup, first, now);
     }
@@ -304,3 +315,5 @@ fn own_found(
 /// How long an origin waits for the result before it sends the lookup again; doubled with each
 /// attempt.
 const FIRST_PATIENCE: Duration = Duration::from_millis(1000);
+/// The same after the path to a peer has changed.
+const NEW_PATH_PATIENCE: Duration = Duration::from_millis(100);

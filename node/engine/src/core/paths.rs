@@ -118,7 +118,11 @@ pub(super) fn take_request(
             None => close(core, Some(reply)),
         },
         Tunnel::From(origin, frames) if !core.peers.is_refused(&origin) => {
-            let (link, frames) = (core.tunnels.link(reply), codec::frames(frames));
+            let ((link, is_new), frames) = (core.tunnels.link(reply), codec::frames(frames));
+            if is_new {
+                core.peers.handle_tunnel(&origin, now.mono);
+                drain(core);
+            }
             core.handle_frames(link, &origin, Role::Node, frames.map_while(Result::ok), now);
         }
         _ => close(core, Some(reply)),
@@ -234,6 +238,7 @@ fn carry_out(core: &mut Core, output: PeersOutput) {
             }
         }
         PeersOutput::Rerouted(host) => core.owner.handle_unreachable(&host, now),
+        PeersOutput::Stranded(host) => core.gateway.handle_lost(&host, true, now),
         PeersOutput::Suspect(host, is_suspect) => {
             core.router.set_suspect(&host, is_suspect, now);
             core.gateway.set_avoided(&host, is_suspect);

@@ -88,6 +88,8 @@ pub(super) struct Silence {
     pub(super) has_no_listener: bool,
     /// Whether another host or core has found the peer down.
     pub(super) is_confirmed: bool,
+    /// Whether the peer has given up its own link to this host, and uses a tunnel.
+    pub(super) is_mutual: bool,
     /// The witnesses, each with whether it has answered.
     pub(super) asked: BTreeMap<NodeName, bool>,
     /// The first one that has reached the peer, and the peer's features.

@@ -66,10 +66,10 @@ impl Tunnels {
         origins
     }
 
-    /// The number that stands for the link of a tunnel that ends here.
-    pub(crate) fn link(&mut self, reply: ReplyTo) -> u64 {
+    /// The number that stands for the link of a tunnel that ends here, and whether the tunnel is new.
+    pub(crate) fn link(&mut self, reply: ReplyTo) -> (u64, bool) {
         if let Some((link, _)) = self.ends.iter().find(|(_, it)| **it == reply) {
-            return *link;
+            return (*link, false);
         }
         if self.ends.len() >= TUNNELS_MAX {
             self.ends.pop_first();
@@ -77,7 +77,7 @@ impl Tunnels {
         self.opened = self.opened.wrapping_add(1);
         let link = FIRST_LINK | u64::from(self.opened);
         self.ends.insert(link, reply);
-        link
+        (link, true)
     }
 
     /// The way to the witness for the answers on such a link.

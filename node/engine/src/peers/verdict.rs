@@ -41,7 +41,7 @@ impl Peers {
         let is_over = match (is_failing, silence.witness.is_some()) {
             (true, true) => true,
             (true, false) => silence.is_denied() || age >= limit / SUSPECT_PART,
-            (false, true) => age >= limit,
+            (false, true) => silence.is_mutual || age >= limit,
             // A first handshake may be slow, and has deadlines of its own.
             (false, false) if !has_answered => silence.is_confirmed || age >= reach_timeout * 8,
             (false, false) => silence.is_confirmed || age >= limit,
@@ -146,6 +146,11 @@ impl Peers {
         let closed = peers.filter(|(_, it)| it.via().is_some_and(&is_meant));
         for host in Vec::from_iter(closed.map(|(host, _)| host.clone())) {
             self.fail(&host, true, now);
+        }
+        for (host, peer) in &mut self.table {
+            if peer.last_via.take_if(|via| is_meant(via)).is_some() && peer.path == Path::Direct {
+                self.outputs.push_back(PeersOutput::Stranded(host.clone()));
+            }
         }
     }
 
