@@ -398,6 +398,13 @@ impl Core {
         self.pager.handle_timeout(now);
         self.router.handle_timeout(now);
         self.gateway.handle_timeout(&mut self.router, now);
+        let counters = [
+            &self.counters,
+            self.gateway.counters(),
+            self.owner.counters(),
+        ];
+        let requests = counters.into_iter().map(Counters::requests).sum();
+        self.owner.note_requests(requests, now);
         self.owner.handle_timeout(now);
     }
 

@@ -148,6 +148,12 @@ impl Counters {
         }
     }
 
+    /// A number that grows with each request of a client, also of one of another node.
+    pub(super) const fn requests(&self) -> u64 {
+        let served = self.gets + self.puts + self.deletes;
+        served + self.gateway_requests + self.owner_requests + self.lookups_client
+    }
+
     /// The sum of these counts and others.
     #[must_use]
     pub fn plus(mut self, other: &Self) -> Self {

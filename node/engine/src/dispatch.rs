@@ -81,7 +81,9 @@ pub(super) fn unserved(
     now: Now,
 ) -> Detour {
     match owner.former_host(request.slot(), now) {
-        None if !asker.is_client() => Detour::Refuse(FailureCode::NotMember),
+        None if !asker.is_client() && owner.serving(request) != Serving::Here => {
+            Detour::Refuse(FailureCode::NotMember)
+        }
         former_host => Detour::Retry(former_host),
     }
 }

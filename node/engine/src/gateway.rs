@@ -287,7 +287,10 @@ impl Gateway {
         if matches!(operation.stage, Stage::Relay { .. }) {
             return self.relay_answered(number, message.clone(), router, now);
         }
-        if operation.is_passed_on(router) && retries::is_refusal(message) {
+        if operation.is_passed_on(router)
+            && retries::is_refusal(message)
+            && !operation.may_wait_here(router, now)
+        {
             // The other node's gateway tries again by itself.
             let failed = failure(FailureCode::NotMember);
             return self.finish(number, Answer::Failed(failed), now);
@@ -343,7 +346,7 @@ impl Gateway {
     /// Call this at the time given by [`Gateway::poll_timeout`]. Ends operations that are past
     /// their deadlines, and continues those that have waited long enough.
     pub(super) fn handle_timeout(&mut self, router: &mut Router, now: Now) {
-        if !self.sweep.begin(now.mono) {
+        if !self.sweep.begin(self.operations.capacity(), now.mono) {
             return;
         }
         let is_due = |it: &Operation| it.due() <= now.mono;
@@ -357,8 +360,12 @@ impl Gateway {
                 if matches!(operation.stage, Stage::Owner { .. }) {
                     router.forget(&operation.position);
                 }
+                let code = match operation.is_held() {
+                    true => FailureCode::NotMember,
+                    false => FailureCode::NoRoute,
+                };
                 self.outputs.extend(operation.note_silence(now));
-                self.fail(number, FailureCode::NoRoute, now);
+                self.fail(number, code, now);
             } else if operation.is_relay_due(now) && relays > 0 {
                 relays -= 1;
                 self.relay(number, router, now);
@@ -503,7 +510,7 @@ impl Gateway {
         operation.end_queue(now);
         self.sweep.expect(operation.due());
         let is_own = router.owns(&operation.position);
-        if is_own && matches!(operation.task, Task::Request(_)) {
+        if is_own && matches!(operation.task, Task::Request(_)) || operation.is_held() {
             self.outputs.push_back(Step::Serve(number));
         } else {
             self.seek(number, is_own, router, now);

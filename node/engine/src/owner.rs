@@ -125,6 +125,8 @@ pub struct Owner {
     /// Hosts that pass their requests on to this one, and that its view does not name.
     wards: BTreeSet<NodeName>,
     sweep: Sweep,
+    /// The number of the core's requests at its last timeout.
+    requests_seen: u64,
     /// A wait ends so long before the client's own deadline, which then gets the reason and not a bare
     /// timeout.
     margin: Duration,
@@ -214,6 +216,7 @@ impl Owner {
             set_aside: Vec::new(),
             wards: BTreeSet::new(),
             sweep: Sweep::default(),
+            requests_seen: 0,
             margin: margin(config.request_deadline),
             counters: Counters::default(),
             commit_times: CommitTimes::default(),
@@ -569,7 +572,7 @@ impl Owner {
         if self.evictor.is_on() {
             eviction::handle_timeout(self, now);
         }
-        if self.sweep.begin(now.mono) {
+        if self.sweep.begin(usize::MAX, now.mono) {
             self.end_overdue(now);
             if let Some(due) = self.replies.next_due() {
                 self.sweep.expect(due.saturating_sub(self.margin));

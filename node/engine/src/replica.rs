@@ -13,7 +13,8 @@
 //! - `stream` sends the writes, and counts the hosts that have them. `writes` has their way,
 //!   through `senders` and `receipts`, which all slots share.
 //!
-//! This file passes each input to the slots that it concerns. `scheduler` paces their work.
+//! This file passes each input to the slots that it concerns, by one of the ways in `steps`. The slots
+//! share `reach` (the other hosts), `scheduler` (the pace of their work) and `outbox`.
 //!
 //! After any call that takes `&mut self`, call [`Replica::poll_output`] until it returns `None`,
 //! then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
@@ -28,7 +29,9 @@ mod floors;
 mod follower;
 mod group;
 mod leadership;
+mod leaving;
 pub mod message;
+mod outbox;
 mod output;
 mod placement;
 mod queries;
@@ -36,13 +39,16 @@ mod reach;
 mod receipts;
 mod records;
 mod repair;
+mod room;
 mod route;
 mod scheduler;
 mod senders;
 mod session;
 mod slot;
 mod slots;
+mod steps;
 mod stream;
+mod timers;
 mod unhashed;
 mod writes;
 
@@ -58,15 +64,15 @@ use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 
-use self::context::{Context, Host};
+use self::context::Host;
 pub use self::doubt::{DoubtReport, DoubtRules};
 use self::evidence::Evidence;
 use self::message::{HAS_ROOM, PROBE_ROUND, ROOM_ROUND};
 pub(crate) use self::message::{NO_ROUND, PUSHED};
 pub use self::output::{Copies, CopiesReport, ReplicaConfig, ReplicaOutput};
 pub use self::placement::{Placement, Placement as Places, choose_hosts};
-use self::reach::LOOK_PAUSE;
 use self::receipts::Receipts;
+use self::scheduler::Scheduler;
 use self::slot::Loss;
 pub use self::slot::{SlotState, SlotState as Share};
 use self::slots::Slots;
@@ -90,8 +96,6 @@ pub struct Replica {
     untold: BTreeSet<NodeName>,
     /// When the hosts are tried next that slots in doubt wait for, or that a full host may yield to.
     probe_at: Option<Duration>,
-    /// When the disk was last seen full.
-    full_at: Duration,
     /// No slot has anything to do before this time.
     next_look: Option<Duration>,
     steps: Unhashed<u64>,
@@ -110,7 +114,7 @@ impl Replica {
         let mut placement = Placement::new(params, name, config.copies);
         placement.set_zone(name, config.zone);
         Self {
-            host: Host::new(config, placement),
+            host: Host::new(config, placement, Scheduler::new(&slots)),
             slots: Slots::new(slots),
             receipts: Receipts::default(),
             is_retired: false,
@@ -119,7 +123,6 @@ impl Replica {
             told: BTreeSet::new(),
             untold: BTreeSet::new(),
             probe_at: None,
-            full_at: Duration::ZERO,
             next_look: None,
             steps: Unhashed(0),
         }
@@ -135,7 +138,7 @@ impl Replica {
     pub fn begin_marks(&mut self, tie: u64, founds: bool, copies: &mut impl Copies, now: Now) {
         self.host.tie = Some(tie);
         let floor = copies.stamp();
-        self.step_each(self.slots.all(), copies, now, |state, cx| {
+        self.tell_each(self.slots.all(), copies, now, |state, cx| {
             state.begin_marks(founds.then_some(tie), floor, cx);
         });
     }
@@ -183,7 +186,7 @@ impl Replica {
         {
             return;
         }
-        host.number_at_change = host.number;
+        host.outbox.number_at_change = host.outbox.number;
         if is_back {
             host.is_leaving = false;
             self.told.clear();
@@ -215,7 +218,7 @@ impl Replica {
     /// Notes the zone of a host.
     pub fn handle_zone(&mut self, host: &NodeName, zone: Zone, copies: &mut impl Copies, now: Now) {
         if self.host.placement.set_zone(host, zone) {
-            self.host.number_at_change = self.host.number;
+            self.host.outbox.number_at_change = self.host.outbox.number;
             self.advance_all(copies, now);
         }
     }
@@ -229,7 +232,7 @@ impl Replica {
         now: Now,
     ) {
         if self.host.placement.set_wanted(host, wanted) {
-            self.host.number_at_change = self.host.number;
+            self.host.outbox.number_at_change = self.host.outbox.number;
             self.advance_all(copies, now);
         }
     }
@@ -262,7 +265,7 @@ impl Replica {
         // After many joins at once, the serving host is not among the successors of its other slots either.
         if ask == Ask::Remind
             && !self.slots.doubtful.is_empty()
-            && self.host.reminding.insert(from.clone())
+            && self.host.reach.reminding.insert(from.clone())
         {
             let has_missed = |it: &SlotState| {
                 it.leadership
@@ -298,7 +301,10 @@ impl Replica {
         };
         self.host.reach.note_answer(from, now.mono);
         if round == ROOM_ROUND {
-            return self.note_room(from, reply == HAS_ROOM, copies, now);
+            if self.host.room.note_other(from, reply == HAS_ROOM) {
+                self.advance_all(copies, now);
+            }
+            return;
         }
         let is_refusal = reply == Reply::Failed && state.leadership.is_leading();
         if is_refusal {
@@ -308,10 +314,10 @@ impl Replica {
         let is_back = self.host.reach.hear(from);
         match reply {
             Reply::Stored { number } if number != PUSHED => {
-                let peer = self.host.senders.id(from);
-                self.host.senders.end_single(peer, number);
+                let peer = self.host.outbox.senders.id(from);
+                self.host.outbox.senders.end_single(peer, number);
                 self.confirm(slot, peer, number, copies.committed());
-                self.hand_over(copies, now);
+                self.after_answers(copies, now);
             }
             Reply::Fetched { .. } if round == PROBE_ROUND => {
                 let misses = |evidence: &Evidence| evidence.missing().any(|it| it == from);
@@ -340,7 +346,7 @@ impl Replica {
                     } else {
                         state.stream.closed_at()
                     };
-                    cx.host.senders.end_singles(from, slot, upto);
+                    cx.host.outbox.senders.end_singles(from, slot, upto);
                 }
             }),
         }
@@ -351,7 +357,12 @@ impl Replica {
 
     /// Stretches the deadlines of progress, because this core or a peer is short of processor time.
     pub(crate) const fn set_slack(&mut self, slack: Duration) {
-        self.host.slack.0 = slack;
+        self.host.reach.slack.0 = slack;
+    }
+
+    /// The core has had requests of clients, so background work has to leave time for the next ones.
+    pub(crate) fn note_clients(&mut self, now: Now) {
+        self.host.scheduler.note_clients(now.mono);
     }
 
     /// A host has a path again.
@@ -396,28 +407,21 @@ impl Replica {
     pub fn handle_unreachable(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
         // A host that leaves has to remember which others have left.
         if !self.host.is_leaving {
-            self.host.left.remove(host);
+            self.host.reach.left.remove(host);
         }
         self.untold.remove(host);
-        if let Some(writable) = &mut self.host.writable {
-            writable.remove(host);
-        }
-        self.host.senders.close(host);
+        self.host.room.note_other(host, false);
+        self.host.outbox.senders.close(host);
         self.lose(host, Loss::Link, copies, now);
     }
 
     /// A host leaves the ring. It serves nothing any more, but still hands over records.
     pub fn handle_leaving(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
-        self.host.left.insert(host.clone());
+        self.host.reach.left.insert(host.clone());
         let is_meant = |state: &SlotState| state.leadership.is_leading() || state.depends_on(host);
-        self.step_all(is_meant, copies, now, |state, cx| {
+        self.tell_each(self.slots.select(is_meant), copies, now, |state, cx| {
             state.handle_leaving(host, cx);
         });
-    }
-
-    /// A host has confirmed that it knows that this one leaves.
-    pub fn handle_told(&mut self, host: &NodeName) {
-        self.untold.remove(host);
     }
 
     /// This core did not run for longer than [`ReplicaConfig::pause_max`], so that others may have
@@ -442,7 +446,7 @@ impl Replica {
             self.lapse(slot);
         }
         self.receipts
-            .flush(copies.committed(), &mut self.host.outputs);
+            .flush(copies.committed(), &mut self.host.outbox.outputs);
         self.step_all(
             |it| it.is_waiting(kept) || it.stream.last_lsn() > Some(kept),
             copies,
@@ -457,69 +461,12 @@ impl Replica {
         for slot in self.slots.take_waiting() {
             self.step(slot, copies, now, |_, _| {});
         }
-        self.hand_over(copies, now);
-        if self.keeps_marks() && copies.is_full() {
-            self.full_at = now.mono;
-            if self.host.writable.is_none() {
-                (self.host.writable, self.probe_at) = (Some(BTreeSet::new()), Some(now.mono));
-                self.probe(copies, now);
-                self.expect(self.probe_at);
-            }
+        self.after_answers(copies, now);
+        if self.keeps_marks() && copies.is_full() && self.host.room.note_own(true, now.mono) {
+            self.probe_at = Some(now.mono);
+            self.probe(copies, now);
+            self.expect(self.probe_at);
         }
-    }
-
-    /// Call this at the time given by [`Replica::poll_timeout`].
-    pub fn handle_timeout(&mut self, copies: &mut impl Copies, now: Now) {
-        if self.next_look.take_if(|at| *at <= now.mono).is_none() {
-            return;
-        }
-        self.retry_away(copies, now);
-        self.probe(copies, now);
-        self.replace_lost(copies, now);
-        if let Some(slot) = self.host.setting_aside.pop_first() {
-            self.step(slot, copies, now, |state, cx| {
-                // A claim may need the copy after all, and merge other records into it.
-                if cx.standing().is_stale && state.leadership.is_holder() {
-                    cx.set_aside();
-                }
-            });
-        }
-        let patience = self.host.urgent_patience();
-        let due = self.slots.take_due(patience, now.mono);
-        let mut stalled = BTreeSet::from_iter(self.check_streams(copies, now));
-        for &slot in &due {
-            let cx = Context {
-                slot,
-                now,
-                host: &mut self.host,
-                copies,
-            };
-            stalled.extend(self.slots.get_mut(slot).stalled(&cx));
-        }
-        for host in stalled {
-            self.lose(&host, Loss::Stall, copies, now);
-        }
-        self.step_each(due, copies, now, SlotState::handle_timeout);
-        self.hand_over(copies, now);
-        let next = [
-            self.slots.next_due(patience),
-            self.host
-                .senders
-                .waiting()
-                .map(|(_, since)| since + self.host.patience())
-                .min(),
-            self.host.reach.retry_at(),
-            self.places().next_given_up(),
-            self.host.scheduler.next_due(now.mono),
-            self.probe_at,
-            self.leaves_by,
-            self.host.setting_aside.first().map(|_| now.mono),
-        ];
-        self.next_look = next
-            .into_iter()
-            .flatten()
-            .min()
-            .map(|at| at.max(now.mono + LOOK_PAUSE));
     }
 
     /// The version stamp of the next write of a slot, if the clock must not give it.
@@ -542,33 +489,14 @@ impl Replica {
         }
     }
 
-    /// Finishes the writes in progress and stops to serve, because this host is about to leave the
-    /// ring: for good, or until it starts again. See [`Replica::has_handed_over`].
-    pub fn retire(&mut self, is_for_good: bool, copies: &impl Copies, now: Now) {
-        (self.is_retired, self.host.is_gone) = (true, is_for_good);
-        if self.is_quiet() {
-            return self.leave(copies, now);
-        }
-        let until = now.mono + self.host.config.reach_timeout;
-        self.leaves_by = Some(until);
-        self.expect(self.leaves_by);
-        for slot in self.slots.select(|it| it.leadership.is_leading()) {
-            self.slots.get_mut(slot).stream.yield_until(Some(until * 2));
-            self.refile(slot, copies, now);
-        }
-    }
-
-    /// When [`Replica::handle_timeout`] is due, in monotonic time.
-    #[must_use]
-    pub const fn poll_timeout(&self) -> Option<Duration> {
-        self.next_look
-    }
-
     /// The next effect.
     pub fn poll_output(&mut self) -> Option<ReplicaOutput> {
-        self.host.senders.flush(&mut self.host.outputs);
+        self.host
+            .outbox
+            .senders
+            .flush(&mut self.host.outbox.outputs);
         loop {
-            match self.host.outputs.pop_front()? {
+            match self.host.outbox.outputs.pop_front()? {
                 // A later request of the same turn counts on the records.
                 ReplicaOutput::Drop { slot }
                     if !self.slots.get_mut(slot).follower.is_dropping() => {}
@@ -579,137 +507,10 @@ impl Replica {
 }
 
 impl Replica {
-    /// Passes an input to a slot, and lets it take its next steps. Then the slots go on that have
-    /// waited for the credit that it returns.
-    fn step(
-        &mut self,
-        slot: Slot,
-        copies: &mut dyn Copies,
-        now: Now,
-        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
-    ) {
-        self.step_alone(slot, copies, now, input);
-        self.resume(copies, now);
-    }
-
-    fn step_alone(
-        &mut self,
-        slot: Slot,
-        copies: &mut dyn Copies,
-        now: Now,
-        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
-    ) {
-        let was_whole = self.is_whole();
-        self.steps.0 += 1;
-        let state = self.slots.get_mut(slot);
-        let mut cx = Context {
-            slot,
-            now,
-            host: &mut self.host,
-            copies,
-        };
-        input(state, &mut cx);
-        state.advance(&mut cx);
-        self.host.scheduler.hurried = None;
-        self.refile(slot, copies, now);
-        if self.is_whole() && !was_whole {
-            self.host.reminding.clear();
-            self.host.is_new = false;
-        }
-    }
-
-    fn resume(&mut self, copies: &mut dyn Copies, now: Now) {
-        while let Some(slot) = self.host.scheduler.next(now.mono) {
-            self.step_alone(slot, copies, now, |_, _| {});
-        }
-        self.expect(self.host.scheduler.next_due(now.mono));
-    }
-
-    /// The same for the slots that are meant, and not idle.
-    fn step_all(
-        &mut self,
-        is_meant: impl Fn(&SlotState) -> bool,
-        copies: &mut dyn Copies,
-        now: Now,
-        input: impl Fn(&mut SlotState, &mut Context<'_>),
-    ) {
-        self.step_each(self.slots.select(is_meant), copies, now, input);
-    }
-
-    fn step_each(
-        &mut self,
-        slots: Vec<Slot>,
-        copies: &mut dyn Copies,
-        now: Now,
-        input: impl Fn(&mut SlotState, &mut Context<'_>),
-    ) {
-        for slot in slots {
-            self.step_alone(slot, copies, now, &input);
-        }
-        self.resume(copies, now);
-    }
-
-    fn advance_all(&mut self, copies: &mut dyn Copies, now: Now) {
-        self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
-    }
-
-    fn refile(&mut self, slot: Slot, copies: &dyn Copies, now: Now) {
-        let due = self
-            .slots
-            .refile(slot, &mut self.host, copies.committed(), now.mono);
-        self.expect(due.map(|at| {
-            if at < now.mono {
-                now.mono + LOOK_PAUSE
-            } else {
-                at
-            }
-        }));
-        self.expect(
-            self.host
-                .setting_aside
-                .first()
-                .map(|_| now.mono + LOOK_PAUSE),
-        );
-        if self.probe_at.is_none() && !self.slots.doubtful.is_empty() {
-            self.probe_at = Some(now.mono + PROBE_PAUSE);
-            self.expect(self.probe_at);
-        }
-    }
-
-    fn expect(&mut self, due: Option<Duration>) {
-        self.next_look = self.next_look.into_iter().chain(due).min();
-    }
-
-    /// Goes on with the hand-overs that have waited for the answers to writes.
-    #[inline]
-    fn hand_over(&mut self, copies: &mut dyn Copies, now: Now) {
-        while let Some(slot) = self.slots.drained.pop() {
-            self.step(slot, copies, now, |_, _| {});
-        }
-        if self
-            .leaves_by
-            .is_some_and(|at| at <= now.mono || self.is_quiet())
-        {
-            self.leave(copies, now);
-        }
-    }
-
-    /// Another host has told this one, whose disk is full, whether it has room.
-    fn note_room(&mut self, host: &NodeName, has_room: bool, copies: &mut dyn Copies, now: Now) {
-        let Some(writable) = &mut self.host.writable else {
-            return;
-        };
-        if !has_room {
-            writable.remove(host);
-        } else if writable.insert(host.clone()) {
-            self.advance_all(copies, now);
-        }
-    }
-
     /// Goes on without a host that is out of reach or does not do its part.
     fn lose(&mut self, host: &NodeName, loss: Loss, copies: &mut dyn Copies, now: Now) {
-        self.host.senders.give_up(host);
-        self.host.detours.0.lose(host);
+        self.host.outbox.senders.give_up(host);
+        self.host.reach.detours.0.lose(host);
         let retry_at = self.host.reach.lose(host, now.mono);
         self.expect(Some(retry_at));
         // Each send to a dead host ends here, which must not cost a pass over all slots.
@@ -726,36 +527,7 @@ impl Replica {
             }
             None => self.slots.select(|it| it.depends_on(host)),
         };
-        self.step_each(slots, copies, now, |state, cx| state.lose(host, loss, cx));
-    }
-
-    /// Stops to serve, because this host is in no ring.
-    fn leave(&mut self, copies: &dyn Copies, now: Now) {
-        self.leaves_by = None;
-        if std::mem::replace(&mut self.host.is_leaving, true) {
-            return;
-        }
-        self.was_empty = copies.committed() == copies.appended();
-        for slot in self.slots.all() {
-            self.was_empty &= !copies.has_records(slot);
-            self.slots
-                .get_mut(slot)
-                .leave(slot, &mut self.host, copies, now.mono);
-            self.refile(slot, copies, now);
-        }
-        self.tell_leaving();
-    }
-
-    fn tell_leaving(&mut self) {
-        self.host.senders.flush(&mut self.host.outputs);
-        for to in self.host.placement.neighbours() {
-            if self.told.insert(to.clone()) {
-                self.untold.insert(to.clone());
-                self.host
-                    .outputs
-                    .push_back(ReplicaOutput::Leaving { to: to.clone() });
-            }
-        }
+        self.tell_each(slots, copies, now, |state, cx| state.lose(host, loss, cx));
     }
 
     /// After a change of the ring, asks each followed host about one slot, and each host of a group
@@ -763,16 +535,13 @@ impl Replica {
     fn check_partners(&mut self, copies: &mut dyn Copies, now: Now) {
         let mut asked = BTreeMap::new();
         for (slot, state) in self.slots.iter_active() {
-            let is_former = |it: &&NodeName| {
-                state.leadership.group().is_some() && !self.places().holders(slot).contains(it)
-            };
-            for host in state
-                .repair
-                .in_sync()
-                .iter()
-                .filter(is_former)
-                .chain(state.followed())
-            {
+            let holders = state
+                .leadership
+                .group()
+                .map(|_| self.places().holders(slot));
+            let is_former = |it: &&NodeName| holders.as_ref().is_some_and(|all| !all.contains(it));
+            let in_sync = state.repair.in_sync().iter();
+            for host in in_sync.filter(is_former).chain(state.followed()) {
                 if !asked.contains_key(host) {
                     asked.insert(host.clone(), slot);
                 }
@@ -787,101 +556,7 @@ impl Replica {
             });
         }
     }
-
-    /// Tries to reach the hosts that are away, each with the comparison of one slot. Forgets those
-    /// that should have no copy.
-    fn retry_away(&mut self, copies: &mut dyn Copies, now: Now) {
-        let (hosts, refused) = self.host.reach.take_retries(now.mono);
-        for slot in refused {
-            self.step(slot, copies, now, |_, _| {});
-        }
-        for host in hosts {
-            let needs_it = |(slot, state): &(Slot, &SlotState)| {
-                state.leadership.is_complete() && state.targets(*slot, &self.host).contains(&host)
-            };
-            let slot = self
-                .slots
-                .iter_active()
-                .find(needs_it)
-                .map(|(slot, _)| slot);
-            match slot {
-                Some(slot) => self.step(slot, copies, now, |state, cx| {
-                    state.repair.compare(&host, true, cx);
-                }),
-                None => self.host.reach.forget(&host),
-            }
-        }
-    }
-
-    /// Tries to reach the hosts that the claims of slots in doubt have missed. A full host asks its
-    /// neighbours whether they have room.
-    fn probe(&mut self, copies: &dyn Copies, now: Now) {
-        if self.probe_at.take_if(|at| *at <= now.mono).is_none() {
-            return;
-        }
-        let mut missing = BTreeMap::new();
-        for (slot, state) in self.slots.iter_active() {
-            let hosts = state
-                .leadership
-                .doubtful()
-                .into_iter()
-                .flat_map(Evidence::missing);
-            missing.extend(hosts.map(|host| (host, slot)));
-        }
-        let mut asked = Vec::from_iter(
-            missing
-                .into_iter()
-                .map(|(host, slot)| (host.clone(), slot, PROBE_ROUND)),
-        );
-        if copies.is_full() {
-            self.full_at = now.mono;
-        } else if now.mono >= self.full_at + ROOM_TIME {
-            self.host.writable = None;
-        }
-        if self.host.writable.is_some() {
-            self.probe_at = Some(now.mono + PROBE_PAUSE);
-            let hosts = BTreeSet::from_iter(self.places().neighbours());
-            let slot = self.slots.iter().next().map(|(slot, _)| slot);
-            asked.extend(
-                hosts
-                    .into_iter()
-                    .filter_map(|it| Some((it.clone(), slot?, ROOM_ROUND))),
-            );
-        }
-        for (host, slot, round) in asked {
-            self.host
-                .ask(&host, slot, round, Ask::Fetch { keys: Vec::new() });
-            self.probe_at = Some(now.mono + PROBE_PAUSE);
-        }
-    }
-
-    /// Gives up the lost hosts that have not come back in time. Other hosts get copies in their
-    /// place, for a few slots at a time, so that enough time is left for clients.
-    fn replace_lost(&mut self, copies: &mut dyn Copies, now: Now) {
-        if !self.host.placement.give_up_overdue(now.mono) {
-            return;
-        }
-        let portion =
-            (self.host.config.repair_delay / REPAIR_SHARE).min(REPAIR_TIME_MAX) / REPAIR_PORTIONS;
-        self.step_all(SlotState::is_of_interest, copies, now, |state, cx| {
-            if !state.is_urgent() && !cx.holders().iter().all(|it| state.repair.is_in_sync(it)) {
-                state
-                    .repair
-                    .rest(now.mono + portion * (u32::from(cx.slot.number()) % REPAIR_PORTIONS));
-            }
-        });
-    }
 }
-
-/// A full host takes its slots back when it has had room for so long. Compaction may free a segment
-/// that is full again at once.
-const ROOM_TIME: Duration = Duration::from_secs(3);
-const PROBE_PAUSE: Duration = Duration::from_millis(400);
-/// The copies of a lost host are replaced within this share of `repair_delay`, but within no more
-/// than this time, in so many portions.
-const REPAIR_SHARE: u32 = 4;
-const REPAIR_TIME_MAX: Duration = Duration::from_secs(4);
-const REPAIR_PORTIONS: u32 = 64;
 
 #[cfg(test)]
 mod tests;

@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
-/// The times of the next sweep and of the last one.
+/// The time of the next sweep.
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
     next: Option<Duration>,
-    last: Duration,
+    /// The next sweep comes no earlier.
+    rests_until: Duration,
 }
 
 impl Sweep {
@@ -17,18 +18,19 @@ impl Sweep {
         if self.next.is_some_and(|next| next <= due) {
             return;
         }
-        let by = due.max(self.last + SWEEP_INTERVAL);
+        let by = due.max(self.rests_until);
         self.next = Some(self.next.map_or(by, |earlier| earlier.min(by)));
     }
 
-    /// Whether it is time for a sweep. The caller then does it, and passes the next deadline to
-    /// [`Sweep::expect`].
-    pub(super) fn begin(&mut self, now: Duration) -> bool {
+    /// Whether it is time for a sweep through so many operations. The caller then does it, and passes
+    /// the next deadline to [`Sweep::expect`].
+    pub(super) fn begin(&mut self, operations: usize, now: Duration) -> bool {
         if self.next.is_none_or(|by| by > now) {
             return false;
         }
         self.next = None;
-        self.last = now;
+        let operations = u32::try_from(operations).unwrap_or(u32::MAX);
+        self.rests_until = now + (REST_PER_OPERATION * operations).min(SWEEP_INTERVAL);
         true
     }
 
@@ -38,5 +40,6 @@ impl Sweep {
     }
 }
 
-/// The least time between two sweeps.
+/// A sweep delays the next one by this time for each operation, up to [`SWEEP_INTERVAL`].
+const REST_PER_OPERATION: Duration = Duration::from_micros(20);
 pub(super) const SWEEP_INTERVAL: Duration = Duration::from_millis(20);

@@ -90,6 +90,8 @@ pub(super) struct Operation {
     pub(super) failures: u16,
     /// Whether it was sent to a host that the ring does not name for the key.
     pub(super) is_diverted: bool,
+    /// Whether it came back from a shard of this node, which did not serve its slot.
+    pub(super) is_taken_back: bool,
     /// Whether the path on which it was last sent has ended, so that no answer comes.
     pub(super) is_stranded: bool,
     /// Whether a peer has read an attempt too late.
@@ -112,6 +114,7 @@ impl Operation {
             asked: 0,
             failures: 0,
             is_diverted: false,
+            is_taken_back: false,
             is_stranded: false,
             was_late: false,
         }
@@ -142,6 +145,20 @@ impl Operation {
     /// repeats it if this node fails.
     pub(super) fn is_passed_on(&self, router: &Router) -> bool {
         !self.terms.asker.is_client() && (self.is_diverted || router.owns(&self.position))
+    }
+
+    /// Whether it is the request of another gateway, and waits until this node serves its slot.
+    pub(super) const fn is_held(&self) -> bool {
+        self.is_taken_back && !self.terms.asker.is_client() && self.peer().is_none()
+    }
+
+    /// Whether the request of another gateway may still wait here. That gateway cannot tell when this
+    /// node begins to serve. Without a time limit, a write could replace the client's next one.
+    pub(super) fn may_wait_here(&self, router: &Router, now: Now) -> bool {
+        let is_valid = |id: WriteId| id.left_ms(now.wall_ms).is_some_and(|left| left > 0);
+        now.mono < self.terms.since + HOLD_MAX
+            && self.task.write_id().is_none_or(is_valid)
+            && router.owns(&self.position)
     }
 
     /// Whether the operation is a write. Its outcome is unknown if the answer is lost.
@@ -315,6 +332,11 @@ impl Operations {
         self.slots.len() - self.free.len()
     }
 
+    /// The number of places that a pass over all operations looks at.
+    pub(super) const fn capacity(&self) -> usize {
+        self.slots.len()
+    }
+
     /// Bytes of values that operations hold until they end.
     pub(super) const fn held_bytes(&self) -> usize {
         self.held_bytes
@@ -451,6 +473,8 @@ const OWNER_PATIENCE_RTOS: u32 = 4;
 const READ_PATIENCE_MIN: Duration = Duration::from_millis(250);
 /// The same for a write. It is longer, because asking twice is worse than waiting.
 const WRITE_PATIENCE_MIN: Duration = Duration::from_secs(1);
+/// The longest time for which a node holds the request of another gateway, well within its patience.
+const HOLD_MAX: Duration = Duration::from_millis(100);
 /// The distance at which slots are prefetched.
 const SLOTS_AHEAD: usize = 2;
 

@@ -98,6 +98,9 @@ impl Gateway {
         let Some(number) = self.admit_request(&terms, &mut request, Duration::MAX) else {
             return;
         };
+        if let Some(operation) = self.operations.get_mut(number) {
+            operation.is_taken_back = true;
+        }
         if let Some(host) = former_host {
             self.pass_on(number, &host, router, now);
         } else if router.owns(&position) {
@@ -128,9 +131,12 @@ impl Gateway {
         now: Now,
     ) -> Option<(Terms, Request<Vec<u8>>)> {
         let operation = self.operations.get_mut(number)?;
-        if !operation.terms.asker.is_client() && operation.is_write() {
-            // The gateway of another node repeats its writes itself. This one may be old: applied
-            // now, it could replace the client's next write.
+        let is_foreign = !operation.terms.asker.is_client();
+        if is_foreign
+            && (operation.is_write() || operation.is_taken_back)
+            && !operation.may_wait_here(router, now)
+        {
+            // The gateway of the other node tries again by itself.
             let failed = failure(FailureCode::NotMember);
             self.end(number, Answer::Failed(failed), now);
             return None;

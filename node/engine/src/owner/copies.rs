@@ -79,6 +79,13 @@ impl Owner {
         self.replica.set_slack(slack);
     }
 
+    /// Takes the number of requests that the core has had so far.
+    pub(crate) fn note_requests(&mut self, requests: u64, now: Now) {
+        if std::mem::replace(&mut self.requests_seen, requests) != requests {
+            self.replica.note_clients(now);
+        }
+    }
+
     /// Whether this core has begun to serve a slot since the last call.
     pub(crate) fn take_opened(&mut self) -> bool {
         self.replica.take_opened()

@@ -94,7 +94,7 @@ impl Settling {
     }
 }
 
-const URGENT_PAUSE: Duration = Duration::from_millis(30);
+const URGENT_PAUSE: Duration = Duration::from_millis(10);
 const JOIN_PAUSE: Duration = Duration::from_millis(150);
 const VIEW_PAUSE: Duration = Duration::from_millis(400);
 /// The longest wait after the last change of the own arcs.

@@ -109,7 +109,7 @@ impl CatchUp {
             cx.host.urgent_patience()
         };
         (self.is_asked, self.due) = (true, cx.now.mono + timeout);
-        let has_room = cx.host.writable.is_none() && !cx.copies.is_full();
+        let has_room = !cx.host.room.is_lacking() && !cx.copies.is_full();
         self.is_full |= !has_room;
         let (at_ms, is_full) = (cx.now.wall_ms, self.is_full);
         let ask = GroupAsk::CatchUp {
@@ -223,7 +223,7 @@ impl Learners {
     /// Sends all learners to another host.
     pub(super) fn refer(&mut self, other: &NodeName, host: &mut Host) {
         for Unhashed(to) in self.0.drain(..).filter_map(|it| it.to) {
-            host.reply(
+            host.outbox.reply(
                 to,
                 Reply::Elsewhere {
                     host: other.clone(),
@@ -244,7 +244,7 @@ impl Learners {
         for learner in self.0.iter_mut().filter(|it| it.is_ready(&has_records)) {
             if let Some(Unhashed(to)) = learner.to.take() {
                 (learner.until, learner.is_full) = (now + RETRY, false);
-                host.reply(
+                host.outbox.reply(
                     to,
                     Reply::Group(GroupReply::Progress(term, Progress::Ready)),
                 );

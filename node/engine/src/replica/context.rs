@@ -1,6 +1,6 @@
 //! The state that all slots of a core share, and the context in which one slot takes a step.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,17 +12,16 @@ use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 
-use super::detours::Detours;
 use super::doubt::DoubtRules;
 use super::floor_table::Floors;
-use super::message::{NO_ROUND, PUSHED, copy_of, record_of};
+use super::message::{NO_ROUND, copy_of, record_of};
+use super::outbox::{Outbox, intern};
 use super::output::{Copies, ReplicaConfig, ReplicaOutput};
 use super::placement::Placement;
 use super::reach::Reach;
 use super::records::size;
-use super::route::{Route, Write};
+use super::room::Room;
 use super::scheduler::{Scheduler, Work};
-use super::senders::Senders;
 use super::unhashed::Unhashed;
 
 /// This host, as one core knows it.
@@ -34,19 +33,12 @@ pub(super) struct Host {
     pub(super) tie: Option<u64>,
     pub(super) placement: Placement,
     pub(super) reach: Reach,
-    /// The deadlines of progress count on this time beyond `reach_timeout`.
-    pub(super) slack: Unhashed<Duration>,
-    pub(super) detours: Unhashed<Detours>,
     pub(super) floors: Unhashed<Floors>,
     /// Large slots with stale records that are still to be set aside.
     pub(super) setting_aside: BTreeSet<Slot>,
     pub(super) scheduler: Scheduler,
-    /// While this host's disk is full: the hosts that have said since then that theirs have room.
-    pub(super) writable: Option<BTreeSet<NodeName>>,
-    /// Hosts that have left the ring and may still hand over records.
-    pub(super) left: BTreeSet<NodeName>,
-    /// Hosts that serve slots of this one. They may not be among the hosts after this one.
-    pub(super) reminding: BTreeSet<NodeName>,
+    pub(super) outbox: Outbox,
+    pub(super) room: Room,
     /// Whether this host has not served all its slots since it joined the ring.
     pub(super) is_new: bool,
     /// Whether a partition has just healed. The ring still names this host for too many slots, so
@@ -55,10 +47,6 @@ pub(super) struct Host {
     /// Whether this host leaves the ring or has left it, and whether it will not come back.
     pub(super) is_leaving: bool,
     pub(super) is_gone: bool,
-    /// The number of the last write that was sent to holders.
-    pub(super) number: u64,
-    /// The same when the holders last changed. A host that is no holder has no later write.
-    pub(super) number_at_change: u64,
     /// The ticket of the last standing that was set.
     pub(super) ticket: u64,
     /// See [`super::DoubtReport`].
@@ -66,47 +54,29 @@ pub(super) struct Host {
     pub(super) given_up: u64,
     /// The groups of recent marks. Most slots have the same group as many others.
     groups: Unhashed<BTreeSet<Arc<[NodeName]>>>,
-    /// The same for routes.
-    routes: Unhashed<BTreeSet<Arc<Route>>>,
-    pub(super) senders: Senders,
-    /// The slots whose next answer to a write waits only for this host's disk.
-    pub(super) unsynced: Unhashed<Vec<Slot>>,
-    pub(super) spare_queues: Unhashed<Vec<VecDeque<Write>>>,
-    pub(super) outputs: VecDeque<ReplicaOutput>,
 }
 
 impl Host {
-    pub(super) fn new(config: ReplicaConfig, placement: Placement) -> Self {
+    pub(super) fn new(config: ReplicaConfig, placement: Placement, scheduler: Scheduler) -> Self {
         Self {
             config,
             rules: DoubtRules::standard(true),
             tie: None,
             placement,
             reach: Reach::default(),
-            slack: Unhashed::default(),
-            detours: Unhashed::default(),
             floors: Unhashed::default(),
             setting_aside: BTreeSet::new(),
-            scheduler: Scheduler::default(),
-            writable: None,
-            left: BTreeSet::new(),
-            reminding: BTreeSet::new(),
+            scheduler,
+            outbox: Outbox::default(),
+            room: Room::default(),
             is_new: true,
             is_merging: false,
             is_leaving: false,
             is_gone: false,
-
-            number: PUSHED,
-            number_at_change: PUSHED,
             ticket: 0,
             presumed: 0,
             given_up: 0,
             groups: Unhashed::default(),
-            routes: Unhashed::default(),
-            senders: Senders::default(),
-            unsynced: Unhashed::default(),
-            spare_queues: Unhashed::default(),
-            outputs: VecDeque::new(),
         }
     }
 
@@ -124,7 +94,7 @@ impl Host {
 
     /// The time that a host has for an answer for which no client waits.
     pub(super) fn patience(&self) -> Duration {
-        (self.config.reach_timeout + self.slack.0) * PATIENCE
+        (self.config.reach_timeout + self.reach.slack.0) * PATIENCE
     }
 
     /// The same if clients may wait. The failure detector notices a silent host much sooner, so this
@@ -136,38 +106,13 @@ impl Host {
     pub(super) fn ask(&mut self, to: &NodeName, slot: Slot, round: u32, ask: Ask) {
         self.reach.note_ask(to, slot);
         let to = to.clone();
-        self.send(ReplicaOutput::Ask {
+        self.outbox.send(ReplicaOutput::Ask {
             to,
             slot,
             round,
             ask,
         });
     }
-
-    pub(super) fn reply(&mut self, to: ReplyTo, reply: Reply) {
-        self.send(ReplicaOutput::Reply { to, reply });
-    }
-
-    /// Sends a message behind the writes so far.
-    pub(super) fn send(&mut self, message: ReplicaOutput) {
-        self.senders.flush(&mut self.outputs);
-        self.outputs.push_back(message);
-    }
-
-    pub(super) fn share_route(&mut self, route: Route) -> Arc<Route> {
-        intern(&mut self.routes.0, &Arc::new(route))
-    }
-}
-
-fn intern<T: Ord + ?Sized>(known: &mut BTreeSet<Arc<T>>, item: &Arc<T>) -> Arc<T> {
-    if let Some(known) = known.get(item) {
-        return Arc::clone(known);
-    }
-    if known.len() >= INTERNED_MAX {
-        known.clear();
-    }
-    known.insert(Arc::clone(item));
-    Arc::clone(item)
 }
 
 /// All that a step of one slot may read and change besides the slot's own state.
@@ -188,7 +133,7 @@ impl Context<'_> {
     }
 
     pub(super) fn reply_group(&mut self, to: ReplyTo, reply: GroupReply) {
-        self.host.reply(to, Reply::Group(reply));
+        self.host.outbox.reply(to, Reply::Group(reply));
     }
 
     pub(super) fn holders(&self) -> Arc<[NodeName]> {
@@ -300,6 +245,7 @@ impl Context<'_> {
             self.host.setting_aside.insert(self.slot);
         }
         self.host
+            .outbox
             .outputs
             .push_back(ReplicaOutput::SetAside { records });
         is_done
@@ -314,4 +260,3 @@ impl Context<'_> {
 const PATIENCE: u32 = 8;
 /// The number of times within an interval at which slots are compared.
 const PORTIONS: u32 = 12;
-const INTERNED_MAX: usize = 1_024;

@@ -253,7 +253,7 @@ impl Follower {
         let has_shown = self.shown_in == Some(mark.term);
         if copy == CopyState::InSync && !has_shown {
             // The serving host means the copy before a restart, a pause or a refusal.
-            cx.host.reply(asker.1, Reply::Failed);
+            cx.host.outbox.reply(asker.1, Reply::Failed);
             copy = CopyState::Merged;
         }
         let is_in_sync = copy == CopyState::InSync;
@@ -329,7 +329,7 @@ impl Follower {
     /// The log takes no standing. The sender goes on without this host, which counts for no majority.
     fn refuse(&mut self, to: ReplyTo, answer: Answer, cx: &mut Context<'_>) {
         self.lapse();
-        cx.host.reply(to, Reply::Failed);
+        cx.host.outbox.reply(to, Reply::Failed);
         if let Answer::Marked(term, step, copy) = answer {
             let copy = copy.min(CopyState::Merged);
             self.send(to, Answer::Marked(term, step, copy), cx);
@@ -354,7 +354,7 @@ impl Follower {
             Answer::Stored { number } => Reply::Stored { number },
             Answer::Marked(term, step, copy) => Reply::Group(GroupReply::Marked(term, step, copy)),
         };
-        cx.host.reply(to, reply);
+        cx.host.outbox.reply(to, reply);
     }
 
     /// The log has dropped the records after `kept`.
@@ -363,7 +363,7 @@ impl Follower {
         self.deferred.retain_mut(|it| {
             let is_refused = it.lsn > kept && matches!(it.answer, Answer::Stored { .. });
             if is_refused {
-                host.reply(it.to.0, Reply::Failed);
+                host.outbox.reply(it.to.0, Reply::Failed);
             }
             has_refused |= is_refused;
             it.lsn = it.lsn.min(kept);
@@ -380,7 +380,7 @@ impl Follower {
         self.deferred.retain(|it| {
             let is_claim = it.host == *claimant && matches!(it.answer, Answer::Held { .. });
             if is_claim {
-                host.reply(
+                host.outbox.reply(
                     it.to.0,
                     Reply::Follows {
                         host: host.name().clone(),
@@ -554,6 +554,7 @@ impl Follower {
         (self.is_dropping, self.offer_at) = (true, Some(cx.now.mono));
         if cx.may_drop() {
             cx.host
+                .outbox
                 .outputs
                 .push_back(ReplicaOutput::Drop { slot: cx.slot });
         }

@@ -359,11 +359,19 @@ impl Leadership {
             hosts.extend(host.placement.hosts_after(cx.slot).take(most).cloned());
         }
         let left = host
+            .reach
             .left
             .iter()
             .filter(|_| !planted::is(Bug::LeaverNotAsked));
         let witnesses = self.doubt.iter().flat_map(|it| &it.witnesses);
-        hosts.extend(host.reminding.iter().chain(left).chain(witnesses).cloned());
+        hosts.extend(
+            host.reach
+                .reminding
+                .iter()
+                .chain(left)
+                .chain(witnesses)
+                .cloned(),
+        );
         // A holder that the ring does not name would forget its claim while it waits.
         let may_wait = self.is_named && !std::mem::take(&mut self.is_heir);
         if may_wait && !cx.admit(Work::Urgent, &hosts) {
@@ -438,7 +446,7 @@ impl Leadership {
             let mut hosts = evidence.unasked();
             if hosts.is_empty() && cx.host.keeps_marks() && !evidence.is_conclusive() {
                 let after = cx.host.placement.hosts_after(cx.slot);
-                let others: BTreeSet<_> = after.chain(&cx.host.reminding).collect();
+                let others: BTreeSet<_> = after.chain(&cx.host.reach.reminding).collect();
                 hosts.extend(
                     others
                         .into_iter()
@@ -458,7 +466,7 @@ impl Leadership {
                 return false;
             }
             let may_push = !cx.host.needs_majority() && !cx.standing().is_stale;
-            let left = cx.host.left.clone();
+            let left = cx.host.reach.left.clone();
             repair.choose_source(
                 |it| may_push && evidence.is_keeper(it) && !left.contains(it),
                 cx,

@@ -198,7 +198,10 @@ impl Replica {
 
     /// The next host on the way to the one that serves a slot although another one claims it.
     pub(crate) fn detour(&self, slot: Slot, now: Duration) -> Option<&NodeName> {
-        let (host, state) = (self.host.detours.0.get(slot, now)?, self.slots.get(slot)?);
+        let (host, state) = (
+            self.host.reach.detours.0.get(slot, now)?,
+            self.slots.get(slot)?,
+        );
         let is_rejected = state.leadership.is_named() && state.leadership.is_rejected();
         state
             .followed()
@@ -208,12 +211,12 @@ impl Replica {
 
     /// The hosts that have told this one that they leave the ring, and still run.
     pub(crate) fn leavers(&self) -> impl Iterator<Item = &NodeName> {
-        self.host.left.iter()
+        self.host.reach.left.iter()
     }
 
     /// The hosts that owe answers. Some come twice.
     pub(crate) fn awaited_hosts(&self) -> impl Iterator<Item = &NodeName> {
-        let streams = self.host.senders.waiting().map(|(host, _)| host);
+        let streams = self.host.outbox.senders.waiting().map(|(host, _)| host);
         streams.chain(self.host.scheduler.awaited_hosts())
     }
 
@@ -234,33 +237,16 @@ impl Replica {
                 .is_some_and(|it| !it.learners.is_empty())
     }
 
-    /// Whether all hosts after this one know that it leaves.
-    #[must_use]
-    pub fn has_told(&self) -> bool {
-        self.untold.is_empty() && self.leaves_by.is_none()
-    }
-
-    /// Whether this host, which has left the ring, may end. If it has left for good, all hosts that
-    /// should have copies must have all of its records. Otherwise other hosts must serve what this
-    /// one served, or have left the ring as well.
-    #[must_use]
-    pub fn has_handed_over(&self) -> bool {
-        let mut followers = self.slots.iter().map(|(_, state)| &state.follower);
-        let is_out = |it: &NodeName| {
-            self.host.left.contains(it) || self.was_empty && self.host.reach.is_lost(it)
-        };
-        let is_last = self.places().neighbours().all(is_out);
-        match self.host.is_gone {
-            true => self.was_empty && is_last || followers.all(|it| !it.is_needed()),
-            false => is_last || followers.all(|it| !it.is_owing()),
-        }
-    }
-
     /// The state of all copies.
     #[must_use]
     pub fn report(&self, copies: &impl Copies) -> CopiesReport {
         let mut report = CopiesReport::default();
         for (slot, state) in self.slots.iter() {
+            if self.slots.in_sync.contains(slot) && !self.host.scheduler.is_unswept(slot) {
+                debug_assert!(state.is_level(&self.places().holders(slot), copies.committed()));
+                report.served += 1;
+                continue;
+            }
             report.leaving += u64::from(state.follower.is_needed());
             if self.is_serving(slot) || self.is_in_doubt(|| slot) {
                 report.served += 1;

@@ -1,5 +1,5 @@
-//! The hosts that the copies go on without: those without a path, those that make no progress, and
-//! those that refuse records.
+//! The other hosts, as the copies know them. The copies go on without those that have no path, make
+//! no progress or refuse records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,6 +7,7 @@ use std::time::Duration;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 
+use super::detours::Detours;
 use super::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -29,6 +30,13 @@ pub(super) struct Reach {
     heard_at: Unhashed<BTreeMap<NodeName, Duration>>,
     /// When another host last claimed a slot that this one served.
     claimed_at: Option<Duration>,
+    /// The deadlines of progress count on this time beyond `reach_timeout`.
+    pub(super) slack: Unhashed<Duration>,
+    pub(super) detours: Unhashed<Detours>,
+    /// Hosts that have left the ring and may still hand over records.
+    pub(super) left: BTreeSet<NodeName>,
+    /// Hosts that serve slots of this one. They may not be among the hosts after this one.
+    pub(super) reminding: BTreeSet<NodeName>,
 }
 
 impl Reach {
@@ -77,6 +85,11 @@ impl Reach {
         self.askers.0.remove(host);
         self.epoch.0 += u64::from(was_away);
         was_away
+    }
+
+    /// The routes of all slots have to be computed again.
+    pub(super) const fn void_routes(&mut self) {
+        self.epoch.0 += 1;
     }
 
     pub(super) const fn epoch(&self) -> u64 {
@@ -152,6 +165,8 @@ pub(super) const HAND_OVER_PAUSE: Duration = Duration::from_millis(100);
 
 /// The time between attempts to reach a host, and between reminders.
 pub(super) const RETRY: Duration = Duration::from_secs(1);
+/// The time between two questions whether a missing host is back, or whether a host has room.
+pub(super) const PROBE_PAUSE: Duration = Duration::from_millis(400);
 /// The least time between two looks at all slots for what is due.
 pub(super) const LOOK_PAUSE: Duration = Duration::from_millis(20);
 const RETRIED_SLOTS: usize = 32;

@@ -2,24 +2,36 @@
 //! want to at the same time, and clients' requests would queue behind theirs on the links.
 //!
 //! Each peer has a *credit*: the number of slots that may wait for its answers. An answer returns
-//! the credit, and the next slot in that peer's queue goes on. Slots for which clients wait go first.
+//! the credit, and the next slots in that peer's queue go on. Slots for which clients wait go first.
+//!
+//! News about a host or the ring concerns thousands of slots, and a core that stepped them all would
+//! stand still. So these slots are *swept*, a portion at a time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use proto::peer::NodeName;
-use proto::slot::Slot;
+use proto::slot::{Slot, SlotSet};
+use smallvec::SmallVec;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Scheduler {
     accounts: BTreeMap<NodeName, Account>,
     /// The hosts whose answers each slot waits for.
-    awaited: BTreeMap<Slot, Vec<NodeName>>,
+    awaited: BTreeMap<Slot, SmallVec<[NodeName; 4]>>,
     /// The slots in the queues. An entry of a queue counts only if its slot is here.
     waiting: BTreeMap<Slot, Work>,
     /// The slots that wait for `repair_rate`, and when the records so far have used up their share.
     paced: VecDeque<Slot>,
     paced_until: Duration,
+    /// The slots that the sweep has yet to visit, the last one that it has visited, and when it goes on.
+    unswept: SlotSet,
+    swept: Option<Slot>,
+    sweep_at: Option<Duration>,
+    /// The number of slots in a portion of the sweep.
+    portion: usize,
+    /// Until when the core counts as having clients.
+    busy_until: Duration,
     /// The slot that needs no credit in its present step.
     pub(super) hurried: Option<Slot>,
 }
@@ -27,6 +39,9 @@ pub(super) struct Scheduler {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Account {
     open: usize,
+    /// Whether the credit has run out, and less than half of it has returned since. So the next slots
+    /// go on together, and share frames.
+    is_spent: bool,
     queue: VecDeque<Slot>,
 }
 
@@ -40,6 +55,19 @@ pub(super) enum Work {
 }
 
 impl Scheduler {
+    /// The scheduler of a core with these slots, in ascending order.
+    pub(super) fn new(slots: &[Slot]) -> Self {
+        Self {
+            unswept: slots
+                .last()
+                .copied()
+                .map(SlotSet::up_to)
+                .unwrap_or_default(),
+            portion: (slots.len() / 32).clamp(PORTION_MIN, PORTION_MAX),
+            ..Self::default()
+        }
+    }
+
     /// Whether a slot may send requests to these hosts. If not, it waits for [`Scheduler::next`].
     pub(super) fn admit<'a>(
         &mut self,
@@ -48,7 +76,7 @@ impl Scheduler {
         hosts: impl IntoIterator<Item = &'a NodeName>,
         now: Duration,
     ) -> bool {
-        let is_spent = |host: &&NodeName| self.accounts.get(*host).is_some_and(Account::is_spent);
+        let is_spent = |host: &&NodeName| self.accounts.get(*host).is_some_and(|it| it.is_spent);
         let spent = hosts.into_iter().find(is_spent);
         let must_rest = work == Work::Repair && self.rests_until(now).is_some();
         if self.hurried == Some(slot) || spent.is_none() && !must_rest {
@@ -69,7 +97,7 @@ impl Scheduler {
     pub(super) fn next(&mut self, now: Duration) -> Option<Slot> {
         while !self.waiting.is_empty() {
             let may_repair = self.rests_until(now).is_none();
-            let mut accounts = self.accounts.values_mut().filter(|it| !it.is_spent());
+            let mut accounts = self.accounts.values_mut().filter(|it| !it.is_spent);
             let next = accounts.find_map(|it| it.queue.pop_front());
             let slot = next.or_else(|| may_repair.then(|| self.paced.pop_front())?)?;
             if self.waiting.remove(&slot).is_some() {
@@ -80,7 +108,74 @@ impl Scheduler {
     }
 
     pub(super) fn is_waiting(&self, slot: Slot) -> bool {
-        self.waiting.contains_key(&slot)
+        self.unswept.contains(slot) || self.waiting.contains_key(&slot)
+    }
+
+    pub(super) fn is_unswept(&self, slot: Slot) -> bool {
+        self.unswept.contains(slot)
+    }
+
+    /// The most slots whose timers one turn handles, and the time until the next such turn.
+    pub(super) fn timer_portion(&self, now: Duration) -> (usize, Duration) {
+        (self.portion * 4, self.pause(now))
+    }
+
+    /// The core has had requests of clients.
+    pub(super) fn note_clients(&mut self, now: Duration) {
+        self.busy_until = now + BUSY_TIME;
+    }
+
+    fn pause(&self, now: Duration) -> Duration {
+        if now < self.busy_until {
+            PAUSE_BUSY
+        } else {
+            PAUSE_IDLE
+        }
+    }
+
+    /// Lets the sweep visit these slots.
+    pub(super) fn sweep(&mut self, slots: impl Iterator<Item = Slot>, now: Duration) {
+        slots.for_each(|slot| self.unswept.set(slot, true));
+        self.sweep_at.get_or_insert(now);
+    }
+
+    /// The next portion of the sweep, if that is due. It leaves out the slots that are not meant.
+    pub(super) fn take_portion(
+        &mut self,
+        is_meant: impl Fn(Slot) -> bool,
+        now: Duration,
+    ) -> Vec<Slot> {
+        if self.sweep_at.is_none_or(|at| at > now) {
+            return Vec::new();
+        }
+        // It goes round, or the last slots would wait for as long as news keeps coming.
+        let (all, swept) = (|| self.unswept.iter(), self.swept);
+        let later = all().skip_while(|it| Some(*it) <= swept);
+        let (mut visited, mut portion) = (Vec::new(), Vec::new());
+        for slot in later.chain(all().take_while(|it| Some(*it) <= swept)) {
+            if portion.len() == self.portion {
+                break;
+            }
+            visited.push(slot);
+            portion.extend(is_meant(slot).then_some(slot));
+        }
+        visited.iter().for_each(|it| self.unswept.set(*it, false));
+        let goes_on = self.unswept.iter().next().is_some();
+        self.swept = visited.pop().filter(|_| goes_on);
+        self.sweep_at = goes_on.then(|| now + self.pause(now));
+        portion
+    }
+
+    pub(super) const fn sweep_at(&self) -> Option<Duration> {
+        self.sweep_at
+    }
+
+    /// A slot has taken a step, so the sweep need not visit it.
+    pub(super) fn note_step(&mut self, slot: Slot) {
+        self.hurried = None;
+        if self.sweep_at.is_some() {
+            self.unswept.set(slot, false);
+        }
     }
 
     /// Notes the hosts whose answers a slot waits for after its step.
@@ -95,9 +190,11 @@ impl Scheduler {
         {
             return;
         }
-        let hosts = Vec::from_iter(hosts.cloned());
+        let hosts = SmallVec::from_iter(hosts.cloned());
         for host in &hosts {
-            self.accounts.entry(host.clone()).or_default().open += 1;
+            let account = self.accounts.entry(NodeName::clone(host)).or_default();
+            account.open += 1;
+            account.is_spent |= account.open >= CREDIT;
         }
         let before = match hosts.is_empty() {
             true => self.awaited.remove(&slot),
@@ -109,6 +206,7 @@ impl Scheduler {
                 .get_mut(&host)
                 .expect("it has an open request");
             account.open -= 1;
+            account.is_spent &= account.open > CREDIT / 2;
             if account.open == 0 && (account.queue.is_empty() || self.waiting.is_empty()) {
                 self.accounts.remove(&host);
             }
@@ -140,14 +238,17 @@ impl Scheduler {
     }
 }
 
-impl Account {
-    const fn is_spent(&self) -> bool {
-        self.open >= CREDIT
-    }
-}
-
 /// The most slots of a core that wait for one peer. Each may have a long message on its way.
 const CREDIT: usize = 128;
+/// The least and the most slots in a portion of the sweep. A portion takes a fraction of a millisecond.
+const PORTION_MIN: usize = 8;
+const PORTION_MAX: usize = 64;
+/// The pause between two portions, and the same while the core has clients. A portion causes work on
+/// several hosts, which must leave time for requests.
+const PAUSE_IDLE: Duration = Duration::from_millis(1);
+const PAUSE_BUSY: Duration = Duration::from_millis(6);
+/// A core has clients for so long after a request.
+const BUSY_TIME: Duration = Duration::from_millis(500);
 
 /// Records may be sent ahead of the rate limit by this time, because a core looks after its slots
 /// only every 20 ms.
@@ -173,9 +274,34 @@ mod tests {
         scheduler.hurried = Some(hurried);
         assert!(scheduler.admit(hurried, Work::Background, [&slow], now));
         assert_eq!(scheduler.next(Duration::from_secs(60)), None);
-        scheduler.set_awaited(Slot::new(0), [].into_iter());
+        for slot in (0..CREDIT as u16 / 2).map(Slot::new) {
+            assert_eq!(scheduler.next(now), None);
+            scheduler.set_awaited(slot, [].into_iter());
+        }
         assert_eq!(scheduler.next(now), Some(urgent));
         assert_eq!(scheduler.next(now), Some(first));
+    }
+
+    #[test]
+    fn the_sweep_goes_round_and_leaves_time_for_clients() {
+        let slots = Vec::from_iter((0..20).map(Slot::new));
+        let (mut scheduler, now) = (Scheduler::new(&slots), Duration::ZERO);
+        let is_meant = |slot: Slot| slot.number() != 1;
+        let next = |scheduler: &mut Scheduler| {
+            let portion = scheduler.take_portion(is_meant, scheduler.sweep_at().unwrap());
+            Vec::from_iter(portion.into_iter().map(Slot::number))
+        };
+        scheduler.sweep(slots.iter().copied(), now);
+        assert_eq!(next(&mut scheduler), [0, 2, 3, 4, 5, 6, 7, 8]);
+        assert_eq!(scheduler.take_portion(is_meant, now), []);
+        assert_eq!(scheduler.sweep_at(), Some(PAUSE_IDLE));
+        scheduler.note_clients(now);
+        scheduler.note_step(Slot::new(9));
+        assert_eq!(next(&mut scheduler), [10, 11, 12, 13, 14, 15, 16, 17]);
+        assert_eq!(scheduler.sweep_at(), Some(PAUSE_IDLE + PAUSE_BUSY));
+        scheduler.sweep(slots[..3].iter().copied(), now);
+        assert_eq!(next(&mut scheduler), [18, 19, 0, 2]);
+        assert_eq!(scheduler.sweep_at(), None);
     }
 
     #[test]

@@ -120,6 +120,22 @@ impl SlotState {
             || self.leadership.group().is_some_and(Group::is_logging)
     }
 
+    /// Whether nothing is in progress: this host serves or follows, and no host waits for another.
+    pub(super) fn is_at_rest(&self) -> bool {
+        let leadership = &self.leadership;
+        let is_settled = match leadership.group() {
+            Some(group) => group.is_settled(&[]),
+            None => leadership.is_holder() && leadership.catch_up().is_none(),
+        };
+        is_settled
+            && self.stream.is_empty()
+            && !self.stream.is_closed()
+            && self.repair.sessions().is_empty()
+            && self.learners.is_empty()
+            && self.follower.asked().is_none()
+            && self.owed().next().is_none()
+    }
+
     /// Whether clients may wait for the sessions.
     pub(super) fn is_urgent(&self) -> bool {
         !self.leadership.is_known()
@@ -196,7 +212,7 @@ impl SlotState {
         if self.leadership.has_hope(cx) || self.lacks_majority(cx.host) {
             self.reclaim(cx);
         }
-        if cx.host.writable.is_some() {
+        if cx.host.room.is_lacking() {
             self.step_aside(cx);
         }
         if self.leadership.is_holder() {
@@ -259,12 +275,12 @@ impl SlotState {
 
     /// This host's disk is full. It lets the next host of the group serve, if enough of them have room.
     fn step_aside(&mut self, cx: &mut Context<'_>) {
-        let (Some(group), Some(writable)) = (self.leadership.group(), &cx.host.writable) else {
+        let Some(group) = self.leadership.group() else {
             return;
         };
         let host = &*cx.host;
         let is_able = |it: &NodeName| {
-            writable.contains(it) && group.mark().names(it) && !host.reach.is_away(cx.slot, it)
+            host.room.is_writable(it) && group.mark().names(it) && !host.reach.is_away(cx.slot, it)
         };
         let able = Vec::from_iter(host.placement.hosts_after(cx.slot).filter(|it| is_able(it)));
         let is_enough = able.len() >= host.config.write_quorum_min
@@ -383,7 +399,7 @@ impl SlotState {
             let (targets, group) = (self.targets(slot, cx.host), self.leadership.group());
             let may_wait = |other: &NodeName, host: &Host| {
                 // A write that began before the host was a holder waits for it.
-                let is_needed = self.stream.has_missed(host.senders.find(other))
+                let is_needed = self.stream.has_missed(host.outbox.senders.find(other))
                     || learners.contains(other)
                     || group.is_some_and(|it| it.involves(other));
                 group.is_some_and(|it| it.is_busy_with(other))
@@ -408,7 +424,7 @@ impl SlotState {
             has_ended = true;
             if session.pushes && !self.stream.is_empty() {
                 self.stream
-                    .confirm_all(cx.host.senders.id(&session.host), session.covers);
+                    .confirm_all(cx.host.outbox.senders.id(&session.host), session.covers);
             }
         }
         has_ended
@@ -429,8 +445,22 @@ impl SlotState {
             .route()
             .is_none_or(|it| it.epoch != host.reach.epoch())
         {
+            // The sweep may not have reached this slot, and a former holder misses the next write.
+            let targets = self.targets(slot, host);
+            let former = self
+                .repair
+                .in_sync()
+                .iter()
+                .filter(|it| !targets.contains(it));
+            for other in Vec::from_iter(former.cloned()) {
+                self.repair.distrust(&other);
+                self.leadership
+                    .group_mut()
+                    .into_iter()
+                    .for_each(|it| it.distrust(&other));
+            }
             let route = route_of(slot, self, host);
-            self.stream.set_route(Some(host.share_route(route)));
+            self.stream.set_route(Some(host.outbox.share_route(route)));
         }
         let route = self.stream.route().expect("it was just set");
         debug_assert_eq!(*route, route_of(slot, self, host));
@@ -503,7 +533,8 @@ impl SlotState {
     /// Goes on without a host.
     pub(super) fn lose(&mut self, host: &NodeName, loss: Loss, cx: &mut Context<'_>) {
         self.repair.distrust(host);
-        self.stream.give_up(cx.host.senders.find(host), cx.now.mono);
+        self.stream
+            .give_up(cx.host.outbox.senders.find(host), cx.now.mono);
         if loss == Loss::Refusal {
             // The host still hands over its records.
             if self.leadership.is_leading() && self.repair.session(host).is_some_and(|it| it.pushes)
@@ -610,7 +641,7 @@ impl SlotState {
             .to_vec();
             stalled.retain(|it| {
                 !host.reach.is_away(cx.slot, it)
-                    && self.stream.is_silent(host.senders.find(it), since)
+                    && self.stream.is_silent(host.outbox.senders.find(it), since)
             });
             if stalled.is_empty() {
                 self.stream.extend_waits(since, now);

@@ -39,6 +39,9 @@ pub(super) struct Slots {
     pub(super) unserved: Tally,
     /// The slots whose writes go to other hosts even if there are no holders.
     pub(super) shared: Tally,
+    /// The slots that were served, named and in sync after their last steps. That spares a report the
+    /// look at them.
+    pub(super) in_sync: Tally,
     /// The slots that are not idle. In a large ring these are few.
     pub(super) active: SlotSet,
     /// The slots that take no requests, and whose last writes were just answered.
@@ -71,6 +74,7 @@ impl Slots {
             doubtful: none(),
             unserved: none(),
             shared: none(),
+            in_sync: none(),
             active: slots.iter().copied().collect(),
             writing: none(),
             admitted: Unhashed(vec![None; slots.len()]),
@@ -103,12 +107,20 @@ impl Slots {
         self.doubtful.set(slot, leadership.doubtful().is_some());
         self.unserved
             .set(slot, leadership.is_named() && !is_known && !is_in_doubt);
+        let is_in_sync = is_known
+            && leadership.is_named()
+            && state.is_at_rest()
+            && state.is_level(&host.placement.holders(slot), committed);
+        self.in_sync.set(slot, is_in_sync);
         self.shared.set(slot, !state.is_private());
         self.active.set(slot, !state.is_idle());
-        host.scheduler.set_awaited(slot, state.asked());
-        let due = state.next_due(host, now);
-        if state.is_waiting(committed) {
+        let (due, is_waiting) = (state.next_due(host, now), state.is_waiting(committed));
+        if is_waiting {
             self.waiting.insert(slot);
+        }
+        // A slot keeps its credit while it waits for the disk, because its next requests need none.
+        if !is_waiting || state.asked().next().is_some() {
+            host.scheduler.set_awaited(slot, state.asked());
         }
         self.writing.set(slot, !state.stream.is_empty());
         due.inspect(|at| self.plan(slot, *at))
@@ -150,14 +162,17 @@ impl Slots {
         std::mem::take(&mut self.waiting)
     }
 
-    /// The slots that may have something to do by now. They have to be planned again.
-    pub(super) fn take_due(&mut self, patience: Duration, now: Duration) -> Vec<Slot> {
+    /// The first slots that may have something to do by now, `most` at most. They have to be planned
+    /// again.
+    pub(super) fn take_due(&mut self, most: usize, patience: Duration, now: Duration) -> Vec<Slot> {
         let timeouts = self.write_timeouts(patience);
         let late: Vec<_> = timeouts.filter(|(at, _)| *at <= now).collect();
         // By way of the plans, each slot is taken only once.
         late.into_iter().for_each(|(at, slot)| self.plan(slot, at));
         let mut due = Vec::new();
-        while let Some((_, slot)) = self.plans.first().copied().filter(|(at, _)| *at <= now) {
+        while due.len() < most
+            && let Some((_, slot)) = self.plans.first().copied().filter(|(at, _)| *at <= now)
+        {
             self.plans.pop_first();
             let place = self.place(slot).expect("the core has the slot");
             self.planned[place] = None;

@@ -27,7 +27,7 @@ pub(super) struct Stream {
     /// The writes without an answer, in the order of their numbers and lsns.
     unanswered: VecDeque<Write>,
     route: Unhashed<Option<Arc<Route>>>,
-    /// Whether the slot is in `Host::unsynced`.
+    /// Whether the slot is in `Outbox::unsynced`.
     is_unsynced: Unhashed<bool>,
     /// The writes up to this number were sent before this host last stopped to serve.
     closed_at: Unhashed<u64>,
@@ -125,28 +125,29 @@ impl Stream {
             // A ring without marks may have hosts that know no names.
             name: mandate.and(record.name),
             kind: mandate.map(|_| record.kind).unwrap_or_default(),
-            is_continued: host.senders.is_continued,
+            is_continued: host.outbox.senders.is_continued,
         };
-        host.number += 1;
-        host.senders.send(
+        host.outbox.number += 1;
+        host.outbox.senders.send(
             &route.targets,
-            host.number,
+            host.outbox.number,
             &streamed,
             now.mono,
-            &mut host.outputs,
+            &mut host.outbox.outputs,
         );
         if record.version.stamp <= self.stamps.confirmed {
             self.stamps.last = self.stamps.last.max(record.version.stamp);
         }
         if self.unanswered.capacity() == 0 {
             self.unanswered = host
+                .outbox
                 .spare_queues
                 .0
                 .pop()
                 .unwrap_or_else(|| VecDeque::with_capacity(1));
         }
         self.unanswered.push_back(Write {
-            number: host.number,
+            number: host.outbox.number,
             lsn,
             key: record.key,
             bound: clock,
@@ -170,11 +171,11 @@ impl Stream {
             };
             if lsn > committed {
                 if !mem::replace(&mut self.is_unsynced.0, true) {
-                    host.unsynced.0.push(slot);
+                    host.outbox.unsynced.0.push(slot);
                 }
                 return;
             }
-            host.outputs.push_back(match hosts < least {
+            host.outbox.outputs.push_back(match hosts < least {
                 true => ReplicaOutput::Unknown { lsn },
                 false => ReplicaOutput::Stored { lsn, hosts },
             });
@@ -184,13 +185,13 @@ impl Stream {
         // The next write is probably one of another slot, and finds this memory in the cache.
         let queue = mem::take(&mut self.unanswered);
         if (1..=SPARE_WRITES_MAX).contains(&queue.capacity())
-            && host.spare_queues.0.len() < SPARE_QUEUES_MAX
+            && host.outbox.spare_queues.0.len() < SPARE_QUEUES_MAX
         {
-            host.spare_queues.0.push(queue);
+            host.outbox.spare_queues.0.push(queue);
         }
     }
 
-    /// The slot was taken out of `Host::unsynced`.
+    /// The slot was taken out of `Outbox::unsynced`.
     pub(super) const fn note_commit(&mut self) {
         self.is_unsynced.0 = false;
     }
@@ -200,7 +201,7 @@ impl Stream {
     pub(super) fn drain(&mut self, host: &Host, now: Duration) {
         self.drains_until
             .get_or_insert(now + host.config.reach_timeout / 2);
-        self.closed_at.0 = host.number;
+        self.closed_at.0 = host.outbox.number;
     }
 
     pub(super) const fn is_draining(&self) -> bool {
@@ -233,9 +234,10 @@ impl Stream {
     /// This host stops to serve. The outcomes of the writes in progress are unknown.
     pub(super) fn close(&mut self, host: &mut Host) {
         let writes = mem::take(self).unanswered.into_iter();
-        host.outputs
+        host.outbox
+            .outputs
             .extend(writes.map(|write| ReplicaOutput::Unknown { lsn: write.lsn }));
-        self.closed_at.0 = host.number;
+        self.closed_at.0 = host.outbox.number;
     }
 
     pub(super) const fn closed_at(&self) -> u64 {

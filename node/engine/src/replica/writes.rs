@@ -18,7 +18,7 @@ use crate::wal::names::Lsn;
 impl Replica {
     /// This core's link to a host is up, and the host takes a stream for each of so many cores.
     pub fn handle_streams(&mut self, host: &NodeName, cores: u8) {
-        self.host.senders.open(host, cores);
+        self.host.outbox.senders.open(host, cores);
     }
 
     /// Whether this host answers for a slot, and its writes concern other hosts.
@@ -46,7 +46,7 @@ impl Replica {
         let state = self.slots.get_mut(slot);
         let is_repairing = state.route(slot, &mut self.host).is_repairing;
         state.stream.send((slot, record, lsn), &mut self.host, now);
-        if is_repairing {
+        if is_repairing || self.host.scheduler.is_unswept(slot) {
             self.slots.waiting.insert(slot);
         }
         self.answer_writes(slot, copies.committed());
@@ -63,7 +63,7 @@ impl Replica {
         now: Now,
     ) {
         for (record, lsn) in records.iter().zip(lsns) {
-            self.host.senders.is_continued = Some(lsn) != lsns.last();
+            self.host.outbox.senders.is_continued = Some(lsn) != lsns.last();
             self.write(slot, record, *lsn, copies, now);
         }
     }
@@ -77,7 +77,10 @@ impl Replica {
         copies: &mut impl Copies,
         now: Now,
     ) {
-        let (peer, is_back) = (self.host.senders.id(from), self.host.reach.hear(from));
+        let (peer, is_back) = (
+            self.host.outbox.senders.id(from),
+            self.host.reach.hear(from),
+        );
         while !records.is_empty() {
             let (mut stored, mut refused) = (0, 0);
             for group in records.chunk_by(|it, next| it.is_continued && it.slot == next.slot) {
@@ -103,7 +106,7 @@ impl Replica {
             }
         }
         self.receipts
-            .flush(copies.committed(), &mut self.host.outputs);
+            .flush(copies.committed(), &mut self.host.outbox.outputs);
         if is_back {
             self.advance_all(copies, now);
         }
@@ -128,26 +131,30 @@ impl Replica {
             copies.appended(),
         );
         self.receipts
-            .flush(copies.committed(), &mut self.host.outputs);
+            .flush(copies.committed(), &mut self.host.outbox.outputs);
     }
 
     /// Handles a holder's answer to records of a stream.
     pub fn handle_ack(&mut self, from: &NodeName, ack: &Ack, copies: &mut impl Copies, now: Now) {
         self.host.reach.note_answer(from, now.mono);
-        let (peer, is_back) = (self.host.senders.id(from), self.host.reach.hear(from));
+        let (peer, is_back) = (
+            self.host.outbox.senders.id(from),
+            self.host.reach.hear(from),
+        );
         self.host
+            .outbox
             .senders
             .acked(peer, ack)
             .filter(|it| self.slots.writing.contains(it.slot))
             .for_each(|it| self.slots.prefetch(it.slot));
-        while let Some((sent, is_stored)) = self.host.senders.pop_acked(peer, ack) {
+        while let Some((sent, is_stored)) = self.host.outbox.senders.pop_acked(peer, ack) {
             if is_stored {
                 self.confirm(sent.slot, peer, sent.number, copies.committed());
             } else {
                 self.fail(from, sent, copies, now);
             }
         }
-        self.hand_over(copies, now);
+        self.after_answers(copies, now);
         if is_back {
             self.advance_all(copies, now);
         }
@@ -165,17 +172,17 @@ impl Replica {
 
     /// The number of cores of another host, or 1 if this core has no link to it.
     pub(crate) fn cores_of(&self, host: &NodeName) -> u8 {
-        self.host.senders.streams_len(host).max(1)
+        self.host.outbox.senders.streams_len(host).max(1)
     }
 
     /// The number of the last write that was sent to holders.
     pub(crate) const fn last_sent(&self) -> u64 {
-        self.host.number
+        self.host.outbox.number
     }
 
     /// Whether a host has yet to acknowledge a write up to this number.
     pub(crate) fn is_lagging(&self, host: &NodeName, upto: u64) -> bool {
-        self.host.senders.is_lagging(host, upto)
+        self.host.outbox.senders.is_lagging(host, upto)
     }
 
     /// No answer may say that a copy is live once it lacks a record.
@@ -193,6 +200,7 @@ impl Replica {
         };
         let behind = self
             .host
+            .outbox
             .senders
             .waiting()
             .filter(|(_, since)| *since <= by);
@@ -200,8 +208,8 @@ impl Replica {
             .map(|(host, _)| host.clone())
             .partition(|host| self.host.reach.has_answered(host, by));
         for host in slow {
-            let peer = self.host.senders.id(&host);
-            while let Some(sent) = self.host.senders.pop_overdue(peer, by) {
+            let peer = self.host.outbox.senders.id(&host);
+            while let Some(sent) = self.host.outbox.senders.pop_overdue(peer, by) {
                 self.fail(&host, sent, copies, now);
             }
         }
@@ -237,8 +245,9 @@ impl Replica {
 
     /// Sends the acknowledgements and the answers that have waited for this host's disk.
     pub(super) fn commit_writes(&mut self, committed: Lsn) {
-        self.receipts.flush(committed, &mut self.host.outputs);
-        for slot in std::mem::take(&mut self.host.unsynced.0) {
+        self.receipts
+            .flush(committed, &mut self.host.outbox.outputs);
+        for slot in std::mem::take(&mut self.host.outbox.unsynced.0) {
             self.slots.get_mut(slot).stream.note_commit();
             self.answer_writes(slot, committed);
         }

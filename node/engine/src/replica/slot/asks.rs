@@ -66,13 +66,13 @@ impl SlotState {
                     true => self
                         .follower
                         .defer(asker, Answer::Compared { digest, at_ms }, cx),
-                    false => cx.host.reply(to, Reply::Failed),
+                    false => cx.host.outbox.reply(to, Reply::Failed),
                 }
             }
             Ask::List { after, at_ms } => {
                 floors::tell(to, cx);
                 let (entries, last) = records::page(cx.slot, (after, None), at_ms, cx.copies);
-                cx.host.reply(
+                cx.host.outbox.reply(
                     to,
                     Reply::Listed {
                         entries,
@@ -83,11 +83,12 @@ impl SlotState {
             Ask::Fetch { .. } if to.request.sequence() == ROOM_ROUND => {
                 let is_full = cx.copies.is_full();
                 cx.host
+                    .outbox
                     .reply(to, if is_full { Reply::Failed } else { HAS_ROOM });
             }
             Ask::Fetch { keys } => {
                 let (records, _) = records::fetch(cx.slot, &keys, cx.copies);
-                cx.host.reply(to, Reply::Fetched { records });
+                cx.host.outbox.reply(to, Reply::Fetched { records });
             }
             Ask::Remind => self.take_reminder(asker, cx),
             Ask::Spare {
@@ -105,10 +106,10 @@ impl SlotState {
                     is_gone,
                     cx,
                 );
-                cx.host.reply(to, reply);
+                cx.host.outbox.reply(to, reply);
             }
             Ask::Group(ask) if cx.host.keeps_marks() => self.take_group_ask(asker, ask, cx),
-            Ask::Group(_) | Ask::InTerm(..) => cx.host.reply(to, Reply::Failed),
+            Ask::Group(_) | Ask::InTerm(..) => cx.host.outbox.reply(to, Reply::Failed),
         }
     }
 
@@ -143,7 +144,7 @@ impl SlotState {
             } => {
                 if let Some(reply) = self.take_learner(asker, member, (digest, at_ms), is_full, cx)
                 {
-                    cx.host.reply(to, reply);
+                    cx.host.outbox.reply(to, reply);
                 }
             }
             GroupAsk::Offer {
@@ -152,7 +153,7 @@ impl SlotState {
                 is_gone,
             } => {
                 let reply = self.take_offer(from, &holding, at_ms, is_gone, cx);
-                cx.host.reply(to, reply);
+                cx.host.outbox.reply(to, reply);
             }
             GroupAsk::CompareRange {
                 range,
@@ -160,7 +161,7 @@ impl SlotState {
                 at_ms,
             } => {
                 let is_same = digest == cx.copies.digest(cx.slot, range, at_ms);
-                cx.host.reply(to, Reply::Compared { is_same });
+                cx.host.outbox.reply(to, Reply::Compared { is_same });
             }
         }
     }
@@ -177,9 +178,9 @@ impl SlotState {
         if let Some(host) = self.nearer(from, distance, cx) {
             self.follower.check(cx);
             if self.followed() == Some(&host) {
-                cx.host.detours.0.set(cx.slot, &host, cx.now.mono);
+                cx.host.reach.detours.0.set(cx.slot, &host, cx.now.mono);
             }
-            return cx.host.reply(to, Reply::Follows { host });
+            return cx.host.outbox.reply(to, Reply::Follows { host });
         }
         match mandate {
             Some(it) if planted::is(Bug::TermNotLogged) && it.term >= cx.standing().term => {}
@@ -188,18 +189,18 @@ impl SlotState {
             None if cx.host.keeps_marks() => return refuse(to, cx),
             _ => {}
         }
-        cx.host.left.remove(from);
+        cx.host.reach.left.remove(from);
         // The claimant needs the records that this host is still taking from others, and those of
         // hosts that have left the ring and are still up. Two hosts that leave do not name each
         // other: a claimant would never come to an end.
-        let left = cx.host.left.iter().filter(|_| !cx.host.is_leaving);
+        let left = cx.host.reach.left.iter().filter(|_| !cx.host.is_leaving);
         let sources = self.repair.sessions().iter().map(|it| &it.host).chain(left);
         for host in sources
             .filter(|host| *host != from)
             .cloned()
             .collect::<Vec<_>>()
         {
-            cx.host.reply(to, Reply::Elsewhere { host });
+            cx.host.outbox.reply(to, Reply::Elsewhere { host });
         }
         if self.leadership.is_leading() {
             cx.host.reach.note_claim(cx.now.mono);
@@ -277,7 +278,7 @@ impl SlotState {
         };
         if let Some(host) = other.cloned() {
             if !planted::is(Bug::StoresForAll) {
-                cx.host.reply(to, Reply::Follows { host });
+                cx.host.outbox.reply(to, Reply::Follows { host });
             }
             return planted::is(Bug::StoresForAll);
         }
@@ -306,7 +307,7 @@ impl SlotState {
             return self.follower.defer(asker, Answer::Stored { number }, cx);
         }
         self.follower.lapse();
-        cx.host.reply(asker.1, Reply::Failed);
+        cx.host.outbox.reply(asker.1, Reply::Failed);
     }
 
     /// Whether a record of a stream may be stored. If not, the sender is told why.
@@ -335,7 +336,7 @@ impl SlotState {
     ) {
         self.note_full(from);
         self.follower.lapse();
-        cx.host.reply(to, Reply::Failed);
+        cx.host.outbox.reply(to, Reply::Failed);
     }
 
     fn note_full(&mut self, sender: &NodeName) {
@@ -347,13 +348,13 @@ impl SlotState {
 
     /// Handles the reminder of a host that serves a slot of this one.
     fn take_reminder(&mut self, (from, to): Asker<'_>, cx: &mut Context<'_>) {
-        cx.host.reminding.insert(from.clone());
+        cx.host.reach.reminding.insert(from.clone());
         self.follower.end_check();
         self.leadership.set_due(None);
         if self.leadership.is_leading() && self.is_meant() {
             self.stream.drain(cx.host, cx.now.mono);
         } else if let Some(host) = self.redirect(from, cx) {
-            cx.host.reply(to, Reply::Elsewhere { host });
+            cx.host.outbox.reply(to, Reply::Elsewhere { host });
         }
     }
 
@@ -366,7 +367,7 @@ impl SlotState {
         is_full: bool,
         cx: &mut Context<'_>,
     ) -> Option<Reply> {
-        cx.host.left.remove(from);
+        cx.host.reach.left.remove(from);
         if self.followed() == Some(from) {
             self.follower.unfollow();
         }
@@ -487,7 +488,11 @@ impl SlotState {
             is_surplus &= !is_member && !holding.standing.is_member() && group.is_settled(&holders);
         }
         let is_level = |it: &NodeName| {
-            self.repair.is_in_sync(it) && !host.senders.is_lagging(it, host.number_at_change)
+            self.repair.is_in_sync(it)
+                && !host
+                    .outbox
+                    .senders
+                    .is_lagging(it, host.outbox.number_at_change)
         };
         // A holder that has confirmed the present mark has the writes that were sent before it.
         let is_drained =
@@ -517,7 +522,7 @@ fn accept_term(term: Term, to: ReplyTo, cx: &mut Context<'_>) -> bool {
 
 fn refuse(to: ReplyTo, cx: &mut Context<'_>) {
     let host = cx.host.name().clone();
-    cx.host.reply(to, Reply::Follows { host });
+    cx.host.outbox.reply(to, Reply::Follows { host });
 }
 
 /// Whether this host stores records now. A majority may need one that leaves, until the group has

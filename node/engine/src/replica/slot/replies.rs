@@ -36,7 +36,7 @@ impl SlotState {
                     .nearer_than(cx.host.placement.own_distance(cx.slot))
                     .is_some()
             {
-                cx.host.detours.0.set(cx.slot, from, cx.now.mono);
+                cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
             }
             return match is_current {
                 true => self.follower.take_verdict(reply, cx),
@@ -65,7 +65,7 @@ impl SlotState {
             }
             Reply::Follows { .. } if is_current => {
                 if self.leadership.is_rejected() {
-                    cx.host.detours.0.set(cx.slot, from, cx.now.mono);
+                    cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
                 }
                 self.retreat(cx);
             }
@@ -130,7 +130,7 @@ impl SlotState {
         clock: u64,
         cx: &mut Context<'_>,
     ) {
-        cx.host.detours.0.end(cx.slot, from);
+        cx.host.reach.detours.0.end(cx.slot, from);
         let evidence = self.leadership.evidence().or(self.leadership.doubtful());
         let has_answered = match evidence {
             Some(evidence) => evidence.answers().contains_key(from),
@@ -215,7 +215,8 @@ impl SlotState {
             .filter(|_| cx.host.keeps_marks())
             .map(|evidence| {
                 let mut hosts = cx.host.placement.hosts_after(cx.slot);
-                let keeper = hosts.find(|it| evidence.is_keeper(it) && !cx.host.left.contains(it));
+                let keeper =
+                    hosts.find(|it| evidence.is_keeper(it) && !cx.host.reach.left.contains(it));
                 keeper.unwrap_or(source).clone()
             });
         self.retreat(cx);

@@ -12,7 +12,7 @@ pub(super) fn route_of(slot: Slot, state: &SlotState, host: &mut Host) -> Route 
     let (group, needs_majority) = (state.leadership.group(), host.needs_majority());
     let mandate = state.leadership.mandate(0, host);
     let Host {
-        senders,
+        outbox,
         reach,
         placement,
         config,
@@ -22,7 +22,7 @@ pub(super) fn route_of(slot: Slot, state: &SlotState, host: &mut Host) -> Route 
         hosts
             .iter()
             .filter(|it| is_meant(it))
-            .map(|it| senders.id(it))
+            .map(|it| outbox.senders.id(it))
             .collect()
     };
     // A host that is away gets the write if it is being compared, or may believe to be live.

@@ -274,7 +274,12 @@ fn a_holder_counts_only_for_writes_that_were_sent_to_it_on_this_link() {
     let new = server.frame();
     server.ack(read(&old).span);
     assert!(
-        server.replica.host.senders.is_lagging(&holder, u64::MAX),
+        server
+            .replica
+            .host
+            .outbox
+            .senders
+            .is_lagging(&holder, u64::MAX),
         "the old link's answer has counted"
     );
     assert_eq!(
@@ -282,7 +287,14 @@ fn a_holder_counts_only_for_writes_that_were_sent_to_it_on_this_link() {
         [],
         "the holder lacks the write before"
     );
-    assert!(!server.replica.host.senders.is_lagging(&holder, u64::MAX));
+    assert!(
+        !server
+            .replica
+            .host
+            .outbox
+            .senders
+            .is_lagging(&holder, u64::MAX)
+    );
 }
 
 #[test]
@@ -390,7 +402,7 @@ fn a_silent_holder_is_given_up_although_no_write_waits_for_it() {
     let end = server.now.mono + server.replica.host.patience() + LOOK_PAUSE * 2;
     while server.wait(end) {}
     assert_eq!(server.replica.report(&server.records).lacking, 1);
-    assert_eq!(server.replica.host.senders.waiting().count(), 0);
+    assert_eq!(server.replica.host.outbox.senders.waiting().count(), 0);
 }
 
 #[test]
