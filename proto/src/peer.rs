@@ -14,7 +14,6 @@
     )
 )]
 
-use std::cell::RefCell;
 use std::cmp::Ordering;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -37,23 +36,9 @@ struct Name {
     text: Box<str>,
 }
 
-thread_local! {
-    /// The names that were parsed last, by their hashes. Every mark repeats the names of its group.
-    static RECENT: RefCell<[Option<NodeName>; 256]> = const { RefCell::new([const { None }; 256]) };
-}
-
 impl NodeName {
     /// Parses `host:port`; the host is kept as written, in lower case and without a final dot.
     pub fn parse(text: &str) -> Result<Self, NameError> {
-        let place = usize::from(xxh3_64(text.as_bytes()) as u8);
-        RECENT.with_borrow_mut(|recent| match recent.get_mut(place) {
-            Some(Some(name)) if name.as_str() == text => Ok(name.clone()),
-            Some(other) => Ok(other.insert(Self::parse_anew(text)?).clone()),
-            None => Self::parse_anew(text),
-        })
-    }
-
-    fn parse_anew(text: &str) -> Result<Self, NameError> {
         let bad = |why| {
             Err(NameError {
                 name: text.chars().take(80).collect(),
