@@ -287,10 +287,11 @@ impl Gateway {
         if matches!(operation.stage, Stage::Relay { .. }) {
             return self.relay_answered(number, message.clone(), router, now);
         }
-        if operation.is_passed_on(router)
-            && retries::is_refusal(message)
-            && !operation.may_wait_here(router, now)
-        {
+        if operation.is_passed_on(router) && retries::is_refusal(message) {
+            if operation.may_wait_here(router, now) {
+                self.disowned(number, router, now);
+                return None;
+            }
             // The other node's gateway tries again by itself.
             let failed = failure(FailureCode::NotMember);
             return self.finish(number, Answer::Failed(failed), now);
@@ -623,7 +624,10 @@ impl Gateway {
         now: Now,
     ) -> Option<End<'a>> {
         let Operation { terms, task, .. } = self.operations.get_mut(number)?;
-        let (counters, is_failed) = (&mut self.counters, answer.is_failed());
+        // The gateway of another node tries again after this refusal, so no client sees it.
+        let is_repeated = !terms.asker.is_client()
+            && matches!(&answer, Answer::Failed(it) if it.code == FailureCode::NotMember);
+        let (counters, is_failed) = (&mut self.counters, answer.is_failed() && !is_repeated);
         if let Task::Request(request) = task {
             if !matches!(
                 request.action,

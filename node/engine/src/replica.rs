@@ -302,7 +302,8 @@ impl Replica {
         self.host.reach.note_answer(from, now.mono);
         if round == ROOM_ROUND {
             if self.host.room.note_other(from, reply == HAS_ROOM) {
-                self.advance_all(copies, now);
+                // Writes fail here until their slots step aside, so they cannot wait for a sweep.
+                self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
             }
             return;
         }

@@ -317,3 +317,53 @@ fn own_found(
 const FIRST_PATIENCE: Duration = Duration::from_millis(1000);
 /// The same after the path to a peer has changed.
 const NEW_PATH_PATIENCE: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::chord::sample::{params, sorted_peers};
+    use crate::chord::{OwnMember, RouterConfig, RoutingView};
+    use crate::message::{Message, RequestIds};
+
+    /// The milliseconds at which a lookup is sent within its first 1.5 s, if no result comes.
+    fn attempts(paths_changed: bool) -> Vec<u128> {
+        let peers = sorted_peers(&params(3), 2);
+        let config = RouterConfig::new(params(3), peers[0].name().clone());
+        let mut router = Router::new(config, RequestIds::new(0, 2, 0), 1);
+        let own = OwnMember {
+            me: peers[0].clone(),
+            predecessor: Some(peers[1].clone()),
+            successors: vec![peers[1].clone()],
+            serving: true,
+        };
+        router.set_view(Arc::new(RoutingView::new(
+            1,
+            vec![own],
+            peers[1..].to_vec(),
+        )));
+        let (mut now, mut sent) = (Now::default(), Vec::new());
+        let deadline = Duration::from_secs(5);
+        router.lookup(1, peers[1].id(), LookupMode::Recursive, None, deadline, now);
+        router.retry_lookups(paths_changed, now);
+        while now.mono <= Duration::from_millis(1_500) {
+            router.handle_timeout(now);
+            while let Some(RouterOutput::Ask { to, request, .. }) = router.poll_output() {
+                sent.push(now.mono.as_millis());
+                router
+                    .handle_answer(request, &to, &Message::HopAck, now)
+                    .unwrap();
+            }
+            now.mono = router.poll_timeout().unwrap();
+        }
+        sent
+    }
+
+    /// Regression: the owner's answer was lost on its old path, and the next attempt came after 2 s.
+    #[test]
+    fn a_lookup_is_repeated_sooner_after_a_change_of_paths() {
+        assert_eq!(attempts(false), [0, 1_000]);
+        assert_eq!(attempts(true), [0, 0, 100, 300, 700, 1_500]);
+    }
+}

@@ -293,9 +293,11 @@ impl Core {
         }
     }
 
-    /// Serves a request that has waited in the gateway. A call that has to wait on keeps its place in its line.
+    /// Serves a request that has waited in the gateway. A client's call that has to wait on keeps its
+    /// place in its line.
     fn serve_waiting(&mut self, number: RequestId, terms: &Terms, mut request: Request<&[u8]>) {
-        if !request.is_call() || self.owner.core_of(&mut request) != self.config.core {
+        let may_wait = request.is_call() && terms.asker.is_client();
+        if !may_wait || self.owner.core_of(&mut request) != self.config.core {
             self.gateway.remove(number);
             self.serve(terms, &mut request, None, None);
         } else if self.try_call(terms, &request) {

@@ -34,6 +34,13 @@ impl Task {
         }
     }
 
+    pub(super) const fn request(&self) -> Option<&Request<Vec<u8>>> {
+        match self {
+            Self::Request(request) => Some(request),
+            Self::Lookup(_) => None,
+        }
+    }
+
     pub(super) const fn is_write(&self) -> bool {
         self.write_id().is_some()
     }
@@ -152,13 +159,20 @@ impl Operation {
         self.is_taken_back && !self.terms.asker.is_client() && self.peer().is_none()
     }
 
-    /// Whether the request of another gateway may still wait here. That gateway cannot tell when this
-    /// node begins to serve. Without a time limit, a write could replace the client's next one.
+    /// Whether the request of another gateway may still be served. Without a time limit, a write
+    /// could replace the client's next one.
+    pub(super) fn is_valid(&self, now: Now) -> bool {
+        let has_time = |id: WriteId| id.left_ms(now.wall_ms).is_some_and(|left| left > 0);
+        self.task.write_id().is_none_or(has_time)
+    }
+
+    /// Whether it may still wait here. The other gateway cannot tell when this node begins to serve.
     pub(super) fn may_wait_here(&self, router: &Router, now: Now) -> bool {
-        let is_valid = |id: WriteId| id.left_ms(now.wall_ms).is_some_and(|left| left > 0);
-        now.mono < self.terms.since + HOLD_MAX
-            && self.task.write_id().is_none_or(is_valid)
-            && router.owns(&self.position)
+        now.mono < self.held_until() && self.is_valid(now) && router.owns(&self.position)
+    }
+
+    pub(super) fn held_until(&self) -> Duration {
+        self.terms.since + HOLD_MAX
     }
 
     /// Whether the operation is a write. Its outcome is unknown if the answer is lost.

@@ -44,6 +44,10 @@ impl Gateway {
                 self.sweep.expect(now.mono);
             }
         }
+        // A held write may have come through that peer, and its gateway now waits no longer.
+        for number in self.operations.select(|it| it.is_held() && it.is_write()) {
+            self.send_back(number, now);
+        }
         self.wake(|_| true);
     }
 
@@ -132,28 +136,24 @@ impl Gateway {
     ) -> Option<(Terms, Request<Vec<u8>>)> {
         let operation = self.operations.get_mut(number)?;
         let is_foreign = !operation.terms.asker.is_client();
-        if is_foreign
-            && (operation.is_write() || operation.is_taken_back)
-            && !operation.may_wait_here(router, now)
-        {
-            // The gateway of the other node tries again by itself.
-            let failed = failure(FailureCode::NotMember);
-            self.end(number, Answer::Failed(failed), now);
+        let Task::Request(request) = &mut operation.task else {
             return None;
-        }
-        if let Task::Request(request) = &mut operation.task
-            && let Err(former_host) = can_serve(request)
-        {
-            match former_host {
-                Some(host) => self.pass_on(number, &host, router, now),
-                None => self.pause(number, router, now),
+        };
+        match can_serve(request) {
+            _ if is_foreign && !operation.is_valid(now) => self.send_back(number, now),
+            Ok(()) => return Some((operation.terms, operation.task.request()?.clone())),
+            Err(_) if is_foreign && !operation.may_wait_here(router, now) => {
+                self.send_back(number, now)
             }
-            return None;
+            Err(Some(host)) => self.pass_on(number, &host, router, now),
+            Err(None) => self.pause(number, router, now),
         }
-        match &operation.task {
-            Task::Request(request) => Some((operation.terms, request.clone())),
-            Task::Lookup(_) => None,
-        }
+        None
+    }
+
+    /// Refuses the request of another gateway, which tries again by itself.
+    fn send_back(&mut self, number: RequestId, now: Now) {
+        self.end(number, Answer::Failed(failure(FailureCode::NotMember)), now);
     }
 
     /// The peer does not own the key: looks again, from the second time on after a pause.
@@ -193,8 +193,11 @@ impl Gateway {
         self.pause_until(number, now.mono + pause);
     }
 
-    fn pause_until(&mut self, number: RequestId, until: Duration) {
+    fn pause_until(&mut self, number: RequestId, mut until: Duration) {
         if let Some(operation) = self.operations.get_mut(number) {
+            if operation.is_taken_back && !operation.terms.asker.is_client() {
+                until = until.min(operation.held_until());
+            }
             operation.stage = Stage::Pause { until };
             self.sweep.expect(until);
         }

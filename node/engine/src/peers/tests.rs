@@ -152,3 +152,33 @@ fn a_peer_that_is_down_is_probed_once_a_second_and_forgotten_when_unused() {
     rig.ask();
     assert_eq!(rig.state(), PeerState::Suspect, "it has not answered");
 }
+
+/// Regression: an owner answered lookups over its stuck link while their origin had a tunnel.
+#[test]
+fn the_tunnel_of_a_peer_shortens_the_wait_for_the_own_link() {
+    let mut rig = Rig::new();
+    rig.peers.handle_tunnel(&rig.peer, rig.now);
+    rig.wait(300, 0);
+    assert_eq!(rig.ask(), Path::Direct);
+    rig.testify(Finding::Reached(FEATURE_PEERS));
+    rig.wait(300, 0);
+    assert_eq!(rig.state(), PeerState::Relayed);
+}
+
+#[test]
+fn writes_in_a_replaced_tunnel_stop_waiting_when_it_ends_soon() {
+    for (wait_ms, may_owe) in [(100, true), (60_000, false)] {
+        let mut rig = Rig::new();
+        rig.peers.handle_unreachable(&rig.peer, false, rig.now);
+        rig.testify(Finding::Reached(FEATURE_PEERS));
+        let Path::Tunnel(via) = rig.ask() else {
+            panic!("the witness has reached the peer");
+        };
+        rig.peers.handle_answer(&rig.peer, true, rig.now);
+        rig.wait(wait_ms, 0);
+        rig.peers.handle_closed(&via, rig.now);
+        let stranded = PeersOutput::Stranded(rig.peer.clone());
+        assert_eq!(rig.wait(0, 0).contains(&stranded), may_owe);
+        assert_eq!(rig.ask(), Path::Direct);
+    }
+}

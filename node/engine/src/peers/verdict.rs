@@ -147,8 +147,10 @@ impl Peers {
         for host in Vec::from_iter(closed.map(|(host, _)| host.clone())) {
             self.fail(&host, true, now);
         }
+        let may_owe = now < self.reroute_at + self.reach_timeout * REPLACED_TIMES;
         for (host, peer) in &mut self.table {
-            if peer.last_via.take_if(|via| is_meant(via)).is_some() && peer.path == Path::Direct {
+            let has_ended = peer.last_via.take_if(|via| is_meant(via)).is_some();
+            if has_ended && may_owe && peer.path == Path::Direct {
                 self.outputs.push_back(PeersOutput::Stranded(host.clone()));
             }
         }
@@ -212,3 +214,5 @@ const TICK_PART: u32 = 10;
 /// A peer is a suspect after this part of the silence that makes it down.
 const SUSPECT_PART: u32 = 3;
 const WITNESSES_MAX: usize = 8;
+/// A replaced tunnel may owe answers for so many times `reach_timeout`.
+const REPLACED_TIMES: u32 = 10;

@@ -212,12 +212,16 @@ impl Group {
 
     /// A host in reach may lack records.
     pub(super) fn distrust(&mut self, host: &NodeName) {
-        if let Some(member) = self.find_mut(host) {
-            member.copy = member.copy.min(CopyState::Merged);
-            for (_, copy) in member.sent.iter_mut().chain(&mut member.confirmed) {
-                *copy = member.copy.min(*copy);
-            }
-        }
+        self.find_mut(host).into_iter().for_each(Member::distrust);
+    }
+
+    /// Only the `targets` get the next writes.
+    pub(super) fn keep_targets(&mut self, targets: &[NodeName]) {
+        let others = self
+            .members
+            .iter_mut()
+            .filter(|it| !targets.contains(&it.host));
+        others.for_each(Member::distrust);
     }
 
     /// A host is out of reach. Returns false if the first mark has not reached it, so that the slot
@@ -444,6 +448,13 @@ impl Group {
 }
 
 impl Member {
+    fn distrust(&mut self) {
+        self.copy = self.copy.min(CopyState::Merged);
+        for (_, copy) in self.sent.iter_mut().chain(&mut self.confirmed) {
+            *copy = self.copy.min(*copy);
+        }
+    }
+
     fn is_awaited(&self) -> bool {
         self.sent != self.confirmed || self.tenure == Tenure::Dismissing
     }

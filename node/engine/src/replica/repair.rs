@@ -203,6 +203,15 @@ impl Repair {
         self.rest_until = Some(until);
     }
 
+    /// Only the `targets` get the next writes, so no other copy is or becomes in sync.
+    pub(super) fn keep_targets(&mut self, targets: &[NodeName]) {
+        self.in_sync.retain(|host| targets.contains(host));
+        for session in &mut self.sessions {
+            // A host that should have no copy any more may still have newer records.
+            session.pushes &= targets.contains(&session.host);
+        }
+    }
+
     /// Compares copies with the `targets` that are in reach and may lack records, except those
     /// that `may_wait`.
     pub(super) fn advance(
@@ -212,7 +221,7 @@ impl Repair {
         sending: Sending,
         cx: &mut Context<'_>,
     ) {
-        self.in_sync.retain(|host| targets.contains(host));
+        self.keep_targets(targets);
         self.rest_until.take_if(|at| *at <= cx.now.mono);
         for host in targets {
             let is_needed = !self.is_in_sync(host)
@@ -223,8 +232,6 @@ impl Repair {
             }
         }
         for session in &mut self.sessions {
-            // A host that should have no copy any more may still have newer records.
-            session.pushes &= targets.contains(&session.host);
             match session.stage {
                 // This host's disk must have all records that the digest covers.
                 Stage::Syncing if session.covers <= cx.copies.committed() => {

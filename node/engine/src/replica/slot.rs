@@ -304,7 +304,7 @@ impl SlotState {
         self.leadership.is_named() || self.learners.has_full()
     }
 
-    fn lacks_majority(&self, host: &Host) -> bool {
+    pub(super) fn lacks_majority(&self, host: &Host) -> bool {
         let group = self.leadership.group().filter(|_| host.needs_majority());
         group.is_some_and(|it| !it.is_majority(host.name(), |it| !host.reach.is_lost(it)))
     }
@@ -447,17 +447,9 @@ impl SlotState {
         {
             // The sweep may not have reached this slot, and a former holder misses the next write.
             let targets = self.targets(slot, host);
-            let former = self
-                .repair
-                .in_sync()
-                .iter()
-                .filter(|it| !targets.contains(it));
-            for other in Vec::from_iter(former.cloned()) {
-                self.repair.distrust(&other);
-                self.leadership
-                    .group_mut()
-                    .into_iter()
-                    .for_each(|it| it.distrust(&other));
+            self.repair.keep_targets(&targets);
+            if let Some(group) = self.leadership.group_mut() {
+                group.keep_targets(&targets);
             }
             let route = route_of(slot, self, host);
             self.stream.set_route(Some(host.outbox.share_route(route)));

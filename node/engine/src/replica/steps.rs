@@ -80,14 +80,15 @@ impl Replica {
         self.resume(copies, now);
     }
 
-    /// Lets all slots take a step that may have something to do: those with writes now, and the
-    /// others in a sweep.
+    /// Lets all slots take a step that may have something to do: those with writes or in doubt
+    /// now, and the others in a sweep.
     pub(super) fn advance_all(&mut self, copies: &mut dyn Copies, now: Now) {
         self.host.reach.void_routes();
         self.host
             .scheduler
             .sweep(self.slots.active.iter(), now.mono);
-        self.step_each(self.slots.writing.iter().collect(), copies, now, |_, _| {});
+        let urgent = self.slots.writing.iter().chain(self.slots.doubtful.iter());
+        self.step_each(urgent.collect(), copies, now, |_, _| {});
         self.sweep(copies, now);
     }
 
@@ -114,7 +115,9 @@ impl Replica {
             input(state, &mut cx);
             state.stream.set_route(None);
             *self.slots.admitted(slot).expect("the core has the slot") = None;
-            if self.slots.get_mut(slot).is_at_rest() {
+            let state = self.slots.get_mut(slot);
+            // A slot without a majority must answer no further request.
+            if state.is_at_rest() && !state.lacks_majority(&self.host) {
                 self.host.scheduler.sweep([slot].into_iter(), now.mono);
             } else {
                 self.step_alone(slot, copies, now, |_, _| {});

@@ -457,3 +457,21 @@ fn a_claim_of_another_host_ends_the_admission_of_a_stream() {
     holder.append(&second, true);
     assert_eq!(holder.acks(), [(0, 1, true), (1, 1, false)]);
 }
+
+#[test]
+fn a_holder_that_misses_a_write_before_the_sweep_is_not_in_sync() {
+    let mut server = server(1);
+    let holder = server.others[0].clone();
+    assert!(server.replica.is_in_sync(server.slot, &holder));
+    let own = OwnMember {
+        successors: server.peers[1..].to_vec(),
+        ..server.replica.places().view().own[0].clone()
+    };
+    let view = Arc::new(RoutingView::new(2, vec![own], server.peers[1..].to_vec()));
+    let host = &mut server.replica.host;
+    host.placement.set_view(&view, server.now.mono);
+    host.reach.void_routes();
+    server.write(1);
+    server.see(server.peers.clone());
+    assert!(!server.replica.is_in_sync(server.slot, &holder));
+}
