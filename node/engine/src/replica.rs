@@ -13,7 +13,7 @@
 //! - `stream` sends the writes, and counts the hosts that have them. `writes` has their way,
 //!   through `senders` and `receipts`, which all slots share.
 //!
-//! This file passes each input to the slots that it concerns, by one of the ways in `steps`. The slots
+//! This file passes each input to the slots that it concerns. The slots
 //! share `reach` (the other hosts), `scheduler` (the pace of their work) and `outbox`.
 //!
 //! After any call that takes `&mut self`, call [`Replica::poll_output`] until it returns `None`,
@@ -46,7 +46,6 @@ mod senders;
 mod session;
 mod slot;
 mod slots;
-mod steps;
 mod stream;
 mod timers;
 mod unhashed;
@@ -64,13 +63,14 @@ use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 
-use self::context::Host;
+use self::context::{Context, Host};
 pub use self::doubt::{DoubtReport, DoubtRules};
 use self::evidence::Evidence;
 use self::message::{HAS_ROOM, PROBE_ROUND, ROOM_ROUND};
 pub(crate) use self::message::{NO_ROUND, PUSHED};
 pub use self::output::{Copies, CopiesReport, ReplicaConfig, ReplicaOutput};
 pub use self::placement::{Placement, Placement as Places, choose_hosts};
+use self::reach::{LOOK_PAUSE, PROBE_PAUSE};
 use self::receipts::Receipts;
 use self::scheduler::Scheduler;
 use self::slot::Loss;
@@ -170,7 +170,7 @@ impl Replica {
     pub fn handle_view(&mut self, view: &SharedView, copies: &mut impl Copies, now: Now) {
         let is_member = view.is_serving();
         if self.places().is_member() && !is_member {
-            self.leave(copies, now);
+            leaving::leave(self, copies, now);
         }
         let host = &mut self.host;
         host.is_new |= !host.placement.is_member();
@@ -193,7 +193,7 @@ impl Replica {
         }
         self.expect(self.places().next_given_up());
         if self.host.is_leaving {
-            self.tell_leaving();
+            leaving::tell_leaving(self);
         }
         let named = view.own_slots();
         for slot in self.slots.all() {
@@ -465,7 +465,7 @@ impl Replica {
         self.after_answers(copies, now);
         if self.keeps_marks() && copies.is_full() && self.host.room.note_own(true, now.mono) {
             self.probe_at = Some(now.mono);
-            self.probe(copies, now);
+            timers::probe(self, copies, now);
             self.expect(self.probe_at);
         }
     }
@@ -490,6 +490,35 @@ impl Replica {
         }
     }
 
+    /// When [`Replica::handle_timeout`] is due, in monotonic time.
+    #[must_use]
+    pub const fn poll_timeout(&self) -> Option<Duration> {
+        match (self.next_look, self.host.scheduler.sweep_at()) {
+            (Some(look), Some(sweep)) if sweep.as_nanos() < look.as_nanos() => Some(sweep),
+            (None, sweep) => sweep,
+            (look, _) => look,
+        }
+    }
+
+    /// A host has confirmed that it knows that this one leaves.
+    pub fn handle_told(&mut self, host: &NodeName) {
+        self.untold.remove(host);
+    }
+
+    /// Call this at the time given by [`Replica::poll_timeout`].
+    pub fn handle_timeout(&mut self, copies: &mut impl Copies, now: Now) {
+        self.sweep(copies, now);
+        if self.next_look.take_if(|at| *at <= now.mono).is_some() {
+            timers::look(self, copies, now);
+        }
+    }
+
+    /// Finishes the writes in progress and stops to serve, because this host is about to leave the
+    /// ring: for good, or until it starts again. See [`Replica::has_handed_over`].
+    pub fn retire(&mut self, is_for_good: bool, copies: &impl Copies, now: Now) {
+        leaving::begin(self, is_for_good, copies, now);
+    }
+
     /// The next effect.
     pub fn poll_output(&mut self) -> Option<ReplicaOutput> {
         self.host
@@ -508,6 +537,174 @@ impl Replica {
 }
 
 impl Replica {
+    /// Passes an input to a slot, and lets it take its next steps. Then the slots go on that have
+    /// waited for the credit that it returns.
+    fn step(
+        &mut self,
+        slot: Slot,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
+    ) {
+        self.step_alone(slot, copies, now, input);
+        self.resume(copies, now);
+    }
+
+    fn step_alone(
+        &mut self,
+        slot: Slot,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
+    ) {
+        let was_whole = self.is_whole();
+        self.steps.0 += 1;
+        let state = self.slots.get_mut(slot);
+        let mut cx = Context {
+            slot,
+            now,
+            host: &mut self.host,
+            copies,
+        };
+        input(state, &mut cx);
+        state.advance(&mut cx);
+        self.host.scheduler.note_step(slot);
+        self.refile(slot, copies, now);
+        if self.is_whole() && !was_whole {
+            self.host.reach.reminding.clear();
+            self.host.is_new = false;
+        }
+    }
+
+    fn resume(&mut self, copies: &mut dyn Copies, now: Now) {
+        while let Some(slot) = self.host.scheduler.next(now.mono) {
+            self.step_alone(slot, copies, now, |_, _| {});
+        }
+        self.expect(self.host.scheduler.next_due(now.mono));
+    }
+
+    /// The same for the slots that are meant, and not idle.
+    fn step_all(
+        &mut self,
+        is_meant: impl Fn(&SlotState) -> bool,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl Fn(&mut SlotState, &mut Context<'_>),
+    ) {
+        self.step_each(self.slots.select(is_meant), copies, now, input);
+    }
+
+    fn step_each(
+        &mut self,
+        slots: Vec<Slot>,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl Fn(&mut SlotState, &mut Context<'_>),
+    ) {
+        for slot in slots {
+            self.step_alone(slot, copies, now, &input);
+        }
+        self.resume(copies, now);
+    }
+
+    /// Lets all slots take a step that may have something to do: those with writes or in doubt
+    /// now, and the others in a sweep.
+    fn advance_all(&mut self, copies: &mut dyn Copies, now: Now) {
+        if !self.places().has_others() {
+            // Without other hosts, one step makes a slot ready.
+            return self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
+        }
+        self.host.reach.void_routes();
+        self.host
+            .scheduler
+            .sweep(self.slots.active.iter(), now.mono);
+        let urgent = self.slots.writing.iter().chain(self.slots.doubtful.iter());
+        self.step_each(urgent.collect(), copies, now, |_, _| {});
+        self.sweep(copies, now);
+    }
+
+    /// Passes an input to the slots that are meant. Those at rest take their next steps in a sweep.
+    fn tell_each(
+        &mut self,
+        slots: Vec<Slot>,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl Fn(&mut SlotState, &mut Context<'_>),
+    ) {
+        for slot in slots {
+            let state = self.slots.get_mut(slot);
+            if !state.is_at_rest() {
+                self.step_alone(slot, copies, now, &input);
+                continue;
+            }
+            let mut cx = Context {
+                slot,
+                now,
+                host: &mut self.host,
+                copies,
+            };
+            input(state, &mut cx);
+            state.stream.set_route(None);
+            *self.slots.admitted(slot).expect("the core has the slot") = None;
+            let state = self.slots.get_mut(slot);
+            // A slot without a majority must answer no further request.
+            if state.is_at_rest() && !state.lacks_majority(&self.host) {
+                self.host.scheduler.sweep([slot].into_iter(), now.mono);
+            } else {
+                self.step_alone(slot, copies, now, |_, _| {});
+            }
+        }
+        self.sweep(copies, now);
+    }
+
+    /// Steps the next portion of the sweep, if that is due.
+    fn sweep(&mut self, copies: &mut dyn Copies, now: Now) {
+        let is_meant = |slot| self.slots.get(slot).is_some_and(SlotState::is_of_interest);
+        let portion = self.host.scheduler.take_portion(is_meant, now.mono);
+        self.step_each(portion, copies, now, |_, _| {});
+    }
+
+    fn refile(&mut self, slot: Slot, copies: &dyn Copies, now: Now) {
+        let due = self
+            .slots
+            .refile(slot, &mut self.host, copies.committed(), now.mono);
+        self.expect(due.map(|at| {
+            if at < now.mono {
+                now.mono + LOOK_PAUSE
+            } else {
+                at
+            }
+        }));
+        self.expect(
+            self.host
+                .setting_aside
+                .first()
+                .map(|_| now.mono + LOOK_PAUSE),
+        );
+        if self.probe_at.is_none() && !self.slots.doubtful.is_empty() {
+            self.probe_at = Some(now.mono + PROBE_PAUSE);
+            self.expect(self.probe_at);
+        }
+    }
+
+    fn expect(&mut self, due: Option<Duration>) {
+        self.next_look = self.next_look.into_iter().chain(due).min();
+    }
+
+    /// Goes on with the hand-overs and the departure that have waited for the answers to writes.
+    #[inline]
+    fn after_answers(&mut self, copies: &mut dyn Copies, now: Now) {
+        while let Some(slot) = self.slots.drained.pop() {
+            self.step(slot, copies, now, |_, _| {});
+        }
+        if self
+            .leaves_by
+            .is_some_and(|at| at <= now.mono || self.is_quiet())
+        {
+            leaving::leave(self, copies, now);
+        }
+    }
+
     /// Goes on without a host that is out of reach or does not do its part.
     fn lose(&mut self, host: &NodeName, loss: Loss, copies: &mut dyn Copies, now: Now) {
         self.host.outbox.senders.give_up(host);

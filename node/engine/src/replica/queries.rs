@@ -237,6 +237,28 @@ impl Replica {
                 .is_some_and(|it| !it.learners.is_empty())
     }
 
+    /// Whether all hosts after this one know that it leaves.
+    #[must_use]
+    pub fn has_told(&self) -> bool {
+        self.untold.is_empty() && self.leaves_by.is_none()
+    }
+
+    /// Whether this host, which has left the ring, may end. If it has left for good, all hosts that
+    /// should have copies must have all of its records. Otherwise other hosts must serve what this
+    /// one served, or have left the ring as well.
+    #[must_use]
+    pub fn has_handed_over(&self) -> bool {
+        let mut followers = self.slots.iter().map(|(_, state)| &state.follower);
+        let is_out = |it: &NodeName| {
+            self.host.reach.left.contains(it) || self.was_empty && self.host.reach.is_lost(it)
+        };
+        let is_last = self.places().neighbours().all(is_out);
+        match self.host.is_gone {
+            true => self.was_empty && is_last || followers.all(|it| !it.is_needed()),
+            false => is_last || followers.all(|it| !it.is_owing()),
+        }
+    }
+
     /// The state of all copies.
     #[must_use]
     pub fn report(&self, copies: &impl Copies) -> CopiesReport {

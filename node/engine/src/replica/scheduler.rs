@@ -194,7 +194,6 @@ impl Scheduler {
         for host in &hosts {
             let account = self.accounts.entry(NodeName::clone(host)).or_default();
             account.open += 1;
-            account.is_spent |= account.open >= CREDIT;
         }
         let before = match hosts.is_empty() {
             true => self.awaited.remove(&slot),
@@ -210,6 +209,10 @@ impl Scheduler {
             if account.open == 0 && (account.queue.is_empty() || self.waiting.is_empty()) {
                 self.accounts.remove(&host);
             }
+        }
+        for host in self.awaited.get(&slot).into_iter().flatten() {
+            let account = self.accounts.get_mut(host).expect("it was just counted");
+            account.is_spent |= account.open >= CREDIT;
         }
     }
 

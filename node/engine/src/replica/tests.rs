@@ -10,7 +10,6 @@ use proto::message::RequestId;
 use proto::peer::Peer;
 use proto::version::Version;
 
-use super::reach::LOOK_PAUSE;
 use super::*;
 use crate::shard::{Shard, WriteError};
 use crate::store::record::Record;

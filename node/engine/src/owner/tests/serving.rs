@@ -85,7 +85,7 @@ fn a_host_that_has_just_joined_waits_for_its_neighbours() {
     let is_own = |slot: &Slot| view.owner_of(&slot.position()).is_some();
     let own = Slot::all().find(is_own).expect("its arc has a slot");
     owner.handle_view(&view, Now::default());
-    let steps = (1_u64..).step_by(100);
+    let steps = (1_u64..).step_by(2);
     let waits = steps.take_while(|ms| {
         owner.handle_timeout(Now::at_ms(*ms));
         !owner.replica.is_serving(own)
