@@ -868,7 +868,7 @@ impl Core {
 const TAG_RING: u8 = 1;
 /// Request ids of a router.
 const TAG_ROUTER: u8 = 2;
-/// Request ids of a gateway.
+/// Request ids of a gateway, which also has the tags in `PASSED_TAGS`.
 const TAG_OPERATION: u8 = 3;
 /// Request ids of a crawl.
 const TAG_CRAWL: u8 = 4;

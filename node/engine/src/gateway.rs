@@ -32,6 +32,7 @@ use proto::version::WriteId;
 
 use self::clocks::Clocks;
 pub use self::operation::OPERATIONS_MAX;
+pub(crate) use self::operation::PASSED_TAGS;
 use self::operation::{Operation, Operations, Stage, Task};
 use self::order::Order;
 use self::output::Step;
@@ -572,9 +573,12 @@ impl Gateway {
             self.clocks.ahead_ms(name, now),
             now,
         );
+        let tag = operation.passed_tag().filter(|_| operation.is_diverted);
+        let with_tag =
+            |tag| RequestId::of(number.core(), tag, number.instance(), number.sequence());
         self.outputs.push_back(Step::Ask {
             to: name.clone(),
-            number,
+            number: tag.map_or(number, with_tag),
             is_relayed: false,
         });
         self.sweep.expect(operation.due());

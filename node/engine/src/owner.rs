@@ -349,11 +349,9 @@ impl Owner {
         if let Some(deputy) = self.replica.deputy(slot) {
             return Some(deputy.clone());
         }
-        let distance_of = |peer: &Peer| slot.position().distance_to(&peer.id());
-        let distance = distance_of(&own.me);
-        // While two rings merge, a successor may be nearer to the slot, and would pass the request back.
-        let next = own.successors.iter().find(|it| it.name() != own.me.name());
-        let next = next.filter(|it| distance_of(it) > distance).map(Peer::name);
+        let mut hosts = own.successors.iter().map(Peer::name);
+        let next = hosts.find(|host| *host != own.me.name());
+        let distance = slot.position().distance_to(&own.me.id());
         self.replica.server(slot, Some(distance), next).cloned()
     }
 

@@ -29,6 +29,7 @@ use super::{
     TAG_ROSTER, TAG_ROUTER, TAG_SCAN,
 };
 use crate::dispatch;
+use crate::gateway::PASSED_TAGS;
 use crate::levels::TooOld;
 use crate::mail::Mail;
 use crate::operators::AdminAnswer;
@@ -266,7 +267,9 @@ impl Core {
     ) -> Result<(), BrokenRule> {
         let (request, now) = (frame.header.request, self.now);
         let taken = match codec::decode(&self.config.params, frame.header.kind, frame.body) {
-            Ok(ref message) if request.tag() == TAG_OPERATION => {
+            Ok(ref message)
+                if request.tag() == TAG_OPERATION || PASSED_TAGS.contains(&request.tag()) =>
+            {
                 let (gateway, router) = (&mut self.gateway, &mut self.router);
                 let ended = gateway.handle_answer(request, from, message, router, now);
                 if let Some((asker, answer)) = ended {

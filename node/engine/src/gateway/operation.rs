@@ -1,11 +1,12 @@
 //! Operations: requests that wait for another node. Each lies in a numbered slot, and its request
 //! id contains the number, so that an answer finds its operation without a map.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use proto::chord::Router;
 use proto::id::Id;
-use proto::message::{Lookup, LookupMode, Message, Request, RequestId, Route};
+use proto::message::{Lookup, LookupMode, Message, ReplyTo, Request, RequestId, Route};
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
 use proto::time::Now;
@@ -13,7 +14,7 @@ use proto::version::WriteId;
 
 use super::order::Line;
 use super::output::Step;
-use crate::request::Terms;
+use crate::request::{Asker, Terms};
 use crate::store::prefetch_whole;
 
 /// The request of an operation, owned for as long as the operation lasts.
@@ -152,6 +153,19 @@ impl Operation {
     /// repeats it if this node fails.
     pub(super) fn is_passed_on(&self, router: &Router) -> bool {
         !self.terms.asker.is_client() && (self.is_diverted || router.owns(&self.position))
+    }
+
+    /// The tag with which this node passes on the request of another gateway. It counts the hosts
+    /// that have done so, and is `None` after too many: their views may send the request in a circle.
+    pub(super) fn passed_tag(&self) -> Option<u8> {
+        let Asker::Gateway(ReplyTo { request, .. }) = self.terms.asker else {
+            return None;
+        };
+        let tag = match PASSED_TAGS.contains(&request.tag()) {
+            true => request.tag() + 1,
+            false => *PASSED_TAGS.start(),
+        };
+        PASSED_TAGS.contains(&tag).then_some(tag)
     }
 
     /// Whether it is the request of another gateway, and waits until this node serves its slot.
@@ -495,6 +509,9 @@ const SLOTS_AHEAD: usize = 2;
 /// The most slots that are kept when no operation is in progress.
 const SLOTS_KEPT: usize = 4096;
 
+/// The tags of requests that were passed on once, twice and so on. No other machine has these tags.
+pub(crate) const PASSED_TAGS: RangeInclusive<u8> = 16..=19;
+
 /// The most operations in progress on a core: a request id has 16 bits for the slot.
 pub const OPERATIONS_MAX: usize = 1 << 16;
 
@@ -503,7 +520,7 @@ mod tests {
     use proto::key::Key;
 
     use super::*;
-    use crate::request::{Asker, Ticket};
+    use crate::request::Ticket;
 
     fn operation() -> Operation {
         let terms = Terms {
@@ -517,6 +534,25 @@ mod tests {
         };
         let put = Request::put(Key::from_name("key"), 0, vec![0; 10]);
         Operation::new(terms, Task::Request(put), Id::ZERO, Duration::MAX)
+    }
+
+    /// Regression: two hosts passed a request back and forth hundreds of times.
+    #[test]
+    fn a_request_is_passed_on_four_times_at_most() {
+        let next = |tag: &u8| {
+            let (mut passed, request) = (operation(), RequestId::of(0, *tag, 0, 0));
+            let (core, link) = (0, 0);
+            passed.terms.asker = Asker::Gateway(ReplyTo {
+                core,
+                link,
+                request,
+            });
+            passed.passed_tag()
+        };
+        assert_eq!(
+            std::iter::successors(Some(3), next).skip(1).take(9).count(),
+            4
+        );
     }
 
     /// Regression: with 16 bits of generation a late answer could reach another request.

@@ -118,10 +118,13 @@ impl Gateway {
 
     /// Asks the host that still serves a key of this node.
     fn pass_on(&mut self, number: RequestId, host: &NodeName, router: &Router, now: Now) {
-        if let Some(operation) = self.operations.get_mut(number) {
-            operation.route.rpcs = 1;
-            operation.is_diverted = true;
+        let Some(operation) = self.operations.get_mut(number) else {
+            return;
+        };
+        if !operation.terms.asker.is_client() && operation.passed_tag().is_none() {
+            return self.send_back(number, now);
         }
+        (operation.route.rpcs, operation.is_diverted) = (1, true);
         self.ask_owner(number, host, router, now);
     }
 
@@ -143,7 +146,7 @@ impl Gateway {
             _ if is_foreign && !operation.is_valid(now) => self.send_back(number, now),
             Ok(()) => return Some((operation.terms, operation.task.request()?.clone())),
             Err(_) if is_foreign && !operation.may_wait_here(router, now) => {
-                self.send_back(number, now)
+                self.send_back(number, now);
             }
             Err(Some(host)) => self.pass_on(number, &host, router, now),
             Err(None) => self.pause(number, router, now),
