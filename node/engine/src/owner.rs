@@ -349,8 +349,12 @@ impl Owner {
         if let Some(deputy) = self.replica.deputy(slot) {
             return Some(deputy.clone());
         }
-        let mut hosts = own.successors.iter().map(Peer::name);
-        let next = hosts.find(|host| *host != own.me.name());
+        // After a partition, the successor list may still lack the member that took over.
+        let members = own.successors.iter().chain(self.replica.returning());
+        let others = members.filter(|it| it.name() != own.me.name());
+        let next = others
+            .min_by_key(|it| own.me.id().distance_to(&it.id()))
+            .map(Peer::name);
         let distance = slot.position().distance_to(&own.me.id());
         self.replica.server(slot, Some(distance), next).cloned()
     }

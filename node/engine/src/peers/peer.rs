@@ -202,7 +202,7 @@ impl Peer {
         {
             let time = now.saturating_sub(at);
             if time <= ROUND_TRIP_MAX {
-                self.round_trip.raise(time, now);
+                self.round_trip.approach(time, now);
             }
         }
         silence.is_suspect
@@ -225,7 +225,7 @@ impl Peer {
             // If the witness had to wait too, the peer is slow and the link probably works.
             let time = now.saturating_sub(silence.asked_at.unwrap_or(now));
             silence.since = (silence.since + time).min(now);
-            self.round_trip.raise(time.min(ROUND_TRIP_MAX), now);
+            self.round_trip.approach(time.min(ROUND_TRIP_MAX), now);
         }
     }
 
@@ -279,6 +279,11 @@ impl Fading {
         halved - halved * (age_ms % HALF_LIFE_MS) / (2 * HALF_LIFE_MS)
     }
 
+    /// Rises towards a sample. One late answer may follow a pause, and says little about the next ones.
+    fn approach(&mut self, sample: Duration, now: Duration) {
+        self.raise(sample.min(self.get(now) * 2 + ROUND_TRIP_STEP), now);
+    }
+
     pub(super) fn raise(&mut self, value: Duration, now: Duration) {
         if value > self.get(now) {
             *self = Self { value, at: now };
@@ -288,6 +293,8 @@ impl Fading {
 
 /// A later answer is that of a host that was away.
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(1_500);
+/// The most that a first late answer counts.
+const ROUND_TRIP_STEP: Duration = Duration::from_millis(200);
 const HALF_LIFE_MS: u32 = 2_000;
 const PROBE_PAUSE_MIN: Duration = Duration::from_millis(50);
 const PROBE_PAUSE_MAX: Duration = Duration::from_secs(1);

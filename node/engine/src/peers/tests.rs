@@ -182,3 +182,18 @@ fn writes_in_a_replaced_tunnel_stop_waiting_when_it_ends_soon() {
         assert_eq!(rig.ask(), Path::Direct);
     }
 }
+
+/// Regression: after a pause of a second, the next silence of the peer cost three seconds.
+#[test]
+fn only_repeated_late_answers_give_a_peer_much_more_time() {
+    let mut rig = Rig::new();
+    let is_given_up_within_1_3_s = |rig: &mut Rig| {
+        rig.ask();
+        rig.wait(1_300, 0);
+        let is_down = rig.peers.is_down(&rig.peer);
+        rig.peers.handle_answer(&rig.peer, true, rig.now);
+        is_down
+    };
+    let verdicts = [(); 4].map(|()| is_given_up_within_1_3_s(&mut rig));
+    assert_eq!(verdicts, [true, true, false, false]);
+}

@@ -315,6 +315,11 @@ impl Placement {
         self.give_up(|(_, until)| *until <= now)
     }
 
+    /// The members whose places are kept.
+    pub(super) fn lost(&self) -> impl Iterator<Item = &Peer> {
+        self.lost.iter().map(|(peer, _)| peer)
+    }
+
     /// When the next kept place is given up.
     pub(super) fn next_given_up(&self) -> Option<Duration> {
         self.lost.iter().map(|(_, until)| *until).min()

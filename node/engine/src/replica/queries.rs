@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proto::id::Id;
 use proto::key::Key;
-use proto::peer::NodeName;
+use proto::peer::{NodeName, Peer};
 use proto::slot::Slot;
 
 use super::catch_up::CatchUp;
@@ -194,6 +194,13 @@ impl Replica {
             // A host that is nearer to the slot would pass the request back.
             .filter(|it| it.follower.nearer_than(own).is_none())?;
         state.followed().or(next)
+    }
+
+    /// The members that the ring has lost lately, and whose hosts may be in reach again.
+    pub(crate) fn returning(&self) -> impl Iterator<Item = &Peer> {
+        let reach = &self.host.reach;
+        let is_out = |host: &NodeName| reach.is_lost(host) || reach.left.contains(host);
+        self.places().lost().filter(move |it| !is_out(it.name()))
     }
 
     /// The next host on the way to the one that serves a slot although another one claims it.

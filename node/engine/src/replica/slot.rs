@@ -40,6 +40,8 @@ pub struct SlotState {
     pub(super) learners: Learners,
     /// When a serving host compares the copies again.
     pub(super) compare_at: Option<Duration>,
+    /// The turn of this slot in the repair after a loss. New holders get no older records before.
+    pub(super) repair_at: Option<Duration>,
 }
 
 /// The way in which another host fails.
@@ -197,6 +199,7 @@ impl SlotState {
             self.learners.next_due(),
             self.stream.next_due(),
             self.compare_at,
+            self.repair_at,
         ];
         times.into_iter().flatten().min()
     }
@@ -205,6 +208,7 @@ impl SlotState {
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
         self.stream.set_route(None);
         self.learners.expire(cx.now.mono);
+        self.repair_at.take_if(|at| *at <= cx.now.mono);
         self.follower.flush(cx);
         if self.stream.is_drained(cx.now.mono) {
             self.stop(cx.host);
@@ -404,7 +408,8 @@ impl SlotState {
                     || group.is_some_and(|it| it.involves(other));
                 group.is_some_and(|it| it.is_busy_with(other))
                     || learners.lack_of(other) == Some(Lack::Nothing) && self.stream.is_empty()
-                    || !is_needed && host.placement.is_substitute(slot, other)
+                    || !is_needed
+                        && (self.repair_at.is_some() || host.placement.is_substitute(slot, other))
             };
             // A comparison may set a stale copy aside, so this host has to remember its own one first.
             if !group.is_some_and(|it| it.is_logging() && !it.is_open()) {

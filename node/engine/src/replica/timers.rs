@@ -148,9 +148,8 @@ fn replace_lost(replica: &mut Replica, copies: &mut dyn Copies, now: Now) {
     let slots = replica.slots.select(SlotState::is_of_interest);
     replica.tell_each(slots, copies, now, |state, cx| {
         if !state.is_urgent() && !cx.holders().iter().all(|it| state.repair.is_in_sync(it)) {
-            state
-                .repair
-                .rest(now.mono + portion * (u32::from(cx.slot.number()) % REPAIR_PORTIONS));
+            let turn = u32::from(cx.slot.number()) % REPAIR_PORTIONS;
+            state.repair_at = Some(now.mono + portion * turn);
         }
     });
 }
