@@ -209,6 +209,12 @@ impl Config {
         NodeName::parse(&self.settings.get(key)?.text).ok()
     }
 
+    /// The path in a setting that has no field here, unless it is blank.
+    pub(crate) fn path_in(&self, key: &str) -> Option<PathBuf> {
+        let text = &self.settings.get(key)?.text;
+        (!text.is_empty()).then(|| text.into())
+    }
+
     /// The difficulty of an open ring; `None` if the ring has an authority.
     #[must_use]
     pub fn work(&self) -> Option<u8> {

@@ -34,6 +34,7 @@ mod delay;
 mod dial;
 mod dial_back;
 mod end;
+mod partitions;
 mod send_queue;
 mod sent_bytes;
 mod session;

@@ -436,6 +436,13 @@ pub const KEYS: &[Key] = &[
         "For experiments: the round trips to single peers, instead of twice `delay`",
     ),
     dht(
+        "partition_file",
+        Some(""),
+        Kind::OptionalPath { set: |_, _| {} },
+        "For experiments: a file with lines `FROM > TO`, each of which blocks that direction of the \
+         links between two nodes",
+    ),
+    dht(
         "finger_bits",
         Some("4"),
         Kind::Word {

@@ -1,10 +1,11 @@
-//! Wide-area delays for experiments. A dialled link with a delay goes through a relay on a thread of
-//! its own, which holds the bytes of both directions back, those of the handshake too. Other links
-//! do not pass this code.
+//! Wide-area delays and partitions for experiments. A dialled link that may have either goes through
+//! a relay on a thread of its own, which holds the bytes of both directions back, those of the
+//! handshake too. Other links do not pass this code.
 
 use std::cell::OnceCell;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::path::PathBuf;
 use std::time::Duration;
 use std::{future, io, thread};
 
@@ -12,15 +13,19 @@ use proto::peer::NodeName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
+use super::partitions::{self, Partitions};
 use crate::config::Config;
 
 pub(super) struct Delays {
     usual: Duration,
     jitter: Duration,
     round_trips: Vec<(NodeName, Duration)>,
+    name: NodeName,
+    partition_file: Option<PathBuf>,
+    partitions: watch::Sender<Partitions>,
     relay: OnceCell<Handle>,
 }
 
@@ -30,6 +35,9 @@ impl Delays {
             usual: config.delay,
             jitter: config.delay_jitter,
             round_trips: config.round_trips.clone(),
+            name: config.advertise.clone(),
+            partition_file: config.path_in("partition_file"),
+            partitions: watch::Sender::default(),
             relay: OnceCell::new(),
         }
     }
@@ -41,7 +49,7 @@ impl Delays {
             .iter()
             .find(|(name, _)| name == to)
             .map_or(self.usual, |(_, time)| *time / 2);
-        if (delay + self.jitter).is_zero() {
+        if (delay + self.jitter).is_zero() && self.partition_file.is_none() {
             return Ok(far);
         }
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
@@ -55,8 +63,10 @@ impl Delays {
         let (near, far) = (split(near)?, split(far)?);
         // TCP's own handshake would have taken a round trip.
         let start = Instant::now() + 2 * delay;
-        for (from, to) in [(near.0, far.1), (far.0, near.1)] {
-            tokio::spawn(carry(from, to, start, delay, self.jitter));
+        let (out, back) = ([&self.name, to], [to, &self.name]);
+        for (from, to, ends) in [(near.0, far.1, out), (far.0, near.1, back)] {
+            let way = (self.partitions.subscribe(), ends.map(NodeName::clone));
+            tokio::spawn(carry(from, to, way, start, delay, self.jitter));
         }
         Ok(own)
     }
@@ -67,6 +77,9 @@ impl Delays {
         }
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let handle = runtime.handle().clone();
+        if let Some(path) = self.partition_file.clone() {
+            handle.spawn(partitions::follow(path, self.partitions.clone()));
+        }
         thread::Builder::new()
             .name("chordite-delay".into())
             .spawn(move || runtime.block_on(future::pending::<()>()))?;
@@ -84,6 +97,7 @@ fn split(stream: TcpStream) -> io::Result<(OwnedReadHalf, OwnedWriteHalf)> {
 async fn carry(
     mut from: OwnedReadHalf,
     mut to: OwnedWriteHalf,
+    (mut partitions, [source, target]): (watch::Receiver<Partitions>, [NodeName; 2]),
     start: Instant,
     delay: Duration,
     jitter: Duration,
@@ -103,8 +117,15 @@ async fn carry(
     };
     let write = async move {
         while let Some((due, bytes)) = in_flight.recv().await {
-            sleep_until(due).await;
-            if to.write_all(&bytes).await.is_err() {
+            // Without a delay the timer would add a millisecond.
+            if due > Instant::now() {
+                sleep_until(due).await;
+            }
+            let is_open = partitions
+                .wait_for(|it| !it.blocks(&source, &target))
+                .await
+                .is_ok();
+            if !is_open || to.write_all(&bytes).await.is_err() {
                 return;
             }
         }
