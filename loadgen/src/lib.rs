@@ -6,6 +6,7 @@
 
 pub mod commands;
 pub mod driver;
+pub mod history;
 pub mod judge;
 pub mod plan;
 mod protocol;

@@ -4,9 +4,10 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use clap::{CommandFactory as _, Parser as _};
+use clap::{CommandFactory as _, Parser, Subcommand};
+use loadgen::commands::check::CheckArgs;
 use loadgen::commands::churn;
-use loadgen::commands::cli::{Cli, Command, CompareArgs, LoadArgs};
+use loadgen::commands::cli::{Command, CompareArgs, LoadArgs};
 use loadgen::commands::find_max::{Found, find};
 use loadgen::commands::merge::merge;
 use loadgen::driver::run::{Outcome, RunError, run};
@@ -18,8 +19,29 @@ use tokio::signal::unix::{SignalKind, signal};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// Measures the latency and the hop counts of a live Chordite ring.
+#[derive(Parser)]
+#[command(name = "loadgen", version)]
+struct Cli {
+    #[command(subcommand)]
+    command: AnyCommand,
+}
+
+/// [`Command`] is released, and gets no new variant.
+#[derive(Subcommand)]
+enum AnyCommand {
+    #[command(flatten)]
+    Released(Command),
+    /// Check whether a history is linearizable. Exits with 1 if not, and with 3 if that is undecided
+    Check(CheckArgs),
+}
+
 fn main() -> ExitCode {
-    match Cli::parse().command {
+    let command = match Cli::parse().command {
+        AnyCommand::Released(command) => command,
+        AnyCommand::Check(arguments) => return fail(EXIT_USAGE, &arguments.exec()),
+    };
+    match command {
         Command::Run(arguments) => start(
             |interrupt| run(arguments.plan(command_line())?, interrupt),
             |outcome| show(&arguments.load, &outcome),

@@ -9,6 +9,9 @@ mod check;
 mod fleet;
 mod forecast;
 mod ledger;
+pub(crate) mod partitions;
+mod recording;
+mod redis;
 pub(crate) mod script;
 mod sessions;
 
@@ -32,6 +35,7 @@ pub(crate) use fleet::Commands;
 use fleet::{DevRing, Fleet};
 use ledger::Ledger;
 pub(crate) use ledger::Promise;
+use recording::Recording;
 use sessions::Sessions;
 pub use sessions::{Course, End, Habits};
 
@@ -47,7 +51,8 @@ pub fn run(
         .enable_all()
         .build()
         .map_err(RunError::Ring)?;
-    let timeout = arguments.timeout();
+    let (timeout, partitions) = (arguments.timeout(), arguments.partitions());
+    let recording = arguments.history().map(record).transpose()?;
     let found = find_nodes(arguments.nodes(), timeout, &runtime);
     let (fleet, dev) = found.map_err(RunError::Ring)?;
     let fleet = Arc::new(fleet);
@@ -79,13 +84,26 @@ pub fn run(
     let (end, ended) = oneshot::channel();
     let told = course.to_string();
     let sessions = Sessions::new(course, plan.seed, fleet.clone(), owners);
-    let stored = data.clone();
+    let (stored, seed) = (data.clone(), plan.seed);
     let driver = thread::spawn(move || {
         runtime.block_on(async {
-            let Some(events) = sessions.run(begun, ended, ledger.clone()).await else {
+            let (stop, stopped) = oneshot::channel();
+            let work = |it: Arc<Recording>| tokio::spawn(it.work(fleet.clone(), seed, stopped));
+            let clients = recording.clone().map(work);
+            let events = sessions.run(begun, ended, ledger.clone(), partitions).await;
+            drop(stop);
+            partitions::heal()?;
+            if let Some((clients, recording)) = clients.zip(recording.as_ref()) {
+                clients.await?;
+                recording.flush()?;
+            }
+            let Some(events) = events else {
                 return Ok(Churn::default());
             };
             let (kept, judged) = conclude(&fleet, &stored, ledger, timeout).await?;
+            if let Some(recording) = recording {
+                recording.close(&fleet).await?;
+            }
             Ok(Churn {
                 course: told,
                 events,
@@ -117,6 +135,17 @@ pub fn run(
     forecast::add(&mut outcome.summary);
     outcome.write(out.as_deref())?;
     Ok(outcome)
+}
+
+/// Creates the file of `--history`.
+fn record(path: &Path) -> Result<Arc<Recording>, SetupError> {
+    let refuse = |why: String| SetupError(format!("--history {}: {why}", path.display()));
+    if http_client::password::from_environment().is_some() {
+        let why =
+            "its clients cannot log in, so unset CHORDITE_PASSWORD and use a ring without one";
+        return Err(refuse(why.to_owned()));
+    }
+    Recording::create(path).map_err(|error| refuse(error.to_string()))
 }
 
 /// Brings all nodes back, and checks the values. No value is read while slots stay in doubt.

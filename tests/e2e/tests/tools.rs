@@ -3,6 +3,7 @@
 mod churn;
 mod documents;
 mod endless_input;
+mod histories;
 mod load;
 mod load_figures;
 mod load_results;

@@ -39,7 +39,7 @@ impl DevRing {
         limit: Option<Duration>,
     ) -> io::Result<Self> {
         let program = std::env::current_exe()?.with_file_name("chordite");
-        let dir = std::env::temp_dir().join(format!("loadgen-churn-{}", std::process::id()));
+        let dir = dev_folder();
         let mut command = Command::new(&program);
         command.args(["dev", "--nodes", &nodes.to_string(), "--dir"]);
         // Ctrl-C reaches only this program, which ends the ring when the result is there.
@@ -82,6 +82,11 @@ impl DevRing {
     pub(super) fn identity(&self) -> PathBuf {
         self.dir.join("client")
     }
+}
+
+/// The folder of the ring that this process starts.
+pub(super) fn dev_folder() -> PathBuf {
+    std::env::temp_dir().join(format!("loadgen-churn-{}", std::process::id()))
 }
 
 impl Drop for DevRing {

@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use clap::ValueEnum;
-use rand::SeedableRng as _;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
 use rand_distr::{Distribution as _, Weibull};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout_at};
 
 use super::fleet::{ANSWER_MAX, Fleet, POLL};
 use super::ledger::Ledger;
+use super::partitions::{self, Partitions};
 use super::script::{self, Event, What};
 use crate::plan::owners::{Life, Owners};
 use crate::report::ChurnEvent;
@@ -136,6 +137,7 @@ impl Sessions {
         begun: oneshot::Receiver<SystemTime>,
         ended: oneshot::Receiver<()>,
         ledger: Option<Arc<Ledger>>,
+        partitions: Option<Partitions>,
     ) -> Option<Vec<ChurnEvent>> {
         let begin = begun.await.ok()?;
         sleep(begin.duration_since(SystemTime::now()).unwrap_or_default()).await;
@@ -143,6 +145,9 @@ impl Sessions {
         let (mut nodes, mut strikes) = (JoinSet::new(), Vec::new());
         if let Some(ledger) = ledger {
             nodes.spawn(ledger.work(Arc::clone(&sessions.owners), sessions.seed));
+        }
+        if let Some(partitions) = partitions {
+            nodes.spawn(Arc::clone(&sessions).partition(partitions));
         }
         match &sessions.course {
             Course::Habits(habits) => {
@@ -194,6 +199,26 @@ impl Sessions {
             sleep(Duration::from_secs_f64(stay.sample(&mut rng))).await;
             if self.owners.living().len() >= 2 {
                 self.end(node, habits.end, habits.absence).await;
+            }
+        }
+    }
+
+    /// Partitions the ring again and again. The caller heals the last partition.
+    async fn partition(self: Arc<Self>, plan: Partitions) {
+        let mut rng = Xoshiro256PlusPlus::seed_from_u64(!self.seed);
+        while let Some(kind) = plan.kinds.choose(&mut rng) {
+            sleep(plan.pause).await;
+            let nodes = self.fleet.nodes();
+            let node = rng.random_range(0..nodes.len());
+            let other = (node + rng.random_range(1..nodes.len())) % nodes.len();
+            match kind.begin(&nodes[node].p2p, &nodes[other].p2p, rng.random_range(0..3)) {
+                Ok(()) => self.note(node, kind.event()),
+                Err(error) => eprintln!("loadgen: a partition could not begin: {error}"),
+            }
+            sleep(plan.length).await;
+            match partitions::heal() {
+                Ok(()) => self.note(node, "heal"),
+                Err(error) => eprintln!("loadgen: a partition could not end: {error}"),
             }
         }
     }

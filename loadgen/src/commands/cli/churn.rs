@@ -9,6 +9,7 @@ use proto::message::LookupMode;
 
 use super::{LoadArgs, OPEN_DEPTH};
 use crate::SetupError;
+use crate::commands::churn::partitions::{self, Partition, Partitions};
 use crate::commands::churn::{Commands, Course, End, Habits, Promise, script};
 use crate::plan::{Load, Plan, Protocol};
 use crate::quantity::duration;
@@ -95,6 +96,23 @@ struct NodeArgs {
     #[arg(long, default_value_t = 300, value_name = "COUNT", requires = "judge")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     judge_keys: u16,
+    /// Also use registers, counters, locks and accounts, and write these calls to a file for
+    /// `loadgen check`. The nodes must be those of `chordite dev`, without a password
+    #[arg(long, value_name = "FILE", conflicts_with = "ring")]
+    history: Option<PathBuf>,
+    /// Also partition the ring, in one of these ways at a time, for as long as --return says
+    #[arg(
+        long,
+        value_enum,
+        value_name = "KIND",
+        value_delimiter = ',',
+        requires = "dev"
+    )]
+    partition: Vec<Partition>,
+    /// Time before each partition
+    #[arg(long, value_parser = duration, default_value = "5s", value_name = "TIME")]
+    #[arg(requires = "partition")]
+    partition_pause: Duration,
 }
 
 /// The nodes of a run with churn.
@@ -129,10 +147,10 @@ impl ChurnArgs {
                 let settings = nodes.settings.iter().map(|it| format!("--set={it}"));
                 let delay = nodes.delay.iter().map(|it| format!("--delay={it}"));
                 let jitter = nodes.jitter.iter().map(|it| format!("--jitter={it}"));
-                Nodes::Dev(
-                    count,
-                    preset.chain(settings).chain(delay).chain(jitter).collect(),
-                )
+                let file = || format!("--set=partition_file={}", partitions::file().display());
+                let file = self.partitions().map(|_| file());
+                let all = preset.chain(settings).chain(delay).chain(jitter);
+                Nodes::Dev(count, all.chain(file).collect())
             }
             (None, None) => Nodes::Fleet(nodes.fleet),
             (None, Some(ring)) => Nodes::Elsewhere(Commands::new(
@@ -158,8 +176,24 @@ impl ChurnArgs {
         Some((self.nodes.judge?, self.nodes.judge_keys))
     }
 
+    pub(crate) fn history(&self) -> Option<&Path> {
+        self.nodes.history.as_deref()
+    }
+
+    pub(crate) fn partitions(&self) -> Option<Partitions> {
+        let nodes = &self.nodes;
+        (!nodes.partition.is_empty()).then(|| Partitions {
+            kinds: nodes.partition.clone(),
+            pause: nodes.partition_pause,
+            length: nodes.absence,
+        })
+    }
+
     pub(crate) fn course(&self) -> Result<Course, SetupError> {
         let NodeArgs { shape, session, .. } = self.nodes;
+        if self.nodes.dev < Some(2) && self.partitions().is_some() {
+            return Err(SetupError("--partition needs two nodes or more".to_owned()));
+        }
         if let Some(path) = &self.nodes.script {
             let events = script::read(path, self.nodes.absence).map_err(SetupError)?;
             return Ok(Course::Script(events));

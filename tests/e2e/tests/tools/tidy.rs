@@ -52,7 +52,7 @@ fn the_sources_follow_the_house_style() {
 #[test]
 fn crates_depend_on_each_other_only_as_the_design_allows() {
     // The criterion benches measure pieces of both, hence the development dependencies.
-    let arrows: [(&str, &[&str], &[&str]); 11] = [
+    let arrows: [(&str, &[&str], &[&str]); 12] = [
         ("node/input", &[], &[]),
         ("node/revision", &[], &[]),
         ("proto", &[], &[]),
@@ -64,6 +64,7 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
             &[],
         ),
         ("loadgen", &["http_client", "input", "proto"], &[]),
+        ("loadgen/check", &["input", "loadgen"], &[]),
         (
             "bench",
             &["harness", "input", "loadgen"],

@@ -1,0 +1,217 @@
+//! Judges the calls on one object, and finds the few that conflict.
+//!
+//! Each cut below leaves a history that is linearizable if the whole one is. So the calls that remain
+//! prove the conflict by themselves.
+
+use std::time::Duration;
+
+use loadgen::history::{Call, Entry, State};
+use porcupine_rs::CheckResult;
+
+use crate::model::{Step, check};
+
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) enum Verdict<'a> {
+    Linearizable,
+    /// The calls that conflict, in the order in which they were sent.
+    Illegal(Vec<&'a Entry>),
+    Undecided,
+}
+
+/// `limit` is the time for one search.
+pub(crate) fn judge(entries: &[Entry], limit: Duration) -> Verdict<'_> {
+    let mut steps = Vec::from_iter(entries.iter().filter_map(Step::of));
+    steps.sort_by_key(|it| it.entry.sent_us);
+    match check(&steps, limit) {
+        CheckResult::Ok => return Verdict::Linearizable,
+        CheckResult::Unknown => return Verdict::Undecided,
+        CheckResult::Illegal => {}
+    }
+    let is_illegal = |steps: &[Step<'_>]| check(steps, limit) == CheckResult::Illegal;
+    let mut ends = Vec::from_iter(steps.iter().map(Step::ended_us));
+    ends.sort_unstable();
+    let first = ends.partition_point(|end| !is_illegal(&until(&steps, *end)));
+    let shorter = ends.get(first).map(|end| until(&steps, *end));
+    steps = shorter.filter(|it| is_illegal(it)).unwrap_or(steps);
+
+    let rests = (0..steps.len())
+        .rev()
+        .filter_map(|start| from(&steps, start));
+    let rest = rests.take(STARTS_MAX).find(|it| is_illegal(it));
+    steps = rest.unwrap_or(steps);
+
+    for place in (0..steps.len()).rev().take(REMOVALS_MAX) {
+        if steps[place].start.is_none() && !may_change(&steps[place]) {
+            let removed = steps.remove(place);
+            if !is_illegal(&steps) {
+                steps.insert(place, removed);
+            }
+        }
+    }
+    Verdict::Illegal(steps.iter().map(|it| it.entry).collect())
+}
+
+/// The history as it was at a time.
+fn until<'a>(steps: &[Step<'a>], end_us: u64) -> Vec<Step<'a>> {
+    let sent = steps.iter().filter(|it| it.entry.sent_us <= end_us);
+    let kept = sent.filter(|it| it.ended_us() <= end_us || may_change(it));
+    let at_end = |step: &Step<'a>| Step {
+        answer: step.answer.filter(|_| step.ended_us() <= end_us),
+        ..*step
+    };
+    kept.map(at_end).collect()
+}
+
+/// The history from a call on, if its answer shows the whole state and no answered write overlaps it.
+/// Earlier writes without an answer stay, because they may still take effect.
+fn from<'a>(steps: &[Step<'a>], place: usize) -> Option<Vec<Step<'a>>> {
+    let start = Step {
+        start: Some(state_after(steps, place)?),
+        ..steps[place]
+    };
+    let mut rest = Vec::new();
+    for (at, step) in steps.iter().enumerate() {
+        if at == place {
+            rest.push(start);
+        } else if step.answer.is_none() || step.entry.sent_us > start.ended_us() {
+            rest.push(*step);
+        } else if may_change(step) && step.ended_us() >= start.entry.sent_us {
+            return None;
+        }
+    }
+    Some(rest)
+}
+
+fn state_after(steps: &[Step<'_>], place: usize) -> Option<State> {
+    let first = match (steps[place].entry.call, steps[place].answer?) {
+        (Call::GetAll, values) => return values.try_into().ok(),
+        (Call::Get | Call::Increment, [value]) => *value,
+        (Call::Set(value), []) | (Call::SetIfAbsent(value), [Some(1)]) => Some(value),
+        (Call::Delete, [_]) | (Call::DeleteIfEqual(_), [Some(1)]) => None,
+        _ => return None,
+    };
+    let is_transfer = |it: &Step<'_>| {
+        matches!(
+            it.entry.call,
+            Call::Transfer { .. } | Call::TransferIf { .. }
+        )
+    };
+    (!steps.iter().any(is_transfer)).then_some([first, None, None])
+}
+
+fn may_change(step: &Step<'_>) -> bool {
+    match step.entry.call {
+        Call::SetIfAbsent(_) | Call::Delete | Call::DeleteIfEqual(_) => {
+            step.answer != Some(&[Some(0)])
+        }
+        call => call.is_write(),
+    }
+}
+
+/// The most searches for a later start, and for calls that the conflict does not need.
+const STARTS_MAX: usize = 50;
+const REMOVALS_MAX: usize = 200;
+
+#[cfg(test)]
+mod tests {
+    use loadgen::history::Outcome;
+
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(60);
+
+    fn answer(values: &[i64]) -> Outcome {
+        Outcome::Answer(values.iter().copied().map(Some).collect())
+    }
+
+    fn nil() -> Outcome {
+        Outcome::Answer(vec![None])
+    }
+
+    fn timeout() -> Outcome {
+        Outcome::Unknown("TIMEOUT".into())
+    }
+
+    /// Calls that follow each other.
+    fn history(calls: impl IntoIterator<Item = (Call, Outcome)>) -> Vec<Entry> {
+        let entry = |((call, outcome), at): (_, u64)| {
+            Entry::new("a", "b", [at * 10, at * 10 + 5], call, outcome)
+        };
+        calls.into_iter().zip(0..).map(entry).collect()
+    }
+
+    /// The places of the calls that conflict.
+    fn conflict(entries: &[Entry]) -> Option<Vec<u64>> {
+        match judge(entries, LIMIT) {
+            Verdict::Illegal(calls) => Some(calls.iter().map(|it| it.sent_us / 10).collect()),
+            Verdict::Linearizable => None,
+            Verdict::Undecided => panic!("the search has not ended"),
+        }
+    }
+
+    #[test]
+    fn a_torn_transfer_is_found() {
+        let transfer = |from, amount| Call::Transfer { from, amount };
+        let calls = |last| {
+            history([
+                (transfer(0, 10), timeout()),
+                (transfer(1, 1), answer(&[-1, 1])),
+                (Call::GetAll, last),
+            ])
+        };
+        assert_eq!(conflict(&calls(answer(&[-10, -1, 1]))), Some(vec![0, 1, 2]));
+        assert_eq!(conflict(&calls(answer(&[-10, 9, 1]))), None);
+    }
+
+    #[test]
+    fn an_unknown_write_takes_effect_once_or_never_and_a_refused_one_never() {
+        let calls = |outcome, reads: &[i64]| {
+            let read = |value: &i64| {
+                (
+                    Call::Get,
+                    if *value == 0 {
+                        nil()
+                    } else {
+                        answer(&[*value])
+                    },
+                )
+            };
+            let rounds = reads
+                .iter()
+                .flat_map(|it| [read(it), (Call::Delete, answer(&[*it]))]);
+            history([(Call::Set(1), outcome)].into_iter().chain(rounds))
+        };
+        assert_eq!(conflict(&calls(timeout(), &[0, 0])), None);
+        assert_eq!(conflict(&calls(timeout(), &[0, 1])), None);
+        assert!(conflict(&calls(timeout(), &[1, 1])).is_some());
+        assert!(conflict(&calls(Outcome::Refused("NOREPLICAS".into()), &[1])).is_some());
+    }
+
+    #[test]
+    fn only_the_calls_around_an_old_read_are_shown() {
+        let round = |value| {
+            let read = if value == 100 { 99 } else { value };
+            [
+                (Call::Increment, answer(&[value])),
+                (Call::Get, answer(&[read])),
+            ]
+        };
+        let calls = history((1..=200).flat_map(round));
+        assert_eq!(conflict(&calls), Some(vec![198, 199]));
+    }
+
+    #[test]
+    fn calls_that_overlap_may_take_effect_in_any_order() {
+        let mut calls = history([(Call::Set(1), answer(&[])), (Call::Get, nil())]);
+        assert_eq!(conflict(&calls), Some(vec![0, 1]));
+        calls[0].ended_us = 11;
+        assert_eq!(conflict(&calls), None);
+    }
+
+    #[test]
+    fn a_search_that_does_not_end_in_time_is_no_pass() {
+        let writes = (1..=60).map(|value| (Call::Set(value), timeout()));
+        let calls = history(writes.chain([(Call::Get, answer(&[0]))]));
+        assert_eq!(judge(&calls, Duration::from_millis(10)), Verdict::Undecided);
+    }
+}

@@ -1,0 +1,88 @@
+//! An object as Porcupine sees it.
+
+use std::time::Duration;
+
+use loadgen::history::{Call, Entry, Outcome, State};
+use porcupine_rs::{CheckResult, Model, Operation};
+
+/// A call that may have had an effect, or has seen one.
+#[derive(Clone, Copy)]
+pub(crate) struct Step<'a> {
+    pub(crate) entry: &'a Entry,
+    /// Without an answer, the call may take effect at any time after it was sent.
+    pub(crate) answer: Option<&'a [Option<i64>]>,
+    /// The state after it, if the calls before it are left out.
+    pub(crate) start: Option<State>,
+}
+
+impl<'a> Step<'a> {
+    pub(crate) fn of(entry: &'a Entry) -> Option<Self> {
+        let answer = match &entry.outcome {
+            Outcome::Answer(values) => Some(&values[..]),
+            Outcome::Refused(_) => return None,
+            _ => None,
+        };
+        let start = None;
+        (answer.is_some() || entry.call.is_write()).then_some(Self {
+            entry,
+            answer,
+            start,
+        })
+    }
+
+    pub(crate) const fn ended_us(&self) -> u64 {
+        if self.answer.is_some() {
+            self.entry.ended_us
+        } else {
+            NEVER
+        }
+    }
+}
+
+/// Whether some order of the steps agrees with their times and their answers.
+pub(crate) fn check(steps: &[Step<'_>], limit: Duration) -> CheckResult {
+    let operation = |step: &Step<'_>| Operation::<Object> {
+        client_id: None,
+        call_time: step.entry.sent_us.cast_signed(),
+        return_time: step.ended_us().cast_signed(),
+        op: match (step.start, step.answer) {
+            (Some(state), _) => Op::Start(state),
+            (None, answer) => Op::Call(step.entry.call, answer.map(<[_]>::to_vec)),
+        },
+        metadata: None,
+    };
+    porcupine_rs::check_operations_timeout(&Vec::from_iter(steps.iter().map(operation)), limit)
+}
+
+#[derive(Clone)]
+struct Object;
+
+#[derive(Clone, Debug)]
+enum Op {
+    Start(State),
+    Call(Call, Option<Vec<Option<i64>>>),
+}
+
+impl Model for Object {
+    type State = State;
+    type Op = Op;
+    type Metadata = ();
+
+    fn init() -> State {
+        State::default()
+    }
+
+    fn step(state: &State, op: &Op) -> (bool, State) {
+        match op {
+            Op::Start(state) => (true, *state),
+            Op::Call(call, answer) => {
+                let mut next = *state;
+                let expected = call.apply(&mut next);
+                (answer.is_none() || *answer == expected, next)
+            }
+        }
+    }
+}
+
+/// The end of a call without an answer. In the last place of the order it has no effect.
+pub(crate) const NEVER: u64 = 1 << 62;

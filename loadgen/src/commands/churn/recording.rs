@@ -1,0 +1,266 @@
+//! The clients of `--history`: they use registers, counters, locks and accounts through all nodes,
+//! and write each call to a file.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
+use tokio::sync::oneshot;
+use tokio::task::JoinSet;
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use super::fleet::{Fleet, Node, POLL};
+use super::redis::Client;
+use crate::history::{Call, Entry, KEYS, Outcome};
+
+pub(super) struct Recording {
+    path: PathBuf,
+    /// The beginning of the names of the keys. Each run has its own.
+    prefix: String,
+    began: Instant,
+    books: Mutex<Books>,
+}
+
+struct Books {
+    /// The file, or the first error in writing it.
+    file: io::Result<BufWriter<File>>,
+    objects: Vec<Object>,
+}
+
+#[derive(Clone, Copy)]
+struct Object {
+    kind: Kind,
+    /// Its calls so far, those in progress, and its writes with an unknown outcome.
+    calls: i64,
+    open: usize,
+    unknown: usize,
+    /// The value with which a client has last taken it as a lock.
+    token: i64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Register,
+    Counter,
+    Lock,
+    Accounts,
+}
+
+impl Recording {
+    pub(super) fn create(path: &Path) -> io::Result<Arc<Self>> {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let kinds = [Kind::Register, Kind::Counter, Kind::Lock, Kind::Accounts];
+        let objects = kinds.into_iter().cycle().take(OBJECTS).map(Object::new);
+        Ok(Arc::new(Self {
+            path: path.to_owned(),
+            prefix: format!("loadgen-{:x}", now.as_micros()),
+            began: Instant::now(),
+            books: Mutex::new(Books {
+                file: Ok(BufWriter::new(File::create(path)?)),
+                objects: objects.collect(),
+            }),
+        }))
+    }
+
+    /// Makes calls until the sender of `ended` is dropped, and waits for their ends: a call that is
+    /// missing in the history could explain what others have seen.
+    pub(super) async fn work(
+        self: Arc<Self>,
+        fleet: Arc<Fleet>,
+        seed: u64,
+        mut ended: oneshot::Receiver<()>,
+    ) {
+        let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
+        let (mut pace, mut turns) = (interval(TURN_PAUSE), JoinSet::new());
+        pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let mut in_use = Vec::from_iter(0..OBJECTS);
+        loop {
+            tokio::select! {
+                _ = &mut ended => break,
+                _ = pace.tick() => while turns.try_join_next().is_some() {},
+            }
+            let place = rng.random_range(0..OBJECTS);
+            let turn = self.books().begin(&mut in_use[place], &mut rng);
+            if let Some((call, node)) = turn.zip(fleet.nodes().choose(&mut rng).cloned()) {
+                let (this, object, way) = (Arc::clone(&self), in_use[place], rng.random());
+                turns.spawn(async move {
+                    this.turn(&node, object, call, way).await;
+                    this.books().objects[object].open -= 1;
+                });
+            }
+        }
+        turns.join_all().await;
+    }
+
+    /// Reads each object once more, because a healed partition can change keys that no client uses.
+    /// Then deletes the keys.
+    pub(super) async fn close(&self, fleet: &Fleet) -> io::Result<()> {
+        let (nodes, objects) = (fleet.nodes(), self.books().objects.clone());
+        let mut attempts = nodes.iter().cycle().take(objects.len() + RETRIES_MAX);
+        let used = objects.iter().enumerate().filter(|(_, it)| it.calls > 0);
+        for (object, _) in used {
+            loop {
+                let Some(node) = attempts.next() else {
+                    self.flush()?;
+                    return Err(io::Error::other("--history: the last reads got no answers"));
+                };
+                if let Some(mut client) = self.connect(node, object).await
+                    && let Outcome::Answer(_) = self
+                        .call(&mut client, node, object, Call::GetAll, false)
+                        .await
+                {
+                    client.delete_all().await;
+                    break;
+                }
+                sleep(POLL).await;
+            }
+        }
+        self.flush()
+    }
+
+    pub(super) fn flush(&self) -> io::Result<()> {
+        let flushed = match &mut self.books().file {
+            Ok(file) => file.flush().map_err(|error| error.to_string()),
+            Err(error) => Err(error.to_string()),
+        };
+        let path = self.path.display();
+        flushed.map_err(|why| io::Error::other(format!("--history {path} is incomplete: {why}")))
+    }
+
+    /// Makes one call. A transfer that depends on a read makes that read first.
+    async fn turn(&self, node: &Node, object: usize, mut call: Call, prefers_script: bool) {
+        let Some(mut client) = self.connect(node, object).await else {
+            return;
+        };
+        if let Call::TransferIf { read, .. } = &mut call {
+            if !client.watch().await {
+                return;
+            }
+            match self
+                .call(&mut client, node, object, Call::GetAll, false)
+                .await
+            {
+                Outcome::Answer(values) if values.len() == KEYS => read.copy_from_slice(&values),
+                _ => return,
+            }
+        }
+        self.call(&mut client, node, object, call, prefers_script)
+            .await;
+    }
+
+    async fn connect(&self, node: &Node, object: usize) -> Option<Client> {
+        let tag = format!("{}-{object}", self.prefix);
+        Client::connect(node.open_resp()?, &tag).await.ok()
+    }
+
+    async fn call(
+        &self,
+        client: &mut Client,
+        node: &Node,
+        object: usize,
+        call: Call,
+        prefers_script: bool,
+    ) -> Outcome {
+        let micros = || self.began.elapsed().as_micros() as u64;
+        let sent_us = micros();
+        let outcome = client.call(call, prefers_script).await;
+        let times = [sent_us, micros() + 1];
+        self.books().end(object, &node.p2p, times, call, &outcome);
+        outcome
+    }
+
+    fn books(&self) -> MutexGuard<'_, Books> {
+        self.books.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Books {
+    /// Chooses the next call on an object, unless too many are in progress. A new object takes the
+    /// place of one whose history would become hard to check.
+    fn begin(&mut self, number: &mut usize, rng: &mut Xoshiro256PlusPlus) -> Option<Call> {
+        let object = self.objects[*number];
+        if object.calls >= CALLS_MAX || object.unknown >= UNKNOWN_MAX {
+            *number = self.objects.len();
+            self.objects.push(Object::new(object.kind));
+        }
+        let object = Some(&mut self.objects[*number]).filter(|it| it.open < OPEN_MAX)?;
+        (object.calls, object.open) = (object.calls + 1, object.open + 1);
+        // No value is written twice, so a read shows which write it has seen.
+        let (value, from) = (object.calls, rng.random_range(0..KEYS));
+        let (amount, read) = (value, [None; KEYS]);
+        Some(match (object.kind, rng.random_range(0..6)) {
+            (Kind::Accounts, 0..=1) => Call::GetAll,
+            (Kind::Accounts, 2..=4) => Call::Transfer { from, amount },
+            (Kind::Accounts, _) => Call::TransferIf { from, amount, read },
+            (_, 0..=1) => Call::Get,
+            (Kind::Register | Kind::Lock, 2) => Call::Delete,
+            (Kind::Register, _) => Call::Set(value),
+            (Kind::Lock, 3) => Call::DeleteIfEqual(object.token),
+            (Kind::Lock, _) => Call::SetIfAbsent(value),
+            (Kind::Counter, _) => Call::Increment,
+        })
+    }
+
+    fn end(
+        &mut self,
+        number: usize,
+        node: &str,
+        times_us: [u64; 2],
+        call: Call,
+        outcome: &Outcome,
+    ) {
+        let object = &mut self.objects[number];
+        match (call, outcome) {
+            (Call::SetIfAbsent(value), Outcome::Answer(it)) if *it == [Some(1)] => {
+                object.token = value;
+            }
+            (_, Outcome::Unknown(_)) => object.unknown += usize::from(call.is_write()),
+            _ => {}
+        }
+        let name = format!("{}-{number}", object.kind.name());
+        let entry = Entry::new(&name, node, times_us, call, outcome.clone());
+        if let Ok(file) = &mut self.file {
+            let written = serde_json::to_writer(&mut *file, &entry).map_err(io::Error::from);
+            if let Err(error) = written.and_then(|()| file.write_all(b"\n")) {
+                self.file = Err(error);
+            }
+        }
+    }
+}
+
+impl Object {
+    const fn new(kind: Kind) -> Self {
+        Self {
+            kind,
+            calls: 0,
+            open: 0,
+            unknown: 0,
+            token: 0,
+        }
+    }
+}
+
+impl Kind {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Register => "register",
+            Self::Counter => "counter",
+            Self::Lock => "lock",
+            Self::Accounts => "accounts",
+        }
+    }
+}
+
+const TURN_PAUSE: Duration = Duration::from_millis(4);
+/// The objects that are in use at a time.
+const OBJECTS: usize = 48;
+/// The limits of one object. The checker's work can double with each call that is open or unknown.
+const CALLS_MAX: i64 = 500;
+const OPEN_MAX: usize = 5;
+const UNKNOWN_MAX: usize = 4;
+const RETRIES_MAX: usize = 50;
