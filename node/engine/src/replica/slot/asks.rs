@@ -440,8 +440,11 @@ impl SlotState {
             return self.judge_offer(from, holding, is_merged, is_gone, cx);
         }
         let has_all = self.leadership.is_leading() && is_merged;
+        // A farther host that claimed between two attempts of this one would defeat each of them.
+        let tries_again =
+            self.is_meant() && self.leadership.was_refused() && !self.leadership.is_rejected();
         Reply::Keep {
-            is_serving: !self.leadership.is_holder(),
+            is_serving: !self.leadership.is_holder() || tries_again,
             has_all,
             are_level: false,
         }

@@ -52,6 +52,10 @@ impl SlotState {
             Reply::Follows { .. } if !self.stream.is_empty() => {
                 self.stream.drain(cx.host, cx.now.mono);
             }
+            // It was told to claim, and a claim of this host would cross that one.
+            Reply::Follows { .. } if !is_claiming && self.learners.contains(from) => {
+                self.retreat(cx)
+            }
             // The host has followed another one since it answered the claim, or before.
             Reply::Follows { .. } if !is_claiming => self.stop(cx.host),
             // The host without room has to turn to that other one. At first the answer may be out of date.
@@ -109,6 +113,14 @@ impl SlotState {
     fn take_progress(&mut self, from: &NodeName, reply: &Reply, cx: &mut Context<'_>) {
         if let Reply::Group(GroupReply::Progress(term, _) | GroupReply::Outdated(term)) = reply {
             self.leadership.note_term(*term);
+        }
+        if matches!(
+            reply,
+            Reply::Group(GroupReply::Progress(_, Progress::Ready))
+        ) && self.followed() == Some(from)
+        {
+            // That host serves no longer, so the claim must not wait for the end of a check.
+            self.follower.end_check();
         }
         self.leadership.hear_source(from, |catch_up| match reply {
             Reply::Group(GroupReply::Progress(_, Progress::Ready)) | Reply::Failed => false,
