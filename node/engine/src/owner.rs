@@ -350,13 +350,12 @@ impl Owner {
             return Some(deputy.clone());
         }
         // After a partition, the successor list may still lack the member that took over.
-        let members = own.successors.iter().chain(self.replica.returning());
+        let members = own.successors.iter().chain(self.replica.returning(slot));
         let others = members.filter(|it| it.name() != own.me.name());
         let next = others
             .min_by_key(|it| own.me.id().distance_to(&it.id()))
             .map(Peer::name);
-        let distance = slot.position().distance_to(&own.me.id());
-        self.replica.server(slot, Some(distance), next).cloned()
+        self.replica.server(slot, next).cloned()
     }
 
     /// Whether this core serves the key of a request now, or another core of this node has the key.

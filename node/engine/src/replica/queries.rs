@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use proto::id::Id;
 use proto::key::Key;
 use proto::peer::{NodeName, Peer};
 use proto::slot::Slot;
@@ -175,32 +174,36 @@ impl Replica {
     /// claim it, and follows no other.
     #[must_use]
     pub fn may_serve(&self, slot: Slot, next: &NodeName) -> bool {
-        self.server(slot, self.places().own_distance(slot), Some(next)) == Some(next)
+        let own = self.places().own_distance(slot);
+        let follows_nearer = |it: &SlotState| it.follower.nearer_than(own).is_some();
+        self.server(slot, Some(next)) == Some(next) && !self.share(slot).is_some_and(follows_nearer)
     }
 
-    /// The host that probably serves a slot until this one, at the distance `own`, claims it: the one
-    /// that it follows, or else the `next` one on the ring.
+    /// The host that probably serves a slot until this one claims it: the one that it follows, or else
+    /// the `next` one on the ring.
     pub(crate) fn server<'a>(
         &'a self,
         slot: Slot,
-        own: Option<Id>,
         next: Option<&'a NodeName>,
     ) -> Option<&'a NodeName> {
         let state = self
             .slots
             .get(slot)
             .filter(|it| it.leadership.is_holder() && it.leadership.catch_up().is_none())
-            .filter(|it| !it.leadership.was_refused())
-            // A host that is nearer to the slot would pass the request back.
-            .filter(|it| it.follower.nearer_than(own).is_none())?;
+            .filter(|it| !it.leadership.was_refused())?;
         state.followed().or(next)
     }
 
-    /// The members that the ring has lost lately, and whose hosts may be in reach again.
-    pub(crate) fn returning(&self) -> impl Iterator<Item = &Peer> {
+    /// The members that the ring has lost lately, if their hosts may have served a slot meanwhile.
+    pub(crate) fn returning(&self, slot: Slot) -> impl Iterator<Item = &Peer> {
+        let has_rival = self.share(slot).is_some_and(|it| it.leadership.has_rival());
         let reach = &self.host.reach;
         let is_out = |host: &NodeName| reach.is_lost(host) || reach.left.contains(host);
-        self.places().lost().filter(move |it| !is_out(it.name()))
+        let lost = self
+            .places()
+            .lost()
+            .take_while(move |_| has_rival || self.host.is_merging);
+        lost.filter(move |it| !is_out(it.name()))
     }
 
     /// The next host on the way to the one that serves a slot although another one claims it.

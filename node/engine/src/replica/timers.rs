@@ -149,7 +149,8 @@ fn replace_lost(replica: &mut Replica, copies: &mut dyn Copies, now: Now) {
     replica.tell_each(slots, copies, now, |state, cx| {
         if !state.is_urgent() && !cx.holders().iter().all(|it| state.repair.is_in_sync(it)) {
             let turn = u32::from(cx.slot.number()) % REPAIR_PORTIONS;
-            state.repair_at = Some(now.mono + portion * turn);
+            // A slot that still waits for its turn after an earlier loss keeps it.
+            state.repair_at.get_or_insert(now.mono + portion * turn);
         }
     });
 }

@@ -54,7 +54,7 @@ impl SlotState {
             }
             // It was told to claim, and a claim of this host would cross that one.
             Reply::Follows { .. } if !is_claiming && self.learners.contains(from) => {
-                self.retreat(cx)
+                self.retreat(cx);
             }
             // The host has followed another one since it answered the claim, or before.
             Reply::Follows { .. } if !is_claiming => self.stop(cx.host),
