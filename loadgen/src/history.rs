@@ -69,6 +69,8 @@ pub enum Outcome {
     Refused(String),
     /// The call may take effect at any time after it was sent, or never.
     Unknown(String),
+    /// The answer has a value that no call writes.
+    Garbled(String),
 }
 
 impl Entry {
@@ -158,6 +160,7 @@ impl fmt::Display for Outcome {
         match self {
             Self::Answer(values) if values.is_empty() => write!(f, "OK"),
             Self::Answer(values) => f.write_str(&show(values)),
+            Self::Garbled(why) => write!(f, "garbled ({})", why.escape_debug()),
             Self::Refused(why) => write!(f, "refused ({})", why.escape_debug()),
             Self::Unknown(why) => write!(f, "unknown ({})", why.escape_debug()),
         }

@@ -201,6 +201,15 @@ mod tests {
     }
 
     #[test]
+    fn a_garbled_value_is_illegal() {
+        let calls = history([
+            (Call::Get, Outcome::Garbled("x".into())),
+            (Call::Set(1), answer(&[])),
+        ]);
+        assert_eq!(conflict(&calls), Some(vec![0]));
+    }
+
+    #[test]
     fn calls_that_overlap_may_take_effect_in_any_order() {
         let mut calls = history([(Call::Set(1), answer(&[])), (Call::Get, nil())]);
         assert_eq!(conflict(&calls), Some(vec![0, 1]));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use loadgen::history::{Call, Entry, Outcome, State};
+use loadgen::history::{Call, Entry, KEYS, Outcome, State};
 use porcupine_rs::{CheckResult, Model, Operation};
 
 /// A call that may have had an effect, or has seen one.
@@ -19,6 +19,8 @@ impl<'a> Step<'a> {
     pub(crate) fn of(entry: &'a Entry) -> Option<Self> {
         let answer = match &entry.outcome {
             Outcome::Answer(values) => Some(&values[..]),
+            // No call has so long an answer, so no order explains it.
+            Outcome::Garbled(_) => Some(&[None; KEYS + 1][..]),
             Outcome::Refused(_) => return None,
             _ => None,
         };

@@ -48,8 +48,8 @@ impl CheckArgs {
             .exec();
         match error.kind() {
             io::ErrorKind::NotFound => format!(
-                "{PROGRAM} is neither beside loadgen nor on PATH: build it in the sources with \
-                 `cargo build --release --bin {PROGRAM}`"
+                "{PROGRAM} is neither beside loadgen nor on PATH: install it from a clone with \
+                 `cargo install --locked --path loadgen/check`"
             ),
             _ => format!("{PROGRAM}: {error}"),
         }

@@ -52,7 +52,6 @@ pub fn run(
         .build()
         .map_err(RunError::Ring)?;
     let (timeout, partitions) = (arguments.timeout(), arguments.partitions());
-    let recording = arguments.history().map(record).transpose()?;
     let found = find_nodes(arguments.nodes(), timeout, &runtime);
     let (fleet, dev) = found.map_err(RunError::Ring)?;
     let fleet = Arc::new(fleet);
@@ -80,6 +79,8 @@ pub fn run(
         .map(open)
         .transpose()
         .map_err(RunError::Ring)?;
+    // A run that cannot begin leaves an earlier history as it is.
+    let recording = arguments.history().map(record).transpose()?;
     let (begin, begun) = oneshot::channel();
     let (end, ended) = oneshot::channel();
     let told = course.to_string();

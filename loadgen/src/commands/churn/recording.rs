@@ -101,26 +101,42 @@ impl Recording {
     /// Then deletes the keys.
     pub(super) async fn close(&self, fleet: &Fleet) -> io::Result<()> {
         let (nodes, objects) = (fleet.nodes(), self.books().objects.clone());
-        let mut attempts = nodes.iter().cycle().take(objects.len() + RETRIES_MAX);
-        let used = objects.iter().enumerate().filter(|(_, it)| it.calls > 0);
-        for (object, _) in used {
-            loop {
-                let Some(node) = attempts.next() else {
-                    self.flush()?;
-                    return Err(io::Error::other("--history: the last reads got no answers"));
-                };
-                if let Some(mut client) = self.connect(node, object).await
-                    && let Outcome::Answer(_) = self
-                        .call(&mut client, node, object, Call::GetAll, false)
-                        .await
-                {
-                    client.delete_all().await;
+        let (mut unread, mut retries) = (0, 0);
+        for (object, _) in objects.iter().enumerate().filter(|(_, it)| it.calls > 0) {
+            while !self
+                .retire(&nodes[(object + retries) % nodes.len()], object)
+                .await
+            {
+                if retries == RETRIES_MAX {
+                    unread += 1;
                     break;
                 }
+                retries += 1;
                 sleep(POLL).await;
             }
         }
+        if unread > 0 {
+            let prefix = &self.prefix;
+            eprintln!(
+                "loadgen: the history lacks the last reads of {unread} objects, and their keys {{{prefix}-*}}* stay"
+            );
+        }
         self.flush()
+    }
+
+    /// Reads an object and deletes its keys. Returns whether the read was answered.
+    async fn retire(&self, node: &Node, object: usize) -> bool {
+        let Some(mut client) = self.connect(node, object).await else {
+            return false;
+        };
+        let read = self
+            .call(&mut client, node, object, Call::GetAll, false)
+            .await;
+        let is_answered = matches!(read, Outcome::Answer(_) | Outcome::Garbled(_));
+        if is_answered {
+            client.delete_all().await;
+        }
+        is_answered
     }
 
     pub(super) fn flush(&self) -> io::Result<()> {

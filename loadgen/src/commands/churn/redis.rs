@@ -78,6 +78,9 @@ impl Client {
         };
         match timeout(ANSWER_MAX, exchange).await {
             Ok(Ok(outcome)) => outcome,
+            Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
+                Outcome::Garbled(error.to_string())
+            }
             Ok(Err(error)) => Outcome::Unknown(error.to_string()),
             Err(_) => Outcome::Unknown("no answer".to_owned()),
         }
@@ -126,7 +129,7 @@ async fn read_line(from: &mut (impl AsyncBufRead + Unpin)) -> io::Result<String>
 }
 
 fn number(text: &str) -> io::Result<i64> {
-    let wrong = |_| io::Error::other(format!("`{text}` is no number"));
+    let wrong = |_| io::Error::new(io::ErrorKind::InvalidData, format!("`{text}` is no number"));
     text.parse().map_err(wrong)
 }
 

@@ -50,7 +50,10 @@ pub(super) async fn follow(path: PathBuf, news: watch::Sender<Partitions>) {
         };
         let error = read.as_ref().err().cloned();
         if let Some(why) = error.as_ref().filter(|_| error != last_error) {
-            tracing::warn!("partition_file {} has no effect: {why}", path.display());
+            tracing::warn!(
+                "partition_file {}: {why}; the partitions stay as they were",
+                path.display()
+            );
         }
         last_error = error;
         if let Some(new) = read.ok().filter(|it| *it != *news.borrow()) {
