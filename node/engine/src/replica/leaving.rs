@@ -7,6 +7,9 @@ use super::{Copies, Replica, ReplicaOutput};
 /// Takes no more writes, and leaves when those in progress are answered.
 pub(super) fn begin(replica: &mut Replica, is_for_good: bool, copies: &impl Copies, now: Now) {
     (replica.is_retired, replica.host.is_gone) = (true, is_for_good);
+    if is_for_good {
+        replica.host.scheduler.note_leaving(now.mono);
+    }
     if replica.is_quiet() {
         return leave(replica, copies, now);
     }

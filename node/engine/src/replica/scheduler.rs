@@ -32,6 +32,8 @@ pub(super) struct Scheduler {
     portion: usize,
     /// Until when the core counts as having clients.
     busy_until: Duration,
+    /// Whether this host leaves for good, and had clients until then.
+    leaves_clients: bool,
     /// The slot that needs no credit in its present step.
     pub(super) hurried: Option<Slot>,
 }
@@ -117,7 +119,15 @@ impl Scheduler {
 
     /// The most slots whose timers one turn handles, and the time until the next such turn.
     pub(super) fn timer_portion(&self, now: Duration) -> (usize, Duration) {
-        (self.portion * 4, self.pause(now))
+        match self.leaves_clients {
+            true => (self.portion, PAUSE_BUSY),
+            false => (self.portion * 4, self.pause(now)),
+        }
+    }
+
+    /// This host leaves for good. Its clients go to the others, for which each of its offers is work.
+    pub(super) fn note_leaving(&mut self, now: Duration) {
+        self.leaves_clients = now < self.busy_until;
     }
 
     /// The core has had requests of clients.
@@ -305,6 +315,11 @@ mod tests {
         scheduler.sweep(slots[..3].iter().copied(), now);
         assert_eq!(next(&mut scheduler), [18, 19, 0, 2]);
         assert_eq!(scheduler.sweep_at(), None);
+        scheduler.note_leaving(now);
+        assert_eq!(
+            scheduler.timer_portion(BUSY_TIME),
+            (PORTION_MIN, PAUSE_BUSY)
+        );
     }
 
     #[test]
