@@ -537,6 +537,7 @@ fn every_ranged_key_has_a_row_among_the_wrong_lines() {
         "client_ca",
         "data_dir",
         "log_file",
+        "partition_file",
         "encryption_key_file",
         "encryption_previous_key_file",
     ];
