@@ -24,6 +24,7 @@ pub mod kind;
 mod labelled;
 mod peers;
 pub(crate) mod protocol_1;
+mod ranked;
 mod report;
 mod scan;
 mod slots;
@@ -34,6 +35,9 @@ pub use encode::{encode, encode_flagged};
 pub use error::DecodeError;
 pub use kind::allowed;
 pub use peers::{TUNNEL_BYTES_MAX, decode_rumour, decode_tunnel, encode_rumour, encode_tunnel};
+pub use ranked::{
+    decode_confirmed, decode_probes, decode_ranked, encode_confirmed, encode_probes, encode_ranked,
+};
 pub use report::{decode_report, encode_report};
 pub use slots::{join_slots, split_slots};
 pub use stream::AppendFrame;

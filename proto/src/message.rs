@@ -13,6 +13,7 @@ pub mod group;
 pub mod health;
 pub mod level;
 pub mod peers;
+pub mod probe;
 pub mod report;
 pub mod scan;
 pub mod stream;

@@ -8,6 +8,7 @@
 
 mod apply;
 mod in_flight;
+mod mirror;
 mod standings;
 #[cfg(test)]
 mod tests;
@@ -326,7 +327,13 @@ impl Shard {
         let Backing::Open(log) = &mut self.backing else {
             return None;
         };
+        let was_held_up = log.held_up().is_some();
         self.standings.append(log, self.stamp);
+        if was_held_up && log.held_up().is_none() {
+            // The positions have left the oldest segments, which compaction can free now.
+            self.has_compacted = false;
+            return self.poll_job(now);
+        }
         let job = log.poll_job(now);
         self.has_compacted = job.is_some();
         job

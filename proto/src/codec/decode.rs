@@ -103,9 +103,11 @@ pub fn decode<'a>(
         kind::GET_DOUBT => body.empty(Message::GetDoubt),
         kind::ACCEPT_LOSS => body.empty(Message::AcceptLoss),
         kind::DOUBT => body.doubt(),
-        kind::APPEND => stream::read_append(body.body)
-            .map(Message::Append)
-            .ok_or_else(|| body.malformed()),
+        kind::APPEND | kind::RANKED_APPEND => {
+            stream::read_append(body.body, kind == kind::RANKED_APPEND)
+                .map(Message::Append)
+                .ok_or_else(|| body.malformed())
+        }
         kind::ACK => {
             let ack = body.fixed::<wire::ArchivedAck>()?;
             let (span, is_stored) = (stream::read_span(&ack.span), ack.is_stored);

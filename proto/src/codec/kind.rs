@@ -30,6 +30,9 @@
 //! Only for peers that take rumours:
 //! 107  Rumour         108  Tunnel           109  Slots
 //!
+//! Only in a ring with ranks:
+//! 110 RankedAsk   111 RankedReply   112 RankedAppend   113 Probes   114 Confirmed
+//!
 //! Only with `routing = kademlia`:
 //! 100  FindNode       101  Nodes
 //! ```
@@ -159,6 +162,16 @@ pub const RUMOUR: u8 = 107;
 pub const TUNNEL: u8 = 108;
 /// Messages about many slots, which [`super::split_slots`] reads.
 pub const SLOTS: u8 = 109;
+/// A request about copies, with a rank: see [`super::encode_ranked`].
+pub const RANKED_ASK: u8 = 110;
+/// An answer about copies, with a rank.
+pub const RANKED_REPLY: u8 = 111;
+/// An `Append` whose records name the writes before them.
+pub const RANKED_APPEND: u8 = 112;
+/// [`crate::message::probe::Probes`].
+pub const PROBES: u8 = 113;
+/// [`crate::message::probe::Confirmed`].
+pub const CONFIRMED: u8 = 114;
 
 /// The kind of a message.
 #[inline]
@@ -242,6 +255,7 @@ pub(super) const fn unlabelled(message: &Message<'_>) -> u8 {
         Message::GetDoubt => GET_DOUBT,
         Message::AcceptLoss => ACCEPT_LOSS,
         Message::Doubt(_) => DOUBT,
+        Message::Append(append) if append.is_ranked => RANKED_APPEND,
         Message::Append(_) => APPEND,
         Message::Ack(_) => ACK,
         Message::FindNode(_) => FIND_NODE,
@@ -311,6 +325,11 @@ pub const fn name(kind: u8) -> &'static str {
         RUMOUR => "Rumour",
         TUNNEL => "Tunnel",
         SLOTS => "Slots",
+        RANKED_ASK => "RankedAsk",
+        RANKED_REPLY => "RankedReply",
+        RANKED_APPEND => "RankedAppend",
+        PROBES => "Probes",
+        CONFIRMED => "Confirmed",
         ACK => "Ack",
         LABELLED_REQUEST => "LabelledRequest",
         LABELLED_ASK => "LabelledAsk",
@@ -339,13 +358,19 @@ pub const fn is_on_copies(kind: u8) -> bool {
     matches!(
         kind,
         COPIES_ASK | LABELLED_ASK | ASK_IN_TERM | GROUP_ASK | APPEND
-    )
+    ) || needs_ranks(kind)
+}
+
+/// Whether the receiver of such a request has to know that the ring keeps ranks.
+#[must_use]
+pub const fn needs_ranks(kind: u8) -> bool {
+    matches!(kind, RANKED_ASK | RANKED_APPEND | PROBES)
 }
 
 /// Whether the receiver of such a request has to know that the ring is upgraded.
 #[must_use]
 pub const fn needs_upgrade(kind: u8) -> bool {
-    is_labelled(kind) || matches!(kind, ASK_IN_TERM | GROUP_ASK)
+    is_labelled(kind) || matches!(kind, ASK_IN_TERM | GROUP_ASK) || needs_ranks(kind)
 }
 
 /// Whether a peer without format 3 would close its link at a message of this kind.

@@ -93,7 +93,7 @@ const fn is_joinable(kind: u8) -> bool {
     matches!(
         kind,
         COPIES_ASK | ASK_IN_TERM | GROUP_ASK | COPIES_REPLY | GROUP_REPLY
-    )
+    ) || matches!(kind, kind::RANKED_ASK | kind::RANKED_REPLY)
 }
 
 /// The most slots in one frame, and the longest message that joins others.

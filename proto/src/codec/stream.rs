@@ -4,6 +4,10 @@
 //! Append   records | `wire::Span`
 //! record   `wire::StreamedHead` | label, if the head says so | value
 //! ```
+//!
+//! In a `RankedAppend`, each record begins with the position of its slot's previous write in 8
+//! bytes, and one more byte: 0 if the slot has no ranks yet, 1 if the sender does not rely on the
+//! receiver's copy, and 2 if it does.
 
 use std::iter;
 
@@ -18,6 +22,7 @@ use crate::frame::{HEADER_BYTES, Header};
 use crate::limits::{FRAME_BODY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::message::RequestId;
 use crate::message::stream::{Append, Span, Streamed};
+use crate::rank::Rank;
 use crate::slot::Slot;
 use crate::{label, wire};
 
@@ -26,6 +31,7 @@ use crate::{label, wire};
 pub struct AppendFrame {
     span: Span,
     bytes: Vec<u8>,
+    is_ranked: bool,
 }
 
 impl AppendFrame {
@@ -41,7 +47,27 @@ impl AppendFrame {
                 count: 0,
             },
             bytes,
+            is_ranked: false,
         }
+    }
+
+    /// The same frame as a `RankedAppend`, if `is_ranked`.
+    #[must_use]
+    pub fn ranked(self, is_ranked: bool) -> Self {
+        Self { is_ranked, ..self }
+    }
+
+    /// Adds a record, with the rank that the receiver's copy should have before it.
+    #[inline]
+    pub fn push_after(&mut self, before: Option<Rank>, head: &[u8], value: &[u8]) {
+        if self.is_ranked {
+            let (position, reliance) = before.map_or((0, 0), |it| {
+                (it.position, if it.is_whole() { 2 } else { 1 })
+            });
+            self.bytes.extend(position.to_le_bytes());
+            self.bytes.push(reliance);
+        }
+        self.push(head, value);
     }
 
     /// Adds a record, with the result of [`Streamed::encode_head`].
@@ -71,7 +97,11 @@ impl AppendFrame {
         assert!(body.len() <= FRAME_BODY_BYTES_MAX, "a body above its limit");
         header.copy_from_slice(
             &Header {
-                kind: kind::APPEND,
+                kind: if self.is_ranked {
+                    kind::RANKED_APPEND
+                } else {
+                    kind::APPEND
+                },
                 flags: 0,
                 request,
                 body_len: body.len() as u32,
@@ -111,8 +141,14 @@ impl<'a> Append<'a> {
     /// The records, in their order.
     #[inline]
     pub fn records(&self) -> impl Iterator<Item = Streamed<'a>> + use<'a> {
-        let mut rest = self.bytes;
-        iter::from_fn(move || read_record(&mut rest))
+        self.ranked_records().map(|(record, _)| record)
+    }
+
+    /// The same, each with the rank that the sender expects before it.
+    #[inline]
+    pub fn ranked_records(&self) -> impl Iterator<Item = (Streamed<'a>, Option<Rank>)> + use<'a> {
+        let (mut rest, is_ranked) = (self.bytes, self.is_ranked);
+        iter::from_fn(move || read_ranked(&mut rest, is_ranked))
     }
 }
 
@@ -138,7 +174,7 @@ pub(super) const fn read_span(span: &wire::ArchivedSpan) -> Span {
     }
 }
 
-pub(super) fn read_append(body: &[u8]) -> Option<Append<'_>> {
+pub(super) fn read_append(body: &[u8], is_ranked: bool) -> Option<Append<'_>> {
     let (bytes, span) = body.split_last_chunk::<SPAN_BYTES>()?;
     let span = read_span(access::<_, Failure>(span).ok()?);
     span.first
@@ -146,14 +182,37 @@ pub(super) fn read_append(body: &[u8]) -> Option<Append<'_>> {
         .filter(|_| span.count > 0)?;
     let mut rest = bytes;
     for _ in 0..span.count {
-        let record = read_record(&mut rest)?;
+        let (record, _) = read_ranked(&mut rest, is_ranked)?;
         if let Some(name) = record.name {
             record
                 .value
                 .and(labelled::checked(name, &record.entry.key))?;
         }
     }
-    rest.is_empty().then_some(Append { span, bytes })
+    rest.is_empty().then_some(Append {
+        span,
+        bytes,
+        is_ranked,
+    })
+}
+
+#[inline(always)]
+fn read_ranked<'a>(rest: &mut &'a [u8], is_ranked: bool) -> Option<(Streamed<'a>, Option<Rank>)> {
+    let [position @ .., reliance]: [u8; 9] = match is_ranked {
+        true => rest.split_off(..9)?.try_into().ok()?,
+        false => [0; 9],
+    };
+    let record = read_record(rest)?;
+    let before = match reliance {
+        0 => None,
+        1 | 2 => Some(Rank::expected(
+            record.mandate?.term,
+            u64::from_le_bytes(position),
+            reliance == 2,
+        )),
+        _ => return None,
+    };
+    Some((record, before))
 }
 
 #[inline(always)]

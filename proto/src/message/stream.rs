@@ -37,6 +37,8 @@ pub struct Append<'a> {
     pub span: Span,
     /// The encoded records, which are valid.
     pub(crate) bytes: &'a [u8],
+    /// Whether each record names the rank before it.
+    pub(crate) is_ranked: bool,
 }
 
 /// The outcome of some records. It says nothing about the records before them.

@@ -159,19 +159,7 @@ impl Shard {
             return Err(WriteError::NotOpen);
         }
         for record in records {
-            check_length(record)?;
-            let probe = self.store.probe(&record.key);
-            let (place, before) = (
-                self.store.place(probe, &record.key),
-                self.last_write(probe, &record.key)
-                    .map_or(Before::Held, |last| last.before),
-            );
-            let promise = |_| {
-                self.store.with_room(&record.key, place, |store, place| {
-                    store.promise(place, record.body_bytes(), before)
-                })
-            };
-            promises.push(record.value.map(promise).transpose()?);
+            promises.push(self.promise(record, None)?);
         }
         match &mut self.backing {
             Backing::Open(log) if !records.is_empty() => Ok(log.begin_group(
@@ -182,6 +170,30 @@ impl Shard {
             )?),
             _ => Ok(()),
         }
+    }
+
+    /// Reserves the memory for a value. `before` is the record that it replaces, if not the newest one.
+    pub(super) fn promise(
+        &mut self,
+        record: &Record<'_>,
+        before: Option<Before>,
+    ) -> Result<Option<Promise>, PutError> {
+        check_length(record)?;
+        let probe = self.store.probe(&record.key);
+        let last = || {
+            self.last_write(probe, &record.key)
+                .map_or(Before::Held, |last| last.before)
+        };
+        let (place, before) = (
+            self.store.place(probe, &record.key),
+            before.unwrap_or_else(last),
+        );
+        let promise = |_| {
+            self.store.with_room(&record.key, place, |store, place| {
+                store.promise(place, record.body_bytes(), before)
+            })
+        };
+        record.value.map(promise).transpose()
     }
 
     fn apply_within(
@@ -222,7 +234,7 @@ impl Shard {
         let probe = self.store.probe_of(&place);
         let last = self.in_flight.last(probe.hash(), &record.key);
         let newest = match last {
-            Some(last) => Some(last.newest),
+            Some(last) => last.record(),
             None => {
                 // Both read the same slot, which the compiler then finds only once.
                 let newest = self.store.newest(&place, now);
@@ -265,7 +277,7 @@ impl Shard {
 
     /// Appends the newest record of a key to the log. `promise` is the memory for its value.
     #[inline(never)]
-    fn append(
+    pub(super) fn append(
         &mut self,
         probe: Probe,
         record: &Record<'_>,
@@ -313,7 +325,7 @@ impl Shard {
     pub(crate) fn newest(&self, probe: Probe, key: &Key, now: Now) -> Option<Newest> {
         let last = self.in_flight.last(probe.hash(), key);
         let held = || self.store.newest(&self.store.place(probe, key), now);
-        last.map(|last| last.newest).or_else(held)
+        last.map_or_else(held, |last| last.record())
     }
 
     /// Keeps the value of the record that was just appended for [`Shard::read_newest`].
@@ -385,13 +397,7 @@ impl Shard {
 
     /// Returns whether the records of a slot may go. The log must first have the standing that says so.
     fn prepare_drop(&mut self, slot: Slot) -> bool {
-        if !self.is_serving() || self.is_storing(slot) {
-            return false;
-        }
-        if let Backing::Open(log) = &mut self.backing {
-            self.standings.append(log, self.stamp);
-        }
-        self.standings.are_appended()
+        self.is_serving() && !self.is_storing(slot) && self.flush_standings()
     }
 
     /// Stores the records that the log has committed, and forgets those that it has dropped.
@@ -407,10 +413,17 @@ impl Shard {
                 let write = write.expect("a committed write was in flight");
                 assert_eq!(write.lsn, placed.lsn, "writes are committed in order");
                 let origin = Origin::new(write.slot, batch.segment().0);
+                if let Entry::Record(record) = &placed.entry {
+                    self.standings
+                        .commit_record(record, write.slot, batch.segment());
+                }
                 match (&placed.entry, write.promise) {
                     (Entry::Record(record), Some(promise)) => {
                         self.store
                             .put_promised(write.probe, record, promise, origin, now);
+                    }
+                    (Entry::Record(record), None) if record.is_forget() => {
+                        self.store.remove_older(&record.key, record.version);
                     }
                     (Entry::Record(record), None) => {
                         self.store.bury(record, origin, now);
@@ -465,8 +478,13 @@ impl Shard {
             .recovery
             .handle_disk_grouped(done, |segment, entries| {
                 for entry in entries {
-                    if let Entry::Standing(entry) = entry {
-                        self.standings.restore(*entry, segment);
+                    match entry {
+                        Entry::Standing(entry) => self.standings.restore(*entry, segment),
+                        Entry::Record(record) => {
+                            self.standings
+                                .restore_record(record, record.key.slot(), segment)
+                        }
+                        Entry::Commit(_) | Entry::DroppedSlot(_) => {}
                     }
                 }
                 let mut put =
@@ -619,7 +637,7 @@ fn show_full(error: &PutError, memory_max: u64) -> String {
 
 impl ShardCounters {
     #[cold]
-    fn count_refusal(&mut self, error: &WriteError) {
+    pub(super) fn count_refusal(&mut self, error: &WriteError) {
         match error {
             WriteError::Store(PutError::Full { .. }) => self.refused_full += 1,
             WriteError::Store(PutError::TooLong { .. }) | WriteError::NotOpen => {}

@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 
 use proto::key::{KEY_BYTES, Key};
 use proto::label::Kind;
+use proto::rank::FORGET_END_MS;
 use proto::slot::Slot;
 use proto::version::Version;
 
@@ -56,6 +57,14 @@ pub(crate) struct Last {
     pub(super) newest: Newest,
     /// The record that the next write of the key will replace.
     pub(super) before: Before,
+}
+
+impl Last {
+    /// The version and the end of the key's record after this write, unless that forgets the record.
+    #[inline]
+    pub(super) fn record(&self) -> Option<Newest> {
+        (self.newest.end_ms != FORGET_END_MS).then_some(self.newest)
+    }
 }
 
 impl InFlight {

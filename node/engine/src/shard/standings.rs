@@ -4,15 +4,19 @@
 //! *ready* until the log takes it, and *unsynced* until it is durable. Entries keep their order, so
 //! the last one of a slot in the log is the newest.
 
+mod positions;
 mod table;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use proto::mark::Standing;
+use proto::rank::Rank;
 use proto::slot::{SLOTS, Slot, SlotSet};
 
-use self::table::Table;
+use self::positions::Positions;
+use self::table::{Ranked, Table};
 use super::{Backing, Shard};
+use crate::store::record::Record;
 use crate::wal::entry::Entry;
 use crate::wal::log::{Demands, Log};
 use crate::wal::names::{Lsn, SegmentNumber};
@@ -23,7 +27,44 @@ impl Shard {
     #[inline]
     #[must_use]
     pub fn standing(&self, slot: Slot) -> &Standing {
-        self.standings.table.standing(slot)
+        &self.standings.table.get(slot).0
+    }
+
+    /// The last rank that was set for a slot. That of a whole copy moves on with each committed write.
+    #[must_use]
+    pub fn rank(&self, slot: Slot) -> Option<Rank> {
+        let rank = self.standings.table.get(slot).1?;
+        Some(if rank.is_whole() {
+            Rank::whole(rank.term, self.position(slot))
+        } else {
+            rank
+        })
+    }
+
+    /// The greatest stamp that a slot with a rank has committed, or was given as its position.
+    pub(crate) fn position(&self, slot: Slot) -> u64 {
+        self.standings.positions.get(slot)
+    }
+
+    /// Sets the rank of a slot, which the log gets as a part of its standing. The records of a whole copy
+    /// must be committed up to its position.
+    pub fn set_rank(&mut self, slot: Slot, mut rank: Option<Rank>) -> u64 {
+        if let Some(rank) = rank.as_mut().filter(|it| it.is_whole()) {
+            // Without their positions, many slots have equal standings.
+            let (position, has_log) = (std::mem::take(&mut rank.position), self.has_log());
+            self.observe(position);
+            self.standings.positions.raise(slot, position, has_log);
+        }
+        self.set_ranked(slot, (self.standing(slot).clone(), rank))
+    }
+
+    /// Appends all standings now, so that they precede the next record in the log. Returns whether the
+    /// log has taken them.
+    pub(crate) fn flush_standings(&mut self) -> bool {
+        if let Backing::Open(log) = &mut self.backing {
+            self.standings.append(log, self.stamp);
+        }
+        self.standings.are_appended()
     }
 
     /// Whether any slot has a mark.
@@ -36,6 +77,10 @@ impl Shard {
     /// gets it at the end of the turn, even if it is unchanged. Slots that get equal standings in one
     /// turn survive a crash together or not at all.
     pub fn set_standing(&mut self, slot: Slot, standing: Standing) -> u64 {
+        self.set_ranked(slot, (standing, self.standings.table.get(slot).1))
+    }
+
+    fn set_ranked(&mut self, slot: Slot, standing: Ranked) -> u64 {
         self.standings.table.set(slot, standing);
         self.standings.ticket += 1;
         if self.has_log() {
@@ -70,6 +115,7 @@ impl Shard {
 #[derive(Default)]
 pub(super) struct Standings {
     table: Table,
+    positions: Positions,
     changed: Vec<Slot>,
     /// The same slots as a set.
     is_changed: Option<SlotSet>,
@@ -99,7 +145,7 @@ impl Standings {
 
     /// Whether the log has taken all standings.
     pub(super) fn are_appended(&self) -> bool {
-        self.changed.is_empty() && self.ready.is_empty()
+        self.changed.is_empty() && self.positions.are_logged() && self.ready.is_empty()
     }
 
     /// Whether standings wait only for the end of a turn.
@@ -109,13 +155,41 @@ impl Standings {
 
     /// Applies an entry that a recovery has read.
     pub(super) fn restore(&mut self, entry: StandingEntry<'_>, segment: SegmentNumber) {
-        let (standing, slots) = (entry.standing(), entry.slots());
+        let (standing, slots) = ((entry.standing(), entry.rank()), entry.slots());
+        if standing.1.is_some_and(|it| it.is_whole()) {
+            self.positions.note_whole();
+        }
         for &slot in &slots {
             if !self.is_changed.as_ref().is_some_and(|it| it.contains(slot)) {
                 self.table.set(slot, standing.clone());
             }
         }
-        self.place(&slots, segment);
+        self.place(entry, segment);
+    }
+
+    /// Notes a record that a recovery has read.
+    pub(super) fn restore_record(
+        &mut self,
+        record: &Record<'_>,
+        slot: Slot,
+        segment: SegmentNumber,
+    ) {
+        if !record.is_forget() {
+            self.positions.note(slot, record.version.stamp, segment);
+        }
+    }
+
+    /// Notes a record that the log has committed.
+    #[inline]
+    pub(super) fn commit_record(
+        &mut self,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        segment: SegmentNumber,
+    ) {
+        if self.positions.is_used() {
+            self.restore_record(record, slot.unwrap_or_else(|| record.key.slot()), segment);
+        }
     }
 
     /// Appends as many entries as the log takes.
@@ -142,7 +216,7 @@ impl Standings {
         while self.unsynced.front().is_some_and(|it| it.0 <= durable)
             && let Some((_, segment, ready)) = self.unsynced.pop_front()
         {
-            self.place(&ready.encoded.entry().slots(), segment);
+            self.place(ready.encoded.entry(), segment);
             self.synced = ready.ticket.unwrap_or(self.synced);
         }
         while self.unsynced.back().is_some_and(|it| it.0 > last)
@@ -157,7 +231,11 @@ impl Standings {
         let first = self.unsynced.front();
         let oldest = self.slots_in.keys().next().copied();
         Demands {
-            oldest: oldest.or(first.map(|(_, segment, _)| *segment)),
+            oldest: oldest
+                .or(first.map(|(_, segment, _)| *segment))
+                .into_iter()
+                .chain(self.positions.oldest())
+                .min(),
             awaited: first.map(|(lsn, ..)| *lsn),
             live_bytes: self.table.log_bytes(),
         }
@@ -179,8 +257,13 @@ impl Standings {
         // Neighbouring slots mostly have equal standings, and this sort makes use of such runs.
         changed.sort_by_key(|slot| (table.number(*slot), slot.number()));
         let equals = changed.chunk_by(|one, other| table.number(*one) == table.number(*other));
-        let encode = |slots: &[Slot]| EncodedStanding::new(table.standing(slots[0]), slots);
-        let entries: Vec<_> = equals.map(encode).collect();
+        let encode = |slots: &[Slot]| {
+            let (standing, rank) = table.get(slots[0]);
+            EncodedStanding::ranked(standing, *rank, slots)
+        };
+        // A copy must not be whole in the log before its position is there.
+        let mut entries = self.positions.encode();
+        entries.extend(equals.map(encode));
         for encoded in std::iter::repeat_n(entries, STANDING_COPIES).flatten() {
             let ticket = None;
             self.ready.push_back(Ready { encoded, ticket });
@@ -201,15 +284,20 @@ impl Standings {
                 self.change(slot);
             }
         }
-        self.ticket += u64::from(!numbers.is_empty());
+        let is_whole = |slot| self.table.get(slot).1.is_some_and(|it| it.is_whole());
+        let has_positions = self.positions.move_from(last, is_whole);
+        self.ticket += u64::from(!numbers.is_empty() || has_positions);
         self.moved = self.ticket;
         numbers.iter().map(|it| self.table.log_bytes_of(*it)).sum()
     }
 
-    /// Notes that the standing of these slots is durable in a segment.
-    fn place(&mut self, slots: &[Slot], segment: SegmentNumber) {
+    /// Notes that an entry is durable in a segment.
+    fn place(&mut self, entry: StandingEntry<'_>, segment: SegmentNumber) {
+        for (slot, stamp) in entry.positions() {
+            self.positions.note(slot, stamp, segment);
+        }
         self.segments.resize(usize::from(SLOTS), None);
-        for slot in slots {
+        for slot in entry.slots() {
             let old = self.segments[usize::from(slot.number())].replace(segment);
             if old == Some(segment) {
                 continue;

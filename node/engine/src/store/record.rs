@@ -5,6 +5,7 @@ use proto::key::{KEY_BYTES, Key};
 use proto::label;
 use proto::label::Kind;
 use proto::planted::{self, Bug};
+use proto::rank::FORGET_END_MS;
 use proto::version::Version;
 
 use super::prefetch::{LINE_BYTES, prefetch};
@@ -140,6 +141,22 @@ impl<'a> Record<'a> {
 #[must_use]
 pub const fn is_expired(expiry_ms: u64, wall_ms: u64) -> bool {
     expiry_ms != 0 && expiry_ms <= wall_ms
+}
+
+impl Record<'_> {
+    /// The order to forget the record of a key whose stamp is at most `stamp`. A log obeys it like any
+    /// tombstone that has ended: the older record goes, and nothing takes its place.
+    #[must_use]
+    pub const fn forget(key: Key, stamp: u64) -> Self {
+        let source = u64::MAX;
+        Self::tombstone(key, Version { stamp, source }, FORGET_END_MS)
+    }
+
+    /// Whether this is such an order.
+    #[must_use]
+    pub const fn is_forget(&self) -> bool {
+        self.value.is_none() && self.end_ms == FORGET_END_MS
+    }
 }
 
 /// Whether a record with this end is no longer needed at `wall_ms`. Hosts keep a record a little

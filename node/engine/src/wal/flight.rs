@@ -21,6 +21,8 @@ const ATTEMPTS_MAX: u8 = 3;
 #[derive(Debug, Default)]
 pub(super) struct Flight {
     items: VecDeque<Item>,
+    /// The number of items at the front that were made void, and have to be written again.
+    voided: usize,
     pub(super) encryptor: Option<Box<Encryptor>>,
 }
 
@@ -66,7 +68,13 @@ impl Flight {
     /// The next write, as job `id`.
     pub(super) fn poll_write(&mut self, id: JobId, is_durable: bool) -> Option<DiskOp> {
         let idle = |item: &&mut Item| item.job.is_none() && item.state == State::Waiting;
-        let item = self.items.iter_mut().find(idle)?;
+        // Void batches go one by one from the last. Otherwise a crash could leave a dropped write
+        // behind a void one, and so a gap in the history of a slot.
+        let mut voided = self.items.range(..self.voided);
+        let item = match voided.rposition(|item| item.state == State::Waiting) {
+            Some(last) => self.items.get_mut(last).filter(idle)?,
+            None => self.items.iter_mut().find(idle)?,
+        };
         item.job = Some(id);
         item.attempts += 1;
         Some(DiskOp::Write {
@@ -127,6 +135,7 @@ impl Flight {
     /// Makes all batches void. Those that were written already are written again.
     pub(super) fn void(&mut self) {
         assert!(self.is_idle(), "the disk has returned all buffers");
+        self.voided = self.items.len();
         for item in &mut self.items {
             item.batch.void();
             (item.state, item.attempts) = (State::Waiting, 0);
@@ -136,6 +145,7 @@ impl Flight {
     /// The next batch that was written, if all batches before it were written too.
     pub(super) fn pop_written(&mut self) -> Option<Batch> {
         let is_written = self.items.front()?.state == State::Written;
+        self.voided = self.voided.saturating_sub(is_written.into());
         is_written
             .then(|| self.items.pop_front())?
             .map(|item| item.batch)
@@ -149,5 +159,6 @@ impl Flight {
     /// Forgets all batches.
     pub(super) fn clear(&mut self) {
         self.items.clear();
+        self.voided = 0;
     }
 }

@@ -2,23 +2,30 @@
 
 use proto::mark::{Mark, Standing, Term};
 use proto::peer::NodeName;
+use proto::rank::Rank;
 use proto::slot::{SLOTS, Slot};
 
 /// The fields of an entry of kind 5. A name is its length in 2 bytes, and then its text.
 ///
 /// ```text
 /// offset  bytes  field
-///     24      4  flags: 1 has a mark, 2 has a name, 4 void, 8 stale, 16 has a floor
+///     24      4  flags: 1 has a mark, 2 has a name, 4 void, 8 stale, 16 has a floor,
+///                32 has a rank, 64 has positions
 ///     28      4  n
 ///     32      n  slots: 2 bytes for each, or a bitmap of all slots if n is 2,048
 ///            16  term: counter, tie
 ///             8  floor, if it has one
+///            25  rank, if it has one: see `Rank::to_bytes`. That of a whole copy has position 0
 ///                the host's own name, if it has one
 ///            16  term of the mark, if there is one, and then:
 ///             4  step
 ///             8  origin
 ///                the names of the group, up to the end of the entry
 /// ```
+///
+/// Format 4 adds the flags 32 and 64. An entry with positions has no slots, and no other flag. Its
+/// term is followed by pairs of a slot in 2 bytes and a stamp in 8. The position of a whole copy is
+/// the greatest of these stamps and of those of the slot's records.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StandingEntry<'a>(&'a [u8]);
 
@@ -36,7 +43,26 @@ impl<'a> StandingEntry<'a> {
     /// The standing of its slots.
     #[must_use]
     pub fn standing(self) -> Standing {
-        standing_in(self.0).expect("the entry was checked")
+        standing_in(self.0).expect("the entry was checked").0
+    }
+
+    /// The rank of its slots. See [`StandingEntry::positions`] for the position of a whole copy.
+    #[must_use]
+    pub fn rank(self) -> Option<Rank> {
+        standing_in(self.0).expect("the entry was checked").1
+    }
+
+    /// Slots whose positions are at least these stamps.
+    #[must_use]
+    pub fn positions(self) -> Vec<(Slot, u64)> {
+        let (.., positions) = standing_in(self.0).expect("the entry was checked");
+        let position = |[low, high, stamp @ ..]: &[u8; POSITION_BYTES]| {
+            (
+                Slot::new(u16::from_le_bytes([*low, *high])),
+                u64::from_le_bytes(*stamp),
+            )
+        };
+        positions.iter().map(position).collect()
     }
 
     /// Its slots.
@@ -60,18 +86,39 @@ impl EncodedStanding {
     /// Encodes the standing of these slots.
     #[must_use]
     pub fn new(standing: &Standing, slots: &[Slot]) -> Self {
+        Self::ranked(standing, None, slots)
+    }
+
+    /// Encodes the positions of slots.
+    #[must_use]
+    pub fn of_positions(positions: &[(Slot, u64)]) -> Self {
+        let mut out = Self(HAS_POSITIONS.to_le_bytes().to_vec());
+        out.put_slots(&[]);
+        out.put_term(Term::default());
+        for (slot, stamp) in positions {
+            out.0.extend(slot.number().to_le_bytes());
+            out.0.extend(stamp.to_le_bytes());
+        }
+        out
+    }
+
+    /// Encodes the standing and the rank of these slots.
+    #[must_use]
+    pub fn ranked(standing: &Standing, rank: Option<Rank>, slots: &[Slot]) -> Self {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         let flags = flag(standing.mark.is_some(), HAS_MARK)
             | flag(standing.name.is_some(), HAS_NAME)
             | flag(standing.is_void, VOID)
             | flag(standing.is_stale, STALE)
-            | flag(standing.floor > 0, HAS_FLOOR);
+            | flag(standing.floor > 0, HAS_FLOOR)
+            | flag(rank.is_some(), HAS_RANK);
         let mut out = Self(flags.to_le_bytes().to_vec());
         out.put_slots(slots);
         out.put_term(standing.term);
         if standing.floor > 0 {
             out.0.extend(standing.floor.to_le_bytes());
         }
+        out.0.extend(rank.into_iter().flat_map(Rank::to_bytes));
         standing.name.iter().for_each(|name| out.put_name(name));
         if let Some(mark) = &standing.mark {
             out.put_term(mark.term);
@@ -118,7 +165,10 @@ pub(crate) fn slots_bytes(slots: usize) -> usize {
     BITMAP_BYTES.min(2 * slots)
 }
 
-fn standing_in(bytes: &[u8]) -> Option<Standing> {
+/// The standing, the rank and the positions.
+type Content<'a> = (Standing, Option<Rank>, &'a [[u8; POSITION_BYTES]]);
+
+fn standing_in(bytes: &[u8]) -> Option<Content<'_>> {
     let mut fields = Fields(bytes);
     let (flags, _) = fields.head()?;
     let mut standing = Standing {
@@ -130,13 +180,21 @@ fn standing_in(bytes: &[u8]) -> Option<Standing> {
     if flags & HAS_FLOOR != 0 {
         standing.floor = u64::from_le_bytes(fields.array()?);
     }
+    let rank = match flags & HAS_RANK {
+        0 => None,
+        _ => Some(Rank::from_bytes(&fields.array()?)?),
+    };
     if flags & HAS_NAME != 0 {
         standing.name = Some(fields.name()?);
     }
     if flags & HAS_MARK != 0 {
         standing.mark = Some(fields.mark()?);
     }
-    fields.0.is_empty().then_some(standing)
+    let (positions, rest) = match flags {
+        HAS_POSITIONS => fields.0.as_chunks(),
+        _ => (&[][..], fields.0),
+    };
+    rest.is_empty().then_some((standing, rank, positions))
 }
 
 /// The fields that are not read yet.
@@ -193,4 +251,7 @@ const HAS_NAME: u32 = 2;
 const VOID: u32 = 4;
 const STALE: u32 = 8;
 const HAS_FLOOR: u32 = 16;
-const FLAGS_MAX: u32 = HAS_MARK | HAS_NAME | VOID | STALE | HAS_FLOOR;
+const HAS_RANK: u32 = 32;
+const HAS_POSITIONS: u32 = 64;
+const FLAGS_MAX: u32 = HAS_POSITIONS;
+const POSITION_BYTES: usize = 10;

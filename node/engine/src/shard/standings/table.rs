@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use proto::mark::Standing;
+use proto::rank::Rank;
 use proto::slot::{SLOTS, Slot};
 
 use crate::wal::entry::Entry;
@@ -13,20 +14,23 @@ pub(super) struct Table {
     /// The number of each slot's standing. It is empty until the first one is set.
     of_slot: Vec<Option<u16>>,
     shared: Vec<Shared>,
-    numbers: BTreeMap<Standing, u16>,
+    numbers: BTreeMap<Ranked, u16>,
     /// The numbers that no slot has.
     free: Vec<u16>,
     /// The number that was set last. The next slot often gets the same one.
     last: u16,
-    unset: Standing,
+    unset: Ranked,
     marked_slots: usize,
     log_bytes: u64,
 }
 
+/// A standing with the rank of the copy.
+pub(super) type Ranked = (Standing, Option<Rank>);
+
 /// A standing, and how many slots have it.
 #[derive(Default)]
 struct Shared {
-    standing: Standing,
+    standing: Ranked,
     slots: usize,
     /// Bytes of its entry without the slots.
     bare_bytes: usize,
@@ -34,7 +38,7 @@ struct Shared {
 
 impl Table {
     #[inline]
-    pub(super) fn standing(&self, slot: Slot) -> &Standing {
+    pub(super) fn get(&self, slot: Slot) -> &Ranked {
         let standing = |number| &self.shared[usize::from(number)].standing;
         self.number(slot).map_or(&self.unset, standing)
     }
@@ -63,7 +67,7 @@ impl Table {
         }
     }
 
-    pub(super) fn set(&mut self, slot: Slot, standing: Standing) {
+    pub(super) fn set(&mut self, slot: Slot, standing: Ranked) {
         self.of_slot.resize(usize::from(SLOTS), None);
         self.last = self.find(&standing).unwrap_or_else(|| self.add(standing));
         self.recount(self.last, 1);
@@ -72,19 +76,19 @@ impl Table {
         }
     }
 
-    fn find(&self, standing: &Standing) -> Option<u16> {
+    fn find(&self, standing: &Ranked) -> Option<u16> {
         if self.shared.get(usize::from(self.last))?.standing == *standing {
             return Some(self.last);
         }
         self.numbers.get(standing).copied()
     }
 
-    fn add(&mut self, standing: Standing) -> u16 {
+    fn add(&mut self, standing: Ranked) -> u16 {
         let number = self.free.pop().unwrap_or_else(|| {
             self.shared.push(Shared::default());
             (self.shared.len() - 1) as u16
         });
-        let bare = EncodedStanding::new(&standing, &[]);
+        let bare = EncodedStanding::ranked(&standing.0, standing.1, &[]);
         self.numbers.insert(standing.clone(), number);
         self.shared[usize::from(number)] = Shared {
             standing,
@@ -98,7 +102,7 @@ impl Table {
         self.log_bytes -= self.log_bytes_of(number);
         let shared = &mut self.shared[usize::from(number)];
         shared.slots = shared.slots.wrapping_add_signed(change);
-        if shared.standing.mark.is_some() {
+        if shared.standing.0.mark.is_some() {
             self.marked_slots = self.marked_slots.wrapping_add_signed(change);
         }
         if shared.slots == 0 {
