@@ -12,6 +12,7 @@ mod calls;
 mod clocks;
 mod commands;
 mod commit_times;
+mod confirmations;
 mod copies;
 mod doubt;
 mod eviction;
@@ -22,6 +23,7 @@ mod settling;
 #[cfg(test)]
 mod tests;
 mod txn;
+mod waits;
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -29,6 +31,7 @@ use std::time::Duration;
 
 use self::absences::Absences;
 use self::calls::Programs;
+use self::confirmations::{Confirmations, Unwritten};
 use self::eviction::Evictor;
 use crate::broker::Broker;
 use crate::store::Eviction;
@@ -38,24 +41,24 @@ use proto::key::Key;
 use proto::label::Kind;
 use proto::message::Edit;
 use proto::message::copies::Copied;
-use proto::message::{Action, Answer, Changed, Failed, FailureCode, Request, Stored};
+use proto::message::{Action, Answer, Failed, FailureCode, Request};
 use proto::peer::{NodeName, Peer};
 use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
 use proto::version::VersionClock;
 
 pub use self::answers::LocalRead;
-use self::answers::{given_up, refusal};
+use self::answers::refusal;
 use self::clocks::PeerClocks;
 use self::commit_times::CommitTimes;
 use self::marks::Marking;
-use self::replies::{Replies, Until, Wanted};
+use self::replies::{Replies, Wanted};
 use self::settling::Settling;
 use self::txn::Txn;
 use super::counters::Counters;
 use super::mail::SharedView;
 use super::replica::{DoubtRules, Replica};
-use super::request::{Asker, Terms, failure};
+use super::request::{Terms, failure};
 use super::shard::{Phase, Shard, ShardConfig, WriteError};
 use super::store::Probe;
 use super::values::ShortValue;
@@ -107,6 +110,9 @@ pub struct Owner {
     /// Whether this node is the only one in the ring, and so owns every key.
     is_alone: bool,
     replies: Replies,
+    confirmations: Confirmations,
+    /// Whether requests that can only read need no confirmation (`reads = local`).
+    reads_locally: bool,
     /// Requests whose wait has failed, each with whether it is a write.
     failed: VecDeque<(Terms, bool, Failed)>,
     /// Reads that have waited in slots which another host has claimed meanwhile.
@@ -207,6 +213,8 @@ impl Owner {
             settling: Settling::default(),
             is_alone: false,
             replies: Replies::default(),
+            confirmations: Confirmations::default(),
+            reads_locally: false,
             failed: VecDeque::new(),
             displaced: Vec::new(),
             watched: Box::new([Duration::ZERO; _]),
@@ -255,6 +263,11 @@ impl Owner {
         if self.evictor.is_on() {
             self.evictor.recency.fit(0);
         }
+    }
+
+    /// Spares the requests that can only read their confirmation.
+    pub(crate) const fn set_local_reads(&mut self, is_local: bool) {
+        self.reads_locally = is_local;
     }
 
     /// See [`Shard::keep_expired`].
@@ -399,12 +412,14 @@ impl Owner {
         }
     }
 
-    /// The fast path of a read. It succeeds if this core has the key's slot and no write of the key
-    /// waits for the disk. `prepared` is the result of [`Owner::prepare`] in the same turn.
+    /// The fast path of a read. It succeeds if this core has the key's slot, no write of the key
+    /// waits for the disk, and reads need no confirmation. `prepared` is the result of [`Owner::prepare`] in the same turn.
     #[inline(always)]
     pub fn read_local(&mut self, prepared: Prepared, key: &Key, now: Now) -> LocalRead<'_> {
         match prepared {
-            Prepared::Here(probe) if self.is_pending(probe, key) => LocalRead::Pending,
+            Prepared::Here(probe) if self.must_confirm(false) || self.is_pending(probe, key) => {
+                LocalRead::Pending
+            }
             Prepared::Here(probe) => {
                 let found = self.shard.read(probe, key, now);
                 if found.is_some_and(|it| it.kind != Kind::String) {
@@ -464,7 +479,7 @@ impl Owner {
         let probe = probe.unwrap_or_else(|| self.shard.prepare(&request.key));
         let call = (terms, request, probe, now);
         match &request.action {
-            Action::Get => self.read(terms, probe, &request.key, now),
+            Action::Get => self.read(terms, probe, request, now),
             Action::Put { ttl_s, value, .. } => self.execute(
                 call,
                 #[inline(always)]
@@ -477,54 +492,6 @@ impl Owner {
                 |txn| commands::change(change, txn),
             ),
         }
-    }
-
-    /// The next answer that had to wait for the disk, and where it goes.
-    #[inline(always)]
-    pub fn poll_answer(&mut self, now: Now) -> Option<(Asker, Answer<&[u8]>)> {
-        if let Some((terms, is_write, failed)) = self.failed.pop_front() {
-            return Some((terms.asker, self.fail(&terms, is_write, failed, now)));
-        }
-        let (place, hosts) = loop {
-            let (place, hosts) = self.replies.pop(self.shard.committed())?;
-            let Wanted::Read(key) = self.replies.get(place).wanted else {
-                break (place, hosts);
-            };
-            let terms = self.replies.get(place).terms;
-            if !self.is_known(&key) && !self.replica.is_in_doubt(|| key.slot()) {
-                self.displaced.push((terms, key));
-            } else if let Some(until) = self.unconfirmed(&key) {
-                self.show_later(until, terms, &key, now);
-            } else {
-                return Some((
-                    terms.asker,
-                    self.answer_read(&terms, self.shard.prepare(&key), &key, now),
-                ));
-            }
-        };
-        let waiter = self.replies.get(place);
-        self.counters.count_answer(
-            &waiter.terms,
-            matches!(waiter.wanted, Wanted::Written(_)),
-            false,
-            now,
-        );
-        let answer = match &waiter.wanted {
-            Wanted::Written(Answer::Stored(stored)) => Answer::Stored(Stored { hosts, ..*stored }),
-            Wanted::Written(Answer::Changed(changed)) => Answer::Changed(Changed {
-                hosts,
-                ..changed.with(changed.value.as_deref())
-            }),
-            Wanted::Written(other) => other.as_deref(),
-            Wanted::Queried(answer) => answer.as_deref(),
-            Wanted::Seen(_, answer) => {
-                self.counters
-                    .count_get(matches!(**answer, Answer::Value(_)) || answer.is_hash());
-                answer.as_deref()
-            }
-            Wanted::Read(_) => unreachable!("it was answered above"),
-        };
-        Some((waiter.terms.asker, waiter.terms.settle(answer)))
     }
 
     /// The next job for the disk. Call this at the end of a turn until it returns `None`. All
@@ -577,9 +544,6 @@ impl Owner {
         }
         if self.sweep.begin(usize::MAX, now.mono) {
             self.end_overdue(now);
-            if let Some(due) = self.replies.next_due() {
-                self.sweep.expect(due.saturating_sub(self.margin));
-            }
         }
     }
 
@@ -613,14 +577,23 @@ impl Owner {
     /// Whether another request that holds `bytes` of a value may wait for the disk.
     #[must_use]
     pub fn has_room(&self, bytes: usize) -> bool {
-        self.replies.len() < self.config.waits_max
-            && self.replies.held_bytes() + bytes <= self.config.waits_bytes_max
+        self.replies.len() + self.confirmations.len() < self.config.waits_max
+            && self.replies.held_bytes() + self.confirmations.held_bytes() + bytes
+                <= self.config.waits_bytes_max
     }
 
     /// The number of requests that wait for the disk: those of this node's clients, and all.
     #[must_use]
     pub fn waits_len(&self) -> (usize, usize) {
-        (self.replies.clients_len(), self.replies.len())
+        let clients = self
+            .confirmations
+            .terms()
+            .filter(|it| it.asker.is_client())
+            .count();
+        (
+            self.replies.clients_len() + clients,
+            self.replies.len() + self.confirmations.len(),
+        )
     }
 
     /// The owner's own counts.
@@ -688,19 +661,31 @@ impl Owner {
     }
 
     #[inline(always)]
-    fn read(&mut self, terms: &Terms, probe: Probe, key: &Key, now: Now) -> Option<Answer<&[u8]>> {
-        if !self.is_pending(probe, key) {
+    fn read(
+        &mut self,
+        terms: &Terms,
+        probe: Probe,
+        request: &Request<&[u8]>,
+        now: Now,
+    ) -> Option<Answer<&[u8]>> {
+        let (key, is_pending) = (&request.key, self.is_pending(probe, &request.key));
+        if !is_pending && !self.must_confirm(false) {
             return Some(self.answer_read(terms, probe, key, now));
         }
         if !self.has_room(0) {
             return Some(self.fail(terms, false, failure(FailureCode::Overloaded), now));
         }
+        let ticket = self.confirm(false, || request.slot.unwrap_or_else(|| key.slot()), now);
+        if let Some(ticket) = ticket.filter(|_| !is_pending) {
+            self.hold_read(ticket, terms, probe, key, now);
+            return None;
+        }
         self.counters.waited_reads += 1;
         let until = self.pending(probe, key).expect("the key is pending");
         if self.shard.last_write(probe, key).is_some() {
-            self.wait(until, terms, || Wanted::Read(*key), 0);
+            self.wait((until, ticket), terms, || Wanted::Read(*key), 0);
         } else {
-            self.show_later(until, *terms, key, now);
+            self.show_later((until, ticket), *terms, key, now);
         }
         None
     }
@@ -723,15 +708,32 @@ impl Owner {
         (terms, request, probe, now): (&Terms, &Request<&[u8]>, Probe, Now),
         command: impl FnOnce(&mut Txn<'_>) -> commands::Reply,
     ) -> Option<Answer<&[u8]>> {
+        let must_confirm = self.must_confirm(true);
         let mut txn = Txn::new(self, request, probe, now);
         let reply = match txn.in_progress() {
             Some(version) => commands::stored(version),
             None => match command(&mut txn) {
                 Ok(reply) => reply,
+                // A wrong type or a value that is no number is a finding about the key.
+                Err(failed) if failed.code == FailureCode::Invalid && must_confirm => {
+                    Answer::Failed(failed)
+                }
                 Err(failed) => return Some(self.fail(terms, true, failed, now)),
             },
         };
-        let Some(until) = txn.until() else {
+        let (until, slot) = (txn.until(), || {
+            request.slot.unwrap_or_else(|| request.key.slot())
+        });
+        let ticket = if txn.has_written() {
+            None
+        } else {
+            self.confirm(true, slot, now)
+        };
+        let Some(until) = until else {
+            if let Some(ticket) = ticket {
+                self.hold(ticket, terms, Unwritten::Write, reply);
+                return None;
+            }
             self.counters.count_answer(terms, true, false, now);
             return Some(terms.settle(self.seen.insert(reply).as_deref()));
         };
@@ -740,7 +742,7 @@ impl Owner {
             _ => 0,
         };
         self.wait(
-            until,
+            (until, ticket),
             terms,
             || Wanted::Written(reply),
             request.held_bytes() + returned_bytes,
@@ -751,69 +753,6 @@ impl Owner {
     /// Whether the lack of a record means that the key is absent.
     fn is_known(&self, key: &Key) -> bool {
         !self.replica.keeps_marks() || self.serves(|| key.slot())
-    }
-
-    #[inline(always)]
-    fn wait(
-        &mut self,
-        until: Until,
-        terms: &Terms,
-        wanted: impl FnOnce() -> Wanted,
-        held_bytes: usize,
-    ) {
-        self.sweep
-            .expect(terms.deadline.saturating_sub(self.margin));
-        self.replies.push(until, terms, wanted, held_bytes);
-    }
-
-    /// Ends the waits for records that the log has dropped.
-    fn take_dropped(&mut self, now: Now) {
-        while let Some(dropped) = self.shard.poll_dropped() {
-            let shard = &mut self.shard;
-            self.replica.handle_dropped(dropped.from, shard, now);
-            for waiter in self.replies.take_dropped(dropped.from) {
-                let was_sent = matches!(waiter.until, Until::Confirmed(_));
-                match waiter.wanted {
-                    Wanted::Written(_) => {
-                        self.failed
-                            .push_back((waiter.terms, true, given_up(&dropped, was_sent)));
-                    }
-                    Wanted::Queried(_) => {
-                        self.failed
-                            .push_back((waiter.terms, false, answers::unsettled()));
-                    }
-                    // A read gets the old value, because the new one was dropped.
-                    wanted => self.wait(
-                        Until::Committed(self.shard.committed()),
-                        &waiter.terms,
-                        || wanted,
-                        0,
-                    ),
-                }
-            }
-        }
-    }
-
-    /// Ends the waits that have reached their deadlines.
-    fn end_overdue(&mut self, now: Now) {
-        for waiter in self.replies.take_overdue(now.mono + self.margin) {
-            let silent = match waiter.until {
-                Until::Committed(_) => "the disk does",
-                Until::Confirmed(_) => "the disk or the hosts with copies do",
-            };
-            self.counters.disk_timeouts += u64::from(matches!(waiter.until, Until::Committed(_)));
-            let (code, effect) = match waiter.wanted {
-                Wanted::Written(_) => (FailureCode::Unknown, ": the write may still be applied"),
-                Wanted::Read(_) | Wanted::Seen(..) | Wanted::Queried(_) => (
-                    FailureCode::Overloaded,
-                    ", and a write of this key waits for that: try again",
-                ),
-            };
-            let reason = format!("{silent} not answer{effect}");
-            let is_write = matches!(waiter.wanted, Wanted::Written(_));
-            self.failed
-                .push_back((waiter.terms, is_write, Failed { code, reason }));
-        }
     }
 }
 

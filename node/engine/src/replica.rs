@@ -9,9 +9,11 @@
 //!
 //! - `leadership` claims the slot. `catch_up`, `evidence` and `group` are its stages, and
 //!   `follower` is its other side.
-//! - `repair` makes copies equal, with a `session` for each other host.
+//! - `repair` makes copies equal, with a `session` for each other host. With ranks, a claim
+//!   makes a `choice` of one copy, and the others `mirror` it.
 //! - `stream` sends the writes, and counts the hosts that have them. `writes` has their way,
-//!   through `senders` and `receipts`, which all slots share.
+//!   through `senders` and `receipts`, which all slots share. `reads` and `prober` confirm the
+//!   answers that have written nothing.
 //!
 //! This file passes each input to the slots that it concerns. The slots
 //! share `reach` (the other hosts), `scheduler` (the pace of their work) and `outbox`.
@@ -20,6 +22,7 @@
 //! then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
 
 mod catch_up;
+mod choice;
 mod context;
 mod detours;
 mod doubt;
@@ -31,11 +34,14 @@ mod group;
 mod leadership;
 mod leaving;
 pub mod message;
+mod mirror;
 mod outbox;
 mod output;
 mod placement;
+mod prober;
 mod queries;
 mod reach;
+mod reads;
 mod receipts;
 mod records;
 mod repair;
@@ -60,6 +66,7 @@ use proto::message::copies::{Ask, Reply};
 use proto::message::group::{GroupAsk, GroupReply};
 use proto::peer::{NodeName, RingParams};
 use proto::planted::{self, Bug};
+use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -68,7 +75,7 @@ pub use self::doubt::{DoubtReport, DoubtRules};
 use self::evidence::Evidence;
 use self::message::{HAS_ROOM, PROBE_ROUND, ROOM_ROUND};
 pub(crate) use self::message::{NO_ROUND, PUSHED};
-pub use self::output::{Copies, CopiesReport, ReplicaConfig, ReplicaOutput};
+pub use self::output::{Copies, CopiesReport, Effect, ReplicaConfig, ReplicaOutput};
 pub use self::placement::{Placement, Placement as Places, choose_hosts};
 use self::reach::{LOOK_PAUSE, PROBE_PAUSE};
 use self::receipts::Receipts;
@@ -137,9 +144,43 @@ impl Replica {
     /// serves get their first marks, and all slots if it `founds` the ring.
     pub fn begin_marks(&mut self, tie: u64, founds: bool, copies: &mut impl Copies, now: Now) {
         self.host.tie = Some(tie);
+        self.host.outbox.prober.seed(tie);
         let floor = copies.stamp();
         self.tell_each(self.slots.all(), copies, now, |state, cx| {
             state.begin_marks(founds.then_some(tie), floor, cx);
+        });
+    }
+
+    /// Sets whether all hosts know ranks. With `minority = refuse`, the slots that this host serves are
+    /// then claimed again. Without ranks, the copies lose those that they have.
+    pub fn set_ranks(&mut self, may_rank: bool, copies: &mut impl Copies, now: Now) {
+        let is_ranked = may_rank && self.host.rules.needs_majority;
+        self.host.outbox.flush();
+        self.host.outbox.senders.is_ranked = is_ranked;
+        let is_new = std::mem::replace(&mut self.host.may_rank, is_ranked) != is_ranked;
+        let outdated = self
+            .slots
+            .all()
+            .into_iter()
+            .filter(|it| !is_ranked && copies.rank(*it).is_some());
+        self.step_each(outdated.collect(), copies, now, |state, cx| {
+            state.follower.lose_tip();
+            cx.log_rank(None);
+        });
+        if is_new {
+            self.advance_all(copies, now);
+        }
+    }
+
+    /// The disk may have lost acknowledged writes, so no copy counts for a majority until it is mirrored.
+    /// Call this before any message.
+    pub fn distrust(&mut self, copies: &mut impl Copies, now: Now) {
+        self.step_each(self.slots.all(), copies, now, |_, cx| {
+            if cx.host.keeps_ranks()
+                && (cx.standing().mark.is_some() || cx.copies.has_records(cx.slot))
+            {
+                cx.log_rank(Some(Rank::default()));
+            }
         });
     }
 
@@ -247,6 +288,19 @@ impl Replica {
         copies: &mut impl Copies,
         now: Now,
     ) {
+        self.handle_ranked_ask(from, to, slot, (ask, None), copies, now);
+    }
+
+    /// The same with the rank of its [`Effect`].
+    pub fn handle_ranked_ask(
+        &mut self,
+        from: &NodeName,
+        to: ReplyTo,
+        slot: Slot,
+        (ask, rank): (Ask, Option<Rank>),
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
         if self.slots.get(slot).is_none() {
             return;
         }
@@ -279,7 +333,7 @@ impl Replica {
         }
         let is_back = self.host.reach.hear(from);
         self.step(slot, copies, now, |state, cx| {
-            state.handle_ask((from, to), ask, cx);
+            state.handle_ask((from, to), (ask, rank), cx);
         });
         if is_back {
             self.advance_all(copies, now);
@@ -293,6 +347,19 @@ impl Replica {
         slot: Slot,
         round: u32,
         reply: Reply,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        self.handle_ranked_reply(from, slot, round, (reply, None), copies, now);
+    }
+
+    /// The same with the rank of its [`Effect`].
+    pub fn handle_ranked_reply(
+        &mut self,
+        from: &NodeName,
+        slot: Slot,
+        round: u32,
+        (reply, rank): (Reply, Option<Rank>),
         copies: &mut impl Copies,
         now: Now,
     ) {
@@ -340,7 +407,7 @@ impl Replica {
                             | Reply::Follows { .. }
                             | Reply::Group(GroupReply::Outdated(_))
                     );
-                state.handle_reply(from, round, reply, cx);
+                state.handle_reply(from, round, (reply, rank), cx);
                 if may_refuse_write {
                     let upto = if is_refusal {
                         u64::MAX
@@ -519,18 +586,22 @@ impl Replica {
         leaving::begin(self, is_for_good, copies, now);
     }
 
-    /// The next effect.
+    /// The next effect in a ring without ranks.
     pub fn poll_output(&mut self) -> Option<ReplicaOutput> {
-        self.host
-            .outbox
-            .senders
-            .flush(&mut self.host.outbox.outputs);
+        self.poll_effect().map(|it| it.output)
+    }
+
+    /// The next effect. A ring with ranks also has [`Replica::poll_probes`] and [`Replica::poll_verdict`].
+    #[inline]
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        self.host.outbox.flush();
         loop {
-            match self.host.outbox.outputs.pop_front()? {
+            let effect = self.host.outbox.outputs.pop_front()?;
+            match effect.output {
                 // A later request of the same turn counts on the records.
                 ReplicaOutput::Drop { slot }
                     if !self.slots.get_mut(slot).follower.is_dropping() => {}
-                output => return Some(output),
+                _ => return Some(effect),
             }
         }
     }
@@ -708,6 +779,9 @@ impl Replica {
     /// Goes on without a host that is out of reach or does not do its part.
     fn lose(&mut self, host: &NodeName, loss: Loss, copies: &mut dyn Copies, now: Now) {
         self.host.outbox.senders.give_up(host);
+        let peer = self.host.outbox.senders.find(host);
+        peer.into_iter()
+            .for_each(|it| self.host.outbox.prober.give_up(it));
         self.host.reach.detours.0.lose(host);
         let retry_at = self.host.reach.lose(host, now.mono);
         self.expect(Some(retry_at));

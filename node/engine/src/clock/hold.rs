@@ -7,11 +7,14 @@ use proto::message::ReplyTo;
 use proto::message::copies::Ask;
 use proto::message::health::ClockState;
 use proto::peer::NodeName;
+use proto::rank::Rank;
+
+type RankedAsk = (Ask, Option<Rank>);
 
 /// Requests about copies, and the removal of expired records.
 #[derive(Debug, Default)]
 pub(crate) struct Hold {
-    asks: Vec<(NodeName, ReplyTo, Ask)>,
+    asks: Vec<(NodeName, ReplyTo, RankedAsk)>,
     bytes: usize,
     /// While expired records are kept without a peer: the next check, and the latest end.
     keeping: Option<(Duration, Duration)>,
@@ -19,17 +22,23 @@ pub(crate) struct Hold {
 
 impl Hold {
     /// Keeps a request whose frame has so many bytes. Returns false if there is no room.
-    pub(crate) fn push(&mut self, from: &NodeName, reply: ReplyTo, ask: Ask, bytes: usize) -> bool {
+    pub(crate) fn push(
+        &mut self,
+        from: &NodeName,
+        reply: ReplyTo,
+        ask: RankedAsk,
+        bytes: usize,
+    ) -> bool {
         let has_room = self.bytes < ASKS_BYTES_MAX;
         if has_room {
-            self.bytes += bytes + size_of::<(NodeName, ReplyTo, Ask)>();
+            self.bytes += bytes + size_of::<(NodeName, ReplyTo, RankedAsk)>();
             self.asks.push((from.clone(), reply, ask));
         }
         has_room
     }
 
     /// The comparison has ended. Returns the requests in their order.
-    pub(crate) fn release(&mut self, now: Duration) -> Vec<(NodeName, ReplyTo, Ask)> {
+    pub(crate) fn release(&mut self, now: Duration) -> Vec<(NodeName, ReplyTo, RankedAsk)> {
         self.keeping = Some((now, now + KEEPING_MAX));
         mem::take(&mut self.asks)
     }

@@ -33,6 +33,7 @@ use crate::mail::{Mail, Parcel, SharedView};
 use crate::operators::{AdminAnswer, OperatorsOutput};
 use crate::output::Output;
 use crate::owner::Located;
+use crate::replica::Effect;
 use crate::replica::{NO_ROUND, ReplicaOutput};
 use crate::request::{Asker, Taker, Terms, failure};
 use crate::roster::RosterOutput;
@@ -137,7 +138,7 @@ impl Core {
             }
             Mail::Reply { link, frames } => {
                 let first = codec::frames(&frames).flatten().next();
-                if first.is_some_and(|it| it.header.kind != kind::ACK) {
+                if first.is_some_and(|it| !matches!(it.header.kind, kind::ACK | kind::CONFIRMED)) {
                     self.outbox.note_slot();
                 }
                 self.outbox.relay(link, &frames);
@@ -187,7 +188,7 @@ impl Core {
                 ..
             } => {
                 // The sender must not believe that this node has the record.
-                if kind::is_on_copies(header.kind) {
+                if kind::is_on_copies(header.kind) && header.kind != kind::PROBES {
                     // The refusal of a stream keeps its place among the acknowledgements.
                     if let Ok(Message::Append(append)) =
                         codec::decode(&self.config.params, header.kind, body)
@@ -202,11 +203,11 @@ impl Core {
                     let refused = Message::CopiesReply(Reply::Failed);
                     self.outbox.reply(*reply, &refused);
                 }
-                header.kind == kind::LEVEL
+                matches!(header.kind, kind::LEVEL | kind::PROBES)
             }
             Mail::Reply { frames, .. } => codec::frames(frames)
                 .flatten()
-                .any(|it| it.header.kind == kind::ACK),
+                .any(|it| matches!(it.header.kind, kind::ACK | kind::CONFIRMED)),
             Mail::Scan(..) | Mail::Page(..) | Mail::Push(_) => false,
             Mail::Answer { .. }
             | Mail::Ward(_)
@@ -248,9 +249,10 @@ impl Core {
     /// Passes on the owner's messages and answers.
     pub(super) fn drain_owner(&mut self) {
         let now = self.now;
-        while let Some(message) = self.owner.poll_message(now) {
-            self.send_about_copies(message);
+        while let Some(effect) = self.owner.poll_effect(now) {
+            self.send_about_copies(effect);
         }
+
         while let Some((to, slot, evict)) = self.owner.poll_demand() {
             self.outbox.send(
                 &to,
@@ -274,6 +276,16 @@ impl Core {
             } else {
                 break;
             }
+        }
+        while let Some((to, probes)) = self.owner.poll_probes() {
+            let id = RequestId::of(
+                self.config.core,
+                TAG_COPIES,
+                probes.slots[0].0.number(),
+                NO_ROUND,
+            );
+            self.outbox
+                .send_frame(to.clone(), codec::encode_probes(id, &probes));
         }
     }
 
@@ -381,9 +393,9 @@ impl Core {
     }
 
     /// Sends a message about the copies of a slot.
-    fn send_about_copies(&mut self, message: ReplicaOutput) {
+    fn send_about_copies(&mut self, Effect { output, rank }: Effect) {
         let id = |slot: u16, round| RequestId::of(self.config.core, TAG_COPIES, slot, round);
-        match message {
+        match output {
             ReplicaOutput::Ask {
                 to,
                 slot,
@@ -392,12 +404,23 @@ impl Core {
             } => {
                 let ask = for_ring(Message::CopiesAsk(ask), &self.levels);
                 self.outbox.note_slot();
-                self.outbox.send(&to, id(slot.number(), round), &ask);
+                let id = id(slot.number(), round);
+                match rank {
+                    Some(rank) => self
+                        .outbox
+                        .send_frame(to, codec::encode_ranked(id, rank, &ask)),
+                    None => self.outbox.send(&to, id, &ask),
+                }
             }
             ReplicaOutput::Reply { to, reply } => {
                 self.outbox.note_slot();
-                self.outbox
-                    .reply(to, &for_ring(Message::CopiesReply(reply), &self.levels));
+                let reply = for_ring(Message::CopiesReply(reply), &self.levels);
+                match rank {
+                    Some(rank) => self
+                        .outbox
+                        .reply_frame(to, codec::encode_ranked(to.request, rank, &reply)),
+                    None => self.outbox.reply(to, &reply),
+                }
             }
             // The slot with the number of a core is on that core.
             ReplicaOutput::Append { to, core, frame } => self

@@ -17,6 +17,7 @@ use proto::message::{
     Answer, Failed, FailureCode, Message, ReplyTo, Request, RequestId, Role, Summary,
 };
 use proto::peer::NodeName;
+use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
 use smallvec::SmallVec;
@@ -125,7 +126,10 @@ impl Core {
         for frame in codec::frames(frames).map_while(Result::ok) {
             let kind = frame.header.kind;
             // Streams and tunnels end with their links.
-            let is_over = matches!(kind, kind::APPEND | kind::TUNNEL);
+            let is_over = matches!(
+                kind,
+                kind::APPEND | kind::RANKED_APPEND | kind::PROBES | kind::TUNNEL
+            );
             let is_too_new = kind::needs_format_3(kind) && self.levels.is_old(peer)
                 || matches!(kind, kind::RUMOUR | kind::SLOTS) && !self.peers.is_linked(peer);
             if is_over || is_too_new {
@@ -281,7 +285,9 @@ impl Core {
             Ok(_) if request.tag() == TAG_COPIES && !is_path => Ok(()),
             Ok(message) => self.take_answer(request, from, for_ring(message, &self.levels)),
             Err(error) => match frame.header.kind {
-                kind::SLOTS if !is_path => Ok(()),
+                kind::SLOTS | kind::RANKED_REPLY if !is_path => Ok(()),
+                kind::RANKED_REPLY => self.take_ranked_answer(request, from, frame.body),
+                kind::CONFIRMED => self.take_confirmed(from, frame.body),
                 kind::SLOTS => self.take_slot_answers(from, frame.body),
                 kind::REPORT => self.take_report(from, frame.body),
                 kind::RUMOUR | kind::TUNNEL => paths::take_answer(self, from, frame),
@@ -294,10 +300,49 @@ impl Core {
     #[inline(never)]
     fn take_slot_answers(&mut self, from: &NodeName, body: &[u8]) -> Result<(), BrokenRule> {
         for (header, body) in codec::split_slots(body)? {
+            if header.kind == kind::RANKED_REPLY {
+                self.take_ranked_answer(header.request, from, body)?;
+                continue;
+            }
             let message = codec::decode(&self.config.params, header.kind, body)?;
             self.take_answer(header.request, from, for_ring(message, &self.levels))?;
         }
         Ok(())
+    }
+
+    #[inline(never)]
+    fn take_ranked_answer(
+        &mut self,
+        request: RequestId,
+        from: &NodeName,
+        body: &[u8],
+    ) -> Result<(), BrokenRule> {
+        match codec::decode_ranked(&self.config.params, kind::RANKED_REPLY, body)? {
+            (rank, Message::CopiesReply(reply)) if request.tag() == TAG_COPIES => {
+                self.take_reply(request, from, (reply, Some(rank)))
+            }
+            _ => self.counters.stray_answers += 1,
+        }
+        Ok(())
+    }
+
+    #[inline(never)]
+    fn take_confirmed(&mut self, from: &NodeName, body: &[u8]) -> Result<(), BrokenRule> {
+        self.owner
+            .handle_confirmed(from, &codec::decode_confirmed(body)?, self.now);
+        Ok(())
+    }
+
+    /// Handles an answer about the copies of a slot.
+    fn take_reply(&mut self, request: RequestId, from: &NodeName, reply: (Reply, Option<Rank>)) {
+        if matches!(
+            reply.0,
+            Reply::Held { .. } | Reply::Group(GroupReply::Held { .. })
+        ) {
+            self.pager.forget_slot(Slot::new(request.instance()));
+        }
+        self.owner
+            .handle_ranked_reply(from, request, reply, self.now);
     }
 
     /// Handles an answer that is not for the gateway.
@@ -344,15 +389,7 @@ impl Core {
                 _ => self.counters.stray_answers += 1,
             },
             TAG_COPIES => match message {
-                Message::CopiesReply(reply) => {
-                    if matches!(
-                        reply,
-                        Reply::Held { .. } | Reply::Group(GroupReply::Held { .. })
-                    ) {
-                        self.pager.forget_slot(Slot::new(request.instance()));
-                    }
-                    self.owner.handle_reply(from, request, reply, now);
-                }
+                Message::CopiesReply(reply) => self.take_reply(request, from, (reply, None)),
                 Message::Done => self.owner.handle_told(from),
                 Message::Ack(ack) => self.owner.handle_ack(from, &ack, now),
                 _ => self.counters.stray_answers += 1,
@@ -393,6 +430,9 @@ impl Core {
     pub(super) fn take_frame(&mut self, sender: &Sender<'_>, header: &Header, body: &[u8]) {
         let taken = match codec::decode(&self.config.params, header.kind, body) {
             Ok(message) => self.take_message(sender, header, for_ring(message, &self.levels)),
+            Err(_) if matches!(header.kind, kind::RANKED_ASK | kind::PROBES) => {
+                self.take_ranked(sender, header.kind, body)
+            }
             Err(_) if header.kind == kind::REPORT => self.answer_report(sender, body),
             Err(_) if matches!(header.kind, kind::RUMOUR | kind::TUNNEL) => {
                 paths::take_request(self, sender, header.kind, body)
@@ -450,13 +490,9 @@ impl Core {
                 let doubt = self.doubt(header.kind == kind::ACCEPT_LOSS);
                 self.outbox.reply(reply, &Message::Doubt(doubt));
             }
-            Message::CopiesAsk(ask) if self.clock.state() == ClockState::Comparing => {
-                if !self.hold.push(from, reply, ask, header.body_len as usize) {
-                    self.outbox
-                        .reply(reply, &Message::CopiesReply(Reply::Failed));
-                }
+            Message::CopiesAsk(ask) => {
+                self.admit_ask(sender, (ask, None), header.body_len as usize)
             }
-            Message::CopiesAsk(ask) => self.take_ask(from, reply, ask),
             Message::Append(append) if self.clock.state() == ClockState::Comparing => {
                 self.outbox.reply(
                     reply,
@@ -510,6 +546,39 @@ impl Core {
             }
         }
         Ok(())
+    }
+
+    /// Handles a request that only a ring with ranks has.
+    #[inline(never)]
+    fn take_ranked(
+        &mut self,
+        sender: &Sender<'_>,
+        kind: u8,
+        body: &[u8],
+    ) -> Result<(), BrokenRule> {
+        let reply = sender.reply;
+        if kind == kind::PROBES {
+            let confirmed = self
+                .owner
+                .handle_probes(reply, &codec::decode_probes(body)?);
+            self.outbox
+                .reply_frame(reply, codec::encode_confirmed(reply.request, &confirmed));
+        } else if let (rank, Message::CopiesAsk(ask)) =
+            codec::decode_ranked(&self.config.params, kind, body)?
+        {
+            self.admit_ask(sender, (ask, Some(rank)), body.len());
+        }
+        Ok(())
+    }
+
+    /// Handles a request about copies with so many `bytes`, as soon as the time is known.
+    fn admit_ask(&mut self, sender: &Sender<'_>, ask: (Ask, Option<Rank>), bytes: usize) {
+        if self.clock.state() != ClockState::Comparing {
+            self.take_ask(sender.name, sender.reply, ask);
+        } else if !self.hold.push(sender.name, sender.reply, ask, bytes) {
+            self.outbox
+                .reply(sender.reply, &Message::CopiesReply(Reply::Failed));
+        }
     }
 
     #[cold]
@@ -597,11 +666,17 @@ impl Core {
 
     /// Handles a request of another host. One that catches up, or whose claim is refused, passes its
     /// clients' requests on, and these may arrive on any core.
-    pub(super) fn take_ask(&mut self, from: &NodeName, reply: ReplyTo, ask: Ask) {
+    pub(super) fn take_ask(
+        &mut self,
+        from: &NodeName,
+        reply: ReplyTo,
+        (ask, rank): (Ask, Option<Rank>),
+    ) {
         let slot = Slot::new(reply.request.instance());
         let is_ward = matches!(ask, Ask::Group(GroupAsk::CatchUp { is_full, .. }) if is_full || self.replica().is_serving(slot));
         let is_claim = matches!(ask.bare(), Ask::Claim { .. });
-        self.owner.handle_ask(from, reply, ask, self.now);
+        self.owner
+            .handle_ranked_ask(from, reply, (ask, rank), self.now);
         let is_refused = is_claim && self.replica().detour(slot, self.now.mono).is_some();
         if (is_ward || is_refused) && !self.owner.is_heir(from, slot) {
             self.owner.add_ward(from.clone());

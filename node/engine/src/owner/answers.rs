@@ -16,7 +16,7 @@ pub enum LocalRead<'a> {
     Value(RecordRef<'a>),
     /// This core has the key's slot and no value.
     Absent,
-    /// This core has the key's slot, and a write of the key waits for the disk, or it has a hash.
+    /// This core has the key's slot, and the read has to wait for a write or a confirmation, or finds a hash.
     Pending,
     /// Another core of this node has the key's slot.
     Near(Slot),
@@ -103,5 +103,13 @@ pub(super) fn unsettled() -> Failed {
     Failed {
         code: FailureCode::Overloaded,
         reason: "a write of these keys was not confirmed: try again".to_owned(),
+    }
+}
+
+/// The failure of a request that has written nothing, and that no majority has confirmed.
+pub(super) fn replaced() -> Failed {
+    Failed {
+        code: FailureCode::Overloaded,
+        reason: "too few hosts have confirmed that this one serves the key: nothing was changed, try again".to_owned(),
     }
 }

@@ -9,6 +9,7 @@ use proto::time::Now;
 use proto::version::Version;
 
 use super::answers::refusal;
+use super::confirmations::Unwritten;
 use super::replies::{Until, Wanted};
 use super::txn::Txn;
 use super::{Owner, WATCH_TIME};
@@ -48,6 +49,7 @@ impl Owner {
         let Action::Change(call) = request.action else {
             unreachable!("a call is a change")
         };
+        let sent = self.replica.last_sent();
         let done = match call.edit {
             Edit::Broker => self
                 .broker
@@ -79,7 +81,22 @@ impl Owner {
             route: Route::default(),
             value: Some(bytes.into()),
         });
+        let is_unwritten = call.edit != Edit::Broker && self.replica.last_sent() == sent;
+        let ticket = if is_unwritten {
+            self.confirm(request.is_write(), || request.key.slot(), now)
+        } else {
+            None
+        };
         let Some(until) = until else {
+            if let Some(ticket) = ticket {
+                let kind = if request.is_write() {
+                    Unwritten::Write
+                } else {
+                    Unwritten::Query
+                };
+                self.hold(ticket, terms, kind, answer);
+                return Ok(None);
+            }
             if call.edit != Edit::Broker {
                 self.counters
                     .count_answer(terms, request.is_write(), false, now);
@@ -87,7 +104,7 @@ impl Owner {
             return Ok(Some(self.seen.insert(answer).as_deref()));
         };
         self.wait(
-            until,
+            (until, ticket),
             terms,
             || {
                 if request.is_write() {
@@ -125,7 +142,14 @@ impl Owner {
         programs.busy_until = programs.busy_until.max(now.mono) + runner.budget.used() * 3 / 2;
         let outcome = match outcome {
             Ok(outcome) => outcome,
-            Err(Abort::Refused(text)) => return Ok((Outcome::Failed(text).encode(), None)),
+            Err(Abort::Refused(text)) => {
+                // The refusal may depend on any pending write of the slot.
+                let last = self
+                    .replica
+                    .last_unconfirmed(slot)
+                    .filter(|_| self.replica.confirms());
+                return Ok((Outcome::Failed(text).encode(), last.map(Until::Confirmed)));
+            }
             Err(Abort::Elsewhere(key)) => return Ok((Outcome::encode_elsewhere(&key), None)),
             Err(Abort::Pending) => {
                 self.watched.fill(now.mono + WATCH_TIME);

@@ -8,10 +8,12 @@ use std::time::Duration;
 use proto::copy_rules::Zone;
 use proto::key::Key;
 use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::probe::{Confirmed, Probes};
 use proto::message::stream::Evict;
 use proto::message::stream::{Ack, Append, Span};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
+use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -22,6 +24,7 @@ use super::settling::Change;
 use super::{Owner, Shard};
 use super::{answers, doubt};
 use crate::mail::SharedView;
+use crate::replica::Effect;
 use crate::replica::{Copies, CopiesReport, DoubtRules, PUSHED, Replica, ReplicaOutput};
 use crate::request::{AHEAD_MAX, Terms};
 use crate::shard::WriteError;
@@ -108,6 +111,17 @@ impl Owner {
 
     /// Handles a request of another host about the copies of a slot.
     pub fn handle_ask(&mut self, from: &NodeName, to: ReplyTo, ask: Ask, now: Now) {
+        self.handle_ranked_ask(from, to, (ask, None), now);
+    }
+
+    /// The same with the rank that it carries.
+    pub(crate) fn handle_ranked_ask(
+        &mut self,
+        from: &NodeName,
+        to: ReplyTo,
+        (ask, rank): (Ask, Option<Rank>),
+        now: Now,
+    ) {
         self.marking.begin(&mut self.replica, &mut self.shard, now);
         if let Some(at_ms) = ask.at_ms() {
             self.peer_clocks.note(from, at_ms, now);
@@ -123,12 +137,24 @@ impl Owner {
             self.counters.claimed_records += records.len() as u64;
         }
 
-        self.replica.handle_ask(from, to, slot, ask, shard, now);
+        self.replica
+            .handle_ranked_ask(from, to, slot, (ask, rank), shard, now);
         self.look_around();
     }
 
     /// Handles the answer of another host.
     pub fn handle_reply(&mut self, from: &NodeName, request: RequestId, reply: Reply, now: Now) {
+        self.handle_ranked_reply(from, request, (reply, None), now);
+    }
+
+    /// The same with the rank that it carries.
+    pub(crate) fn handle_ranked_reply(
+        &mut self,
+        from: &NodeName,
+        request: RequestId,
+        (reply, rank): (Reply, Option<Rank>),
+        now: Now,
+    ) {
         let (slot, round) = (slot_of(request), request.sequence());
         if let Reply::Fetched { records } = &reply
             && !self.replica.is_serving(slot)
@@ -137,7 +163,7 @@ impl Owner {
         }
         let shard = &mut self.shard;
         self.replica
-            .handle_reply(from, slot, round, reply, shard, now);
+            .handle_ranked_reply(from, slot, round, (reply, rank), shard, now);
         self.look_around();
     }
 
@@ -155,15 +181,18 @@ impl Owner {
         now: Now,
     ) {
         self.marking.begin(&mut self.replica, &mut self.shard, now);
-        let (mut span, mut records) = (append.span, append.records());
+        let (mut span, mut records) = (append.span, append.ranked_records());
         let mut batch = SmallVec::<[_; AHEAD_MAX]>::new();
+        let mut ranks = SmallVec::<[_; AHEAD_MAX]>::new();
         while span.first < append.span.end() {
             batch.clear();
-            batch.extend(records.by_ref().take(AHEAD_MAX));
-            while batch.last().is_some_and(|it| it.is_continued)
-                && let Some(next) = records.next()
-            {
-                batch.push(next);
+            ranks.clear();
+            for (record, rank) in records.by_ref() {
+                batch.push(record);
+                ranks.push(rank);
+                if batch.len() >= AHEAD_MAX && !record.is_continued {
+                    break;
+                }
             }
             let mut probes = SmallVec::<[_; AHEAD_MAX]>::new();
             probes.extend(batch.iter().map(|it| {
@@ -171,8 +200,13 @@ impl Owner {
                 self.shard.prepare(&it.entry.key)
             }));
             probes.iter_mut().for_each(|probe| self.shard.warm(probe));
-            self.replica
-                .handle_append((from, to), span, &batch, &mut self.shard, now);
+            self.replica.handle_ranked_append(
+                (from, to),
+                span,
+                (&batch, &ranks),
+                &mut self.shard,
+                now,
+            );
             span.first += batch.len() as u64;
         }
         self.look_around();
@@ -185,6 +219,20 @@ impl Owner {
     pub(crate) fn handle_ack(&mut self, from: &NodeName, ack: &Ack, now: Now) {
         self.replica.handle_ack(from, ack, &mut self.shard, now);
         self.look_around();
+    }
+
+    pub(crate) fn handle_probes(&mut self, to: ReplyTo, probes: &Probes) -> Confirmed {
+        self.replica.handle_probes(to, probes, &self.shard)
+    }
+
+    pub(crate) fn handle_confirmed(&mut self, from: &NodeName, confirmed: &Confirmed, now: Now) {
+        self.replica
+            .handle_confirmed(from, confirmed, &mut self.shard, now);
+        self.look_around();
+    }
+
+    pub(crate) fn poll_probes(&mut self) -> Option<(&NodeName, Probes)> {
+        self.replica.poll_probes()
     }
 
     pub(crate) fn handle_evict(&mut self, from: &NodeName, core: u8, evict: Evict, now: Now) {
@@ -215,6 +263,23 @@ impl Owner {
         self.marking
             .handle_level(level, &mut self.replica, &mut self.shard, now);
         self.look_around();
+    }
+
+    /// All hosts of the ring know ranks, or no longer.
+    pub(crate) fn handle_ranks(&mut self, may_rank: bool, now: Now) {
+        self.marking
+            .handle_ranks(may_rank, &mut self.replica, &mut self.shard, now);
+        self.look_around();
+    }
+
+    /// The log may lack acknowledged writes: see [`Replica::distrust`]. Call this before any input.
+    pub(crate) const fn distrust_copies(&mut self) {
+        self.marking.distrusts = true;
+    }
+
+    /// Whether the log has all that follows from [`Owner::distrust_copies`].
+    pub(crate) fn has_distrusted(&self) -> bool {
+        self.marking.has_distrusted(&self.shard)
     }
 
     /// Takes the requests that a host passes on.
@@ -311,8 +376,13 @@ impl Owner {
         self.displaced.pop()
     }
 
-    /// The next message to another host about copies.
+    /// The next message to another host about copies, in a ring without ranks.
     pub fn poll_message(&mut self, now: Now) -> Option<ReplicaOutput> {
+        self.poll_effect(now).map(|it| it.output)
+    }
+
+    /// The same in any ring.
+    pub(crate) fn poll_effect(&mut self, now: Now) -> Option<Effect> {
         let is_stuck = self.replica.keeps_marks() && self.shard.is_stuck();
         let committed = (
             self.shard.committed(),
@@ -323,8 +393,10 @@ impl Owner {
             self.replica.handle_committed(&mut self.shard, now);
             self.look_around();
         }
+
         loop {
-            match self.replica.poll_output()? {
+            let effect = self.replica.poll_effect()?;
+            match effect.output {
                 ReplicaOutput::Stored { lsn, hosts } => {
                     let hosts = u8::try_from(hosts).unwrap_or(u8::MAX);
                     self.replies.confirm(lsn, hosts);
@@ -336,9 +408,9 @@ impl Owner {
                 }
                 ReplicaOutput::Drop { slot } => self.shard.drop_step(slot),
                 ReplicaOutput::SetAside { records } => self.set_aside.extend(records),
-                message => {
-                    self.counters.count_copies(&message);
-                    return Some(message);
+                _ => {
+                    self.counters.count_copies(&effect.output);
+                    return Some(effect);
                 }
             }
         }
@@ -367,6 +439,7 @@ impl Owner {
     /// slot.
     fn displace(&mut self, place: usize) {
         let waiter = self.replies.get(place);
+        self.confirmations.abandon(waiter.ticket);
         match waiter.wanted {
             Wanted::Read(key) | Wanted::Seen(key, _) => {
                 self.displaced.push((waiter.terms, key));
@@ -415,7 +488,13 @@ impl Owner {
 
     /// Answers a read with the present value when enough hosts have it. A later value would have to
     /// wait longer, and a key that is always being written could never be read.
-    pub(super) fn show_later(&mut self, until: Until, terms: Terms, key: &Key, now: Now) {
+    pub(super) fn show_later(
+        &mut self,
+        until: (Until, Option<u32>),
+        terms: Terms,
+        key: &Key,
+        now: Now,
+    ) {
         let found = self.shard.read(self.shard.prepare(key), key, now);
         let answer = Box::new(
             doubt::answer(&self.replica, key, found, self.is_known(key))
@@ -499,6 +578,32 @@ impl Copies for Shard {
 
     fn set_standing(&mut self, slot: Slot, standing: Standing) -> u64 {
         self.set_standing(slot, standing)
+    }
+
+    fn rank(&self, slot: Slot) -> Option<Rank> {
+        self.rank(slot)
+    }
+
+    fn set_rank(&mut self, slot: Slot, rank: Option<Rank>) -> u64 {
+        self.set_rank(slot, rank)
+    }
+
+    fn position(&self, slot: Slot) -> u64 {
+        self.position(slot)
+    }
+
+    fn flush_standings(&mut self) -> bool {
+        self.flush_standings()
+    }
+
+    fn replace(
+        &mut self,
+        record: &Record<'_>,
+        slot: Slot,
+        is_bound: bool,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        self.replace(record, slot, is_bound, now)
     }
 
     fn standings_synced(&self) -> u64 {

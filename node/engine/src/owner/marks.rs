@@ -1,4 +1,4 @@
-//! Switches the marks of slots on and off with the level of the ring, and notices at the start that
+//! Switches the marks and ranks of slots on and off with the levels of the ring, and notices at the start that
 //! the host was off for longer than `tombstone_age`.
 
 use std::time::Duration;
@@ -17,6 +17,10 @@ pub(super) struct Marking {
     level: Level,
     /// The level that the replica follows. There is none before the log is read.
     applied: Option<Level>,
+    may_rank: bool,
+    /// Whether the log may lack acknowledged writes, and the ticket of the ranks that say so.
+    pub(super) distrusts: bool,
+    distrust_ticket: u64,
     /// A random number of this process.
     tie: u64,
     /// Whether this host has founded the ring. It logs the marks only when it meets another host,
@@ -51,6 +55,22 @@ impl Marking {
         }
     }
 
+    pub(super) fn handle_ranks(
+        &mut self,
+        may_rank: bool,
+        replica: &mut Replica,
+        shard: &mut Shard,
+        now: Now,
+    ) {
+        if std::mem::replace(&mut self.may_rank, may_rank) != may_rank && self.applied.is_some() {
+            replica.set_ranks(may_rank, shard, now);
+        }
+    }
+
+    pub(super) fn has_distrusted(&self, shard: &Shard) -> bool {
+        self.applied.is_some() && self.distrust_ticket <= shard.standings_synced()
+    }
+
     /// The folder of the shard is empty. If the host was in a ring, it has lost its copies.
     pub(super) fn handle_empty_log(&mut self) {
         self.is_founder &= self.level <= Level::Founding;
@@ -65,7 +85,12 @@ impl Marking {
         let was_off = shard.stamp() < stamp_at(now.wall_ms.saturating_sub(self.tombstone_age_ms));
         // A log with terms and without marks is not the one with which the host has founded.
         self.is_founder &= Slot::all().all(|slot| *shard.standing(slot) == Standing::BLANK);
+        replica.set_ranks(self.may_rank, shard, now);
         self.apply(replica, shard, now);
+        if self.distrusts {
+            replica.distrust(shard, now);
+            self.distrust_ticket = replica.ticket();
+        }
         if was_off && replica.keeps_marks() {
             replica.handle_absence(shard, now);
         }

@@ -34,6 +34,8 @@ pub(super) struct Replies {
 #[derive(Debug)]
 pub(super) struct Waiter {
     pub(super) until: Until,
+    /// Its ticket, if the answer has to be confirmed too.
+    pub(super) ticket: Option<u32>,
     is_hole: bool,
     pub(super) terms: Terms,
     pub(super) wanted: Wanted,
@@ -93,7 +95,7 @@ impl Replies {
     #[inline(always)]
     pub(super) fn push(
         &mut self,
-        until: Until,
+        (until, ticket): (Until, Option<u32>),
         terms: &Terms,
         wanted: impl FnOnce() -> Wanted,
         held_bytes: usize,
@@ -107,6 +109,7 @@ impl Replies {
         // Unlike `push_back`, this builds the reply in its place.
         self.queue.extend(iter::once_with(|| Waiter {
             until,
+            ticket,
             is_hole: false,
             terms: *terms,
             wanted: wanted(),
@@ -268,7 +271,7 @@ mod tests {
                 is_doubtful: false,
             };
             replies.push(
-                until,
+                (until, None),
                 &terms,
                 || Wanted::Read(Key::from_name("key")),
                 number,

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use proto::version::{Version, WriteId};
 
 use super::*;
+use crate::request::Asker;
 use crate::request::Ticket;
 use crate::store::ScanCursor;
 use crate::wal::memory_disk::MemoryDisk;

@@ -134,6 +134,10 @@ impl<'a> Txn<'a> {
         Some(self.newest()?.version).filter(|it| write.has_version(it))
     }
 
+    pub(super) const fn has_written(&self) -> bool {
+        self.written.is_some()
+    }
+
     /// The event that the reply has to wait for, because of what the command has read or written.
     #[inline(always)]
     pub(super) fn until(&self) -> Option<Until> {

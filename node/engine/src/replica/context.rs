@@ -9,6 +9,7 @@ use proto::message::ReplyTo;
 use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::group::{GroupAsk, GroupReply};
 use proto::peer::NodeName;
+use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -31,6 +32,8 @@ pub(super) struct Host {
     pub(super) rules: DoubtRules,
     /// The tie of this process's terms, if the ring keeps marks.
     pub(super) tie: Option<u64>,
+    /// Whether all hosts of the ring know ranks.
+    pub(super) may_rank: bool,
     pub(super) placement: Placement,
     pub(super) reach: Reach,
     pub(super) floors: Unhashed<Floors>,
@@ -62,6 +65,7 @@ impl Host {
             config,
             rules: DoubtRules::standard(true),
             tie: None,
+            may_rank: false,
             placement,
             reach: Reach::default(),
             floors: Unhashed::default(),
@@ -92,6 +96,11 @@ impl Host {
         self.keeps_marks() && self.rules.needs_majority
     }
 
+    /// Whether claims choose a copy by its rank.
+    pub(super) const fn keeps_ranks(&self) -> bool {
+        self.may_rank && self.needs_majority()
+    }
+
     /// The time that a host has for an answer for which no client waits.
     pub(super) fn patience(&self) -> Duration {
         (self.config.reach_timeout + self.reach.slack.0) * PATIENCE
@@ -103,15 +112,24 @@ impl Host {
         self.patience() / 2
     }
 
-    pub(super) fn ask(&mut self, to: &NodeName, slot: Slot, round: u32, ask: Ask) {
+    pub(super) fn ask(
+        &mut self,
+        to: &NodeName,
+        slot: Slot,
+        round: u32,
+        (ask, rank): (Ask, Option<Rank>),
+    ) {
         self.reach.note_ask(to, slot);
         let to = to.clone();
-        self.outbox.send(ReplicaOutput::Ask {
-            to,
-            slot,
-            round,
-            ask,
-        });
+        self.outbox.send(
+            ReplicaOutput::Ask {
+                to,
+                slot,
+                round,
+                ask,
+            },
+            rank,
+        );
     }
 }
 
@@ -125,7 +143,11 @@ pub(super) struct Context<'a> {
 
 impl Context<'_> {
     pub(super) fn ask(&mut self, to: &NodeName, round: u32, ask: Ask) {
-        self.host.ask(to, self.slot, round, ask);
+        self.ask_ranked(to, round, ask, None);
+    }
+
+    pub(super) fn ask_ranked(&mut self, to: &NodeName, round: u32, ask: Ask, rank: Option<Rank>) {
+        self.host.ask(to, self.slot, round, (ask, rank));
     }
 
     pub(super) fn ask_group(&mut self, to: &NodeName, ask: GroupAsk) {
@@ -217,6 +239,36 @@ impl Context<'_> {
         });
     }
 
+    /// The rank of this host's copy, if the ring keeps ranks.
+    pub(super) fn rank(&self) -> Option<Rank> {
+        let standing = self.standing();
+        let unranked = || match &standing.mark {
+            Some(mark) => Rank {
+                term: mark.term,
+                position: 0,
+                state: RankState::Unranked,
+            },
+            None if self.copies.has_records(self.slot) => Rank {
+                state: RankState::Foreign,
+                ..Rank::default()
+            },
+            None => Rank::default(),
+        };
+        self.host.keeps_ranks().then(|| match standing.is_void {
+            true => Rank::default(),
+            false => self.copies.rank(self.slot).unwrap_or_else(unranked),
+        })
+    }
+
+    /// Logs a rank, unless the copy has it already. A foreign copy stays without one until it is merged.
+    pub(super) fn log_rank(&mut self, rank: Option<Rank>) {
+        if rank != self.copies.rank(self.slot)
+            && rank.is_none_or(|it| it.state != RankState::Foreign)
+        {
+            self.host.ticket = self.copies.set_rank(self.slot, rank);
+        }
+    }
+
     /// Whether a standing is on the disk. A host whose log takes nothing must still hand over its
     /// records and show them, so it goes on with the standing in memory. A majority cannot rest on
     /// that.
@@ -244,10 +296,7 @@ impl Context<'_> {
         } else {
             self.host.setting_aside.insert(self.slot);
         }
-        self.host
-            .outbox
-            .outputs
-            .push_back(ReplicaOutput::SetAside { records });
+        self.host.outbox.push(ReplicaOutput::SetAside { records });
         is_done
     }
 

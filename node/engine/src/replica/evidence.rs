@@ -7,7 +7,9 @@ use proto::mark::Mark;
 use proto::message::group::Holding;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
+use proto::rank::{Rank, RankState};
 
+use super::choice::{Choice, choose};
 use super::doubt::DoubtRules;
 
 /// The answers to one claim, the claimant's own among them.
@@ -20,6 +22,8 @@ pub(super) struct Evidence {
     skipped: BTreeSet<NodeName>,
     /// The newest mark in any answer, also in one that was removed.
     newest: Option<Mark>,
+    /// The rank in each answer, if the slot has ranks.
+    ranks: BTreeMap<NodeName, Rank>,
 }
 
 /// The rule by which a slot is known.
@@ -54,6 +58,47 @@ impl Evidence {
             self.newest.clone_from(&holding.standing.mark);
         }
         self.answers.insert(host.clone(), holding);
+    }
+
+    pub(super) fn has_ranks(&self) -> bool {
+        !self.ranks.is_empty()
+    }
+
+    pub(super) fn set_rank(&mut self, host: &NodeName, rank: Option<Rank>) {
+        self.ranks.extend(rank.map(|it| (host.clone(), it)));
+    }
+
+    /// The copy that the claimant `me` has to take, if the slot has ranks.
+    pub(super) fn choice(&self, me: &NodeName) -> Option<Choice<'_>> {
+        self.choose(Some(me), |host, _| !self.is_skipped(host))
+    }
+
+    /// Whether a host's copy does not stem from the founding that the group goes back to.
+    pub(super) fn is_foreign(&self, host: &NodeName) -> bool {
+        let mark = self
+            .answers
+            .get(host)
+            .and_then(|it| it.standing.mark.as_ref());
+        mark.is_some_and(|it| Some(it.origin) != self.origin())
+            || self
+                .ranks
+                .get(host)
+                .is_some_and(|it| it.state == RankState::Foreign)
+    }
+
+    fn choose(
+        &self,
+        me: Option<&NodeName>,
+        counts: impl Fn(&NodeName, &Holding) -> bool,
+    ) -> Option<Choice<'_>> {
+        let answers = self.answers.iter().filter(|(host, it)| counts(host, it));
+        let ranks = answers.map(|(host, holding)| {
+            let rank = self.ranks.get(host).filter(|_| self.is_marked(holding));
+            (host, rank.copied().unwrap_or_default())
+        });
+        let group = self.newest.as_ref().map_or(&[][..], |it| &it.group);
+        self.has_ranks()
+            .then(|| choose(&Vec::from_iter(ranks), group, me))
     }
 
     pub(super) fn remove(&mut self, host: &NodeName) {
@@ -123,6 +168,7 @@ impl Evidence {
                 .answers
                 .iter()
                 .any(|(host, it)| it.is_live && self.is_keeper(host))
+            && self.choose(None, |_, _| true) != Some(Choice::Wait)
     }
 
     pub(super) fn has_half(&self) -> bool {
@@ -185,7 +231,10 @@ impl Evidence {
             has_live
         };
         let is_half = marked > 0 && marked * 2 >= hosts && !rules.needs_majority;
-        if is_enough || answered == hosts && marked > 0 || is_half && planted::is(Bug::HalfAtOnce) {
+        let is_known = is_enough || answered == hosts && marked > 0;
+        if is_known && self.choose(None, counts) != Some(Choice::Wait)
+            || is_half && planted::is(Bug::HalfAtOnce)
+        {
             Verdict::Known
         } else if is_half
             && is_over(rules.doubt_wait, waited_with_half)

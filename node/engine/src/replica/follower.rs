@@ -12,10 +12,12 @@ use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::group::{CopyState, GroupAsk, GroupReply, Holding};
 use proto::peer::{NodeName, Peer};
 use proto::planted::{self, Bug};
+use proto::rank::{Rank, RankState};
 
 use super::context::{Context, Host};
 use super::floors;
 use super::message::record_of;
+use super::mirror;
 use super::output::ReplicaOutput;
 use super::reach::{HAND_OVER_PAUSE, RETRY};
 use super::scheduler::Work;
@@ -34,6 +36,7 @@ pub(super) struct Follower {
     has_led: bool,
     /// The term in which it has last shown its copy, unless it may have missed a record since.
     shown_in: Option<Term>,
+    tip: Tip,
     /// Grows whenever an earlier answer to an offer becomes void.
     round: Unhashed<u32>,
     /// Whether the followed host owes the answer to a check whether it serves, and to an offer.
@@ -58,6 +61,15 @@ pub(super) struct Follower {
     deferred: VecDeque<Deferred>,
 }
 
+/// The rank that a copy has when its records are on the disk.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+struct Tip {
+    /// `None` unless the copy is in sync.
+    term: Option<Term>,
+    /// It outlasts the term, because the writes up to it may still be acknowledged.
+    position: u64,
+}
+
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Deferred {
     lsn: Lsn,
@@ -65,14 +77,24 @@ struct Deferred {
     host: NodeName,
     to: Unhashed<ReplyTo>,
     answer: Answer,
+    /// The rank of the copy at `lsn`, which has to be logged first.
+    rank: Option<Rank>,
 }
 
 /// An answer that has to wait until the disk has everything that was appended before.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Answer {
-    Held { at_ms: u64 },
-    Compared { digest: u64, at_ms: u64 },
-    Stored { number: u64 },
+    Held {
+        at_ms: u64,
+    },
+    Compared {
+        digest: u64,
+        at_ms: u64,
+        is_foreign: bool,
+    },
+    Stored {
+        number: u64,
+    },
     Marked(Term, u32, CopyState),
 }
 
@@ -223,6 +245,67 @@ impl Follower {
         true
     }
 
+    /// Whether the copy has the rank that its owner expects.
+    #[inline]
+    pub(super) fn is_at(&self, expected: Rank) -> bool {
+        self.tip.term == Some(expected.term) && self.tip.position == expected.position
+    }
+
+    /// Begins to load the state that the next write needs into the processor's cache.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        crate::store::prefetch(&self.tip);
+    }
+
+    /// The copy has taken a write with this stamp.
+    #[inline]
+    pub(super) const fn note_write(&mut self, stamp: u64) {
+        if self.tip.term.is_some() {
+            self.tip.position = stamp;
+        }
+    }
+
+    /// Whether the copy may take a write of an owner that expects this rank.
+    pub(super) fn admit_write(&mut self, expected: Rank, cx: &mut Context<'_>) -> bool {
+        self.is_at(expected) || self.admit_repair(expected, cx)
+    }
+
+    /// Makes the copy partial, unless its owner relies on it: that one has to hear of it first.
+    fn admit_repair(&mut self, expected: Rank, cx: &mut Context<'_>) -> bool {
+        let is_admitted =
+            !expected.is_whole() && mirror::begin_change(self.tip.position, cx).is_ok();
+        if is_admitted {
+            self.lose_tip();
+        }
+        is_admitted
+    }
+
+    /// The records do not follow the owner's writes any more.
+    pub(super) fn lose_tip(&mut self) {
+        self.tip.term = None;
+        for it in &mut self.deferred {
+            if let (Some(_), Answer::Marked(.., copy)) = (it.rank.take(), &mut it.answer) {
+                *copy = CopyState::Merged;
+            }
+        }
+    }
+
+    /// Takes records that an owner pushes to make this copy equal to its own. Returns false if it cannot.
+    pub(super) fn mirror(
+        &mut self,
+        records: &[Copied],
+        expected: Rank,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        // Copies of one rank differ in the tombstones that they have dropped, and a list may be out of date.
+        let is_level = self.is_at(expected);
+        let is_new = |it: &&Copied| !is_level || !cx.copies.is_writing(&it.entry.key);
+        let records = Vec::from_iter(records.iter().filter(is_new));
+        let stays_whole = is_level && !records.iter().any(|it| mirror::changes_value(it, cx));
+        (stays_whole || self.admit_repair(expected, cx))
+            && mirror::replace(records, false, cx).is_ok()
+    }
+
     /// Applies records. Returns false if this host has no room for them.
     pub(super) fn store(&mut self, records: &[Copied], cx: &mut Context<'_>) -> bool {
         let mut is_stored = true;
@@ -247,10 +330,15 @@ impl Follower {
         &mut self,
         asker: Asker<'_>,
         mut mark: Mark,
-        mut copy: CopyState,
+        (mut copy, expected): (CopyState, Option<Rank>),
         cx: &mut Context<'_>,
     ) {
-        let has_shown = self.shown_in == Some(mark.term);
+        let has_gap = expected.is_some_and(|it| it.is_whole() && !self.is_at(it));
+        let has_shown = self.shown_in == Some(mark.term) && !has_gap;
+        if expected.is_some() {
+            // The term of the next mark says nothing about the records.
+            cx.log_rank(cx.rank());
+        }
         if copy == CopyState::InSync && !has_shown {
             // The serving host means the copy before a restart, a pause or a refusal.
             cx.host.outbox.reply(asker.1, Reply::Failed);
@@ -277,7 +365,23 @@ impl Follower {
                 self.offer_by(cx.now.mono + RETRY);
             }
         }
+        let mut rank = expected
+            .filter(|_| is_in_sync)
+            .map(|it| Rank::whole(it.term, it.position));
+        if let Some(Rank { term, position, .. }) = rank {
+            self.tip = Tip {
+                term: Some(term),
+                position,
+            };
+        }
+        // The log may still drop records that are on their way, and would keep the rank behind them.
+        if let Some(rank) = rank.take_if(|_| !cx.copies.is_storing(cx.slot)) {
+            log_whole(rank, cx);
+        }
         self.defer(asker, Answer::Marked(mark.term, mark.step, copy), cx);
+        if let Some(last) = self.deferred.back_mut() {
+            last.rank = rank;
+        }
     }
 
     /// Answers once this host's disk has everything that is appended now.
@@ -305,15 +409,22 @@ impl Follower {
             host: host.clone(),
             to: Unhashed(to),
             answer,
+            rank: None,
         });
     }
 
     /// Sends the answers whose time has come.
     pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
-        while let Some(first) = self.deferred.front()
+        while let Some(first) = self.deferred.front_mut()
             && first.lsn <= cx.copies.committed()
-            && (cx.is_logged(first.ticket) || cx.copies.is_stuck())
         {
+            if let Some(rank) = first.rank.take() {
+                log_whole(rank, cx);
+                first.ticket = cx.host.ticket;
+            }
+            if !cx.is_logged(first.ticket) && !cx.copies.is_stuck() {
+                return;
+            }
             let (to, answer, is_logged) = (first.to.0, first.answer, cx.is_logged(first.ticket));
             self.deferred.pop_front();
             match is_logged {
@@ -338,6 +449,20 @@ impl Follower {
 
     fn send(&self, to: ReplyTo, answer: Answer, cx: &mut Context<'_>) {
         let clock = cx.copies.stamp();
+        let rank = match answer {
+            Answer::Held { .. } => cx.rank(),
+            // The owner's next stamp has to be above all that this copy has had.
+            Answer::Compared { is_foreign, .. } => cx.rank().map(|it| Rank {
+                position: cx.copies.position(cx.slot),
+                state: if is_foreign {
+                    RankState::Foreign
+                } else {
+                    it.state
+                },
+                ..it
+            }),
+            Answer::Stored { .. } | Answer::Marked(..) => None,
+        };
         let reply = match answer {
             Answer::Held { at_ms } if cx.host.keeps_marks() => {
                 floors::tell(to, cx);
@@ -348,13 +473,15 @@ impl Follower {
                 digest: cx.digest(at_ms),
                 clock,
             },
-            Answer::Compared { digest, at_ms } => Reply::Compared {
+            Answer::Compared { digest, at_ms, .. } => Reply::Compared {
                 is_same: digest == cx.digest(at_ms),
             },
             Answer::Stored { number } => Reply::Stored { number },
             Answer::Marked(term, step, copy) => Reply::Group(GroupReply::Marked(term, step, copy)),
         };
-        cx.host.outbox.reply(to, reply);
+        cx.host
+            .outbox
+            .send(ReplicaOutput::Reply { to, reply }, rank);
     }
 
     /// The log has dropped the records after `kept`.
@@ -371,6 +498,7 @@ impl Follower {
         });
         if has_refused {
             self.lapse();
+            self.lose_tip();
         }
     }
 
@@ -502,7 +630,7 @@ impl Follower {
                 is_gone,
             },
         };
-        cx.ask(host, self.round.0, ask);
+        cx.ask_ranked(host, self.round.0, ask, cx.rank());
     }
 
     /// Takes the followed host's answer to an offer.
@@ -517,6 +645,8 @@ impl Follower {
             Reply::Release if cx.standing().is_member() => {}
             Reply::Release => {
                 self.lapse();
+                self.lose_tip();
+                cx.log_rank(cx.copies.rank(cx.slot).map(|_| Rank::default()));
                 cx.log(|standing| {
                     standing.mark.take_if(|_| planted::is(Bug::MarkDropped));
                     standing.is_void = standing.mark.is_some();
@@ -553,10 +683,7 @@ impl Follower {
     fn drop_records(&mut self, cx: &mut Context<'_>) {
         (self.is_dropping, self.offer_at) = (true, Some(cx.now.mono));
         if cx.may_drop() {
-            cx.host
-                .outbox
-                .outputs
-                .push_back(ReplicaOutput::Drop { slot: cx.slot });
+            cx.host.outbox.push(ReplicaOutput::Drop { slot: cx.slot });
         }
     }
 
@@ -576,6 +703,16 @@ impl Follower {
         let told = self.nearest.as_ref().filter(|host| *host != cx.host.name());
         let may_ask = |peer: &Peer| !cx.host.is_leaving || !cx.host.reach.is_lost(peer.name());
         told.or_else(|| Some(cx.host.placement.other(cx.slot, may_ask)?.name()))
+    }
+}
+
+/// Logs the rank of a copy that is in sync, unless its records show as much.
+fn log_whole(rank: Rank, cx: &mut Context<'_>) {
+    if cx
+        .rank()
+        .is_none_or(|it| !it.is_whole() || it.order() < rank.order())
+    {
+        cx.log_rank(Some(rank));
     }
 }
 

@@ -6,12 +6,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::mark::{GROUP_HOSTS_MAX, Mark, Term};
+use proto::message::copies::Ask;
 use proto::message::group::{CopyState, GroupAsk};
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
+use proto::rank::Rank;
 
 use super::context::{Context, Host};
 use super::evidence::{Evidence, Verdict};
+use super::message::NO_ROUND;
 use super::repair::Repair;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -180,6 +183,11 @@ impl Group {
         confirmed.is_some_and(|(_, copy)| copy == CopyState::InSync)
     }
 
+    /// Whether a host was told that its copy is in sync. From then on it has to refuse a write after a gap.
+    pub(super) fn relies_on(&self, host: &NodeName) -> bool {
+        self.find(host).is_some_and(Member::is_relied_on)
+    }
+
     /// The hosts whose answers are awaited, each with the time of the request.
     pub(super) fn awaited(&self) -> impl Iterator<Item = (&NodeName, Duration)> + Clone {
         let awaited = self.members.iter().filter(|it| it.is_awaited());
@@ -241,12 +249,13 @@ impl Group {
         true
     }
 
-    /// Sends the marks that are due, and begins the next change. `clock` goes with each mark.
+    /// Sends the marks that are due, and begins the next change. `clock` goes with each mark, and so
+    /// does the `position` of a slot with ranks.
     /// `is_wanted` tells the hosts that stay although they are no holders.
     pub(super) fn advance(
         &mut self,
         repair: &Repair,
-        clock: u64,
+        (clock, position): (u64, Option<u64>),
         is_wanted: impl Fn(&NodeName) -> bool,
         cx: &mut Context<'_>,
     ) {
@@ -271,7 +280,7 @@ impl Group {
                     }
                 }
             }
-            self.send_marks(clock, cx);
+            self.send_marks(clock, position, cx);
             self.is_open |= planted::is(Bug::ServesBeforeMark);
             if !self.is_confirmed(cx.host) {
                 return;
@@ -294,15 +303,22 @@ impl Group {
         }
     }
 
-    fn send_marks(&mut self, clock: u64, cx: &mut Context<'_>) {
+    fn send_marks(&mut self, clock: u64, position: Option<u64>, cx: &mut Context<'_>) {
         for member in &mut self.members {
             let wanted = Some((self.mark.step, member.copy));
             if member.sent < wanted
                 && !matches!(member.tenure, Tenure::Unreachable | Tenure::Dismissing)
             {
+                let rank =
+                    position.map(|it| Rank::expected(self.mark.term, it, member.is_relied_on()));
                 (member.sent, member.since) = (wanted, cx.now.mono);
                 let (mark, copy) = (self.mark.clone(), member.copy);
-                cx.ask_group(&member.host, GroupAsk::Mark { mark, clock, copy });
+                cx.ask_ranked(
+                    &member.host,
+                    NO_ROUND,
+                    Ask::Group(GroupAsk::Mark { mark, clock, copy }),
+                    rank,
+                );
                 if let Some(floor) = super::floors::own(cx).filter(|_| copy == CopyState::InSync) {
                     cx.ask_group(&member.host, GroupAsk::Floor(floor));
                 }
@@ -453,6 +469,10 @@ impl Member {
         for (_, copy) in self.sent.iter_mut().chain(&mut self.confirmed) {
             *copy = self.copy.min(*copy);
         }
+    }
+
+    fn is_relied_on(&self) -> bool {
+        self.sent.is_some_and(|(_, copy)| copy == CopyState::InSync)
     }
 
     fn is_awaited(&self) -> bool {

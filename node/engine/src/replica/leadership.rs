@@ -12,8 +12,10 @@ use proto::mark::Term;
 use proto::message::group::{Holding, Mandate};
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
+use proto::rank::Rank;
 
 use super::catch_up::{CatchUp, next_source};
+use super::choice::Choice;
 use super::context::{Context, Host};
 use super::evidence::{Evidence, Patience, Verdict};
 use super::group::Group;
@@ -29,6 +31,8 @@ pub(super) struct Leadership {
     is_named: bool,
     /// The term of this host's last claim.
     term: Term,
+    /// Whether that claim went by ranks.
+    is_ranked: bool,
     /// The highest counter of a term that another host has named.
     seen: u64,
     /// The greatest version stamp of the hosts that have answered the claim.
@@ -123,6 +127,10 @@ impl Leadership {
 
     pub(super) const fn term(&self) -> Term {
         self.term
+    }
+
+    pub(super) const fn is_ranked(&self) -> bool {
+        self.is_ranked
     }
 
     pub(super) const fn floor(&self) -> u64 {
@@ -398,9 +406,11 @@ impl Leadership {
             };
             evidence.note_asked(host.name());
             evidence.add(host.name(), own);
+            evidence.set_rank(host.name(), cx.rank());
         }
         (self.role, self.is_caught_up) = (Role::Claiming(evidence), true);
-        repair.reset(true);
+        self.is_ranked = cx.host.keeps_ranks();
+        repair.begin_claim(self.is_ranked);
         hosts
             .iter()
             .for_each(|host| self.ask(host, false, repair, cx));
@@ -423,9 +433,16 @@ impl Leadership {
         }
     }
 
-    pub(super) fn handle_held(&mut self, from: &NodeName, holding: Holding, clock: u64) {
+    pub(super) fn handle_held(
+        &mut self,
+        from: &NodeName,
+        holding: Holding,
+        rank: Option<Rank>,
+        clock: u64,
+    ) {
         if let Role::Claiming(evidence) = &mut self.role {
             evidence.add(from, holding);
+            evidence.set_rank(from, rank.filter(|_| self.is_ranked));
             self.floor = self.floor.max(clock);
         }
     }
@@ -461,16 +478,10 @@ impl Leadership {
         let Role::Claiming(evidence) = &mut self.role else {
             return true;
         };
-        if repair.is_between_sources() {
-            if !skip_stale(evidence, patience, repair, cx) {
-                return false;
-            }
-            let may_push = !cx.host.needs_majority() && !cx.standing().is_stale;
-            let left = cx.host.reach.left.clone();
-            repair.choose_source(
-                |it| may_push && evidence.is_keeper(it) && !left.contains(it),
-                cx,
-            );
+        // The rank of the own copy is known when the disk has all its records.
+        let is_ready = !self.is_ranked || repair.has_committed(cx.copies.committed());
+        if repair.is_between_sources() && is_ready && !take_copies(evidence, patience, repair, cx) {
+            return false;
         }
         let is_taken = repair.sessions().is_empty() && repair.has_committed(cx.copies.committed());
         if is_taken || planted::is(Bug::ServesAtOnce) {
@@ -515,6 +526,9 @@ impl Leadership {
         take_head_start(cx.copies, cx.now);
         cx.host.presumed += u64::from(verdict == Verdict::Presumed);
         cx.host.given_up += u64::from(verdict == Verdict::GivenUp);
+        if self.is_ranked {
+            cx.log_rank(Some(Rank::whole(self.term, self.floor)));
+        }
         let group = Group::succeed(self.term, &evidence, verdict, cx);
         (self.role, self.doubt) = (Role::Known(Box::new(group)), None);
         // If this host loses the slot and its copy falls behind, another one has to hand over.
@@ -531,6 +545,7 @@ impl Leadership {
         };
         let group = Group::found(self.term, origin, cx);
         if self.role == Role::Unmarked {
+            self.is_ranked = false;
             self.role = Role::Known(Box::new(group));
         }
     }
@@ -566,6 +581,39 @@ impl Doubt {
             .filter(|at| *at > self.judged_at)
             .min()
     }
+}
+
+/// Goes on with the next copy that the claim needs. Returns false if it has to begin anew.
+fn take_copies(
+    evidence: &mut Evidence,
+    patience: Patience,
+    repair: &mut Repair,
+    cx: &mut Context<'_>,
+) -> bool {
+    if evidence.has_ranks() {
+        evidence.set_rank(cx.host.name(), cx.rank());
+    }
+    match evidence.choice(cx.host.name()) {
+        Some(Choice::Mirror(source, rank)) => match repair.mirror(source, rank, cx) {
+            Some(true) => repair.pass_over(|it| evidence.is_foreign(it), cx),
+            is_done => return is_done.is_some(),
+        },
+        Some(Choice::Wait) if evidence.verdict(patience) == Verdict::InDoubt => {
+            repair.pass_over(|_| false, cx)
+        }
+        _ => {
+            if !skip_stale(evidence, patience, repair, cx) {
+                return false;
+            }
+        }
+    }
+    let may_push = !cx.host.needs_majority() && !cx.standing().is_stale;
+    let left = cx.host.reach.left.clone();
+    repair.choose_source(
+        |it| may_push && evidence.is_keeper(it) && !left.contains(it),
+        cx,
+    );
+    true
 }
 
 /// Leaves out the stale copies that the claim must not take. Returns false if this host cannot set

@@ -45,19 +45,13 @@ pub(super) fn leave(replica: &mut Replica, copies: &dyn Copies, now: Now) {
 }
 
 pub(super) fn tell_leaving(replica: &mut Replica) {
-    replica
-        .host
-        .outbox
-        .senders
-        .flush(&mut replica.host.outbox.outputs);
     for to in replica.host.placement.neighbours() {
         if replica.told.insert(to.clone()) {
             replica.untold.insert(to.clone());
             replica
                 .host
                 .outbox
-                .outputs
-                .push_back(ReplicaOutput::Leaving { to: to.clone() });
+                .send(ReplicaOutput::Leaving { to: to.clone() }, None);
         }
     }
 }

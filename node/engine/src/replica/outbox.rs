@@ -5,17 +5,20 @@ use std::sync::Arc;
 
 use proto::message::ReplyTo;
 use proto::message::copies::Reply;
+use proto::rank::Rank;
 use proto::slot::Slot;
 
-use super::output::ReplicaOutput;
+use super::output::{Effect, ReplicaOutput};
+use super::prober::Prober;
 use super::route::{Route, Write};
 use super::senders::Senders;
 use super::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Outbox {
-    pub(super) outputs: VecDeque<ReplicaOutput>,
+    pub(super) outputs: VecDeque<Effect>,
     pub(super) senders: Senders,
+    pub(super) prober: Prober,
     /// The number of the last write that was sent to holders. The first one is 1.
     pub(super) number: u64,
     /// The same when the holders last changed. A host that is no holder has no later write.
@@ -29,13 +32,25 @@ pub(super) struct Outbox {
 
 impl Outbox {
     pub(super) fn reply(&mut self, to: ReplyTo, reply: Reply) {
-        self.send(ReplicaOutput::Reply { to, reply });
+        self.send(ReplicaOutput::Reply { to, reply }, None);
     }
 
     /// Sends a message behind the writes so far.
-    pub(super) fn send(&mut self, message: ReplicaOutput) {
+    pub(super) fn send(&mut self, output: ReplicaOutput, rank: Option<Rank>) {
+        self.flush();
+        self.outputs.push_back(Effect { output, rank });
+    }
+
+    /// Adds an output that may overtake the writes so far.
+    #[inline]
+    pub(super) fn push(&mut self, output: ReplicaOutput) {
+        self.outputs.push_back(output.into());
+    }
+
+    /// Ends the frames of the writes so far.
+    #[inline]
+    pub(super) fn flush(&mut self) {
         self.senders.flush(&mut self.outputs);
-        self.outputs.push_back(message);
     }
 
     pub(super) fn share_route(&mut self, route: Route) -> Arc<Route> {

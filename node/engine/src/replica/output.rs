@@ -10,6 +10,7 @@ use proto::message::ReplyTo;
 use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::stream::Ack;
 use proto::peer::NodeName;
+use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -185,6 +186,38 @@ pub trait Copies {
         0
     }
 
+    /// The last rank that was set for a slot. That of a whole copy moves on with each committed write.
+    fn rank(&self, _slot: Slot) -> Option<Rank> {
+        None
+    }
+
+    /// Logs a rank as a part of the slot's standing, and returns its ticket.
+    fn set_rank(&mut self, _slot: Slot, _rank: Option<Rank>) -> u64 {
+        0
+    }
+
+    /// The greatest stamp that a slot has committed, or was given as the position of a whole copy.
+    fn position(&self, _slot: Slot) -> u64 {
+        0
+    }
+
+    /// Puts all standings into the log ahead of the next record. Returns whether the log takes them.
+    fn flush_standings(&mut self) -> bool {
+        true
+    }
+
+    /// Makes this the record of its key, whatever version that has, or leaves the key without one if it
+    /// is a [`Record::forget`]. It takes memory like [`Copies::apply_beyond_cap`] if `is_bound`.
+    fn replace(
+        &mut self,
+        _record: &Record<'_>,
+        _slot: Slot,
+        _is_bound: bool,
+        _now: Now,
+    ) -> Result<(), WriteError> {
+        Err(WriteError::NotOpen)
+    }
+
     /// The ticket up to which all standings are on the disk.
     fn standings_synced(&self) -> u64 {
         0
@@ -253,8 +286,8 @@ pub enum ReplicaOutput {
         /// The number of hosts, this one included.
         hosts: usize,
     },
-    /// These records were removed, because this host was off for longer than `tombstone_age`. Save
-    /// them for the operator.
+    /// These records were removed, because this host was off for longer than `tombstone_age`, or because
+    /// the slot has gone on without them. Save them for the operator.
     SetAside {
         /// The records.
         records: Vec<Copied>,
@@ -269,4 +302,22 @@ pub enum ReplicaOutput {
         /// The write.
         lsn: Lsn,
     },
+}
+
+/// An output with the rank that its message carries, if the ring keeps ranks.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub struct Effect {
+    /// The output.
+    pub output: ReplicaOutput,
+    /// The receiver passes it to [`super::Replica::handle_ranked_ask`] or
+    /// [`super::Replica::handle_ranked_reply`].
+    pub rank: Option<Rank>,
+}
+
+impl From<ReplicaOutput> for Effect {
+    #[inline]
+    fn from(output: ReplicaOutput) -> Self {
+        Self { output, rank: None }
+    }
 }

@@ -141,6 +141,11 @@ impl Replica {
         self.slots.get(slot)?.stream.last_of(key, upto)
     }
 
+    /// The last write of a slot that not enough hosts have confirmed.
+    pub(crate) fn last_unconfirmed(&self, slot: Slot) -> Option<Lsn> {
+        self.slots.get(slot)?.stream.last_lsn()
+    }
+
     /// Whether enough hosts are in reach for a write.
     #[must_use]
     #[inline(always)]
@@ -227,7 +232,11 @@ impl Replica {
     /// The hosts that owe answers. Some come twice.
     pub(crate) fn awaited_hosts(&self) -> impl Iterator<Item = &NodeName> {
         let streams = self.host.outbox.senders.waiting().map(|(host, _)| host);
-        streams.chain(self.host.scheduler.awaited_hosts())
+        let outbox = &self.host.outbox;
+        let probes = outbox.prober.awaited().map(|it| outbox.senders.name(it));
+        streams
+            .chain(probes)
+            .chain(self.host.scheduler.awaited_hosts())
     }
 
     /// The host that serves a slot until this one has its records.

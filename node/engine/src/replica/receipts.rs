@@ -8,7 +8,7 @@ use proto::message::stream::Ack;
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
 
-use super::output::ReplicaOutput;
+use super::output::{Effect, ReplicaOutput};
 use crate::wal::names::Lsn;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -34,21 +34,24 @@ impl Receipts {
     }
 
     /// Sends one acknowledgement for the records of each stream that are committed now.
-    pub(super) fn flush(&mut self, committed: Lsn, outputs: &mut VecDeque<ReplicaOutput>) {
+    pub(super) fn flush(&mut self, committed: Lsn, outputs: &mut VecDeque<Effect>) {
         while let Some(&(lsn, to, ack)) = self.acks.front()
             && (lsn <= committed || planted::is(Bug::StoredBeforeDisk))
         {
             self.acks.pop_front();
             self.slots.drain(..ack.span.count as usize);
-            let mut recent = outputs.iter_mut().rev().map_while(|output| match output {
-                ReplicaOutput::Ack { to, ack } => Some((to, ack)),
-                _ => None,
-            });
+            let mut recent = outputs
+                .iter_mut()
+                .rev()
+                .map_while(|it| match &mut it.output {
+                    ReplicaOutput::Ack { to, ack } => Some((to, ack)),
+                    _ => None,
+                });
             if !recent
                 .find(|(other, _)| **other == to)
                 .is_some_and(|(_, last)| last.join(&ack))
             {
-                outputs.push_back(ReplicaOutput::Ack { to, ack });
+                outputs.push_back(ReplicaOutput::Ack { to, ack }.into());
             }
         }
     }

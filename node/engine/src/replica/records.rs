@@ -59,13 +59,18 @@ pub(super) fn counterparts(
 }
 
 /// The records of the first keys, as many as one message may have, but at least one. Also returns
-/// the number of keys that this covers.
-pub(super) fn fetch(slot: Slot, keys: &[Key], copies: &dyn Copies) -> (Vec<Copied>, usize) {
+/// the number of keys that this covers. `absent` may give a record for a key that has none.
+pub(super) fn fetch(
+    slot: Slot,
+    keys: &[Key],
+    absent: fn(Key) -> Option<Copied>,
+    copies: &dyn Copies,
+) -> (Vec<Copied>, usize) {
     let (mut records, mut bytes) = (Vec::new(), 0);
     for (used, key) in keys.iter().enumerate() {
         let mut found = None;
         copies.find(slot, key, &mut |record| found = Some(copy_of(record)));
-        let Some(copied) = found else {
+        let Some(copied) = found.or_else(|| absent(*key)) else {
             continue;
         };
         bytes += size(&record_of(&copied));

@@ -7,12 +7,14 @@ use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::group::Mandate;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
+use proto::rank::Rank;
 
 use super::context::{Context, Host};
 use super::floors;
 use super::message::{in_term, record_of};
+use super::mirror;
 use super::scheduler::Work;
-use super::session::{Sending, Stage, SyncSession};
+use super::session::{Sending, Stage, SyncSession, Way};
 use super::unhashed::Unhashed;
 use crate::shard::WriteError;
 use crate::wal::names::Lsn;
@@ -24,6 +26,9 @@ pub(super) struct Repair {
     begun: Unhashed<u32>,
     /// Whether the sessions belong to a claim.
     is_claim: bool,
+    /// Whether the slot has ranks, and the host whose copy the claim mirrors.
+    is_ranked: bool,
+    source: Option<NodeName>,
     /// Hosts whose copies are equal to this one, apart from the writes in progress, in order.
     in_sync: Vec<NodeName>,
     /// Copies whose records this host has as well or in a newer version, in the order of the names.
@@ -45,13 +50,18 @@ struct Merged {
 
 impl Repair {
     /// Forgets all other copies.
-    pub(super) fn reset(&mut self, is_claim: bool) {
+    pub(super) fn reset(&mut self) {
         *self = Self {
             begun: self.begun,
             taken: self.taken,
-            is_claim,
             ..Self::default()
         };
+    }
+
+    /// The same at the start of a claim.
+    pub(super) fn begin_claim(&mut self, is_ranked: bool) {
+        self.reset();
+        (self.is_claim, self.is_ranked) = (true, is_ranked);
     }
 
     pub(super) fn sessions(&self) -> &[SyncSession] {
@@ -118,12 +128,13 @@ impl Repair {
             clock: cx.copies.stamp(),
             at_ms,
         };
-        cx.ask(host, session.round.0, in_term(mandate, ask));
+        let (round, rank) = (session.round.0, self.is_ranked.then(Rank::default));
+        cx.ask_ranked(host, round, in_term(mandate, ask), rank);
     }
 
     pub(super) fn note_floor(&mut self, host: &NodeName, round: u32, floor: u64) {
         // Since the merge, that copy has had only deletes of this host.
-        if !self.is_claim && self.has_merged(host, None) {
+        if !self.is_claim && (self.is_ranked || self.has_merged(host, None)) {
             return;
         }
         for session in self
@@ -175,6 +186,53 @@ impl Repair {
         if let Some(session) = self.sessions.first_mut() {
             session.stage = Stage::Queued;
             session.pushes = !is_shared && is_keeper(&session.host);
+        }
+    }
+
+    /// Lets a claimant mirror the copy of `source`, which has this rank. Returns whether that is done,
+    /// or `None` if the claim has gone too far with other copies.
+    pub(super) fn mirror(
+        &mut self,
+        source: &NodeName,
+        rank: Rank,
+        cx: &mut Context<'_>,
+    ) -> Option<bool> {
+        if self.source.as_ref() == Some(source) {
+            return Some(true);
+        }
+        if !self.merged.is_empty() {
+            return None;
+        }
+        self.source = Some(source.clone());
+        let Some(session) = self.sessions.iter_mut().find(|it| it.host == *source) else {
+            return (source == cx.host.name()).then_some(true);
+        };
+        let is_equal = session.held == Some(cx.digest(session.at_ms));
+        (session.way, session.stage) = (
+            Way::Pull(rank),
+            if is_equal { Stage::Done } else { Stage::Queued },
+        );
+        while self.poll_done(cx).is_some() {}
+        Some(is_equal)
+    }
+
+    /// Ends the sessions of a claim whose copies are not `wanted`.
+    pub(super) fn pass_over(
+        &mut self,
+        is_wanted: impl Fn(&NodeName) -> bool,
+        cx: &mut Context<'_>,
+    ) {
+        for session in self.sessions.iter_mut().filter(|it| !is_wanted(&it.host)) {
+            // The floor of a copy that is not chosen may stand for deletes that never counted.
+            (session.stage, session.floor) = (Stage::Done, 0);
+        }
+        while self.poll_done(cx).is_some() {}
+    }
+
+    /// Tells the sessions which hosts were told that their copies are in sync.
+    pub(super) fn rely_on(&mut self, is_relied_on: impl Fn(&NodeName) -> bool) {
+        for session in &mut self.sessions {
+            session.is_relied_on = is_relied_on(&session.host);
         }
     }
 
@@ -256,7 +314,7 @@ impl Repair {
         let mut queued = Vec::from_iter(queued);
         if !queued.is_empty() && cx.admit(work, queued.iter().map(|it| &it.host)) {
             for session in &mut queued {
-                session.start(self.is_claim, sending.mandate, cx);
+                session.start(self.is_claim, sending, cx);
             }
         }
     }
@@ -274,6 +332,7 @@ impl Repair {
         let Some(place) = self.sessions.iter().position(|it| it.host == *from) else {
             return Ok(());
         };
+        let way = self.sessions[place].way;
         match (self.sessions[place].stage, reply) {
             (Stage::Comparing, Reply::Compared { is_same: true }) => self.unlike = 0,
             (Stage::Comparing, Reply::Compared { is_same: false }) => {
@@ -286,13 +345,13 @@ impl Repair {
             (Stage::Fetching, Reply::Fetched { records }) if !records.is_empty() => {
                 let (forgotten, new): (Vec<_>, _) = records
                     .iter()
-                    .partition(|it| floors::has_forgotten(&record_of(it), cx));
+                    .partition(|it| way == Way::Merge && floors::has_forgotten(&record_of(it), cx));
                 self.sessions[place].to_send.extend(
                     forgotten
                         .iter()
                         .filter_map(|it| floors::tombstone_of(&record_of(it))),
                 );
-                self.take(from, &new, is_bound, cx)?;
+                self.take((from, way), &new, is_bound, cx)?;
                 if !self.is_claim {
                     cx.pace(records);
                 }
@@ -301,16 +360,27 @@ impl Repair {
         }
         self.sessions[place].handle_reply(reply, sending, cx);
         let tombstones = std::mem::take(&mut self.sessions[place].to_store);
-        self.take(from, &Vec::from_iter(&tombstones), is_bound, cx)
+        self.take((from, way), &Vec::from_iter(&tombstones), is_bound, cx)
     }
 
     fn take(
         &mut self,
-        from: &NodeName,
+        (from, way): (&NodeName, Way),
         records: &[&Copied],
         is_bound: bool,
         cx: &mut Context<'_>,
     ) -> Result<(), WriteError> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        if self.is_ranked {
+            mirror::begin_change(0, cx)?;
+        }
+        if way != Way::Merge {
+            let replaced = mirror::replace(records.iter().copied(), is_bound, cx);
+            self.taken = Some(cx.copies.appended());
+            return replaced;
+        }
         let is_repeated = self.were_dropped(from, records, cx);
         for copied in records {
             cx.copies.observe(copied.entry.version.stamp);
@@ -322,7 +392,7 @@ impl Repair {
             }
             self.taken = Some(cx.copies.appended());
         }
-        if !self.is_claim && !records.is_empty() {
+        if !self.is_claim {
             let others = self.sessions.iter_mut().filter(|it| it.host != *from);
             if is_repeated {
                 others.for_each(|it| it.pass_on(records));
@@ -397,6 +467,7 @@ impl Repair {
     }
 
     pub(super) fn abort(&mut self, host: &NodeName) -> Option<SyncSession> {
+        self.source.take_if(|it| it == host);
         self.sessions.extract_if(.., |it| it.host == *host).next()
     }
 
@@ -418,9 +489,14 @@ impl Repair {
         self.abort(host);
         self.begun.0 = self.begun.0.wrapping_add(2);
         let place = self.sessions.partition_point(|it| it.host < *host);
+        let way = if self.is_ranked && !self.is_claim {
+            Way::Push
+        } else {
+            Way::Merge
+        };
         self.sessions.insert(
             place,
-            SyncSession::new(host, self.begun.0 | 1, covers, pushes),
+            SyncSession::new(host, self.begun.0 | 1, covers, pushes, way),
         );
         &mut self.sessions[place]
     }

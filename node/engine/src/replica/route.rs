@@ -6,6 +6,7 @@ use std::time::Duration;
 use proto::key::Key;
 use proto::mark::Term;
 use proto::planted::{self, Bug};
+use proto::rank::Rank;
 use smallvec::SmallVec;
 
 use super::senders::PeerId;
@@ -24,6 +25,8 @@ pub(super) struct Route {
     pub(super) quorum: usize,
     /// For each group whose majority must have a write: the others that count, and how many it takes.
     pub(super) majorities: Vec<(Peers, usize)>,
+    /// If the slot has ranks: the hosts that were told that their copies are in sync.
+    pub(super) relied_on: Option<Peers>,
     /// Whether a write concerns no other host.
     pub(super) is_single: bool,
     /// Whether sessions are in progress, which a write makes urgent.
@@ -42,12 +45,21 @@ impl Route {
         } else {
             count(&self.holders)
         };
-        (hosts >= self.quorum
-            && self
-                .majorities
-                .iter()
-                .all(|(peers, needed)| count(peers) >= *needed))
-        .then_some(hosts)
+        (hosts >= self.quorum && self.is_majority(|it| confirmed.contains(it))).then_some(hosts)
+    }
+
+    /// Whether this host and the peers for which `has` returns true are a majority of each group.
+    #[inline]
+    pub(super) fn is_majority(&self, has: impl Fn(&PeerId) -> bool) -> bool {
+        let mut majorities = self.majorities.iter();
+        majorities.all(|(peers, needed)| peers.iter().filter(|it| has(it)).count() >= *needed)
+    }
+
+    /// The rank that a peer's copy should have when the slot is at this position.
+    #[inline]
+    pub(super) fn expected(&self, peer: PeerId, position: u64) -> Option<Rank> {
+        let (relied_on, (term, _)) = self.relied_on.as_ref().zip(self.mandate)?;
+        Some(Rank::expected(term, position, relied_on.contains(&peer)))
     }
 }
 

@@ -9,10 +9,12 @@ use proto::codec::AppendFrame;
 use proto::message::copies::Ask;
 use proto::message::stream::{Ack, Streamed};
 use proto::peer::NodeName;
+use proto::rank::Rank;
 use proto::slot::Slot;
 
 use super::message::{NO_ROUND, copy_of, in_term, unstreamed};
-use super::output::ReplicaOutput;
+use super::output::{Effect, ReplicaOutput};
+use super::route::Route;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Senders {
@@ -25,6 +27,8 @@ pub(super) struct Senders {
     head: Vec<u8>,
     /// Whether the next write is followed by another one of its transaction.
     pub(super) is_continued: bool,
+    /// Whether new frames have room for ranks.
+    pub(super) is_ranked: bool,
 }
 
 /// A core's number for another host. It is never given again.
@@ -58,7 +62,7 @@ pub(super) struct Sent {
     at: Duration,
 }
 
-type Outputs = VecDeque<ReplicaOutput>;
+type Outputs = VecDeque<Effect>;
 
 impl Senders {
     pub(super) fn id(&mut self, name: &NodeName) -> PeerId {
@@ -72,6 +76,15 @@ impl Senders {
             });
             id
         })
+    }
+
+    pub(super) fn name(&self, id: PeerId) -> &NodeName {
+        &self.peers[id.0 as usize].name
+    }
+
+    /// The number of a peer's cores, or 0 without a link to it.
+    pub(super) fn cores(&self, id: PeerId) -> u8 {
+        self.peers[id.0 as usize].streams.len() as u8
     }
 
     pub(super) fn find(&self, name: &NodeName) -> Option<PeerId> {
@@ -94,8 +107,7 @@ impl Senders {
     }
 
     pub(super) fn streams_len(&self, name: &NodeName) -> u8 {
-        self.find(name)
-            .map_or(0, |id| self.peers[id.0 as usize].streams.len() as u8)
+        self.find(name).map_or(0, |id| self.cores(id))
     }
 
     /// The link to a peer has ended, and its streams with it.
@@ -116,11 +128,12 @@ impl Senders {
         }
     }
 
-    /// Encodes a write once, and adds it to the frames for these peers.
+    /// Encodes a write once, and adds it to the frames for the targets of its route. `position` is that
+    /// of the slot before it.
     pub(super) fn send(
         &mut self,
-        to: &[PeerId],
-        number: u64,
+        route: &Route,
+        (number, position): (u64, u64),
         record: &Streamed<'_>,
         at: Duration,
         outputs: &mut Outputs,
@@ -129,11 +142,12 @@ impl Senders {
         let sent = Sent { number, slot, at };
         self.head.clear();
         record.encode_head(&mut self.head);
-        for id in to {
+        for id in &route.targets {
+            let before = route.expected(*id, position);
             let peer = &mut self.peers[id.0 as usize];
             let core = slot.core(peer.streams.len() as u8);
             let Some(sender) = peer.streams.get_mut(usize::from(core)) else {
-                peer.send_single(sent, record, outputs);
+                peer.send_single(sent, record, before, outputs);
                 continue;
             };
             let frame = sender.frame.get_or_insert_with(|| {
@@ -147,8 +161,9 @@ impl Senders {
                         .next_power_of_two()
                         .min(FRAME_BYTES * 2),
                 )
+                .ranked(self.is_ranked)
             });
-            frame.push(&self.head, value);
+            frame.push_after(before, &self.head, value);
             sender.sent.push_back(sent);
             if frame.bytes() >= FRAME_BYTES && !record.is_continued {
                 peer.flush(core, outputs);
@@ -238,30 +253,49 @@ impl Senders {
 
 impl Peer {
     #[cold]
-    fn send_single(&mut self, sent: Sent, record: &Streamed<'_>, outputs: &mut Outputs) {
+    fn send_single(
+        &mut self,
+        sent: Sent,
+        record: &Streamed<'_>,
+        before: Option<Rank>,
+        outputs: &mut Outputs,
+    ) {
         let ask = Ask::Store {
             member: record.member,
             number: sent.number,
             records: vec![copy_of(&unstreamed(record))],
         };
         self.singles.push_back(sent);
-        outputs.push_back(ReplicaOutput::Ask {
+        let output = ReplicaOutput::Ask {
             to: self.name.clone(),
             slot: sent.slot,
             round: NO_ROUND,
             ask: in_term(record.mandate, ask),
+        };
+        // A part of a transaction must not leave a copy whole, so it follows no position.
+        let rank = before.map(|it| Rank {
+            position: if record.is_continued {
+                u64::MAX
+            } else {
+                it.position
+            },
+            ..it
         });
+        outputs.push_back(Effect { output, rank });
     }
 
     fn flush(&mut self, core: u8, outputs: &mut Outputs) {
         let sender = &mut self.streams[usize::from(core)];
         if let Some(frame) = sender.frame.take() {
             sender.last_frame_bytes = frame.bytes();
-            outputs.push_back(ReplicaOutput::Append {
-                to: self.name.clone(),
-                core,
-                frame,
-            });
+            outputs.push_back(
+                ReplicaOutput::Append {
+                    to: self.name.clone(),
+                    core,
+                    frame,
+                }
+                .into(),
+            );
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! The hosts compare digests first. If these differ, the asking host lists a page of the other
 //! one's records, fetches the newer ones, and sends those that the other one lacks. In a large slot
-//! it skips the ranges of keys whose digests are equal.
+//! it skips the ranges of keys whose digests are equal. With ranks, the records go only one way.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,9 +11,11 @@ use proto::key::Key;
 use proto::message::copies::{Ask, Copied, Entry, Reply};
 use proto::message::group::{GroupAsk, Mandate};
 use proto::peer::NodeName;
+use proto::rank::Rank;
 
 use super::context::{Context, Host};
 use super::message::{PUSHED, in_term};
+use super::mirror;
 use super::unhashed::Unhashed;
 use super::{floors, records};
 use crate::wal::names::Lsn;
@@ -34,6 +36,9 @@ pub(super) struct SyncSession {
     pub(super) covers: Lsn,
     /// Whether the other host gets the records that it lacks. Otherwise it only hands over.
     pub(super) pushes: bool,
+    pub(super) way: Way,
+    /// Whether the other host was told that its copy is in sync.
+    pub(super) is_relied_on: bool,
     /// The digest of the other host's copy, if that host has told it.
     pub(super) held: Option<u64>,
     /// Whether this host has learnt records from a third one since the session began. Then the
@@ -77,16 +82,29 @@ pub(super) enum Stage {
     Done,
 }
 
+/// The way in which two copies become equal.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(super) enum Way {
+    /// The higher version of each key wins.
+    Merge,
+    /// The other copy mirrors this one.
+    Push,
+    /// This copy mirrors the other one, as long as that has this rank.
+    Pull(Rank),
+}
+
 /// The conditions under which a session sends records.
 #[derive(Clone, Copy)]
 pub(super) struct Sending {
     pub(super) mandate: Option<Mandate>,
+    /// The position of the slot.
+    pub(super) position: u64,
     /// Whether clients may wait for the session, so that the rate limit does not apply.
     pub(super) is_urgent: bool,
 }
 
 impl SyncSession {
-    pub(super) fn new(host: &NodeName, round: u32, covers: Lsn, pushes: bool) -> Self {
+    pub(super) fn new(host: &NodeName, round: u32, covers: Lsn, pushes: bool, way: Way) -> Self {
         Self {
             host: host.clone(),
             round: Unhashed(round),
@@ -96,6 +114,8 @@ impl SyncSession {
             is_repeated: false,
             covers,
             pushes,
+            way,
+            is_relied_on: false,
             held: None,
             is_outdated: false,
             range: (None, None),
@@ -131,7 +151,7 @@ impl SyncSession {
     }
 
     /// Leaves the queue. The digest of a claimed copy is known to differ.
-    pub(super) fn start(&mut self, is_claim: bool, mandate: Option<Mandate>, cx: &mut Context<'_>) {
+    pub(super) fn start(&mut self, is_claim: bool, sending: Sending, cx: &mut Context<'_>) {
         assert_eq!(self.stage, Stage::Queued);
         if is_claim {
             return self.skip(cx);
@@ -143,12 +163,14 @@ impl SyncSession {
             digest: cx.digest(at_ms),
             at_ms,
         };
-        self.ask(Stage::Comparing, in_term(mandate, ask), cx);
+        self.ask_in_term(Stage::Comparing, ask, sending, cx);
     }
 
     /// Goes on after an answer. The caller has applied the records in it.
     pub(super) fn handle_reply(&mut self, reply: &Reply, sending: Sending, cx: &mut Context<'_>) {
         match (self.stage, reply) {
+            // Such a copy has nothing that this host wants.
+            _ if self.way == Way::Push && !self.pushes => self.stage = Stage::Done,
             (Stage::Comparing, Reply::Compared { is_same: true }) => self.stage = Stage::Done,
             (Stage::Comparing, Reply::Compared { .. }) => self.skip(cx),
             (Stage::Skipping, Reply::Compared { is_same: true }) => {
@@ -190,8 +212,17 @@ impl SyncSession {
             self.stage = Stage::Resting;
             return;
         }
-        let (records, used) = if self.to_send.is_empty() {
-            records::fetch(cx.slot, &self.owed, cx.copies)
+        let (records, used) = if self.way == Way::Push {
+            // The stream has brought a later record of such a key than the one that is committed here.
+            self.owed.retain(|key| !cx.copies.is_writing(key));
+            records::fetch(
+                cx.slot,
+                &self.owed,
+                |key| Some(mirror::forget(key)),
+                cx.copies,
+            )
+        } else if self.to_send.is_empty() {
+            records::fetch(cx.slot, &self.owed, |_| None, cx.copies)
         } else {
             (std::mem::take(&mut self.to_send), 0)
         };
@@ -207,7 +238,7 @@ impl SyncSession {
             number: PUSHED,
             records,
         };
-        self.ask(Stage::Pushing, in_term(sending.mandate, ask), cx);
+        self.ask_in_term(Stage::Pushing, ask, sending, cx);
     }
 
     /// Sends those of the tombstones whose keys are being fetched: the other host may have their values.
@@ -253,7 +284,7 @@ impl SyncSession {
     /// Compares the other host's page with the own records, as far as both reach.
     fn take_page(&mut self, listed: &[Entry], is_last: bool, cx: &Context<'_>) {
         let last = listed.last().map(|entry| entry.key).filter(|_| !is_last);
-        let (own, last) = match self.pushes || self.floor > 0 {
+        let (own, last) = match self.pushes || self.floor > 0 || self.way != Way::Merge {
             true => records::page(cx.slot, (self.range.0, last), self.at_ms, cx.copies),
             false => (
                 records::counterparts(cx.slot, listed, self.at_ms, cx.copies),
@@ -262,9 +293,24 @@ impl SyncSession {
         };
         let listed = &listed[..listed.partition_point(|it| last.is_none_or(|last| it.key <= last))];
         self.range.1 = last;
-        self.wanted = records::newer(listed, &own);
-        self.owed = records::newer(&own, listed);
-        self.to_store = floors::forgotten_by(self.floor, listed, &own, cx);
+        match self.way {
+            Way::Merge => self.plan_merge(listed, &own, cx),
+            Way::Push => self.owed = mirror::differing(listed, &own),
+            Way::Pull(_) => {
+                let is_listed = |key: &Key| listed.binary_search_by_key(key, |it| it.key).is_ok();
+                let (wanted, surplus) = mirror::differing(listed, &own)
+                    .into_iter()
+                    .partition::<Vec<_>, _>(is_listed);
+                (self.wanted, self.to_store) =
+                    (wanted, surplus.into_iter().map(mirror::forget).collect());
+            }
+        }
+    }
+
+    fn plan_merge(&mut self, listed: &[Entry], own: &[Entry], cx: &Context<'_>) {
+        self.wanted = records::newer(listed, own);
+        self.owed = records::newer(own, listed);
+        self.to_store = floors::forgotten_by(self.floor, listed, own, cx);
         self.owed.retain(|key| {
             self.to_store
                 .binary_search_by_key(key, |it| it.entry.key)
@@ -275,7 +321,9 @@ impl SyncSession {
     fn note_fetched(&mut self, records: &[Copied]) {
         if records.is_empty() {
             // All that were asked for are gone.
-            self.wanted.drain(..self.wanted.len().min(FETCH_KEYS_MAX));
+            let gone = self.wanted.drain(..self.wanted.len().min(FETCH_KEYS_MAX));
+            self.to_store
+                .extend(gone.filter(|_| self.way != Way::Merge).map(mirror::forget));
         }
         let got: BTreeSet<_> = records.iter().map(|copied| copied.entry.key).collect();
         self.wanted.retain(|key| !got.contains(key));
@@ -283,7 +331,23 @@ impl SyncSession {
 
     fn ask(&mut self, stage: Stage, ask: Ask, cx: &mut Context<'_>) {
         (self.stage, self.since) = (stage, cx.now.mono);
-        cx.ask(&self.host, self.round.0, ask);
+        let rank = match self.way {
+            Way::Pull(rank) => Some(rank),
+            Way::Merge | Way::Push => None,
+        };
+        cx.ask_ranked(&self.host, self.round.0, ask, rank);
+    }
+
+    fn ask_in_term(&mut self, stage: Stage, ask: Ask, sending: Sending, cx: &mut Context<'_>) {
+        (self.stage, self.since) = (stage, cx.now.mono);
+        let mandate = sending.mandate.filter(|_| self.way == Way::Push);
+        let rank = mandate.map(|it| Rank::expected(it.term, sending.position, self.is_relied_on));
+        cx.ask_ranked(
+            &self.host,
+            self.round.0,
+            in_term(sending.mandate, ask),
+            rank,
+        );
     }
 }
 

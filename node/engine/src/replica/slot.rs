@@ -210,6 +210,9 @@ impl SlotState {
         self.learners.expire(cx.now.mono);
         self.repair_at.take_if(|at| *at <= cx.now.mono);
         self.follower.flush(cx);
+        if !self.leadership.is_holder() && self.leadership.is_ranked() != cx.host.keeps_ranks() {
+            self.claim_again(cx);
+        }
         if self.stream.is_drained(cx.now.mono) {
             self.stop(cx.host);
         }
@@ -231,6 +234,9 @@ impl SlotState {
             self.follower.plan(self.is_meant(), cx);
         }
         if !self.repair.sessions().is_empty() {
+            let group = self.leadership.group();
+            self.repair
+                .rely_on(|host| group.is_some_and(|it| it.relies_on(host)));
             self.repair.start_queued(self.sending(cx.host), cx);
         }
         self.hand_over(cx);
@@ -346,6 +352,7 @@ impl SlotState {
         {
             self.follower.unfollow();
             self.follower.set_led(cx.host.keeps_marks());
+            self.follower.lose_tip();
             // A host without room is nearer to the slot, and may have its only mark.
             for host in self.learners.hosts() {
                 if self.repair.session(host).is_none() {
@@ -363,6 +370,20 @@ impl SlotState {
     pub(super) fn reclaim(&mut self, cx: &mut Context<'_>) {
         self.stop(cx.host);
         self.claim(cx);
+    }
+
+    /// The same after the requests in progress.
+    fn claim_again(&mut self, cx: &mut Context<'_>) {
+        match self.stream.is_empty() {
+            true => self.reclaim(cx),
+            false => self.stream.drain(cx.host, cx.now.mono),
+        }
+    }
+
+    /// The same, and asks a further host. With ranks, only a claim takes records of other copies.
+    fn claim_with(&mut self, host: &NodeName, cx: &mut Context<'_>) {
+        cx.host.reach.reminding.insert(host.clone());
+        self.claim_again(cx);
     }
 
     fn advance_claim(&mut self, cx: &mut Context<'_>) {
@@ -392,9 +413,13 @@ impl SlotState {
         }
         if self.leadership.is_complete() {
             self.end_sessions(cx);
-            let (learners, bound) = (&self.learners, self.stream.bound());
+            let learners = &self.learners;
+            let stamps = (
+                self.stream.bound(),
+                self.leadership.is_ranked().then(|| self.stream.position()),
+            );
             if let Some(group) = self.leadership.group_mut() {
-                group.advance(&self.repair, bound, |it| learners.contains(it), cx);
+                group.advance(&self.repair, stamps, |it| learners.contains(it), cx);
                 if group.is_open() {
                     self.follower.enliven();
                 }
@@ -420,6 +445,11 @@ impl SlotState {
             }
         }
         self.answer_writes(cx.slot, cx.copies.committed(), cx.host);
+        if !self.stream.is_empty() {
+            // Probes may be lost, or other hosts may count by now.
+            let (reads, route) = self.stream.reads();
+            reads.probe(cx.slot, route, &mut cx.host.outbox);
+        }
     }
 
     /// Returns whether any session has ended.
@@ -438,6 +468,7 @@ impl SlotState {
     pub(super) fn sending(&self, host: &Host) -> Sending {
         Sending {
             mandate: self.leadership.mandate(self.stream.bound(), host),
+            position: self.stream.position(),
             is_urgent: self.is_urgent(),
         }
     }
@@ -475,7 +506,7 @@ impl SlotState {
     /// Becomes a holder. The outcomes of the writes in progress are unknown.
     pub(super) fn stop(&mut self, host: &mut Host) {
         self.leadership.stop();
-        self.repair.reset(false);
+        self.repair.reset();
         self.stream.close(host);
         self.compare_at = None;
     }
@@ -571,7 +602,9 @@ impl SlotState {
     pub(super) fn handle_dropped(&mut self, kept: Lsn, cx: &mut Context<'_>) {
         self.follower.handle_dropped(kept, cx.host);
         let has_lost_writes = self.stream.handle_dropped(kept);
-        if self.repair.handle_dropped(kept, has_lost_writes) {
+        // The holders may have the lost writes, and the next ones would get the same ranks.
+        let has_forked = has_lost_writes && self.leadership.is_ranked();
+        if self.repair.handle_dropped(kept, has_lost_writes) || has_forked {
             // This host lacks the records of others again, so it has to ask for them again.
             self.retreat(cx);
         }
@@ -606,7 +639,7 @@ impl SlotState {
     pub(super) fn begin_marks(&mut self, founding: Option<u64>, floor: u64, cx: &mut Context<'_>) {
         if self.leadership.is_leading() || founding.is_some() {
             self.leadership.found(founding.unwrap_or_default(), cx);
-            self.repair.reset(false);
+            self.repair.reset();
             self.open_stream(floor, cx);
         }
         if self.leadership.is_claiming() {

@@ -137,7 +137,10 @@ impl Slots {
     pub(super) fn prefetch(&self, slot: Slot) {
         match self.place(slot) {
             Some(place) if self.known.contains(slot) => prefetch_whole(&self.states[place].stream),
-            Some(place) => prefetch(&self.admitted.0[place]),
+            Some(place) => {
+                prefetch(&self.admitted.0[place]);
+                self.states[place].follower.prefetch();
+            }
             None => {}
         }
     }

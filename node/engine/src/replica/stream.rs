@@ -1,5 +1,5 @@
 //! The stream of writes of one slot: sends each write to the other hosts, and answers it when enough
-//! of them have it on their disks.
+//! of them have it on their disks. The reads that wait for a majority are in progress like writes.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -16,6 +16,7 @@ use proto::version::stamp_at;
 use super::context::Host;
 use super::message::entry_of;
 use super::output::ReplicaOutput;
+use super::reads::Reads;
 use super::route::{Peers, Route, Write};
 use super::senders::PeerId;
 use super::unhashed::Unhashed;
@@ -26,6 +27,7 @@ use crate::wal::names::Lsn;
 pub(super) struct Stream {
     /// The writes without an answer, in the order of their numbers and lsns.
     unanswered: VecDeque<Write>,
+    reads: Reads,
     route: Unhashed<Option<Arc<Route>>>,
     /// Whether the slot is in `Outbox::unsynced`.
     is_unsynced: Unhashed<bool>,
@@ -65,6 +67,20 @@ impl Stream {
     /// The bound of stamps that other hosts have to log.
     pub(super) const fn bound(&self) -> u64 {
         self.stamps.proposed
+    }
+
+    /// The stamp of the last write, or one above all earlier terms if this one has had none.
+    pub(super) const fn position(&self) -> u64 {
+        self.stamps.last
+    }
+
+    /// The reads that wait, and their route.
+    #[inline]
+    pub(super) fn reads(&mut self) -> (&mut Reads, &Route) {
+        (
+            &mut self.reads,
+            self.route.0.as_deref().expect("a read has a route"),
+        )
     }
 
     pub(super) const fn has_stamps(&self) -> bool {
@@ -129,13 +145,13 @@ impl Stream {
         };
         host.outbox.number += 1;
         host.outbox.senders.send(
-            &route.targets,
-            host.outbox.number,
+            route,
+            (host.outbox.number, self.stamps.last),
             &streamed,
             now.mono,
             &mut host.outbox.outputs,
         );
-        if record.version.stamp <= self.stamps.confirmed {
+        if record.version.stamp <= self.stamps.confirmed || route.relied_on.is_some() {
             self.stamps.last = self.stamps.last.max(record.version.stamp);
         }
         if self.unanswered.capacity() == 0 {
@@ -157,9 +173,12 @@ impl Stream {
         });
     }
 
-    /// Answers the writes that enough hosts have, in their order.
+    /// Answers the reads that are confirmed, and the writes that enough hosts have, in their order.
     pub(super) fn answer(&mut self, slot: Slot, committed: Lsn, host: &mut Host) {
         let route = self.route.0.as_deref().expect("a write has a route");
+        if !self.reads.is_empty() {
+            self.reads.answer(route, &mut host.outbox);
+        }
         let least = if self.is_draining() {
             host.config.write_quorum
         } else {
@@ -175,7 +194,7 @@ impl Stream {
                 }
                 return;
             }
-            host.outbox.outputs.push_back(match hosts < least {
+            host.outbox.push(match hosts < least {
                 true => ReplicaOutput::Unknown { lsn },
                 false => ReplicaOutput::Stored { lsn, hosts },
             });
@@ -233,10 +252,13 @@ impl Stream {
 
     /// This host stops to serve. The outcomes of the writes in progress are unknown.
     pub(super) fn close(&mut self, host: &mut Host) {
-        let writes = mem::take(self).unanswered.into_iter();
-        host.outbox
-            .outputs
-            .extend(writes.map(|write| ReplicaOutput::Unknown { lsn: write.lsn }));
+        let Self {
+            unanswered, reads, ..
+        } = mem::take(self);
+        for Write { lsn, .. } in unanswered {
+            host.outbox.push(ReplicaOutput::Unknown { lsn });
+        }
+        reads.close(&mut host.outbox);
         self.closed_at.0 = host.outbox.number;
     }
 
@@ -271,16 +293,21 @@ impl Stream {
             .any(|write| peer.is_none_or(|it| !write.asked.contains(&it)))
     }
 
-    /// Since when the oldest write has waited.
+    /// Since when the oldest write or read has waited.
     pub(super) fn waiting_since(&self) -> Option<Duration> {
-        self.unanswered.iter().map(|write| write.since).min()
+        self.unanswered
+            .iter()
+            .map(|write| write.since)
+            .chain(self.reads.waiting_since())
+            .min()
     }
 
-    /// Whether a peer has not confirmed a write that has waited since `since` or longer.
+    /// Whether a peer has not confirmed a write or read that has waited since `since` or longer.
     pub(super) fn is_silent(&self, peer: Option<PeerId>, since: Duration) -> bool {
-        self.unanswered.iter().any(|write| {
-            write.since <= since && peer.is_none_or(|it| !write.confirmed.contains(&it))
-        })
+        self.reads.is_silent(peer, since)
+            || self.unanswered.iter().any(|write| {
+                write.since <= since && peer.is_none_or(|it| !write.confirmed.contains(&it))
+            })
     }
 
     /// Gives the writes that have waited since `since` or longer their full time again.
@@ -289,11 +316,14 @@ impl Stream {
             .iter_mut()
             .filter(|it| it.since <= since)
             .for_each(|it| it.since = now);
+        if self.reads.waiting_since().is_some_and(|it| it <= since) {
+            self.reads.extend_wait(now);
+        }
     }
 
-    /// Whether all writes are answered.
+    /// Whether all writes and reads are answered.
     pub(super) fn is_empty(&self) -> bool {
-        self.unanswered.is_empty()
+        self.unanswered.is_empty() && self.reads.is_empty()
     }
 
     /// Notes that a holder has the write with this number on its disk.
@@ -316,6 +346,7 @@ impl Stream {
 
     /// Does not count on a host any more. The others get their full time to answer again.
     pub(super) fn give_up(&mut self, peer: Option<PeerId>, now: Duration) {
+        self.reads.extend_wait(now);
         for write in &mut self.unanswered {
             write.asked.retain(|it| Some(*it) != peer);
             write.confirmed.retain(|it| Some(*it) != peer);

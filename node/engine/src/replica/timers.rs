@@ -131,7 +131,7 @@ pub(super) fn probe(replica: &mut Replica, copies: &dyn Copies, now: Now) {
     for (host, slot, round) in asked {
         replica
             .host
-            .ask(&host, slot, round, Ask::Fetch { keys: Vec::new() });
+            .ask(&host, slot, round, (Ask::Fetch { keys: Vec::new() }, None));
         replica.probe_at = Some(now.mono + PROBE_PAUSE);
     }
 }

@@ -4,6 +4,7 @@
 use proto::message::stream::{Ack, Span, Streamed};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
+use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -71,9 +72,21 @@ impl Replica {
     /// Stores records of a stream. `span` has the position of the first one.
     pub fn handle_append(
         &mut self,
+        asker: (&NodeName, ReplyTo),
+        span: Span,
+        records: &[Streamed<'_>],
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        self.handle_ranked_append(asker, span, (records, &[]), copies, now);
+    }
+
+    /// The same with the rank that the sender expects before each record, if the ring keeps ranks.
+    pub fn handle_ranked_append(
+        &mut self,
         (from, to): (&NodeName, ReplyTo),
         mut span: Span,
-        mut records: &[Streamed<'_>],
+        (mut records, ranks): (&[Streamed<'_>], &[Option<Rank>]),
         copies: &mut impl Copies,
         now: Now,
     ) {
@@ -81,10 +94,15 @@ impl Replica {
             self.host.outbox.senders.id(from),
             self.host.reach.hear(from),
         );
+        let first = span.first;
         while !records.is_empty() {
             let (mut stored, mut refused) = (0, 0);
             for group in records.chunk_by(|it, next| it.is_continued && it.slot == next.slot) {
-                if !self.store((from, to), peer, group, copies, now) {
+                let expected = ranks
+                    .get((span.first - first) as usize + stored)
+                    .copied()
+                    .flatten();
+                if !self.store((from, to), peer, (group, expected), copies, now) {
                     refused = group.len();
                     break;
                 }
@@ -188,7 +206,9 @@ impl Replica {
     /// No answer may say that a copy is live once it lacks a record.
     pub(super) fn lapse(&mut self, slot: Slot) {
         if self.slots.get(slot).is_some() {
-            self.slots.get_mut(slot).follower.lapse();
+            let follower = &mut self.slots.get_mut(slot).follower;
+            follower.lapse();
+            follower.lose_tip();
         }
     }
 
@@ -254,7 +274,7 @@ impl Replica {
     }
 
     #[inline]
-    fn answer_writes(&mut self, slot: Slot, committed: Lsn) {
+    pub(super) fn answer_writes(&mut self, slot: Slot, committed: Lsn) {
         let state = self.slots.get_mut(slot);
         state.answer_writes(slot, committed, &mut self.host);
         let is_writing = !state.stream.is_empty();
@@ -270,7 +290,7 @@ impl Replica {
         &mut self,
         (from, to): Asker<'_>,
         peer: PeerId,
-        group: &[Streamed<'_>],
+        (group, expected): (&[Streamed<'_>], Option<Rank>),
         copies: &mut impl Copies,
         now: Now,
     ) -> bool {
@@ -288,17 +308,29 @@ impl Replica {
             ..unstreamed(streamed)
         };
         let stamp = record.version.stamp.max(mandate.map_or(0, |it| it.clock));
+        let is_admitted =
+            is_admitted && expected.is_none_or(|it| self.slots.get_mut(slot).follower.is_at(it));
+        let position = || {
+            group
+                .iter()
+                .map(|it| it.entry.version.stamp)
+                .fold(0, u64::max)
+        };
         if is_admitted && apply(copies, &record, group, stamp, now) {
+            if expected.is_some() {
+                self.slots.get_mut(slot).follower.note_write(position());
+            }
             return true;
         }
         // The reason for a refusal goes to the sender's slot.
         let request = RequestId::of(to.request.core(), to.request.tag(), slot.number(), NO_ROUND);
         let (asker, mut is_stored) = ((from, ReplyTo { request, ..to }), false);
         self.step(slot, copies, now, |state, cx| {
-            if state.admit_stream(asker, streamed.member, mandate, cx) {
+            if state.admit_stream(asker, streamed.member, (mandate, expected), cx) {
                 is_stored = !is_admitted && apply(cx.copies, &record, group, stamp, now);
-                if !is_stored {
-                    state.refuse_record(asker, cx);
+                match is_stored {
+                    true => state.follower.note_write(position()),
+                    false => state.refuse_record(asker, cx),
                 }
             }
         });

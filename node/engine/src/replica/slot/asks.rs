@@ -8,6 +8,7 @@ use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::group::{GroupAsk, GroupReply, Holding, Mandate, Progress};
 use proto::peer::{NodeName, Peer};
 use proto::planted::{self, Bug};
+use proto::rank::{Rank, RankState};
 
 use super::SlotState;
 use crate::replica::catch_up::{Lack, NO_ROOM};
@@ -21,7 +22,7 @@ impl SlotState {
     pub(in crate::replica) fn handle_ask(
         &mut self,
         asker: Asker<'_>,
-        ask: Ask,
+        (ask, rank): (Ask, Option<Rank>),
         cx: &mut Context<'_>,
     ) {
         let (mandate, ask) = match ask {
@@ -29,6 +30,9 @@ impl SlotState {
             ask => (None, ask),
         };
         let (from, to) = asker;
+        if !check_rank(&ask, rank, to, cx) {
+            return;
+        }
         match ask {
             Ask::Claim {
                 member,
@@ -46,7 +50,7 @@ impl SlotState {
                 records,
             } => {
                 if self.admit(asker, member, mandate, cx) {
-                    self.store(asker, mandate, number, &records, cx);
+                    self.store(asker, (mandate, rank), number, &records, cx);
                 }
             }
             Ask::Compare {
@@ -62,10 +66,19 @@ impl SlotState {
                 }
                 // A host that cannot log its mark counts for no majority, however equal its copy is.
                 let is_useless = cx.host.needs_majority() && cx.copies.is_stuck();
-                match !is_useless && freshen(mandate, cx) {
-                    true => self
-                        .follower
-                        .defer(asker, Answer::Compared { digest, at_ms }, cx),
+                let origin = cx.standing().mark.as_ref().map(|it| it.origin);
+                let is_foreign = origin.is_some() && origin != mandate.and_then(|it| it.origin);
+                // A mirror brings back no deleted value, so a stale copy may stay.
+                match !is_useless && (rank.is_some() || freshen(mandate, cx)) {
+                    true => self.follower.defer(
+                        asker,
+                        Answer::Compared {
+                            digest,
+                            at_ms,
+                            is_foreign,
+                        },
+                        cx,
+                    ),
                     false => cx.host.outbox.reply(to, Reply::Failed),
                 }
             }
@@ -87,7 +100,7 @@ impl SlotState {
                     .reply(to, if is_full { Reply::Failed } else { HAS_ROOM });
             }
             Ask::Fetch { keys } => {
-                let (records, _) = records::fetch(cx.slot, &keys, cx.copies);
+                let (records, _) = records::fetch(cx.slot, &keys, |_| None, cx.copies);
                 cx.host.outbox.reply(to, Reply::Fetched { records });
             }
             Ask::Remind => self.take_reminder(asker, cx),
@@ -98,22 +111,31 @@ impl SlotState {
             } => {
                 let reply = self.take_offer(
                     from,
-                    &Holding {
-                        digest,
-                        ..Holding::default()
-                    },
+                    (
+                        &Holding {
+                            digest,
+                            ..Holding::default()
+                        },
+                        None,
+                    ),
                     at_ms,
                     is_gone,
                     cx,
                 );
                 cx.host.outbox.reply(to, reply);
             }
-            Ask::Group(ask) if cx.host.keeps_marks() => self.take_group_ask(asker, ask, cx),
+            Ask::Group(ask) if cx.host.keeps_marks() => self.take_group_ask(asker, ask, rank, cx),
             Ask::Group(_) | Ask::InTerm(..) => cx.host.outbox.reply(to, Reply::Failed),
         }
     }
 
-    fn take_group_ask(&mut self, asker: Asker<'_>, ask: GroupAsk, cx: &mut Context<'_>) {
+    fn take_group_ask(
+        &mut self,
+        asker: Asker<'_>,
+        ask: GroupAsk,
+        rank: Option<Rank>,
+        cx: &mut Context<'_>,
+    ) {
         let (from, to) = asker;
         match ask {
             GroupAsk::Mark { .. } | GroupAsk::Dismiss(_) if !self.leadership.is_holder() => {
@@ -122,7 +144,7 @@ impl SlotState {
             GroupAsk::Mark { mark, clock, copy } => {
                 cx.copies.observe(clock);
                 if accept_term(mark.term, to, cx) {
-                    self.follower.take_mark(asker, mark, copy, cx);
+                    self.follower.take_mark(asker, mark, (copy, rank), cx);
                 }
             }
             GroupAsk::Floor(floor) => {
@@ -152,7 +174,7 @@ impl SlotState {
                 at_ms,
                 is_gone,
             } => {
-                let reply = self.take_offer(from, &holding, at_ms, is_gone, cx);
+                let reply = self.take_offer(from, (&holding, rank), at_ms, is_gone, cx);
                 cx.host.outbox.reply(to, reply);
             }
             GroupAsk::CompareRange {
@@ -292,12 +314,18 @@ impl SlotState {
     fn store(
         &mut self,
         asker: Asker<'_>,
-        mandate: Option<Mandate>,
+        (mandate, expected): (Option<Mandate>, Option<Rank>),
         number: u64,
         records: &[Copied],
         cx: &mut Context<'_>,
     ) {
-        let is_stored = is_willing(mandate, cx) && self.follower.store(records, cx);
+        let is_stored = match expected {
+            Some(expected) if number == PUSHED => self.follower.mirror(records, expected, cx),
+            _ => self.is_willing(mandate, expected, cx) && self.follower.store(records, cx),
+        };
+        if let Some(write) = records.last().filter(|_| is_stored && number != PUSHED) {
+            self.follower.note_write(write.entry.version.stamp);
+        }
         if !is_stored {
             self.note_full(asker.0);
         }
@@ -315,17 +343,35 @@ impl SlotState {
         &mut self,
         asker: Asker<'_>,
         member: u16,
-        mandate: Option<Mandate>,
+        (mandate, expected): (Option<Mandate>, Option<Rank>),
         cx: &mut Context<'_>,
     ) -> bool {
         if !self.admit(asker, member, mandate, cx) {
             return false;
         }
-        let is_willing = is_willing(mandate, cx);
+        let is_willing = self.is_willing(mandate, expected, cx);
         if !is_willing {
             self.refuse_record(asker, cx);
         }
         is_willing
+    }
+
+    /// Whether this host stores a write now. A majority may need one that leaves, until the group has
+    /// changed.
+    fn is_willing(
+        &mut self,
+        mandate: Option<Mandate>,
+        expected: Option<Rank>,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        match expected {
+            Some(expected) => cx.host.keeps_ranks() && self.follower.admit_write(expected, cx),
+            None => {
+                (!cx.host.is_leaving || cx.host.needs_majority())
+                    && !has_rank(cx)
+                    && freshen(mandate, cx)
+            }
+        }
     }
 
     /// This host cannot store a record of a stream.
@@ -405,7 +451,7 @@ impl SlotState {
     fn take_offer(
         &mut self,
         from: &NodeName,
-        holding: &Holding,
+        (holding, rank): (&Holding, Option<Rank>),
         at_ms: u64,
         is_gone: bool,
         cx: &mut Context<'_>,
@@ -421,22 +467,39 @@ impl SlotState {
             .doubtful()
             .is_some_and(|it| !it.answers().contains_key(from));
         if is_unheard || self.leadership.is_leading() && term > own {
-            match self.stream.is_empty() {
-                true => self.reclaim(cx),
-                false => self.stream.drain(cx.host, cx.now.mono),
-            }
+            self.claim_again(cx);
         }
         // Within one term a copy gets records only from this host.
         let digest = (!cx.host.keeps_marks() || term != own).then_some(holding.digest);
-        let is_merged = self.repair.has_merged(from, digest) || holding.digest == cx.digest(at_ms);
+        let mut is_merged =
+            self.repair.has_merged(from, digest) || holding.digest == cx.digest(at_ms);
+        if let Some(group) = self
+            .leadership
+            .group()
+            .filter(|_| self.leadership.is_ranked())
+        {
+            // Any other copy of this origin has only writes that this one has, or that never counted.
+            let is_foreign = rank.is_some_and(|it| it.state == RankState::Foreign)
+                || holding
+                    .standing
+                    .mark
+                    .iter()
+                    .any(|it| it.origin != group.mark().origin);
+            is_merged |= !is_foreign || self.repair.has_merged(from, None);
+            if !is_merged {
+                self.claim_with(from, cx);
+            }
+        }
         if let Some(evidence) = self.leadership.evidence() {
-            let is_news = holding.standing.mark.is_some() && !evidence.answers().contains_key(from);
+            let has_answered = evidence.answers().contains_key(from);
+            let is_news = holding.standing.mark.is_some() && !has_answered;
+            is_merged |= has_answered && self.leadership.is_ranked();
             if (is_news || !is_merged) && self.repair.session(from).is_none() {
                 // The other host was out of reach when this one asked for its copy.
                 self.leadership.ask(from, true, &mut self.repair, cx);
             }
         }
-        if self.leadership.is_complete() {
+        if self.leadership.is_complete() && (is_merged || !self.leadership.is_ranked()) {
             return self.judge_offer(from, holding, is_merged, is_gone, cx);
         }
         let has_all = self.leadership.is_leading() && is_merged;
@@ -528,10 +591,38 @@ fn refuse(to: ReplyTo, cx: &mut Context<'_>) {
     cx.host.outbox.reply(to, Reply::Follows { host });
 }
 
-/// Whether this host stores records now. A majority may need one that leaves, until the group has
-/// changed.
-fn is_willing(mandate: Option<Mandate>, cx: &mut Context<'_>) -> bool {
-    (!cx.host.is_leaving || cx.host.needs_majority()) && freshen(mandate, cx)
+/// Whether a request with this rank, or without one, suits the copy. If not, the sender is told.
+fn check_rank(ask: &Ask, rank: Option<Rank>, to: ReplyTo, cx: &mut Context<'_>) -> bool {
+    let Some(rank) = rank else {
+        // The sender hears of the upgrade soon. Until its next claim, it may go on without ranks.
+        let is_refused = match ask {
+            Ask::Claim { .. } => cx.host.keeps_ranks(),
+            Ask::Store { .. } | Ask::Compare { .. } | Ask::Group(GroupAsk::Mark { .. }) => {
+                has_rank(cx)
+            }
+            _ => false,
+        };
+        if is_refused {
+            refuse(to, cx);
+        }
+        return !is_refused;
+    };
+    let is_valid = match ask {
+        // A later owner may have changed the copy that a claimant is mirroring.
+        Ask::List { .. } | Ask::Fetch { .. } | Ask::Group(GroupAsk::CompareRange { .. }) => {
+            cx.rank() == Some(rank) && !cx.copies.is_storing(cx.slot)
+        }
+        _ => cx.host.keeps_ranks(),
+    };
+    if !is_valid {
+        cx.host.outbox.reply(to, Reply::Failed);
+    }
+    is_valid
+}
+
+/// Whether an owner with ranks has had a part in the copy.
+fn has_rank(cx: &Context<'_>) -> bool {
+    cx.host.keeps_ranks() && cx.copies.rank(cx.slot).is_some()
 }
 
 /// Sets a stale copy aside if the sender's slot is known without it. Returns whether the copy may

@@ -4,6 +4,7 @@ use proto::message::copies::Reply;
 use proto::message::group::{GroupReply, Holding, Progress};
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
+use proto::rank::{Rank, RankState};
 
 use super::SlotState;
 use crate::replica::context::Context;
@@ -16,7 +17,7 @@ impl SlotState {
         &mut self,
         from: &NodeName,
         round: u32,
-        reply: Reply,
+        (reply, rank): (Reply, Option<Rank>),
         cx: &mut Context<'_>,
     ) {
         let is_current = self.is_awaited(from, round);
@@ -93,21 +94,41 @@ impl SlotState {
             Reply::Held { digest, clock } => self.take_held(
                 from,
                 is_current,
-                Holding {
-                    digest,
-                    ..Holding::default()
-                },
+                (
+                    Holding {
+                        digest,
+                        ..Holding::default()
+                    },
+                    None,
+                ),
                 clock,
                 cx,
             ),
             Reply::Group(GroupReply::Held { holding, clock }) => {
-                self.take_held(from, is_current, *holding, clock, cx);
+                self.take_held(from, is_current, (*holding, rank), clock, cx);
             }
             Reply::Group(GroupReply::Floor(floor)) => self.repair.note_floor(from, round, floor),
             Reply::Group(reply) => self.take_group_reply(from, &reply, cx),
+            Reply::Compared { is_same }
+                if is_current && !is_claiming && self.was_missed(from, rank, is_same) =>
+            {
+                self.claim_with(from, cx)
+            }
             reply if is_current => self.continue_session(from, &reply, cx),
             _ => {}
         }
+    }
+
+    /// Whether a copy must not be mirrored before a claim has asked for it: it has records of another
+    /// origin, or stamps that the next write would not exceed.
+    fn was_missed(&self, host: &NodeName, rank: Option<Rank>, is_same: bool) -> bool {
+        rank.filter(|_| self.leadership.is_ranked())
+            .is_some_and(|rank| {
+                rank.position > self.stream.position()
+                    || rank.state == RankState::Foreign
+                        && !is_same
+                        && !self.repair.has_merged(host, None)
+            })
     }
 
     fn take_progress(&mut self, from: &NodeName, reply: &Reply, cx: &mut Context<'_>) {
@@ -138,7 +159,7 @@ impl SlotState {
         &mut self,
         from: &NodeName,
         is_current: bool,
-        holding: Holding,
+        (holding, rank): (Holding, Option<Rank>),
         clock: u64,
         cx: &mut Context<'_>,
     ) {
@@ -151,14 +172,17 @@ impl SlotState {
         if is_current {
             cx.copies.observe(clock);
             self.repair.note_digest(from, holding.digest);
-            return self.leadership.handle_held(from, holding, clock);
+            return self.leadership.handle_held(from, holding, rank, clock);
         }
         if has_answered && cx.host.keeps_marks() {
             return;
         }
         // The answer comes too late, and the host may have newer records.
         if self.leadership.is_complete() {
-            self.repair.compare(from, false, cx);
+            // With ranks, a foreign copy is taken when its host offers it.
+            if !self.leadership.is_ranked() {
+                self.repair.compare(from, false, cx);
+            }
             if let Some(group) = self.leadership.group_mut().filter(|_| holding.is_live) {
                 group.inform(from, false);
             }

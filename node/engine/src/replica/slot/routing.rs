@@ -37,17 +37,24 @@ pub(super) fn route_of(slot: Slot, state: &SlotState, host: &mut Host) -> Route 
             majorities.push((ids(hosts, &|it| group.counts(it)), needed));
         }
     }
+    let is_ranked = state.leadership.is_ranked();
+    let relied_on =
+        is_ranked.then(|| ids(&targets, &|host| group.is_some_and(|it| it.relies_on(host))));
     let reached = ids(&holders, &is_there);
     Route {
         epoch: reach.epoch(),
         member: placement.member_number(slot),
         mandate: mandate.map(|it| (it.term, it.origin)),
         targets: ids(&targets, &|it| {
-            is_there(it) || state.repair.session(it).is_some() || may_be_live(it)
+            is_there(it)
+                || state.repair.session(it).is_some()
+                || may_be_live(it)
+                || is_ranked && state.repair.is_in_sync(it)
         }),
         quorum: config.write_quorum.min(1 + reached.len()),
         holders: reached,
         majorities,
+        relied_on,
         is_single: state.is_private() && !needs_majority && holders.is_empty(),
         is_repairing: !state.repair.sessions().is_empty(),
     }

@@ -1,0 +1,261 @@
+//! The requests that wait: for a write to reach its disks (`replies`), and for a majority to confirm an
+//! answer that has written nothing (`confirmations`).
+
+use proto::key::Key;
+use proto::message::{Answer, Changed, Failed, FailureCode, Stored};
+use proto::slot::Slot;
+use proto::time::Now;
+
+use super::answers::{self, given_up};
+use super::confirmations::{Held, Unwritten};
+use super::replies::{Until, Wanted};
+use super::{Owner, doubt};
+use crate::request::{Asker, Terms};
+use crate::store::Probe;
+use crate::values::ShortValue;
+
+impl Owner {
+    /// The next answer that had to wait, and where it goes.
+    #[inline(always)]
+    pub fn poll_answer(&mut self, now: Now) -> Option<(Asker, Answer<&[u8]>)> {
+        loop {
+            if let Some((terms, is_write, failed)) = self.failed.pop_front() {
+                return Some((terms.asker, self.fail(&terms, is_write, failed, now)));
+            }
+            while let Some((ticket, is_confirmed)) = self.replica.poll_verdict() {
+                self.confirmations.handle_verdict(ticket, is_confirmed);
+            }
+            if let Some((held, is_confirmed)) = self.confirmations.pop() {
+                if is_confirmed {
+                    return Some((held.terms.asker, self.release(held, now)));
+                }
+                self.reject(&held);
+                continue;
+            }
+            let (place, hosts) = self.replies.pop(self.shard.committed())?;
+            let waiter = self.replies.get(place);
+            let (terms, ticket) = (waiter.terms, waiter.ticket);
+            match (&waiter.wanted, ticket) {
+                (&Wanted::Read(key), _) => {
+                    if !self.is_known(&key) && !self.replica.is_in_doubt(|| key.slot()) {
+                        self.confirmations.abandon(ticket);
+                        self.displaced.push((terms, key));
+                    } else if let Some(until) = self.unconfirmed(&key) {
+                        self.show_later((until, ticket), terms, &key, now);
+                    } else if let Some(ticket) = ticket {
+                        self.hold_read(ticket, &terms, self.shard.prepare(&key), &key, now);
+                    } else {
+                        let probe = self.shard.prepare(&key);
+                        return Some((terms.asker, self.answer_read(&terms, probe, &key, now)));
+                    }
+                }
+                (_, Some(ticket)) => self.hold_waiter(ticket, place),
+                (_, None) => return Some((terms.asker, self.answer_waiter(place, hosts, now))),
+            }
+        }
+    }
+
+    /// Asks the copies to confirm a request on a slot, if it needs that. Returns its ticket.
+    #[inline(always)]
+    pub(super) fn confirm(
+        &mut self,
+        is_write: bool,
+        slot: impl FnOnce() -> Slot,
+        now: Now,
+    ) -> Option<u32> {
+        self.must_confirm(is_write).then(|| {
+            let ticket = self.confirmations.begin();
+            self.replica.confirm_read(slot(), ticket, &self.shard, now);
+            ticket
+        })
+    }
+
+    /// Whether the answer to a request has to be confirmed if nothing is written for it.
+    #[inline(always)]
+    pub(super) const fn must_confirm(&self, is_write: bool) -> bool {
+        self.replica.confirms() && (is_write || !self.reads_locally)
+    }
+
+    /// Lets a request wait for a write, and then for the verdict on its ticket if it has one.
+    #[inline(always)]
+    pub(super) fn wait(
+        &mut self,
+        (until, ticket): (Until, Option<u32>),
+        terms: &Terms,
+        wanted: impl FnOnce() -> Wanted,
+        held_bytes: usize,
+    ) {
+        self.sweep
+            .expect(terms.deadline.saturating_sub(self.margin));
+        self.replies
+            .push((until, ticket), terms, wanted, held_bytes);
+    }
+
+    /// Lets an answer wait for the verdict on its ticket.
+    #[inline]
+    pub(super) fn hold(
+        &mut self,
+        ticket: u32,
+        terms: &Terms,
+        request: Unwritten,
+        answer: Answer<ShortValue>,
+    ) {
+        let bytes = match &answer {
+            Answer::Value(found) => found.value.len(),
+            Answer::Changed(changed) => changed.value.as_ref().map_or(0, ShortValue::len),
+            _ => 0,
+        };
+        self.sweep
+            .expect(terms.deadline.saturating_sub(self.margin));
+        self.confirmations.hold(
+            ticket,
+            Held {
+                terms: *terms,
+                request,
+                answer,
+                bytes,
+            },
+        );
+    }
+
+    /// The same with the present value of a key.
+    #[inline]
+    pub(super) fn hold_read(
+        &mut self,
+        ticket: u32,
+        terms: &Terms,
+        probe: Probe,
+        key: &Key,
+        now: Now,
+    ) {
+        let found = self.shard.read(probe, key, now);
+        self.evictor.recency.touch(probe, now);
+        let answer = doubt::answer(&self.replica, key, found, true).map(ShortValue::from_slice);
+        self.hold(ticket, terms, Unwritten::Read(*key), answer);
+    }
+
+    /// The same for a request whose wait for a write is over.
+    fn hold_waiter(&mut self, ticket: u32, place: usize) {
+        let waiter = self.replies.get(place);
+        let (request, answer) = match &waiter.wanted {
+            Wanted::Written(answer) => (Unwritten::Write, answer.clone()),
+            Wanted::Queried(answer) => (Unwritten::Query, (**answer).clone()),
+            Wanted::Seen(key, answer) => (Unwritten::Read(*key), (**answer).clone()),
+            Wanted::Read(_) => unreachable!("it has no answer yet"),
+        };
+        self.hold(ticket, &{ waiter.terms }, request, answer);
+    }
+
+    /// Counts an answer that is confirmed, and returns it.
+    #[inline]
+    fn release(&mut self, held: Held, now: Now) -> Answer<&[u8]> {
+        let Held {
+            terms,
+            request,
+            answer,
+            ..
+        } = held;
+        if let Unwritten::Read(_) = request {
+            self.counters
+                .count_get(matches!(answer, Answer::Value(_)) || answer.is_hash());
+        }
+        self.counters
+            .count_answer(&terms, request == Unwritten::Write, answer.is_failed(), now);
+        terms.settle(self.seen.insert(answer).as_deref())
+    }
+
+    /// Another host may have served the slot when the request arrived.
+    #[cold]
+    fn reject(&mut self, held: &Held) {
+        match held.request {
+            Unwritten::Read(key) => self.displaced.push((held.terms, key)),
+            request => self.failed.push_back((
+                held.terms,
+                request == Unwritten::Write,
+                answers::replaced(),
+            )),
+        }
+    }
+
+    /// The answer of a request whose wait is over. So many `hosts` have its write.
+    #[inline(always)]
+    fn answer_waiter(&mut self, place: usize, hosts: u8, now: Now) -> Answer<&[u8]> {
+        let waiter = self.replies.get(place);
+        let is_write = matches!(waiter.wanted, Wanted::Written(_));
+        let answer = match &waiter.wanted {
+            Wanted::Written(Answer::Stored(stored)) => Answer::Stored(Stored { hosts, ..*stored }),
+            Wanted::Written(Answer::Changed(changed)) => Answer::Changed(Changed {
+                hosts,
+                ..changed.with(changed.value.as_deref())
+            }),
+            Wanted::Written(other) => other.as_deref(),
+            Wanted::Queried(answer) => answer.as_deref(),
+            Wanted::Seen(_, answer) => {
+                self.counters
+                    .count_get(matches!(**answer, Answer::Value(_)) || answer.is_hash());
+                answer.as_deref()
+            }
+            Wanted::Read(_) => unreachable!("it has no answer yet"),
+        };
+        self.counters
+            .count_answer(&waiter.terms, is_write, false, now);
+        waiter.terms.settle(answer)
+    }
+
+    /// Ends the waits for records that the log has dropped.
+    pub(super) fn take_dropped(&mut self, now: Now) {
+        while let Some(dropped) = self.shard.poll_dropped() {
+            self.replica
+                .handle_dropped(dropped.from, &mut self.shard, now);
+            for waiter in self.replies.take_dropped(dropped.from) {
+                let was_sent = matches!(waiter.until, Until::Confirmed(_));
+                let (is_write, failed) = match waiter.wanted {
+                    Wanted::Written(_) => (true, given_up(&dropped, was_sent)),
+                    Wanted::Queried(_) => (false, answers::unsettled()),
+                    // A read gets the old value, because the new one was dropped.
+                    wanted => {
+                        let until = Until::Committed(self.shard.committed());
+                        self.wait((until, waiter.ticket), &waiter.terms, || wanted, 0);
+                        continue;
+                    }
+                };
+                self.confirmations.abandon(waiter.ticket);
+                self.failed.push_back((waiter.terms, is_write, failed));
+            }
+        }
+    }
+
+    /// Ends the waits that have reached their deadlines, and plans the next look.
+    pub(super) fn end_overdue(&mut self, now: Now) {
+        for waiter in self.replies.take_overdue(now.mono + self.margin) {
+            let silent = match waiter.until {
+                Until::Committed(_) => "the disk does",
+                Until::Confirmed(_) => "the disk or the hosts with copies do",
+            };
+            self.counters.disk_timeouts += u64::from(matches!(waiter.until, Until::Committed(_)));
+            let (code, effect) = match waiter.wanted {
+                Wanted::Written(_) => (FailureCode::Unknown, ": the write may still be applied"),
+                Wanted::Read(_) | Wanted::Seen(..) | Wanted::Queried(_) => (
+                    FailureCode::Overloaded,
+                    ", and a write of this key waits for that: try again",
+                ),
+            };
+            let reason = format!("{silent} not answer{effect}");
+            let is_write = matches!(waiter.wanted, Wanted::Written(_));
+            self.confirmations.abandon(waiter.ticket);
+            self.failed
+                .push_back((waiter.terms, is_write, Failed { code, reason }));
+        }
+        for held in self.confirmations.take_overdue(now.mono + self.margin) {
+            self.failed.push_back((
+                held.terms,
+                held.request == Unwritten::Write,
+                answers::replaced(),
+            ));
+        }
+        let deadlines = self.confirmations.terms().map(|it| it.deadline);
+        if let Some(due) = deadlines.chain(self.replies.next_due()).min() {
+            self.sweep.expect(due.saturating_sub(self.margin));
+        }
+    }
+}
