@@ -487,6 +487,7 @@ impl Core {
 
     /// Replaces [`DoubtRules::standard`]. Call this before any input.
     pub fn set_doubt_rules(&mut self, rules: DoubtRules) {
+        self.gateway.set_sends_once(rules.needs_majority);
         self.owner.set_doubt_rules(rules);
     }
 

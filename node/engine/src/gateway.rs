@@ -2,6 +2,7 @@
 //!
 //! The owner comes from the arc cache or from a lookup. If it does not own the key any more, or
 //! does not answer, the gateway looks again. Every request is answered by its deadline.
+//! With `minority = refuse`, a write that may have been applied is never sent again: see [`outcome`].
 //!
 //! After any call that takes `&mut self`, call [`Gateway::poll_output`] until it returns `None`,
 //! then [`Gateway::poll_timeout`].
@@ -9,10 +10,13 @@
 mod clocks;
 mod operation;
 mod order;
+mod outcome;
 mod output;
 mod relay;
 mod retries;
 mod slot_map;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -35,6 +39,7 @@ pub use self::operation::OPERATIONS_MAX;
 pub(crate) use self::operation::PASSED_TAGS;
 use self::operation::{Operation, Operations, Stage, Task};
 use self::order::Order;
+pub(crate) use self::outcome::OWN_LINK;
 use self::output::Step;
 pub(super) use self::output::{GatewayOutput, Wanted};
 use self::slot_map::SlotMap;
@@ -76,6 +81,8 @@ pub(super) struct Gateway {
     clocks: Clocks,
     /// Whether the node stops. It then refuses native clients, so that they go to another node.
     refuses_clients: bool,
+    /// Whether a write that may have been applied is never sent again.
+    sends_once: bool,
     /// The state of the generator of write ids.
     writes: u64,
     counters: Counters,
@@ -97,6 +104,7 @@ impl Gateway {
             avoided: BTreeSet::new(),
             clocks: Clocks::default(),
             refuses_clients: false,
+            sends_once: false,
             writes: config.seed,
             counters: Counters::default(),
             config,
@@ -315,7 +323,7 @@ impl Gateway {
                     self.disowned(number, router, now);
                     return None;
                 }
-                // Another host may have taken over. It recognises the write by its id.
+                // Another host may have taken over, and may have the write.
                 FailureCode::Unknown if operation.is_write() => {
                     self.missed(number, router, now);
                     return None;
@@ -421,6 +429,11 @@ impl Gateway {
         self.refuses_clients = true;
     }
 
+    /// Sets whether the writes that begin from now on are sent again only after a refusal.
+    pub(super) const fn set_sends_once(&mut self, sends_once: bool) {
+        self.sends_once = sends_once;
+    }
+
     /// Sets the deadline of operations that begin from now on.
     pub(super) const fn set_request_deadline(&mut self, request_deadline: Duration) {
         self.config.request_deadline = request_deadline;
@@ -477,12 +490,14 @@ impl Gateway {
             request.slot(),
             self.order.line_of(&terms.asker, &request.key),
         );
+        let is_sent_once = self.sends_once && request.is_write();
         let number = self.admit(
             terms,
             request.held_bytes(),
             #[inline(always)]
             || Operation {
                 line,
+                is_sent_once,
                 ..Operation::new(
                     *terms,
                     Task::Request(request.into_owned()),
@@ -624,10 +639,15 @@ impl Gateway {
     fn finish<'a>(
         &mut self,
         number: RequestId,
-        answer: Answer<&'a [u8]>,
+        mut answer: Answer<&'a [u8]>,
         now: Now,
     ) -> Option<End<'a>> {
-        let Operation { terms, task, .. } = self.operations.get_mut(number)?;
+        let operation = self.operations.get_mut(number)?;
+        if let Some(write) = operation.lost_write {
+            answer = write.answer(answer);
+        }
+        let is_write = operation.began_as_write();
+        let Operation { terms, task, .. } = operation;
         // The gateway of another node tries again after this refusal, so no client sees it.
         let is_repeated = !terms.asker.is_client()
             && matches!(&answer, Answer::Failed(it) if it.code == FailureCode::NotMember);
@@ -640,7 +660,7 @@ impl Gateway {
                     ..
                 })
             ) {
-                counters.count_answer(terms, request.is_write(), is_failed, now);
+                counters.count_answer(terms, is_write, is_failed, now);
             }
         } else {
             counters.count_lookup_answer(terms, is_failed, now);

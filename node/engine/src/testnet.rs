@@ -59,7 +59,7 @@ enum Event {
 pub(super) struct TestNet {
     nodes: Vec<Option<Vec<Core>>>,
     cores: u8,
-    now_ms: u64,
+    pub(super) now_ms: u64,
     events: VecDeque<Event>,
     /// Requests that have no answer yet.
     open: BTreeSet<Ticket>,
@@ -79,6 +79,8 @@ pub(super) struct TestNet {
     pub(super) are_disks_stuck: bool,
     /// No mail finds room in any mailbox.
     pub(super) are_mailboxes_full: bool,
+    /// No node receives the answers of its peers.
+    pub(super) are_answers_lost: bool,
 }
 
 impl TestNet {
@@ -106,6 +108,7 @@ impl TestNet {
             held_jobs: Vec::new(),
             are_disks_stuck: false,
             are_mailboxes_full: false,
+            are_answers_lost: false,
         };
         net.nodes = (0..nodes).map(|_| None).collect();
         (0..nodes).for_each(|node| net.start(node));
@@ -339,6 +342,7 @@ impl TestNet {
         while let Some(event) = self.events.pop_front() {
             match event {
                 Event::Frames { to, link, frames } => self.deliver_frames(to, link, &frames),
+                Event::Answers { .. } if self.are_answers_lost => {}
                 Event::Answers { to, from, frames } => {
                     let from = name(from);
                     for frame in whole(&frames) {

@@ -10,6 +10,7 @@ use proto::peer::NodeName;
 
 use super::frames::{BrokenRule, Sender};
 use super::{Core, NO_LINK, TAG_CARRIED, TAG_COPIES, TAG_PEERS};
+use crate::gateway::OWN_LINK;
 use crate::output::Output;
 use crate::peers::tunnels::is_tunnel;
 use crate::peers::{Path, PeersOutput, Via};
@@ -19,6 +20,13 @@ use crate::peers::{Path, PeersOutput, Via};
 pub(super) fn pass(core: &mut Core, output: Output) -> Option<Output> {
     match output {
         Output::Send { to, frames } => send(core, to, frames),
+        Output::Reply {
+            link: OWN_LINK,
+            frames,
+        } => {
+            answer_gateway(core, &frames);
+            None
+        }
         Output::Reply { link, frames } => reply(core, link, frames),
         Output::Close { link, .. } if is_tunnel(link) => {
             close(core, core.tunnels.end_of(link));
@@ -67,6 +75,16 @@ fn reply(core: &mut Core, link: u64, mut frames: Vec<u8>) -> Option<Output> {
         frames = codec::join_slots(&frames, TAG_COPIES);
     }
     Some(Output::Reply { link, frames })
+}
+
+/// Passes the answers of this node's shards to the gateway, which has asked them like a peer.
+#[cold]
+fn answer_gateway(core: &mut Core, frames: &[u8]) {
+    let name = core.config.name.clone();
+    for frame in codec::frames(frames).map_while(Result::ok) {
+        // The gateway treats an answer that it cannot read like a lost one, and asks again.
+        core.take_answer_frame(&name, &frame, true).ok();
+    }
 }
 
 /// The messages of a tunnel that carry these frames; `None` if one of them is too long for that.

@@ -13,6 +13,7 @@ use proto::time::Now;
 use proto::version::WriteId;
 
 use super::order::Line;
+use super::outcome::LostWrite;
 use super::output::Step;
 use crate::request::{Asker, Terms};
 use crate::store::prefetch_whole;
@@ -104,6 +105,10 @@ pub(super) struct Operation {
     pub(super) is_stranded: bool,
     /// Whether a peer has read an attempt too late.
     pub(super) was_late: bool,
+    /// Whether it is a write that is sent again only after a refusal, whatever it does.
+    pub(super) is_sent_once: bool,
+    /// The write whose outcome this read asks for.
+    pub(super) lost_write: Option<LostWrite>,
 }
 
 impl Operation {
@@ -125,6 +130,8 @@ impl Operation {
             is_taken_back: false,
             is_stranded: false,
             was_late: false,
+            is_sent_once: false,
+            lost_write: None,
         }
     }
 
@@ -194,6 +201,11 @@ impl Operation {
         self.task.is_write()
     }
 
+    /// Whether the client has asked for a write, although the operation may only read by now.
+    pub(super) const fn began_as_write(&self) -> bool {
+        self.is_write() || self.lost_write.is_some()
+    }
+
     /// Limits the time in which a peer may apply a write: until this node gives the peer up, at
     /// `until`. The clock of the peer is ahead by `ahead_ms`.
     pub(super) fn limit_write(&mut self, until: Duration, ahead_ms: u64, now: Now) {
@@ -245,7 +257,7 @@ impl Operation {
     /// Whether a peer may be asked again if another one has not answered.
     pub(super) fn is_repeatable(&self) -> bool {
         match &self.task {
-            Task::Request(request) => request.is_repeatable(),
+            Task::Request(request) => !self.is_sent_once && request.is_repeatable(),
             Task::Lookup(_) => true,
         }
     }
@@ -425,12 +437,31 @@ impl Operations {
         if slot.generation != number.sequence() {
             return None;
         }
-        if operation.is_write() && operation.asked > 0 {
+        if operation.began_as_write() && operation.asked > 0 {
             slot.generation = slot.generation.wrapping_add(1);
         }
         (operation.asked, operation.is_stranded) = (operation.asked.saturating_add(1), false);
         let number = RequestId::of(self.core, self.tag, number.instance(), slot.generation);
         Some((number, operation))
+    }
+
+    /// Replaces a write with a read of its key. Returns the new number of the operation, so that a
+    /// late answer to the write finds none.
+    pub(super) fn turn_into_read(
+        &mut self,
+        number: RequestId,
+        write: LostWrite,
+    ) -> Option<RequestId> {
+        let (number, operation) = self.next_attempt(number)?;
+        let (&Request { key, slot, .. }, freed) =
+            (operation.task.request()?, operation.held_bytes());
+        operation.task = Task::Request(Request {
+            slot,
+            ..Request::get(key)
+        });
+        (operation.lost_write, operation.is_sent_once) = (Some(write), false);
+        self.held_bytes -= freed;
+        Some(number)
     }
 
     /// Removes the operation with this number. Returns its line, and whether it was a write.
@@ -442,7 +473,7 @@ impl Operations {
         }
         let operation = slot.operation.as_mut()?;
         self.held_bytes -= operation.held_bytes();
-        let ended = (operation.line, operation.is_write());
+        let ended = (operation.line, operation.began_as_write());
         slot.operation = None;
         if !planted::is(Bug::NumberReused) {
             slot.generation = slot.generation.wrapping_add(1);

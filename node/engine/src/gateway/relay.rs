@@ -115,7 +115,7 @@ impl Gateway {
         if let Answer::Failed(failed) = &answer {
             match failed.code {
                 FailureCode::Unknown if !operation.is_repeatable() => {
-                    self.fail(number, FailureCode::Unknown, now);
+                    self.give_up(number, router, now);
                     return None;
                 }
                 FailureCode::Unknown

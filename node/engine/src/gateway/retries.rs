@@ -63,7 +63,8 @@ impl Gateway {
     /// The peers whose answers operations wait for.
     pub(crate) fn awaited(&self) -> Vec<NodeName> {
         let hosts = BTreeSet::from_iter(self.operations.iter().filter_map(Operation::peer));
-        hosts.into_iter().cloned().collect()
+        let peers = hosts.into_iter().filter(|it| **it != self.config.name);
+        peers.cloned().collect()
     }
 
     /// Ends the pauses of the requests whose slots this core serves by now.
@@ -128,7 +129,7 @@ impl Gateway {
         self.ask_owner(number, host, router, now);
     }
 
-    /// Returns a request that this node can serve by now; the caller removes it. If the node cannot, asks
+    /// Returns a request that this node can serve by now; the caller removes `number`. If the node cannot, asks
     /// the host that still serves the key, which `can_serve` names, or tries again after a pause.
     pub(crate) fn hand_over(
         &mut self,
@@ -139,11 +140,13 @@ impl Gateway {
     ) -> Option<(Terms, Request<Vec<u8>>)> {
         let operation = self.operations.get_mut(number)?;
         let is_foreign = !operation.terms.asker.is_client();
+        let asks_outcome = operation.lost_write.is_some();
         let Task::Request(request) = &mut operation.task else {
             return None;
         };
         match can_serve(request) {
             _ if is_foreign && !operation.is_valid(now) => self.send_back(number, now),
+            Ok(()) if asks_outcome => return self.ask_shard(number, router, now),
             Ok(()) => return Some((operation.terms, operation.task.request()?.clone())),
             Err(_) if is_foreign && !operation.may_wait_here(router, now) => {
                 self.send_back(number, now);
@@ -225,7 +228,7 @@ impl Gateway {
                 self.pause(number, router, now);
             } else {
                 router.forget(&operation.position);
-                self.fail(number, FailureCode::NoRoute, now);
+                self.give_up(number, router, now);
             }
         }
     }

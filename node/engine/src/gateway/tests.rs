@@ -1,0 +1,156 @@
+//! Tests of writes whose answers are lost, in rings of whole nodes.
+
+use proto::key::Key;
+use proto::message::{
+    Action, Answer, Change, Condition, Edit, Expiry, FailureCode, LookupMode, Request, Returned,
+};
+
+use crate::operators::AdminRequest;
+use crate::replica::DoubtRules;
+use crate::request::Ticket;
+use crate::testnet::{TestNet, name};
+
+/// Two nodes of two cores, and a key of the second node.
+fn ring(needs_majority: bool, nth_key: usize) -> (TestNet, Key) {
+    let mut net = TestNet::new(2, 2);
+    net.run(20_000);
+    let rules = DoubtRules {
+        needs_majority,
+        ..DoubtRules::standard(false)
+    };
+    net.on(GATEWAY, |core, _| core.set_doubt_rules(rules));
+    let keys = (0..).map(|number| Key::from_name(format!("key {number}")));
+    let mut remote = keys.filter(|key| {
+        let found = net.find(GATEWAY, key.position(), LookupMode::Cached, 1_000);
+        found.owner.name() == &name(OWNER.0)
+    });
+    let key = remote.nth(nth_key).expect("the keys have no end");
+    (net, key)
+}
+
+/// The owner applies a write, and its link to the gateway breaks before the answer has left.
+fn lose_answer(net: &mut TestNet, write: Request<&[u8]>) -> Ticket {
+    net.are_answers_lost = true;
+    let ticket = net.begin(GATEWAY, write);
+    net.run(1);
+    net.are_answers_lost = false;
+    net.on(GATEWAY, |core, now| {
+        core.handle_unreachable(&name(OWNER.0), true, now);
+    });
+    assert_eq!(net.answer(ticket), None);
+    ticket
+}
+
+fn outcome(net: &mut TestNet, ticket: Ticket) -> Answer<Vec<u8>> {
+    net.run(6_000);
+    net.answer(ticket).expect("an answer by the deadline")
+}
+
+fn value(net: &mut TestNet, key: Key) -> Option<Vec<u8>> {
+    let answer = net.ask(GATEWAY, Request::get(key), 1_000);
+    assert!(!answer.is_failed(), "{answer:?}");
+    answer.into_found().map(|(_, found)| found.value)
+}
+
+fn is_unknown(answer: &Answer<Vec<u8>>) -> bool {
+    matches!(answer, Answer::Failed(it) if it.code == FailureCode::Unknown)
+}
+
+/// Regression: the repeated delete of a lock removed the lock of the next client.
+#[test]
+fn a_lost_write_undoes_a_later_one_only_if_it_is_repeated() {
+    for (is_sent_once, is_delete) in [(true, true), (true, false), (false, true), (false, false)] {
+        let (mut net, key) = ring(is_sent_once, 0);
+        net.ask(GATEWAY, Request::put(key, 0, b"old"), 1_000);
+        let write = match is_delete {
+            true => Request::delete(key),
+            false => Request::put(key, 0, &b"first"[..]),
+        };
+        let ticket = lose_answer(&mut net, write);
+        net.ask(OWNER, Request::put(key, 0, b"second"), 1_000);
+        let answer = outcome(&mut net, ticket);
+        assert_eq!(is_unknown(&answer), is_sent_once, "{answer:?}");
+        let is_kept = value(&mut net, key).as_deref() == Some(b"second");
+        assert_eq!(is_kept, is_sent_once, "delete: {is_delete}");
+    }
+}
+
+#[test]
+fn a_lost_write_succeeds_if_the_record_has_its_id() {
+    let (mut net, key) = ring(true, 0);
+    let ticket = lose_answer(&mut net, Request::put(key, 0, b"first"));
+    let Answer::Value(found) = net.ask(OWNER, Request::get(key), 1_000) else {
+        panic!("the owner has applied the write");
+    };
+    let answer = outcome(&mut net, ticket);
+    let is_first = matches!(answer, Answer::Stored(it) if it.version == found.version);
+    assert!(is_first, "{answer:?}");
+}
+
+#[test]
+fn a_lost_increment_gets_its_sum_and_a_lost_swap_stays_unknown() {
+    let (mut net, key) = ring(true, 0);
+    net.ask(GATEWAY, Request::put(key, 0, b"40"), 1_000);
+    let mut lose = |edit, returned| {
+        let put = Change::put(Condition::Always, Expiry::Keep, &b"2"[..]);
+        let change = Change {
+            edit,
+            returned,
+            ..put
+        };
+        let ticket = lose_answer(&mut net, Request::new(key, Action::Change(change)));
+        outcome(&mut net, ticket)
+    };
+    let Answer::Changed(sum) = lose(Edit::Add, Returned::New) else {
+        panic!("the record has the sum");
+    };
+    assert_eq!((sum.is_applied, sum.value), (true, Some(b"42".to_vec())));
+    assert!(is_unknown(&lose(Edit::Put, Returned::Old)));
+}
+
+#[test]
+fn the_next_write_of_the_client_waits_for_the_outcome() {
+    let (mut net, key) = ring(true, 0);
+    let first = lose_answer(&mut net, Request::put(key, 0, b"first"));
+    let second = net.begin(GATEWAY, Request::put(key, 0, b"second"));
+    for ticket in [first, second] {
+        let answer = outcome(&mut net, ticket);
+        assert!(matches!(answer, Answer::Stored(_)), "{answer:?}");
+    }
+    assert_eq!(value(&mut net, key).as_deref(), Some(&b"second"[..]));
+}
+
+/// The keys differ in the core that has them.
+#[test]
+fn the_gateway_asks_its_own_node_if_that_has_inherited_the_key() {
+    for nth_key in 0..6 {
+        let (mut net, key) = ring(true, nth_key);
+        let ticket = lose_answer(&mut net, Request::put(key, 0, b"first"));
+        net.operate(OWNER.0, AdminRequest::Leave);
+        let answer = outcome(&mut net, ticket);
+        assert!(matches!(answer, Answer::Stored(_)), "{answer:?}");
+    }
+}
+
+#[test]
+fn a_write_that_died_with_its_owner_is_not_sent_to_the_heir() {
+    let (mut net, key) = ring(true, 0);
+    let ticket = lose_answer(&mut net, Request::put(key, 0, b"first"));
+    net.kill(OWNER.0);
+    assert!(is_unknown(&outcome(&mut net, ticket)));
+    assert_eq!(value(&mut net, key), None);
+}
+
+#[test]
+fn a_refused_write_is_still_repeated() {
+    let (mut net, key) = ring(true, 0);
+    // The write reaches the owner after its time limit, so the owner refuses it.
+    let ticket = net.begin(GATEWAY, Request::put(key, 0, b"first"));
+    net.now_ms += 1_100;
+    let answer = outcome(&mut net, ticket);
+    assert!(matches!(answer, Answer::Stored(_)), "{answer:?}");
+    assert_eq!(value(&mut net, key).as_deref(), Some(&b"first"[..]));
+}
+
+const GATEWAY: (usize, u8) = (0, 0);
+const OWNER: (usize, u8) = (1, 0);
