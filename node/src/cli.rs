@@ -149,7 +149,7 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
         "{} (revision {}; data formats 1 to {}, protocol {}, backup format {})",
         env!("CARGO_PKG_VERSION"),
         revision::short!(),
-        node::data::manifest::FORMAT_UPGRADED,
+        node::data::manifest::FORMAT_RANKED,
         proto::frame::PROTOCOL_VERSION,
         node::backup::FORMAT
     )

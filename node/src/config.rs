@@ -30,7 +30,7 @@ use proto::chord::FoundingRule;
 use proto::copy_rules::{CopyRules, Zone};
 use proto::kademlia::{FEATURE_KADEMLIA, KademliaConfig};
 use proto::lifetimes::Lifetimes;
-use proto::message::level::{FEATURE_FORMAT_3, FEATURE_MAJORITY};
+use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_MAJORITY};
 use proto::message::peers::FEATURE_PEERS;
 use proto::message::report::FEATURE_REPORTS;
 use proto::message::stream::feature_streams;
@@ -260,6 +260,12 @@ impl Config {
         }
     }
 
+    /// Whether the ring can have format 4, whose copies have ranks.
+    #[must_use]
+    pub fn allows_ranks(&self) -> bool {
+        self.minority == Minority::Refuse && self.work().is_none()
+    }
+
     /// When the node founds a ring if it has no data.
     #[must_use]
     pub const fn founding_rule(&self) -> FoundingRule {
@@ -283,6 +289,7 @@ impl Config {
             Routing::Kademlia => FEATURE_KADEMLIA,
         };
         FEATURE_FORMAT_3
+            | FEATURE_FORMAT_4
             | feature_streams(self.shards)
             | FEATURE_REPORTS
             | FEATURE_PEERS

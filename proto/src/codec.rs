@@ -24,6 +24,7 @@ pub mod kind;
 mod labelled;
 mod peers;
 pub(crate) mod protocol_1;
+mod rank_level;
 mod ranked;
 mod report;
 mod scan;
@@ -35,6 +36,7 @@ pub use encode::{encode, encode_flagged};
 pub use error::DecodeError;
 pub use kind::allowed;
 pub use peers::{TUNNEL_BYTES_MAX, decode_rumour, decode_tunnel, encode_rumour, encode_tunnel};
+pub use rank_level::{decode_rank_level, encode_rank_level};
 pub use ranked::{
     decode_confirmed, decode_probes, decode_ranked, encode_confirmed, encode_probes, encode_ranked,
 };

@@ -8,6 +8,7 @@
 
 mod config;
 mod exchange;
+mod formats;
 mod frames;
 mod lazy;
 mod paths;
@@ -75,6 +76,9 @@ pub struct Core {
     clock: RingClock,
     hold: Hold,
     levels: Levels,
+    rank_levels: Levels,
+    /// Whether the owner was told to keep ranks.
+    has_ranks: bool,
     roster: Option<Box<Roster>>,
     scans: Scans,
     pager: Pager,
@@ -148,6 +152,8 @@ impl Core {
             clock: RingClock::new(core == 0),
             hold: Hold::default(),
             levels: Levels::default(),
+            rank_levels: Levels::stored_for_ranks(Level::Joining),
+            has_ranks: false,
             roster: None,
             scans: Scans::new(RequestIds::new(core, TAG_SCAN, 0)),
             pager: Pager::default(),
@@ -183,7 +189,61 @@ impl Core {
     /// Sets the level that an earlier process has stored. Call this before any input.
     pub fn restore_level(&mut self, level: Level) {
         self.levels = Levels::stored(level);
+        formats::switch_ranks(self);
         self.owner.handle_level(level, self.now);
+    }
+
+    /// The same for the rank level, which the shell stores at each `Output::Level`.
+    pub fn restore_rank_level(&mut self, level: Level) {
+        self.rank_levels = Levels::stored_for_ranks(level);
+        formats::switch_ranks(self);
+    }
+
+    /// The levels of this node and its peers.
+    #[must_use]
+    pub const fn levels(&self) -> &Levels {
+        &self.levels
+    }
+
+    /// Their rank levels, if the settings of the ring allow ranks.
+    #[must_use]
+    pub fn rank_levels(&self) -> Option<&Levels> {
+        (self.replica().needs_majority() && !self.levels.is_open).then_some(&self.rank_levels)
+    }
+
+    /// The rank level of this node, if the settings of the ring allow ranks.
+    #[must_use]
+    pub fn rank_level(&self) -> Option<Level> {
+        self.rank_levels().map(Levels::own)
+    }
+
+    /// Whether copies have ranks: the ring writes format 4.
+    #[must_use]
+    pub const fn has_ranks(&self) -> bool {
+        self.has_ranks
+    }
+
+    /// Asks all peers for their levels, which then appear in [`Core::levels`] and
+    /// [`Core::rank_levels`].
+    pub fn ask_levels(&mut self) {
+        formats::steer(self, Levels::ask_all);
+    }
+
+    /// Switches the whole ring to the newest format that its settings allow. Check
+    /// [`Levels::obstacles`] of both levels first.
+    #[cold]
+    pub fn upgrade(&mut self) {
+        formats::steer(self, |levels| levels.raise(Level::Upgraded));
+    }
+
+    /// Makes the formats with which the ring was founded final. It switches no format on.
+    #[cold]
+    pub fn confirm_formats(&mut self) {
+        formats::steer(self, |levels| {
+            if levels.own() == Level::New {
+                levels.raise(Level::Upgraded);
+            }
+        });
     }
 
     /// Begins to read the log, if there is one. `files` are the files in the folder of this core's
@@ -301,19 +361,6 @@ impl Core {
         };
         self.scans
             .handle_request(ticket, request, slots, self.config.request_deadline, now);
-    }
-
-    /// Asks all peers for their levels, which then appear in [`Core::levels`].
-    pub fn ask_levels(&mut self) {
-        self.levels.ask_all();
-        self.drain_levels();
-    }
-
-    /// Switches the whole ring to format 3. Check [`Levels::obstacles`] first.
-    #[cold]
-    pub fn upgrade(&mut self) {
-        self.levels.raise(Level::Upgraded);
-        self.drain_levels();
     }
 
     /// The link to a peer broke, if it `was_up`, or could not be made: requests to the peer are not
@@ -489,6 +536,7 @@ impl Core {
     pub fn set_doubt_rules(&mut self, rules: DoubtRules) {
         self.gateway.set_sends_once(rules.needs_majority);
         self.owner.set_doubt_rules(rules);
+        formats::switch_ranks(self);
     }
 
     /// Makes the slots that are in doubt now known, with the records of the hosts in reach. Returns
@@ -547,12 +595,6 @@ impl Core {
     pub fn clock_skew_ms(&self) -> u64 {
         let own_ms = self.clock.correction_ms().unsigned_abs();
         self.owner.clock_skew_ms(self.now).max(own_ms)
-    }
-
-    /// The levels of this node and its peers.
-    #[must_use]
-    pub const fn levels(&self) -> &Levels {
-        &self.levels
     }
 
     /// The values of a slot that this core serves. Copies do not count.

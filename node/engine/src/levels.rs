@@ -1,19 +1,22 @@
 //! The level of the ring as one core knows it, and what it has heard of its peers' levels.
 //!
 //! A core tells its level on each link that it has dialled, and to all peers and cores when the
-//! level rises. After any call that takes `&mut self`, call `Levels::poll_output` until it returns
+//! level rises. A second instance holds the rank level, for format 4.
+//!
+//! After any call that takes `&mut self`, call `Levels::poll_output` until it returns
 //! `None`, before any other output of the core.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use proto::limits::PEERS_IN_MESSAGE_MAX;
-use proto::message::level::{FEATURE_FORMAT_3, Level, LevelReport};
+use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, Level, LevelReport};
 use proto::peer::NodeName;
 use thiserror::Error;
 
 /// The levels of a node and its peers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Levels {
+    format: Format,
     own: Level,
     /// In an open ring, no peer may switch the format.
     pub(crate) is_open: bool,
@@ -21,9 +24,17 @@ pub struct Levels {
     outputs: VecDeque<LevelOutput>,
 }
 
+/// The format that a level switches on.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Format {
+    #[default]
+    Names = 3,
+    Ranks = 4,
+}
+
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct PeerLevel {
-    /// Its last Hello lacked format 3.
+    /// Its last Hello lacked the format.
     is_old: bool,
     /// The last link to it has ended.
     is_lost: bool,
@@ -42,14 +53,14 @@ pub(crate) enum LevelOutput {
 /// An old node wants a link to an upgraded ring (the operator's fault).
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 #[error(
-    "the ring is upgraded to format 3, and {0} runs an older version: install the new one there"
+    "the ring is upgraded to format {1}, and {0} runs an older version: install the new one there"
 )]
-pub struct TooOld(NodeName);
+pub struct TooOld(NodeName, u8);
 
 /// Why a ring cannot be upgraded now.
 #[derive(Clone, PartialEq, Eq, Debug, Error)]
 pub enum Obstacle {
-    /// A host does not know format 3.
+    /// A host does not know the format.
     #[error("{0} runs an older version: install the new one there")]
     Old(NodeName),
     /// A host of the ring has not told its level.
@@ -107,7 +118,15 @@ impl Levels {
         }
     }
 
-    /// Whether a peer must not get the messages of format 3.
+    /// The same for the rank level.
+    pub(crate) fn stored_for_ranks(own: Level) -> Self {
+        Self {
+            format: Format::Ranks,
+            ..Self::stored(own)
+        }
+    }
+
+    /// Whether a peer must not get the messages of the format.
     #[must_use]
     pub fn is_old(&self, host: &NodeName) -> bool {
         self.own < Level::Upgraded && self.peers.get(host).is_some_and(|peer| peer.is_old)
@@ -131,9 +150,13 @@ impl Levels {
         features: u64,
         is_dialled: bool,
     ) -> Result<(), TooOld> {
-        let is_old = features & FEATURE_FORMAT_3 == 0;
+        let feature = match self.format {
+            Format::Names => FEATURE_FORMAT_3,
+            Format::Ranks => FEATURE_FORMAT_4,
+        };
+        let is_old = features & feature == 0;
         if is_old && (self.own.refuses_old() || self.is_open) {
-            return Err(TooOld(host.clone()));
+            return Err(TooOld(host.clone(), self.format as u8));
         }
         // Only a dialled link surely leads to the node: `chordite doctor` dials with its name too.
         if is_dialled {
@@ -253,6 +276,23 @@ mod tests {
             Levels::stored(Upgraded)
                 .handle_hello(&host(1), 0, false)
                 .is_err()
+        );
+    }
+
+    #[test]
+    fn a_node_of_format_3_is_old_only_for_the_rank_level() {
+        let meet = |levels: &mut Levels| levels.handle_hello(&host(1), FEATURE_FORMAT_3, true);
+        assert_eq!(meet(&mut Levels::stored(New)), Ok(()));
+        let mut founder = Levels::stored_for_ranks(Founding);
+        assert_eq!(meet(&mut founder), Ok(()));
+        assert_eq!(founder.outputs, [LevelOutput::Risen(Compatible)]);
+        assert_eq!(
+            meet(&mut Levels::stored_for_ranks(New)).map_err(|it| it.to_string()),
+            Err(
+                "the ring is upgraded to format 4, and host:1 runs an older version: install the \
+                 new one there"
+                    .into()
+            )
         );
     }
 

@@ -64,6 +64,8 @@ pub enum Output {
     Disk(DiskJob),
     /// Make this level durable before any later output is carried out, and give it to
     /// `Core::restore_level` after a restart. If that fails, call `Core::handle_lost_log`.
+    /// Store `Core::rank_level` with it, for `Core::restore_rank_level`: the output also comes when
+    /// only that one has risen.
     Level(Level),
     /// Close an accepted link whose peer broke the rules, after a `Refuse` message with this
     /// reason.

@@ -27,6 +27,7 @@ use crate::exit::Exit;
 pub struct DataFolder {
     path: PathBuf,
     manifest: Manifest,
+    rank_level: Level,
     is_new: bool,
     keys: Keys,
     /// Holds the lock until it is closed, at the latest by the end of the process.
@@ -183,6 +184,7 @@ impl DataFolder {
         }
         Ok(Self {
             path: path.to_path_buf(),
+            rank_level: manifest.rank_level(path)?,
             manifest,
             is_new,
             keys,
@@ -202,6 +204,7 @@ impl DataFolder {
         Ok(Self {
             _lock: lock,
             path: path.to_path_buf(),
+            rank_level: manifest.rank_level(path)?,
             manifest,
             is_new: false,
             keys: Keys::default(),
@@ -222,6 +225,11 @@ impl DataFolder {
     #[must_use]
     pub const fn manifest(&self) -> &Manifest {
         &self.manifest
+    }
+
+    /// The rank level that the folder had when it was opened.
+    pub(crate) const fn rank_level(&self) -> Level {
+        self.rank_level
     }
 
     pub(crate) const fn keys(&self) -> Keys {

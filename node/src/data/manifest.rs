@@ -24,7 +24,7 @@ use crate::config::Config;
 /// The contents of `manifest.json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The version of the folder's layout: [`FORMAT`] or [`FORMAT_UPGRADED`].
+    /// The version of the folder's layout: [`FORMAT`], [`FORMAT_UPGRADED`] or [`FORMAT_RANKED`].
     pub format: u32,
     /// The name that the node advertises.
     pub node: String,
@@ -47,6 +47,25 @@ pub struct Manifest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_check: Option<String>,
 }
+
+/// The whole file: a manifest, and the fields that came after its type was released.
+#[derive(Serialize)]
+struct Stored<'a> {
+    #[serde(flatten)]
+    manifest: &'a Manifest,
+    #[serde(flatten)]
+    later: LaterFields,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct LaterFields {
+    /// Only a node whose settings allow ranks writes this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    rank_level: Option<NamedLevel>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct NamedLevel(#[serde(with = "LevelName")] Level);
 
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Level", rename_all = "lowercase")]
@@ -73,7 +92,7 @@ pub enum ManifestError {
     Malformed(String),
     /// Another version of Chordite has written the file (the operator has to correct that).
     #[error(
-        "{FILE} has format {found}, this version reads formats 1 to {FORMAT_UPGRADED}: use the \
+        "{FILE} has format {found}, this version reads formats 1 to {FORMAT_RANKED}: use the \
          newer version of Chordite that wrote it"
     )]
     OtherFormat {
@@ -88,6 +107,9 @@ pub const FORMAT: u32 = 2;
 /// The version of a folder whose logs may have entries of format 3. An older node would take these
 /// for damage, and refuses the folder by this number.
 pub const FORMAT_UPGRADED: u32 = 3;
+
+/// The version of a folder whose logs may have ranks.
+pub const FORMAT_RANKED: u32 = 4;
 
 pub const FILE: &str = "manifest.json";
 
@@ -117,20 +139,36 @@ impl Manifest {
         let malformed = |error: serde_json::Error| ManifestError::Malformed(error.to_string());
         // Read the format first: a newer one may have other fields.
         let Versioned { format } = serde_json::from_str(&text).map_err(malformed)?;
-        if !(1..=u64::from(FORMAT_UPGRADED)).contains(&format) {
+        if !(1..=u64::from(FORMAT_RANKED)).contains(&format) {
             return Err(ManifestError::OtherFormat { found: format });
         }
         let manifest: Self = serde_json::from_str(&text).map_err(malformed)?;
+        serde_json::from_str::<LaterFields>(&text).map_err(malformed)?;
         if manifest.shards == 0 {
             return Err(ManifestError::Malformed("`shards` starts at 1".into()));
         }
         Ok(Some(manifest))
     }
 
-    /// Writes the manifest of the folder `dir`, so that it survives a power cut.
+    /// Writes the manifest of the folder `dir`, so that it survives a power cut. The rank level in
+    /// the file stays.
     pub fn write(&self, dir: &Path) -> Result<(), ManifestError> {
+        self.write_with(dir, stored_rank_level(dir)?)
+    }
+
+    /// The same with another rank level.
+    pub(super) fn write_with(
+        &self,
+        dir: &Path,
+        rank_level: Option<Level>,
+    ) -> Result<(), ManifestError> {
         let fresh = dir.join(FRESH_FILE);
-        let mut text = serde_json::to_vec_pretty(self).map_err(io::Error::from)?;
+        let rank_level = rank_level.map(NamedLevel);
+        let stored = Stored {
+            manifest: self,
+            later: LaterFields { rank_level },
+        };
+        let mut text = serde_json::to_vec_pretty(&stored).map_err(io::Error::from)?;
         text.push(b'\n');
         let mut file = private_file(&fresh, true)?;
         file.write_all(&text)?;
@@ -138,6 +176,16 @@ impl Manifest {
         fs::rename(&fresh, dir.join(FILE))?;
         sync_folder(dir)?;
         Ok(())
+    }
+
+    /// The rank level of the folder `dir`, which has this manifest.
+    pub fn rank_level(&self, dir: &Path) -> Result<Level, ManifestError> {
+        Ok(stored_rank_level(dir)?.unwrap_or(match self.level {
+            Level::Joining => Level::Joining,
+            _ if self.format == FORMAT_RANKED => Level::New,
+            // The node was in a ring without ranks.
+            _ => Level::Compatible,
+        }))
     }
 
     /// The high bits of the node's id, which each of its segments names.
@@ -199,23 +247,40 @@ pub(super) fn has_level(dir: &Path) -> bool {
     serde_json::from_str(&text).is_ok_and(|it: serde_json::Value| it.get("level").is_some())
 }
 
-/// Stores the level of the ring in the folder `dir`, unless it has a higher one. A founding is noted
+/// The rank level that the manifest in `dir` states. A missing or malformed file states none.
+fn stored_rank_level(dir: &Path) -> io::Result<Option<Level>> {
+    let text = match input::text(&dir.join(FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        text => text?,
+    };
+    let later: LaterFields = serde_json::from_str(&text).unwrap_or_default();
+    Ok(later.rank_level.map(|it| it.0))
+}
+
+/// Stores the levels of the ring in the folder `dir`, unless it has higher ones. A founding is noted
 /// even then, because another core may have stored the next level first.
-pub(crate) fn raise_level(dir: &Path, level: Level) -> Result<(), ManifestError> {
+pub(crate) fn raise_levels(
+    dir: &Path,
+    level: Level,
+    rank_level: Option<Level>,
+) -> Result<(), ManifestError> {
     // Every core calls this, and may go on only when the file is durable.
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock();
     let mut manifest = Manifest::read(dir)?.ok_or(io::Error::from(io::ErrorKind::NotFound))?;
     let founder = manifest.is_founder() || level == Level::Founding;
-    if level <= manifest.level && founder == manifest.is_founder() {
+    let stored = stored_rank_level(dir)?;
+    if level <= manifest.level && rank_level <= stored && founder == manifest.is_founder() {
         return Ok(());
     }
     manifest.founder = founder;
     manifest.level = manifest.level.max(level);
-    if level.writes_format_3() {
-        manifest.format = FORMAT_UPGRADED;
+    if rank_level.is_some_and(Level::refuses_old) {
+        manifest.format = FORMAT_RANKED;
+    } else if level.writes_format_3() {
+        manifest.format = manifest.format.max(FORMAT_UPGRADED);
     }
-    manifest.write(dir)
+    manifest.write_with(dir, stored.max(rank_level))
 }
 
 /// The folder of a generation below `dir`.
@@ -309,8 +374,8 @@ mod tests {
                 "manifest.json cannot be parsed: missing field `format`",
             ),
             (
-                r#"{"format": 4, "cells": []}"#,
-                "manifest.json has format 4, this version reads formats 1 to 3: use the newer \
+                r#"{"format": 5, "cells": []}"#,
+                "manifest.json has format 5, this version reads formats 1 to 4: use the newer \
                  version of Chordite that wrote it",
             ),
             (
@@ -343,10 +408,32 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             Manifest::first("a:1", "dev", 2).write(dir.path()).unwrap();
             for level in levels {
-                raise_level(dir.path(), level).unwrap();
+                raise_levels(dir.path(), level, None).unwrap();
             }
             let manifest = Manifest::read(dir.path()).unwrap().unwrap();
             assert_eq!((manifest.level, manifest.is_founder()), (New, is_founder));
+        }
+    }
+
+    #[test]
+    fn the_rank_level_decides_on_format_4_and_outlasts_other_changes() {
+        use Level::{Compatible, Joining, New, Upgraded};
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path();
+        let stored = || {
+            let manifest = Manifest::read(dir).unwrap().unwrap();
+            manifest.write(dir).unwrap();
+            (manifest.format, manifest.rank_level(dir).unwrap())
+        };
+        Manifest::first("a:1", "dev", 2).write(dir).unwrap();
+        assert_eq!(stored(), (2, Joining));
+        for (level, rank_level, wanted) in [
+            (New, None, (3, Compatible)),
+            (New, Some(Upgraded), (4, Upgraded)),
+            (Upgraded, Some(Compatible), (4, Upgraded)),
+        ] {
+            raise_levels(dir, level, rank_level).unwrap();
+            assert_eq!(stored(), wanted);
         }
     }
 

@@ -498,18 +498,19 @@ impl Shell {
         }
     }
 
-    /// Blocks the core for two syncs. That happens at most four times in the life of a data folder.
+    /// Blocks the core for two syncs. That happens at most eight times in the life of a data folder.
     #[cold]
     fn store_level(&self, level: Level) {
+        let (rank_level, has_ranks) = self.look(|core| (core.rank_level(), core.has_ranks()));
         if self.number == 0 && level.refuses_old() {
-            tracing::info!("the ring writes format 3");
+            tracing::info!("the ring writes format {}", 3 + u8::from(has_ranks));
         } else if self.number == 0 && level == Level::Compatible {
             tracing::warn!(
                 "the ring has hosts of format 2: it stores no long names until `chordite upgrade`"
             );
         }
         if let Some(dir) = &self.data_dir
-            && let Err(error) = manifest::raise_level(dir, level)
+            && let Err(error) = manifest::raise_levels(dir, level, rank_level)
         {
             let reason = format!("cannot store the level of the ring in {error}");
             self.input(|core, now| core.handle_lost_log(&reason, now));

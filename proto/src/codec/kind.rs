@@ -33,6 +33,9 @@
 //! Only in a ring with ranks:
 //! 110 RankedAsk   111 RankedReply   112 RankedAppend   113 Probes   114 Confirmed
 //!
+//! Only for peers that know format 4:
+//! 115  RankLevel
+//!
 //! Only with `routing = kademlia`:
 //! 100  FindNode       101  Nodes
 //! ```
@@ -172,6 +175,8 @@ pub const RANKED_APPEND: u8 = 112;
 pub const PROBES: u8 = 113;
 /// [`crate::message::probe::Confirmed`].
 pub const CONFIRMED: u8 = 114;
+/// The rank level of a ring, which [`super::decode_rank_level`] reads.
+pub const RANK_LEVEL: u8 = 115;
 
 /// The kind of a message.
 #[inline]
@@ -308,6 +313,7 @@ pub const fn name(kind: u8) -> &'static str {
         GET_SUMMARY => "GetSummary",
         SUMMARY => "Summary",
         LEVEL => "Level",
+        RANK_LEVEL => "RankLevel",
         SCAN => "Scan",
         PAGE => "Page",
         GET_CLOCK => "GetClock",

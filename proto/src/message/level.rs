@@ -2,6 +2,9 @@
 //!
 //! An old node can become the server of any slot, and would drop the fields that it does not know.
 //! So the whole ring changes its level at once, and refuses old nodes from then on.
+//!
+//! A ring with `minority = refuse` has a second level, the *rank level*. It has the same steps for
+//! format 4, whose copies have ranks. There, an old node is one that knows only format 3.
 
 use crate::peer::NodeName;
 
@@ -11,6 +14,9 @@ pub const FEATURE_FORMAT_3: u64 = 1;
 /// The bit of `Hello::features` of a node with `minority = refuse`. Nodes that differ in it refuse
 /// each other.
 pub const FEATURE_MAJORITY: u64 = 2;
+
+/// The bit of `Hello::features` of a node that knows format 4 and its messages.
+pub const FEATURE_FORMAT_4: u64 = 1 << 18;
 
 /// The level of its ring, as a node knows it. It only ever rises.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]

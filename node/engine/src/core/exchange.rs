@@ -12,7 +12,6 @@ use proto::frame::Frame;
 
 use proto::message::copies::Reply;
 use proto::message::health::ClockState;
-use proto::message::level::{Level, LevelReport};
 use proto::message::scan::{Page, Scan};
 
 use proto::message::{
@@ -23,12 +22,13 @@ use proto::peer::{NodeName, Peer};
 
 use proto::time::Now;
 
+use super::formats;
 use super::frames::Sender;
-use super::{Core, NO_LINK, TAG_COPIES, TAG_HEALTH, TAG_LEVEL, TAG_ROSTER, TAG_SCAN};
+use super::{Core, NO_LINK, TAG_COPIES, TAG_HEALTH, TAG_ROSTER, TAG_SCAN};
 use crate::clock::RingClock;
 use crate::dispatch::{self, Detour};
 use crate::gateway::{GatewayOutput, Wanted};
-use crate::levels::{LevelOutput, Levels};
+use crate::levels::Levels;
 use crate::mail::{Mail, Parcel, SharedView};
 use crate::operators::{AdminAnswer, OperatorsOutput};
 use crate::output::Output;
@@ -153,9 +153,9 @@ impl Core {
             Mail::Missed(to, span, slots) => self.owner.handle_missed(to, span, slots),
             Mail::Ward(host) => self.owner.add_ward(host),
             Mail::Level(level) => {
-                self.owner.handle_level(level, self.now);
                 self.levels.raise(level);
-                self.drain_levels();
+                formats::drain(self);
+                self.owner.handle_level(level, self.now);
             }
             Mail::Clock(verdict) => {
                 self.steer_clock(|clock, now| clock.handle_verdict(verdict, now));
@@ -203,7 +203,7 @@ impl Core {
                     let refused = Message::CopiesReply(Reply::Failed);
                     self.outbox.reply(*reply, &refused);
                 }
-                matches!(header.kind, kind::LEVEL | kind::PROBES)
+                matches!(header.kind, kind::LEVEL | kind::RANK_LEVEL | kind::PROBES)
             }
             Mail::Reply { frames, .. } => codec::frames(frames)
                 .flatten()
@@ -472,8 +472,7 @@ impl Core {
         ring.note_drained(Ring::poll_timeout);
         if let Some(view) = view {
             if view.is_serving() && view.hops.is_empty() {
-                self.levels.raise(Level::Founding);
-                self.drain_levels();
+                formats::found(self);
             }
             if view.own != self.view.own {
                 self.take_neighbours(&view);
@@ -718,37 +717,6 @@ impl Core {
             self.owner.keep_expired(false);
         }
         self.hold = hold;
-    }
-
-    /// Call this right after an input to the levels: all later outputs may depend on these.
-    pub(super) fn drain_levels(&mut self) {
-        let own = self.config.core;
-        while let Some(output) = self.levels.poll_output() {
-            match output {
-                LevelOutput::Risen(level) => {
-                    self.outbox.levels.push_back(level);
-                    self.owner.handle_level(level, self.now);
-                    for core in (0..self.config.cores).filter(|core| *core != own) {
-                        self.outbox.mail(core, Mail::Level(level));
-                    }
-                }
-                LevelOutput::Ask(host) => {
-                    let (id, message) = self.level_request();
-                    self.outbox.send(&host, id, &message);
-                }
-            }
-        }
-    }
-
-    pub(super) fn level_request(&self) -> (RequestId, Message<'static>) {
-        let report = LevelReport {
-            level: self.levels.own(),
-            lost: Vec::new(),
-        };
-        (
-            RequestId::of(self.config.core, TAG_LEVEL, 0, 0),
-            Message::Level(report),
-        )
     }
 
     fn drain_scans(&mut self) -> bool {

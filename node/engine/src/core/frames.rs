@@ -24,11 +24,11 @@ use smallvec::SmallVec;
 use thiserror::Error;
 
 use super::exchange::for_ring;
-use super::paths;
 use super::{
     Core, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_OPERATION, TAG_PEERS, TAG_RING,
     TAG_ROSTER, TAG_ROUTER, TAG_SCAN,
 };
+use super::{formats, paths};
 use crate::dispatch;
 use crate::gateway::PASSED_TAGS;
 use crate::levels::TooOld;
@@ -68,7 +68,8 @@ impl Sender<'_> {
 }
 
 impl Core {
-    /// Any host can be a peer. Call this after [`Core::restore_level`], and before any input.
+    /// Any host can be a peer. Call this after [`Core::restore_level`], and before
+    /// [`Core::set_doubt_rules`] and any input.
     pub const fn set_open(&mut self, is_open: bool) {
         self.levels.is_open = is_open;
         self.peers.is_open = is_open;
@@ -86,8 +87,7 @@ impl Core {
         features: u64,
         is_dialled: bool,
     ) -> Result<(), TooOld> {
-        self.levels.handle_hello(name, features, is_dialled)?;
-        self.drain_levels();
+        formats::greet(self, name, features, is_dialled)?;
         if is_dialled {
             self.owner.handle_streams(name, streams_of(features));
             if let Some(roster) = &mut self.roster {
@@ -122,7 +122,7 @@ impl Core {
     /// writes after it. Also removes the messages that the peer is too old for.
     pub fn remove_given_up(&mut self, peer: &NodeName, frames: &mut Vec<u8>) {
         let mut kept = Vec::with_capacity(frames.len());
-        let mut level = Some(self.level_request());
+        let mut is_level_told = false;
         for frame in codec::frames(frames).map_while(Result::ok) {
             let kind = frame.header.kind;
             // Streams and tunnels end with their links.
@@ -131,13 +131,15 @@ impl Core {
                 kind::APPEND | kind::RANKED_APPEND | kind::PROBES | kind::TUNNEL
             );
             let is_too_new = kind::needs_format_3(kind) && self.levels.is_old(peer)
+                || kind == kind::RANK_LEVEL && self.rank_levels.is_old(peer)
                 || matches!(kind, kind::RUMOUR | kind::SLOTS) && !self.peers.is_linked(peer);
             if is_over || is_too_new {
                 continue;
             }
-            // A peer that has missed the upgrade would drop the names.
-            if let Some((id, level)) = level.take_if(|_| kind::needs_upgrade(kind)) {
-                codec::encode(&mut kept, id, &level);
+            // A peer that has missed the upgrade would drop the names, and keep no ranks.
+            if !is_level_told && (kind::needs_upgrade(kind) || kind::needs_ranks(kind)) {
+                is_level_told = true;
+                kept.extend(formats::frames(self, peer));
             }
             if self.is_wanted(&frame.header, peer) {
                 kept.extend_from_slice(frame.bytes);
@@ -240,7 +242,7 @@ impl Core {
     fn note_level(&mut self, body: &[u8]) {
         if let Ok(Message::Level(report)) = codec::decode(&self.config.params, kind::LEVEL, body) {
             self.levels.handle_level(report.level);
-            self.drain_levels();
+            formats::drain(self);
         }
     }
 
@@ -290,6 +292,7 @@ impl Core {
                 kind::CONFIRMED => self.take_confirmed(from, frame.body),
                 kind::SLOTS => self.take_slot_answers(from, frame.body),
                 kind::REPORT => self.take_report(from, frame.body),
+                kind::RANK_LEVEL => formats::take_rank_answer(self, from, frame.body),
                 kind::RUMOUR | kind::TUNNEL => paths::take_answer(self, from, frame),
                 _ => Err(error.into()),
             },
@@ -371,7 +374,7 @@ impl Core {
             TAG_LEVEL | TAG_SCAN => match message {
                 Message::Level(report) => {
                     self.levels.handle_answer(from, report);
-                    self.drain_levels();
+                    formats::drain(self);
                 }
                 Message::Page(page) => self.scans.handle_page(request, from, page, now),
                 _ => self.counters.stray_answers += 1,
@@ -434,6 +437,9 @@ impl Core {
                 self.take_ranked(sender, header.kind, body)
             }
             Err(_) if header.kind == kind::REPORT => self.answer_report(sender, body),
+            Err(_) if header.kind == kind::RANK_LEVEL => {
+                formats::take_rank_level(self, sender, body)
+            }
             Err(_) if matches!(header.kind, kind::RUMOUR | kind::TUNNEL) => {
                 paths::take_request(self, sender, header.kind, body)
             }

@@ -8,6 +8,7 @@ use proto::message::stream::streams_of;
 use proto::message::{Message, ReplyTo, RequestId, Role};
 use proto::peer::NodeName;
 
+use super::formats;
 use super::frames::{BrokenRule, Sender};
 use super::{Core, NO_LINK, TAG_CARRIED, TAG_COPIES, TAG_PEERS};
 use crate::gateway::OWN_LINK;
@@ -276,11 +277,10 @@ fn carry_out(core: &mut Core, output: PeersOutput) {
         } => {
             if core.peers.is_relayed(&host) {
                 // A witness names only hosts that are not too old.
-                let _ = core.levels.handle_hello(&host, features, true);
+                let _ = formats::greet(core, &host, features, true);
             } else {
-                core.levels.handle_up(&host);
+                formats::steer(core, |levels| levels.handle_up(&host));
             }
-            core.drain_levels();
             core.owner.handle_streams(&host, streams_of(features));
             core.owner.handle_up(&host, is_back, now);
             if let Some(roster) = &mut core.roster {
@@ -307,7 +307,7 @@ fn lose(core: &mut Core, host: &NodeName) {
         close(core, Some(origin));
     }
     core.operators.handle_unreachable(host);
-    core.levels.handle_unreachable(host);
+    formats::steer(core, |levels| levels.handle_unreachable(host));
     if let Some(roster) = &mut core.roster {
         roster.handle_unreachable(host);
     }

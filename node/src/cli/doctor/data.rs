@@ -9,6 +9,7 @@ use node::data::folder::{self, DataFolderError};
 use node::data::keys::Keys;
 use node::data::manifest::Manifest;
 use node::exit::Exit;
+use proto::message::level::Level;
 
 use super::{Finding, running};
 use crate::cli::failure::Failure;
@@ -22,8 +23,21 @@ pub(super) fn examine(config: &Config, dir: &Path, node: Option<&Process>) -> Ve
         nearest = parent;
     }
     let mut findings = vec![folder(config, dir, &nearest, node)];
+    findings.extend(format(config, dir));
     findings.extend(room(config, &nearest));
     findings
+}
+
+/// Warns if the ring could have format 4, and was not upgraded to it.
+fn format(config: &Config, dir: &Path) -> Option<Finding> {
+    let rank_level = Manifest::read(dir).ok()??.rank_level(dir).ok()?;
+    (config.allows_ranks() && rank_level == Level::Compatible).then(|| {
+        Finding::warn(
+            "format",
+            "the ring has minority = refuse, but is not linearizable before format 4".to_owned(),
+            "install this version on all hosts, then run `chordite upgrade`",
+        )
+    })
 }
 
 /// Checks the folder itself. The node creates a missing folder, and missing parents.

@@ -204,7 +204,7 @@ impl Report<'_> {
                 format!(
                     "The ring still has {risk}. With three hosts or more, refuse prevents that.\n\
                  When the new hosts have joined, run `{}` and the commands that it prints.\n\
-                 They restart the whole ring, and keep its data.\n",
+                 They restart the whole ring, and keep its data. Then run `chordite upgrade`.\n",
                     self.init("--update --set minority=refuse")
                 )
             }

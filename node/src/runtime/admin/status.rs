@@ -31,8 +31,10 @@ pub(super) struct NodeStatus {
     delay: Option<DelayStatus>,
     finger_bits: u8,
     lookup_shortcuts: bool,
-    /// The format of new records: 2 until the ring is upgraded.
+    /// The format of new records: 2 until the ring is upgraded, and 4 if its copies have ranks.
     format: u8,
+    /// The way to format 4, while a ring with `minority = refuse` lacks it.
+    format_advice: Option<&'static str>,
     stabilize_interval_ms: u128,
     replication: u8,
     virtual_nodes_max: u16,
@@ -158,7 +160,13 @@ impl NodeStatus {
             delay: DelayStatus::of(config),
             finger_bits: config.finger_bits,
             lookup_shortcuts: config.lookup_shortcuts,
-            format: 2 + u8::from(reports.iter().all(|core| core.level.writes_format_3())),
+            format: 2
+                + u8::from(reports.iter().all(|core| core.level.writes_format_3()))
+                + u8::from(reports.iter().all(|core| core.has_ranks)),
+            format_advice: reports.iter().all(|core| core.awaits_upgrade).then_some(
+                "the ring is not linearizable before format 4: install this version on all \
+                     hosts, then run `chordite upgrade`",
+            ),
             stabilize_interval_ms: config.stabilize_interval.as_millis(),
             replication: config.replication,
             virtual_nodes_max: config.virtual_nodes_max,

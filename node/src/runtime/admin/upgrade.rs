@@ -1,5 +1,6 @@
-//! `POST /upgrade`: switches the whole ring to format 3, if every host is there and knows it, and
-//! all copies are complete. The upgrade marks these copies as the known ones.
+//! `POST /upgrade`: switches the whole ring to format 3, or with `minority = refuse` to format 4, if
+//! every host is there and knows it, and all copies are complete. The upgrade marks these copies as
+//! the known ones.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use proto::peer::NodeName;
 use serde::Deserialize;
 
 use super::{Refusal, bad, bad_query, hosts};
+use crate::data::manifest::{FORMAT_RANKED, FORMAT_UPGRADED};
 use crate::engine::core::Core;
 use crate::engine::levels::Levels;
 use crate::engine::operators::member::RingMember;
@@ -52,15 +54,18 @@ pub(super) async fn post(
     excused.push(own);
 
     let levels = answers(&node, Core::ask_levels, &others, Level::Joining).await?;
-    let obstacles = levels.obstacles(&others, &node.current().config.bootstrapper, &excused);
-    let mut reasons: BTreeSet<_> = obstacles.iter().map(ToString::to_string).collect();
+    let expected = node.current().config.bootstrapper.clone();
+    let obstacles = levels
+        .iter()
+        .flat_map(|it| it.obstacles(&others, &expected, &excused));
+    let mut reasons: BTreeSet<_> = obstacles.map(|it| it.to_string()).collect();
     // A host whose disk is full could not store the level.
     let unfit = members
         .iter()
         .filter(|it| it.phase != "member" || it.host_state() == "read-only");
     reasons.extend(unfit.map(|it| format!("{} is {}", it.node, it.host_state())));
     reasons.extend(not_level(&members));
-    if levels.own() < Level::Upgraded && !reasons.is_empty() {
+    if levels.iter().any(|it| it.own() < Level::Upgraded) && !reasons.is_empty() {
         let why = format!(
             "the ring is not upgraded: {}",
             Vec::from_iter(reasons).join("; ")
@@ -71,7 +76,7 @@ pub(super) async fn post(
     let levels = answers(&node, Core::upgrade, &others, Level::Upgraded).await?;
     if let Some(host) = others
         .iter()
-        .find(|it| levels.of(it) != Some(Level::Upgraded))
+        .find(|host| levels.iter().any(|it| it.of(host) != Some(Level::Upgraded)))
     {
         let why = format!(
             "the ring is upgraded, but {host} has not confirmed it: it follows when it is back"
@@ -82,8 +87,13 @@ pub(super) async fn post(
     tokio::time::sleep(LEVEL_PAUSE).await;
     let lacking = not_level(&level_hosts(&node).await?);
     Ok(if lacking.is_empty() {
-        let said = "the ring is upgraded: it writes format 3, and refuses older nodes\n";
-        (StatusCode::OK, said.into())
+        let format = match node.current().config.allows_ranks() {
+            true => FORMAT_RANKED,
+            false => FORMAT_UPGRADED,
+        };
+        let said =
+            format!("the ring is upgraded: it writes format {format}, and refuses older nodes\n");
+        (StatusCode::OK, said)
     } else {
         (
             StatusCode::ACCEPTED,
@@ -119,20 +129,24 @@ fn not_level(members: &[RingMember]) -> Vec<String> {
     first.filter_map(reason).collect()
 }
 
-/// Lets core 0 tell its level, and waits a while for answers of at least `level`.
+/// Lets core 0 tell its levels, and waits a while for answers of at least `level`.
 async fn answers(
     node: &Node,
     tell: fn(&mut Core),
     hosts: &[NodeName],
     level: Level,
-) -> Result<Levels, NoAnswer> {
+) -> Result<Vec<Levels>, NoAnswer> {
     let deadline = Instant::now() + PATIENCE;
     let mut tell = Some(tell);
     loop {
         let levels = node
             .ask(0, |reply| Call::Levels(tell.take(), reply))
             .await?;
-        let is_known = |host| levels.is_old(host) || levels.of(host) >= Some(level);
+        let is_known = |host| {
+            levels
+                .iter()
+                .all(|it| it.is_old(host) || it.of(host) >= Some(level))
+        };
         if hosts.iter().all(is_known) || Instant::now() >= deadline {
             return Ok(levels);
         }

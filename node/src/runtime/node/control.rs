@@ -60,8 +60,8 @@ pub(crate) enum Call {
     Tally(Slot, oneshot::Sender<Option<Tally>>),
     /// Ask a core of any host for its slots in doubt.
     Inquire(Inquiry, oneshot::Sender<AdminAnswer>),
-    /// Report the levels of the node and its peers, perhaps after a command about them.
-    Levels(Option<fn(&mut Core)>, oneshot::Sender<Levels>),
+    /// Report the levels of the node and its peers, then any rank levels, perhaps after a command.
+    Levels(Option<fn(&mut Core)>, oneshot::Sender<Vec<Levels>>),
     /// Report the core's counts and figures.
     Report(oneshot::Sender<CoreReport>),
     /// Give the core's part in the summary of the node.
@@ -143,7 +143,8 @@ pub(crate) struct Health {
     pub(crate) memory: ShardMemory,
     /// Writes refused at `memory_max` since the start.
     pub(crate) refused_full: u64,
-    pub(crate) level: Level,
+    /// Whether the ring was founded with a format that is not final yet.
+    pub(crate) has_new_format: bool,
     pub(crate) doubt: DoubtReport,
 }
 
@@ -161,7 +162,8 @@ impl Health {
             is_replicated: core.replica().replication() > 1 && core.replica().places().has_others(),
             memory: core.shard().memory(),
             refused_full: core.shard().counters().refused_full,
-            level: core.levels().own(),
+            has_new_format: core.levels().own() == Level::New
+                || core.rank_level() == Some(Level::New),
             doubt: core.doubt_report(),
         }
     }
@@ -180,6 +182,9 @@ pub(crate) struct CoreReport {
     /// Whether the node and its neighbours agree. Only core 0, which holds the ring, knows it.
     pub(crate) is_settled: bool,
     pub(crate) level: Level,
+    pub(crate) has_ranks: bool,
+    /// Whether the ring could have ranks, and gets them only by `chordite upgrade`.
+    pub(crate) awaits_upgrade: bool,
     pub(crate) counters: Counters,
     pub(crate) copies: CopiesReport,
     pub(crate) doubt: DoubtReport,
@@ -263,6 +268,10 @@ impl CoreReport {
                 exclusion: core.roster().and_then(|it| it.exclusion(shell.last_turn())),
                 is_settled: core.ring().is_some_and(Ring::is_settled),
                 level: core.levels().own(),
+                has_ranks: core.has_ranks(),
+                awaits_upgrade: core.rank_level().is_some_and(|it| {
+                    it == Level::Compatible || it < Level::New && core.levels().own().refuses_old()
+                }),
                 counters: core.counters(),
                 copies: core.copies_report(),
                 doubt: core.doubt_report(),
@@ -392,7 +401,10 @@ pub(crate) async fn serve(
                     // The level is stored before it is reported.
                     shell.settle_decided();
                 }
-                let _ = reply.send(shell.look(|core| core.levels().clone()));
+                let _ = reply.send(shell.look(|core| {
+                    let both = [Some(core.levels()), core.rank_levels()];
+                    both.into_iter().flatten().cloned().collect()
+                }));
             }
             Call::Report(reply) => {
                 let _ = reply.send(CoreReport::of(connections));

@@ -43,6 +43,7 @@ impl Startup {
             .data
             .as_ref()
             .is_some_and(|it| it.manifest().is_founder());
+        let rank_level = self.data.as_ref().map(DataFolder::rank_level);
         for (shard, worker) in (0..).zip(self.go.drain(..)) {
             let folder = self.data.as_ref().map(|data| data.shard_path(shard));
             let encryption = keys::encryption(self.data.as_ref().and_then(|it| it.keys().current))
@@ -51,6 +52,7 @@ impl Startup {
                 folder,
                 encryption,
                 is_founder,
+                rank_level: rank_level.unwrap_or_default(),
             });
         }
         let reports = self.recover(node, since).await?;

@@ -4,7 +4,6 @@
 use std::time::{Duration, Instant};
 
 use proto::chord::FoundingRule;
-use proto::message::level::Level;
 use proto::message::report::Vitals;
 use tokio::time::timeout;
 
@@ -73,9 +72,9 @@ async fn sum_up(
     .await?;
     doubt_log.look(doubt, exclusion.as_deref());
 
-    // A new ring gives way to a host of format 2, because its hosts may be the emptied part of that
+    // A new ring gives way to a host of an older format, because its hosts may be the emptied part of that
     // host's ring. These rules exclude that, so the format becomes final.
-    let is_format_open = shards[0].level == Level::New
+    let is_format_open = shards[0].has_new_format
         && matches!(
             config.founding_rule(),
             FoundingRule::All | FoundingRule::Never
@@ -83,12 +82,9 @@ async fn sum_up(
     // Only these two steps need the reports, which cost a pass over all slots.
     if (misses_hosts || is_format_open) && node.reports().await?.iter().all(is_in_sync) {
         node.input(Core::handle_in_sync).await?;
-        node.input(move |core, _| {
-            if is_format_open && core.levels().own() == Level::New {
-                core.upgrade();
-            }
-        })
-        .await?;
+        if is_format_open {
+            node.input(|core, _| core.confirm_formats()).await?;
+        }
     }
     Ok(())
 }

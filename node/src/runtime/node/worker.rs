@@ -87,6 +87,8 @@ pub(crate) struct Go {
     pub(crate) encryption: Option<Encryption>,
     /// Whether an earlier process has founded the ring.
     pub(crate) is_founder: bool,
+    /// The ring's rank level in the data folder.
+    pub(crate) rank_level: Level,
 }
 
 /// The result of reading a shard's log.
@@ -134,6 +136,7 @@ impl Worker {
             folder,
             encryption,
             is_founder,
+            rank_level,
         }: Go,
         driver: Driver,
     ) -> bool {
@@ -153,6 +156,7 @@ impl Worker {
         };
         let mut core = Core::new(self.core);
         core.restore_level(self.level);
+        core.restore_rank_level(rank_level);
         if is_founder {
             core.restore_founder();
         }

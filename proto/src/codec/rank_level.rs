@@ -1,0 +1,40 @@
+//! Encodes and decodes the rank level of a ring. Request and answer have the body of `Level`,
+//! without hosts.
+
+use rkyv::api::low::access;
+use rkyv::rancor::Failure;
+
+use super::code::Code;
+use super::encode::{append, end_frame};
+use super::{DecodeError, kind};
+use crate::frame::Header;
+use crate::message::RequestId;
+use crate::message::level::Level;
+use crate::wire;
+
+/// The whole frame that tells a rank level.
+#[must_use]
+pub fn encode_rank_level(request: RequestId, level: Level) -> Vec<u8> {
+    let header = Header {
+        kind: kind::RANK_LEVEL,
+        flags: 0,
+        request,
+        body_len: 0,
+    };
+    let (level, lost) = (level.to_byte(), "");
+    let mut frame = Vec::new();
+    header.write(&mut frame);
+    append(&mut frame, &wire::Level { level, lost });
+    end_frame(&mut frame, 0);
+    frame
+}
+
+/// Reads the body of a frame of the kind `RankLevel`.
+pub fn decode_rank_level(body: &[u8]) -> Result<Level, DecodeError> {
+    let told = access::<wire::ArchivedLevel<'_>, Failure>(body).ok();
+    told.and_then(|it| Level::from_byte(it.level))
+        .ok_or(DecodeError::Malformed {
+            kind: kind::RANK_LEVEL,
+            len: body.len(),
+        })
+}
