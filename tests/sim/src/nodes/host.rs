@@ -34,6 +34,8 @@ pub(super) struct Host {
     pub(super) drives: Vec<Drive>,
     /// The level in its manifest.
     pub(super) level: Level,
+    /// The rank level in its manifest.
+    pub(super) rank_level: Level,
     /// Whether its manifest says that it has founded a ring.
     pub(super) is_founder: bool,
     /// The nodes through which its last process was to join.
@@ -178,6 +180,7 @@ impl Host {
             last: drives.iter().map(|_| None).collect(),
             drives,
             level: Level::Joining,
+            rank_level: Level::Joining,
             is_founder: false,
             bootstrap: Vec::new(),
             is_memory_full: false,

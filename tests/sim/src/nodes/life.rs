@@ -46,6 +46,7 @@ impl World {
                 ring.want_hosts(self.setup.copies + 1);
             }
             core.restore_level(self.hosts[node].level);
+            core.restore_rank_level(self.hosts[node].rank_level);
             if let Some(config) = self.setup.kademlia {
                 core.use_kademlia(config);
             }
@@ -165,6 +166,7 @@ impl World {
         self.tally.count(FaultKind::Wipe);
         self.note(node, None, || "loses its disks");
         self.hosts[node].level = Level::Joining;
+        self.hosts[node].rank_level = Level::Joining;
         self.hosts[node].is_founder = false;
         for core in 0..usize::from(self.setup.cores) {
             self.hosts[node].drives[core] = Drive::new(self.dice.roll());

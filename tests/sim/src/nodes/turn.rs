@@ -12,7 +12,7 @@ use engine::shard::Phase;
 use engine::wal::disk::DiskJob;
 use proto::codec::frames;
 use proto::message::Role;
-use proto::message::level::{FEATURE_FORMAT_3, Level};
+use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, Level};
 use proto::message::peers::FEATURE_PEERS;
 use proto::message::report::FEATURE_REPORTS;
 use proto::message::stream::feature_streams;
@@ -186,7 +186,9 @@ impl World {
                 self.begin_job(from, job);
             }
             Output::Level(level) => {
+                let rank_level = self.seat(from).and_then(|it| it.core.rank_level());
                 let host = &mut self.hosts[usize::from(from.node)];
+                host.rank_level = host.rank_level.max(rank_level.unwrap_or_default());
                 host.level = host.level.max(level);
                 host.is_founder |= level == Level::Founding;
             }
@@ -230,7 +232,11 @@ impl World {
             seat.core.note_time(now);
             let met = seat.core.handle_hello(
                 &peer,
-                FEATURE_FORMAT_3 | FEATURE_REPORTS | FEATURE_PEERS | feature_streams(cores),
+                FEATURE_FORMAT_3
+                    | FEATURE_FORMAT_4
+                    | FEATURE_REPORTS
+                    | FEATURE_PEERS
+                    | feature_streams(cores),
                 is_dialled,
             );
             met.expect("all nodes have the same version");
