@@ -130,7 +130,8 @@ impl Call {
 }
 
 /// The two keys of a transfer.
-pub(crate) const fn accounts(from: usize) -> [usize; 2] {
+#[must_use]
+pub const fn accounts(from: usize) -> [usize; 2] {
     [from % KEYS, (from % KEYS + 1) % KEYS]
 }
 

@@ -3,23 +3,24 @@
 //! Each cut below leaves a history that is linearizable if the whole one is. So the calls that remain
 //! prove the conflict by themselves.
 
-use std::time::Duration;
-
 use loadgen::history::{Call, Entry, State};
 use porcupine_rs::CheckResult;
 
-use crate::model::{Step, check};
+use crate::model::{Limit, Step, check};
 
+/// The result for one object.
 #[derive(PartialEq, Eq, Debug)]
-pub(crate) enum Verdict<'a> {
+pub enum Verdict<'a> {
     Linearizable,
     /// The calls that conflict, in the order in which they were sent.
     Illegal(Vec<&'a Entry>),
+    /// The search has reached its limit. That is no pass.
     Undecided,
 }
 
-/// `limit` is the time for one search.
-pub(crate) fn judge(entries: &[Entry], limit: Duration) -> Verdict<'_> {
+/// Judges all calls on one object. `limit` applies to each search.
+#[must_use]
+pub fn judge(entries: &[Entry], limit: Limit) -> Verdict<'_> {
     let mut steps = Vec::from_iter(entries.iter().filter_map(Step::of));
     steps.sort_by_key(|it| it.entry.sent_us);
     match check(&steps, limit) {
@@ -49,6 +50,19 @@ pub(crate) fn judge(entries: &[Entry], limit: Duration) -> Verdict<'_> {
         }
     }
     Verdict::Illegal(steps.iter().map(|it| it.entry).collect())
+}
+
+/// Describes the calls of [`Verdict::Illegal`], one a line.
+#[must_use]
+pub fn describe(conflict: &[&Entry]) -> String {
+    let line = |entry: &&Entry| {
+        let [sent, ended] = [entry.sent_us, entry.ended_us].map(|it| it as f64 / 1e6);
+        let (node, call, outcome) = (entry.node.escape_debug(), entry.call, &entry.outcome);
+        format!("  {sent:9.4} to {ended:9.4} s  through {node}  {call}: {outcome}\n")
+    };
+    let name = conflict.first().map_or("", |it| &it.object).escape_debug();
+    let lines = String::from_iter(conflict.iter().map(line));
+    format!("{name} is not linearizable. No order of these calls explains their answers:\n{lines}")
 }
 
 /// The history as it was at a time.
@@ -114,11 +128,13 @@ const REMOVALS_MAX: usize = 200;
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use loadgen::history::Outcome;
 
     use super::*;
 
-    const LIMIT: Duration = Duration::from_secs(60);
+    const LIMIT: Limit = Limit::Steps(1_000_000);
 
     fn answer(values: &[i64]) -> Outcome {
         Outcome::Answer(values.iter().copied().map(Some).collect())
@@ -218,9 +234,11 @@ mod tests {
     }
 
     #[test]
-    fn a_search_that_does_not_end_in_time_is_no_pass() {
+    fn a_search_that_reaches_its_limit_is_no_pass() {
         let writes = (1..=60).map(|value| (Call::Set(value), timeout()));
         let calls = history(writes.chain([(Call::Get, answer(&[0]))]));
-        assert_eq!(judge(&calls, Duration::from_millis(10)), Verdict::Undecided);
+        for limit in [Limit::Time(Duration::from_millis(10)), Limit::Steps(1_000)] {
+            assert_eq!(judge(&calls, limit), Verdict::Undecided);
+        }
     }
 }

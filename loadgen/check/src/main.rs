@@ -1,17 +1,13 @@
 //! The program behind `loadgen check`: reads a history, and judges each of its objects.
 
-mod conflict;
-mod model;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
 
+use checker::{Limit, NEVER, Verdict, describe, judge};
 use clap::Parser;
 use loadgen::commands::check::CheckArgs;
 use loadgen::history::{Entry, Outcome};
-
-use self::conflict::Verdict;
 
 /// Check whether a history is linearizable. `loadgen check` runs this program
 #[derive(Parser)]
@@ -33,7 +29,7 @@ fn main() -> ExitCode {
     let (mut illegal, mut undecided) = (0, 0);
     for (name, entries) in &objects {
         let name = name.escape_debug();
-        match conflict::judge(entries, arguments.timeout()) {
+        match judge(entries, Limit::Time(arguments.timeout())) {
             Verdict::Linearizable => {}
             Verdict::Undecided => {
                 undecided += 1;
@@ -41,10 +37,7 @@ fn main() -> ExitCode {
             }
             Verdict::Illegal(conflict) => {
                 illegal += 1;
-                println!(
-                    "{name} is not linearizable. No order of these calls explains their answers:"
-                );
-                conflict.into_iter().for_each(show);
+                print!("{}", describe(&conflict));
             }
         }
     }
@@ -76,7 +69,7 @@ fn read(path: &Path) -> Result<BTreeMap<String, Vec<Entry>>, String> {
         let entry: Entry = serde_json::from_str(line).map_err(|error| {
             format!("line {number} is no call as `loadgen churn --history` writes it ({error})")
         })?;
-        if entry.ended_us < entry.sent_us || entry.ended_us >= model::NEVER {
+        if entry.ended_us < entry.sent_us || entry.ended_us >= NEVER {
             return Err(format!(
                 "line {number}: ended_us is before sent_us, or too large"
             ));
@@ -88,12 +81,6 @@ fn read(path: &Path) -> Result<BTreeMap<String, Vec<Entry>>, String> {
         return Err("no call has an answer, so there is nothing to check".to_owned());
     }
     Ok(objects)
-}
-
-fn show(entry: &Entry) {
-    let [sent, ended] = [entry.sent_us, entry.ended_us].map(|it| it as f64 / 1e6);
-    let (node, call, outcome) = (entry.node.escape_debug(), entry.call, &entry.outcome);
-    println!("  {sent:9.4} to {ended:9.4} s  through {node}  {call}: {outcome}");
 }
 
 const EXIT_ILLEGAL: u8 = 1;

@@ -1,9 +1,19 @@
 //! An object as Porcupine sees it.
 
+use std::marker::PhantomData;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use loadgen::history::{Call, Entry, KEYS, Outcome, State};
 use porcupine_rs::{CheckResult, Model, Operation};
+
+/// The bound of one search.
+#[derive(Clone, Copy, Debug)]
+pub enum Limit {
+    Time(Duration),
+    /// The number of calls that the search may try. The verdict is then the same on every machine.
+    Steps(u64),
+}
 
 /// A call that may have had an effect, or has seen one.
 #[derive(Clone, Copy)]
@@ -42,22 +52,46 @@ impl<'a> Step<'a> {
 }
 
 /// Whether some order of the steps agrees with their times and their answers.
-pub(crate) fn check(steps: &[Step<'_>], limit: Duration) -> CheckResult {
-    let operation = |step: &Step<'_>| Operation::<Object> {
+pub(crate) fn check(steps: &[Step<'_>], limit: Limit) -> CheckResult {
+    let budget = Budget {
+        used: AtomicU64::new(0),
+        max: match limit {
+            Limit::Time(_) => u64::MAX,
+            Limit::Steps(max) => max,
+        },
+    };
+    let operation = |step: &Step<'_>| Operation::<Object<'_>> {
         client_id: None,
         call_time: step.entry.sent_us.cast_signed(),
         return_time: step.ended_us().cast_signed(),
-        op: match (step.start, step.answer) {
-            (Some(state), _) => Op::Start(state),
-            (None, answer) => Op::Call(step.entry.call, answer.map(<[_]>::to_vec)),
-        },
+        op: (
+            &budget,
+            match (step.start, step.answer) {
+                (Some(state), _) => Op::Start(state),
+                (None, answer) => Op::Call(step.entry.call, answer.map(<[_]>::to_vec)),
+            },
+        ),
         metadata: None,
     };
-    porcupine_rs::check_operations_timeout(&Vec::from_iter(steps.iter().map(operation)), limit)
+    let operations = Vec::from_iter(steps.iter().map(operation));
+    match limit {
+        Limit::Time(time) => porcupine_rs::check_operations_timeout(&operations, time),
+        Limit::Steps(_) if porcupine_rs::check_operations(&operations) => CheckResult::Ok,
+        Limit::Steps(max) if budget.used.load(Ordering::Relaxed) > max => CheckResult::Unknown,
+        Limit::Steps(_) => CheckResult::Illegal,
+    }
 }
 
 #[derive(Clone)]
-struct Object;
+struct Object<'a>(PhantomData<&'a Budget>);
+
+/// Porcupine counts no steps, so the model does. It rejects all steps beyond `max`, which ends the
+/// search.
+#[derive(Debug)]
+struct Budget {
+    used: AtomicU64,
+    max: u64,
+}
 
 #[derive(Clone, Debug)]
 enum Op {
@@ -65,16 +99,19 @@ enum Op {
     Call(Call, Option<Vec<Option<i64>>>),
 }
 
-impl Model for Object {
+impl<'a> Model for Object<'a> {
     type State = State;
-    type Op = Op;
+    type Op = (&'a Budget, Op);
     type Metadata = ();
 
     fn init() -> State {
         State::default()
     }
 
-    fn step(state: &State, op: &Op) -> (bool, State) {
+    fn step(state: &State, (budget, op): &Self::Op) -> (bool, State) {
+        if budget.used.fetch_add(1, Ordering::Relaxed) >= budget.max {
+            return (false, *state);
+        }
         match op {
             Op::Start(state) => (true, *state),
             Op::Call(call, answer) => {
@@ -87,4 +124,4 @@ impl Model for Object {
 }
 
 /// The end of a call without an answer. In the last place of the order it has no effect.
-pub(crate) const NEVER: u64 = 1 << 62;
+pub const NEVER: u64 = 1 << 62;

@@ -1,0 +1,8 @@
+//! Judges whether the calls on one object of a [`loadgen::history`] are linearizable. The search is
+//! that of Porcupine.
+
+mod conflict;
+mod model;
+
+pub use self::conflict::{Verdict, describe, judge};
+pub use self::model::{Limit, NEVER};
