@@ -40,6 +40,7 @@ mod turn;
 pub mod watch;
 mod wire;
 mod work;
+pub mod workload;
 pub mod world;
 
 pub use self::clock::HostClock;

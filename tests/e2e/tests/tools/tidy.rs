@@ -73,7 +73,9 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
         ("tests/harness", &["http_client", "proto"], &[]),
         (
             "tests/sim",
-            &["engine", "harness", "input", "loadgen", "node", "proto"],
+            &[
+                "checker", "engine", "harness", "input", "loadgen", "node", "proto",
+            ],
             &[],
         ),
         ("tests/e2e", &[], &["harness", "node", "proto", "sim"]),
@@ -422,6 +424,7 @@ fn internal(manifest: &str, section: &str) -> Vec<&'static str> {
     };
     [
         "bench",
+        "checker",
         "engine",
         "harness",
         "http_client",

@@ -106,6 +106,7 @@ fn print(totals: &Totals) {
         totals.events
     );
     println!("{:?}", totals.history);
+    println!("{}", totals.judged);
     println!("\nfaults");
     for kind in FaultKind::ALL {
         println!(
@@ -144,6 +145,7 @@ fn write(file: &Path, campaign: &Campaign, totals: &Totals) -> anyhow::Result<()
         "times_real_time": totals.speed(),
         "events": totals.events,
         "history": totals.history,
+        "judged": totals.judged,
         "faults": faults.collect::<Map<String, Value>>(),
         "marks_in_seeds": marks.collect::<Map<String, Value>>(),
         "failures": failures.collect::<Vec<Value>>(),

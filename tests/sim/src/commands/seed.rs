@@ -52,6 +52,7 @@ impl Seed {
             outcome.simulated.as_secs_f64(),
             outcome.hash.unwrap_or_default()
         );
+        println!("{}", outcome.judged);
         outcome.verdict.map_err(anyhow::Error::msg)
     }
 

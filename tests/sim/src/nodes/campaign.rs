@@ -12,6 +12,7 @@ use super::history;
 use super::marks::Marks;
 use super::run::{Manner, Outcome, run_seed};
 use super::tally::Tally;
+use super::workload;
 
 /// The seeds to run.
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +38,8 @@ pub struct Totals {
     pub marks: Marks,
     /// Counts of what clients were told and what hosts held.
     pub history: history::Tally,
+    /// Counts of the histories that were checked for linearizability.
+    pub judged: workload::Tally,
     /// Events of all seeds.
     pub events: u64,
     /// Simulated time of all seeds.
@@ -130,6 +133,7 @@ impl Totals {
         self.faults += outcome.faults;
         self.marks += outcome.marks;
         self.history += outcome.history;
+        self.judged += outcome.judged;
         self.events += outcome.events;
         self.simulated += outcome.simulated;
     }

@@ -59,7 +59,7 @@ enum What {
     Delete(WriteId),
     Get,
     Lookup(Id),
-    /// A request on a counter or a lock.
+    /// A request of the ledger or the workload.
     Call,
 }
 
@@ -176,7 +176,7 @@ impl Clients {
         self.ask(world, node, request, What::Lookup(target), sent)
     }
 
-    /// Sends a request on a counter or a lock. [`Clients::poll_heard`] returns its end.
+    /// Sends a request of the ledger or the workload. [`Clients::poll_heard`] returns its end.
     pub(super) fn call(
         &mut self,
         world: &mut World,
@@ -184,7 +184,7 @@ impl Clients {
         node: usize,
         request: Request<Vec<u8>>,
     ) -> Option<Ticket> {
-        let sent = sight(world, history, number_of(&request.key)?);
+        let sent = sight(world, history, number_of(&request.key).unwrap_or(0));
         self.ask(world, node, Question::Key(request), What::Call, sent)
     }
 

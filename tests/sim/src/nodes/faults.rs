@@ -187,12 +187,20 @@ impl Run {
         if self.world.state(node) == NodeState::Serving {
             self.kill(node);
         }
-        self.replace_disks(node);
+        self.lose_disks(node);
     }
 
-    /// Gives new disks to a host that runs no process.
-    pub(super) fn replace_disks(&mut self, node: usize) {
-        if self.world.wipe(node) {
+    /// Replaces disks whose records the ring still counts on.
+    pub(super) fn lose_disks(&mut self, node: usize) {
+        if self.replace_disks(node) {
+            self.note_lost_disks(node);
+        }
+    }
+
+    /// Gives new disks to a host that runs no process. Returns `false` if one runs.
+    pub(super) fn replace_disks(&mut self, node: usize) -> bool {
+        let is_wiped = self.world.wipe(node);
+        if is_wiped {
             self.history.replace(node);
             let book = &mut self.nodes[node];
             book.is_damaged = false;
@@ -200,6 +208,7 @@ impl Run {
             book.lost_weakly = false;
             book.dropped.clear();
         }
+        is_wiped
     }
 
     /// Plans the next start of a node that went down.

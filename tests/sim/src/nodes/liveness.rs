@@ -41,6 +41,7 @@ impl Run {
         }
         self.check_survivors(&core)?;
         self.audit()?;
+        self.read_objects()?;
         self.check_lookups(&core)?;
         self.check_records(&core)?;
         // With little memory, records come and go during a scan.

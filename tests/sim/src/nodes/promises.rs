@@ -127,6 +127,7 @@ impl Run {
     /// An operator accepts the loss of all slots in doubt.
     pub(super) fn accept_loss(&mut self) {
         self.promises.has_accepted_loss = true;
+        self.end_promise();
         for node in 0..self.nodes.len() {
             self.world.tell_all(node, || Input::AcceptLoss);
         }
@@ -236,7 +237,7 @@ impl Run {
     }
 
     /// Whether all hosts are in the ring and reach each other, and all slots are level.
-    fn is_sound(&self) -> bool {
+    pub(super) fn is_sound(&self) -> bool {
         let (world, nodes) = (&self.world, 0..self.nodes.len());
         let answers = |node: usize| {
             let is_cut = nodes.clone().any(|other| world.is_cut(node, other));

@@ -36,6 +36,7 @@ use super::setup::Setup;
 use super::swarm::{Act, Profile, Swarm};
 use super::tally::Tally;
 use super::watch::Watcher;
+use super::workload::{self, Workload};
 use super::world::World;
 use crate::log_oracle::{Found, values_in};
 
@@ -48,6 +49,8 @@ pub struct Outcome {
     pub marks: Marks,
     /// Counts of what clients were told and what hosts held.
     pub history: history::Tally,
+    /// Counts of the history that was checked for linearizability.
+    pub judged: workload::Tally,
     /// Number of simulated events.
     pub events: u64,
     /// Simulated time.
@@ -80,6 +83,7 @@ pub(super) struct Run {
     pub(super) plans: Agenda<Todo>,
     pub(super) is_liveness: bool,
     pub(super) ledger: Ledger,
+    pub(super) workload: Workload,
     pub(super) promises: Promises,
     pub(super) listings: BTreeMap<Ticket, Result<Listing, ScanError>>,
     /// The run stops at this time, even when it is not done.
@@ -132,6 +136,8 @@ pub(super) enum Todo {
     Scan(usize),
     /// Clients use a counter or a lock.
     Call,
+    /// Clients use an object of the workload.
+    Use,
     /// End a node as a part of a restart of the ring.
     End(Act, usize),
     /// A client lists keys amid the faults.
@@ -163,7 +169,11 @@ pub fn run_seed(seed: u64, manner: Manner) -> Outcome {
 
 impl Run {
     fn new(seed: u64) -> Self {
-        let swarm = Swarm::new(seed);
+        Self::of(Swarm::new(seed))
+    }
+
+    pub(super) fn of(swarm: Swarm) -> Self {
+        let seed = swarm.setup.seed;
         let world = World::new(swarm.setup.clone());
         let names = (0..swarm.setup.nodes).map(|node| {
             let peer = Peer::derive(&swarm.setup.params, &Setup::name(node), 0);
@@ -185,6 +195,7 @@ impl Run {
             plans: Agenda::new(),
             is_liveness: false,
             ledger: Ledger::new(keys),
+            workload: Workload::new(&swarm),
             promises: Promises::default(),
             listings: BTreeMap::new(),
             until: Duration::MAX,
@@ -212,9 +223,19 @@ impl Run {
         }
         self.plan(START_OF_CLIENTS, Todo::Call);
         self.plan(START_OF_CLIENTS, Todo::Ask);
+        self.plan(START_OF_CLIENTS, Todo::Use);
     }
 
     fn run(&mut self) -> Result<(), String> {
+        self.begin()?;
+        self.run_to(self.swarm.safety)?;
+        self.count_promises()?;
+        self.live()?;
+        self.judge_objects()
+    }
+
+    /// Founds the ring, and plans the other nodes, the clients and the faults.
+    pub(super) fn begin(&mut self) -> Result<(), String> {
         if self.swarm.is_compatible {
             self.world
                 .hosts
@@ -226,9 +247,7 @@ impl Run {
         self.plan(LOOK_PAUSE, Todo::Look);
         self.open_ledger()?;
         self.plan_all();
-        self.run_to(self.swarm.safety)?;
-        self.count_promises()?;
-        self.live()
+        Ok(())
     }
 
     /// Runs all events and plans up to `end`. Fails with [`STOPPED`] when the run is to stop
@@ -276,6 +295,12 @@ impl Run {
                 self.call_any();
                 let pause = self.around(CALL_PAUSE);
                 self.plan(pause, Todo::Call);
+            }
+            Todo::Use if self.is_liveness || !self.workload.is_active() => {}
+            Todo::Use => {
+                self.use_object();
+                let pause = self.around(use_pause(self.swarm.profile));
+                self.plan(pause, Todo::Use);
             }
             Todo::End(act, node) => self.act(act, node),
             Todo::List(node) => {
@@ -338,7 +363,10 @@ impl Run {
         let waits = is_blank(node) && !self.swarm.may_refound && others.iter().any(may_return);
         let founds = !waits && !others.iter().any(has_ring);
         let is_first = self.world.hosts.iter().all(|host| host.boots == 0);
-        self.promises.was_refounded |= founds && is_blank(node) && !is_first;
+        if founds && is_blank(node) && !is_first {
+            self.promises.was_refounded = true;
+            self.end_promise();
+        }
         let mut mood = self.world.disk(node);
         // A wrong bit in batches that are not attested looks like a torn tail. Do not flip bits in
         // reads when the last process ended before its logs were at rest.
@@ -372,6 +400,7 @@ impl Run {
         }
         while let Some(heard) = self.clients.poll_heard() {
             self.judge_call(&heard)?;
+            self.hear_object(&heard);
         }
         if ring_changed && self.swarm.is_calm {
             self.look_at_calm_ring()?;
@@ -449,7 +478,8 @@ impl Run {
             lasting.map(|key| host.greatest[key]).unwrap_or_default()
         };
         let is_hidden = |key: &Key, version| {
-            if number_of(key).is_some_and(|key| self.ledger.deletes(key)) {
+            let is_lock = number_of(key).is_some_and(|key| self.ledger.deletes(key));
+            if is_lock || self.workload.deletes(key) {
                 return true;
             }
             let key = number_of(key).filter(|key| *key < self.swarm.load.keys);
@@ -508,7 +538,7 @@ impl Run {
         let book = &self.nodes[node];
         if book.is_damaged {
             self.marks.hit(Mark::DamageRefused);
-            self.replace_disks(node);
+            self.lose_disks(node);
         } else if !book.had_disk_faults {
             return Err(format!(
                 "core {core} of node {node} refuses to start: {error}"
@@ -543,6 +573,7 @@ impl Run {
         for account in &self.ledger.accounts {
             records.remove(&name(account.key));
         }
+        records.retain(|key, _| !self.workload.has(key));
         let (at, walls) = (self.world.now(), walls(&self.world));
         self.history.scan(node, &records, at, &walls)
     }
@@ -581,6 +612,7 @@ impl Run {
             faults: *self.world.tally(),
             marks,
             history: tally,
+            judged: self.workload.tally,
             events: self.world.steps(),
             simulated: self.world.now(),
             hash: self.world.digest(),
@@ -593,6 +625,15 @@ impl Run {
 fn dropped_any(core: &Core) -> bool {
     let shard = core.shard();
     shard.counters().dropped_writes > 0 || shard.store().dropped_tombstones() > 0
+}
+
+/// Mean time between two bursts of calls on the objects of the workload. Calls make a seed slower,
+/// so most of them go to the seeds with cuts, in which two hosts compete for a slot.
+const fn use_pause(profile: Profile) -> Duration {
+    Duration::from_millis(match profile {
+        Profile::Ring | Profile::Mixed => 100,
+        Profile::Log | Profile::Calm | Profile::Crashes => 250,
+    })
 }
 
 /// The error of a run that stops at [`Manner::until`].

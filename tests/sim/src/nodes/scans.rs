@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use engine::core::Core;
 use engine::scan::{Listing, ScanRequest};
 use engine::store::record::is_expired;
 use proto::key::Key;
@@ -100,6 +101,11 @@ fn served(run: &Run, healed: &[usize]) -> Result<BTreeSet<(Key, bool)>, String> 
             }
             found.insert((key, record.name.is_some() || !key.is_hashed()));
         }
+        let ring = run.world.core(node, 0).and_then(Core::ring);
+        let owns = |key: &Key| ring.is_some_and(|it| it.view().owner_of(&key.position()).is_some());
+        let values = held.iter().filter(|(_, it)| it.value.is_some());
+        let objects = values.filter(|(key, _)| run.workload.has(key) && owns(key));
+        found.extend(objects.map(|(key, _)| (*key, true)));
     }
     Ok(found)
 }

@@ -251,7 +251,14 @@ fn setup(seed: u64, profile: Profile, dice: &mut Dice) -> Setup {
         }
     }
     let has_cuts = matches!(profile, Profile::Ring | Profile::Mixed);
-    setup.doubt.needs_majority = dice.one_in(if has_cuts { 3 } else { 6 });
+    // Only with `fsync = always` does such a ring promise a linearizable history.
+    let sixths = match (has_cuts, sync == SyncPolicy::Always) {
+        (true, true) => 4,
+        (false, true) => 3,
+        (true, false) => 2,
+        (false, false) => 1,
+    };
+    setup.doubt.needs_majority = dice.below(6) < sixths;
     if setup.doubt.needs_majority && dice.one_in(2) {
         // Only a group of three goes on without one of its hosts.
         (setup.copies, setup.write_quorum) = (3, 2);

@@ -1,0 +1,100 @@
+//! One register, counter, lock or set of accounts: its keys, its next call and its history.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use harness::random::Dice;
+use loadgen::history::{Call, Entry, KEYS, Outcome};
+use proto::key::Key;
+use proto::slot::Slot;
+
+pub(super) struct Object {
+    pub(super) kind: Kind,
+    pub(super) name: String,
+    /// The names of its keys. They are so short that they are not hashed.
+    pub(super) key_names: [String; KEYS],
+    pub(super) entries: Vec<Entry>,
+    /// Its calls so far, and its writes with an unknown outcome.
+    calls: i64,
+    unknown: usize,
+    /// The value with which a client has last taken it as a lock.
+    token: i64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Kind {
+    Register,
+    Counter,
+    Lock,
+    Accounts,
+}
+
+impl Object {
+    pub(super) fn new(kind: Kind, number: usize, slot: Slot) -> Self {
+        let (name, tag) = (format!("{kind:?}-{number}").to_lowercase(), TAGS[&slot]);
+        Self {
+            kind,
+            key_names: std::array::from_fn(|key| format!("{{{tag}}}{name}.{key}")),
+            name,
+            entries: Vec::new(),
+            calls: 0,
+            unknown: 0,
+            token: 0,
+        }
+    }
+
+    pub(super) fn keys(&self) -> [Key; KEYS] {
+        self.key_names.each_ref().map(Key::from_name)
+    }
+
+    /// Whether more calls would make the history hard to check.
+    pub(super) const fn is_spent(&self) -> bool {
+        self.calls >= CALLS_MAX || self.unknown >= UNKNOWN_MAX
+    }
+
+    /// Chooses the next call. The client has yet to read the state for a [`Call::TransferIf`].
+    pub(super) fn choose(&mut self, dice: &mut Dice) -> Call {
+        self.calls += 1;
+        // No value is written twice, so a read shows which write it has seen.
+        let (value, from) = (self.calls, dice.index(KEYS));
+        let (amount, read) = (value, [None; KEYS]);
+        match (self.kind, dice.below(6)) {
+            (Kind::Accounts, 0..=1) => Call::GetAll,
+            (Kind::Accounts, 2..=4) => Call::Transfer { from, amount },
+            (Kind::Accounts, _) => Call::TransferIf { from, amount, read },
+            (_, 0..=1) => Call::Get,
+            (Kind::Register | Kind::Lock, 2) => Call::Delete,
+            (Kind::Register, _) => Call::Set(value),
+            (Kind::Lock, 3) => Call::DeleteIfEqual(self.token),
+            (Kind::Lock, _) => Call::SetIfAbsent(value),
+            (Kind::Counter, _) => Call::Increment,
+        }
+    }
+
+    pub(super) fn record(&mut self, entry: Entry) {
+        match (entry.call, &entry.outcome) {
+            (Call::SetIfAbsent(value), Outcome::Answer(it)) if *it == [Some(1)] => {
+                self.token = value;
+            }
+            (call, Outcome::Unknown(_)) => self.unknown += usize::from(call.is_write()),
+            _ => {}
+        }
+        self.entries.push(entry);
+    }
+}
+
+/// A hash tag for each slot.
+static TAGS: LazyLock<BTreeMap<Slot, u32>> = LazyLock::new(|| {
+    let (mut tags, slots) = (BTreeMap::new(), Slot::all().count());
+    for tag in 0u32.. {
+        tags.insert(Slot::of_name(tag.to_string().as_bytes()), tag);
+        if tags.len() == slots {
+            break;
+        }
+    }
+    tags
+});
+
+/// The checker's work can double with each write that is open or unknown.
+const UNKNOWN_MAX: usize = 3;
+const CALLS_MAX: i64 = 200;
