@@ -282,9 +282,18 @@ impl Run {
         let has_time = setup.reach_timeout < setup.request_deadline * 2 / 5;
         if self.dice.one_in(2) && has_time {
             let refusals = self.memory_refusals(owner);
-            let answer = self.insist(node, |clients, world, history| {
-                clients.put(world, history, node, key, 40, 0)
-            })?;
+            let put = |run: &mut Self| {
+                run.insist(node, |clients, world, history| {
+                    clients.put(world, history, node, key, 40, 0)
+                })
+            };
+            let mut answer = put(self)?;
+            // With `minority = refuse`, a write that went into the cut is not sent again. The next one finds the way.
+            if self.swarm.setup.doubt.needs_majority
+                && matches!(&answer, Answer::Failed(it) if it.code == FailureCode::Unknown)
+            {
+                answer = put(self)?;
+            }
             // The first attempt got no answer. If memory is full at the second one, the gateway can
             // only say that it does not know.
             let is_refused = self.memory_refusals(owner) > refusals
