@@ -77,6 +77,8 @@ pub struct Core {
     hold: Hold,
     levels: Levels,
     rank_levels: Levels,
+    /// The setting. The replica follows it only once it keeps marks, which is after the first links.
+    needs_majority: bool,
     /// Whether the owner was told to keep ranks.
     has_ranks: bool,
     roster: Option<Box<Roster>>,
@@ -153,6 +155,7 @@ impl Core {
             hold: Hold::default(),
             levels: Levels::default(),
             rank_levels: Levels::stored_for_ranks(Level::Joining),
+            needs_majority: false,
             has_ranks: false,
             roster: None,
             scans: Scans::new(RequestIds::new(core, TAG_SCAN, 0)),
@@ -208,7 +211,7 @@ impl Core {
     /// Their rank levels, if the settings of the ring allow ranks.
     #[must_use]
     pub fn rank_levels(&self) -> Option<&Levels> {
-        (self.replica().needs_majority() && !self.levels.is_open).then_some(&self.rank_levels)
+        (self.needs_majority && !self.levels.is_open).then_some(&self.rank_levels)
     }
 
     /// The rank level of this node, if the settings of the ring allow ranks.
@@ -534,6 +537,7 @@ impl Core {
 
     /// Replaces [`DoubtRules::standard`]. Call this before any input.
     pub fn set_doubt_rules(&mut self, rules: DoubtRules) {
+        self.needs_majority = rules.needs_majority;
         self.gateway.set_sends_once(rules.needs_majority);
         self.owner.set_doubt_rules(rules);
         formats::switch_ranks(self);
