@@ -93,6 +93,15 @@ fn show(
     match header.kind {
         kind::REPORT => write!(f, "{:?}", codec::decode_report(body)),
         kind::RUMOUR => write!(f, "{:?}", codec::decode_rumour(body)),
+        kind::RANK_LEVEL => write!(f, "RankLevel {:?}", codec::decode_rank_level(body)),
+        kind::PROBES => write!(f, "{:?}", codec::decode_probes(body)),
+        kind::CONFIRMED => write!(f, "{:?}", codec::decode_confirmed(body)),
+        kind::RANKED_ASK | kind::RANKED_REPLY => {
+            match codec::decode_ranked(params, header.kind, body) {
+                Ok((rank, message)) => write!(f, "{rank:?} {message:?}"),
+                Err(error) => write!(f, "{error}"),
+            }
+        }
         kind::TUNNEL => match codec::decode_tunnel(body) {
             Ok(Tunnel::Frames(frames) | Tunnel::From(_, frames)) => {
                 write!(f, "Tunnel [{}]", Spoken(params, frames))
