@@ -439,8 +439,11 @@ impl Run {
                 self.come_back(node);
                 Ok(())
             }
-            // Only this profile has a `tombstone_age` that is shorter than a run.
-            NodeEvent::SetAside { records, .. } if self.swarm.profile == Profile::Log => {
+            // Only this profile has a `tombstone_age` that is shorter than a run. A mirror sets aside the
+            // writes that were never answered, and the other checks notice if it takes more.
+            NodeEvent::SetAside { records, .. }
+                if self.swarm.profile == Profile::Log || self.swarm.setup.doubt.needs_majority =>
+            {
                 self.history.tally.set_aside += records;
                 Ok(())
             }
