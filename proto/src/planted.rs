@@ -2,8 +2,8 @@
 //! (docs/MEASURING.md). `tests/sim/src/planted.rs` switches them on and counts the seeds that it
 //! takes.
 //!
-//! Without the feature `planted`, [`is`] is a constant `false` and the compiler removes the code of
-//! the bugs. No package enables the feature by itself.
+//! Without the feature `planted`, [`is`] and [`takes`] are a constant `false`, and the compiler
+//! removes the code of the bugs. No package enables the feature by itself.
 
 /// A bug that can be switched on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -169,6 +169,61 @@ impl Bug {
     ];
 }
 
+/// A part of the rules for ranks and confirmed reads that can be left out.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+#[non_exhaustive]
+pub enum Shortcut {
+    /// A claimant merges the copies instead of choosing one.
+    MergesCopies,
+    /// A copy stays whole while a repair changes it.
+    NoPartialBit,
+    /// A holder takes a write after a gap.
+    NoGapCheck,
+    /// A copy ranks by the greatest stamp of its records.
+    RankByStamp,
+    /// A copy ranks by the term of its mark, even if it is not in sync.
+    RankByMark,
+    /// A partial copy ranks below all others.
+    PartialHasNoRank,
+    /// A claimant serves before a majority is in sync.
+    ServesBeforeSync,
+    /// A mirror removes a record with a tombstone.
+    TombstoneForForget,
+    /// Compaction does not keep the positions, so a restart finds only those of the records.
+    PositionFromRecords,
+    /// An owner stays in its term after its log has dropped writes.
+    GoesOnAfterDrop,
+    /// A mirror changes a key that has a write in flight.
+    ForgetsNewWrites,
+    /// Recovery keeps the highest version of a key, whatever the log has after it.
+    ReplayByVersion,
+    /// The answer to any earlier probe confirms a read.
+    OldProbeConfirms,
+    /// All probes have the same number.
+    ProbeNumberReused,
+}
+
+/// Whether this thread takes this shortcut.
+#[cfg(not(feature = "planted"))]
+#[inline]
+#[must_use]
+pub const fn takes(_: Shortcut) -> bool {
+    false
+}
+
+/// Whether this thread takes this shortcut.
+#[cfg(feature = "planted")]
+#[must_use]
+pub fn takes(shortcut: Shortcut) -> bool {
+    TAKEN.get() == Some(shortcut)
+}
+
+/// Lets this thread take a shortcut, or none.
+#[cfg(feature = "planted")]
+pub fn take(shortcut: Option<Shortcut>) {
+    TAKEN.set(shortcut);
+}
+
 /// Whether this bug is planted in this thread.
 #[cfg(not(feature = "planted"))]
 #[inline]
@@ -193,4 +248,5 @@ pub fn plant(bug: Option<Bug>) {
 #[cfg(feature = "planted")]
 thread_local! {
     static PLANTED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
+    static TAKEN: std::cell::Cell<Option<Shortcut>> = const { std::cell::Cell::new(None) };
 }

@@ -4,6 +4,7 @@
 //! ranks at least as high as a majority.
 
 use proto::peer::NodeName;
+use proto::planted::{self, Shortcut};
 use proto::rank::{Rank, RankState};
 
 /// The records with which a claimant begins its term.
@@ -55,6 +56,7 @@ pub(super) fn choose<'a>(
     });
     let lost = group.len() - votes.len();
     match best {
+        Some(_) if is_majority(below) && planted::takes(Shortcut::MergesCopies) => Choice::Merge,
         Some((host, rank)) if is_majority(below) => Choice::Mirror(host, *rank),
         // Each majority has a host that has kept its disk, and none of these is above that copy.
         Some((host, rank)) if has_all && below == votes.len() && !is_majority(lost) => {

@@ -9,6 +9,7 @@ use proto::message::ReplyTo;
 use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::group::{GroupAsk, GroupReply};
 use proto::peer::NodeName;
+use proto::planted::{self, Shortcut};
 use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -242,6 +243,14 @@ impl Context<'_> {
     /// The rank of this host's copy, if the ring keeps ranks.
     pub(super) fn rank(&self) -> Option<Rank> {
         let standing = self.standing();
+        if planted::takes(Shortcut::RankByStamp)
+            && self.copies.rank(self.slot).is_some_and(|it| it.is_whole())
+        {
+            let mut stamp = 0;
+            self.copies
+                .walk(self.slot, &mut |it| stamp = it.version.stamp.max(stamp));
+            return Some(Rank::whole(Term::default(), stamp));
+        }
         let unranked = || match &standing.mark {
             Some(mark) => Rank {
                 term: mark.term,

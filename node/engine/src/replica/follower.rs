@@ -11,7 +11,7 @@ use proto::message::ReplyTo;
 use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::group::{CopyState, GroupAsk, GroupReply, Holding};
 use proto::peer::{NodeName, Peer};
-use proto::planted::{self, Bug};
+use proto::planted::{self, Bug, Shortcut};
 use proto::rank::{Rank, RankState};
 
 use super::context::{Context, Host};
@@ -248,7 +248,8 @@ impl Follower {
     /// Whether the copy has the rank that its owner expects.
     #[inline]
     pub(super) fn is_at(&self, expected: Rank) -> bool {
-        self.tip.term == Some(expected.term) && self.tip.position == expected.position
+        self.tip.term == Some(expected.term)
+            && (self.tip.position == expected.position || planted::takes(Shortcut::NoGapCheck))
     }
 
     /// Begins to load the state that the next write needs into the processor's cache.
@@ -299,7 +300,11 @@ impl Follower {
     ) -> bool {
         // Copies of one rank differ in the tombstones that they have dropped, and a list may be out of date.
         let is_level = self.is_at(expected);
-        let is_new = |it: &&Copied| !is_level || !cx.copies.is_writing(&it.entry.key);
+        let is_new = |it: &&Copied| {
+            !is_level
+                || !cx.copies.is_writing(&it.entry.key)
+                || planted::takes(Shortcut::ForgetsNewWrites)
+        };
         let records = Vec::from_iter(records.iter().filter(is_new));
         let stays_whole = is_level && !records.iter().any(|it| mirror::changes_value(it, cx));
         (stays_whole || self.admit_repair(expected, cx))
@@ -338,6 +343,9 @@ impl Follower {
         if expected.is_some() {
             // The term of the next mark says nothing about the records.
             cx.log_rank(cx.rank());
+        }
+        if planted::takes(Shortcut::RankByMark) && cx.rank().is_some_and(|it| it.is_whole()) {
+            cx.log_rank(Some(Rank::whole(mark.term, 0)));
         }
         if copy == CopyState::InSync && !has_shown {
             // The serving host means the copy before a restart, a pause or a refusal.

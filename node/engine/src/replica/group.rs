@@ -9,7 +9,7 @@ use proto::mark::{GROUP_HOSTS_MAX, Mark, Term};
 use proto::message::copies::Ask;
 use proto::message::group::{CopyState, GroupAsk};
 use proto::peer::NodeName;
-use proto::planted::{self, Bug};
+use proto::planted::{self, Bug, Shortcut};
 use proto::rank::Rank;
 
 use super::context::{Context, Host};
@@ -281,7 +281,8 @@ impl Group {
                 }
             }
             self.send_marks(clock, position, cx);
-            self.is_open |= planted::is(Bug::ServesBeforeMark);
+            self.is_open |=
+                planted::is(Bug::ServesBeforeMark) || planted::takes(Shortcut::ServesBeforeSync);
             if !self.is_confirmed(cx.host) {
                 return;
             }

@@ -5,6 +5,7 @@
 
 use proto::key::Key;
 use proto::message::copies::{Copied, Entry};
+use proto::planted::{self, Shortcut};
 use proto::rank::{Rank, RankState};
 
 use super::context::Context;
@@ -21,7 +22,10 @@ pub(super) fn begin_change(position: u64, cx: &mut Context<'_>) -> Result<(), Wr
     let Some(mut rank) = cx.rank() else {
         return Ok(());
     };
-    if rank.is_whole() {
+    if planted::takes(Shortcut::PartialHasNoRank) {
+        rank = Rank::expected(Default::default(), 0, false);
+    }
+    if rank.is_whole() && !planted::takes(Shortcut::NoPartialBit) {
         rank = Rank {
             position: rank.position.max(position),
             state: RankState::Partial,

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 
 use proto::mark::Term;
 use proto::message::probe::Probes;
+use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 
 use super::senders::PeerId;
@@ -33,7 +34,9 @@ impl Prober {
     /// The round of a probe that is added now.
     #[inline]
     pub(super) fn round(&mut self) -> u64 {
-        self.round += u64::from(std::mem::take(&mut self.has_sent));
+        self.round += u64::from(
+            std::mem::take(&mut self.has_sent) && !planted::takes(Shortcut::ProbeNumberReused),
+        );
         self.round
     }
 

@@ -11,6 +11,7 @@ use proto::key::Key;
 use proto::message::copies::{Ask, Copied, Entry, Reply};
 use proto::message::group::{GroupAsk, Mandate};
 use proto::peer::NodeName;
+use proto::planted::{self, Shortcut};
 use proto::rank::Rank;
 
 use super::context::{Context, Host};
@@ -214,7 +215,9 @@ impl SyncSession {
         }
         let (records, used) = if self.way == Way::Push {
             // The stream has brought a later record of such a key than the one that is committed here.
-            self.owed.retain(|key| !cx.copies.is_writing(key));
+            self.owed.retain(|key| {
+                !cx.copies.is_writing(key) || planted::takes(Shortcut::ForgetsNewWrites)
+            });
             records::fetch(
                 cx.slot,
                 &self.owed,

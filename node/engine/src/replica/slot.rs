@@ -11,7 +11,7 @@ use std::time::Duration;
 use proto::message::ReplyTo;
 use proto::message::copies::Ask;
 use proto::peer::NodeName;
-use proto::planted::{self, Bug};
+use proto::planted::{self, Bug, Shortcut};
 use proto::slot::Slot;
 
 use self::routing::route_of;
@@ -603,7 +603,9 @@ impl SlotState {
         self.follower.handle_dropped(kept, cx.host);
         let has_lost_writes = self.stream.handle_dropped(kept);
         // The holders may have the lost writes, and the next ones would get the same ranks.
-        let has_forked = has_lost_writes && self.leadership.is_ranked();
+        let has_forked = has_lost_writes
+            && self.leadership.is_ranked()
+            && !planted::takes(Shortcut::GoesOnAfterDrop);
         if self.repair.handle_dropped(kept, has_lost_writes) || has_forked {
             // This host lacks the records of others again, so it has to ask for them again.
             self.retreat(cx);

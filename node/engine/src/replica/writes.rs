@@ -55,7 +55,7 @@ impl Replica {
     }
 
     /// Like [`Replica::write`], for the records of a transaction.
-    pub(crate) fn write_group(
+    pub fn write_group(
         &mut self,
         slot: Slot,
         records: &[Record<'_>],

@@ -3,7 +3,7 @@
 
 use proto::key::Key;
 use proto::label::Kind;
-use proto::planted::{self, Bug};
+use proto::planted::{self, Bug, Shortcut};
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -607,6 +607,9 @@ fn restore_record(
         let age_ms = now.wall_ms.saturating_sub(record.version.wall_ms());
         record.expiry_ms += age_ms;
         record.end_ms += age_ms;
+    }
+    if planted::takes(Shortcut::ReplayByVersion) && record.is_forget() {
+        return Ok(());
     }
     let is_kept = keeps_expired && record.value.is_some() && record.version.stamp != 0;
     if !is_kept && is_forgotten(record.end_ms, now.wall_ms) {

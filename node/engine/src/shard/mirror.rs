@@ -1,5 +1,6 @@
 //! Replaces the record of a key whatever its version, to make a copy equal to another one.
 
+use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -46,6 +47,10 @@ impl Shard {
             } else {
                 self.apply(record, Some(slot), now).map(drop)
             };
+        }
+        if record.is_forget() && planted::takes(Shortcut::TombstoneForForget) {
+            let tombstone = Record::tombstone(forget.key, forget.version, 0);
+            return self.apply(&tombstone, Some(slot), now).map(drop);
         }
         if record.is_forget() {
             return self.append(probe, &forget, Some(slot), None).map(drop);

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use proto::planted::{self, Shortcut};
 use proto::slot::{SLOTS, Slot};
 
 use crate::wal::names::SegmentNumber;
@@ -33,8 +34,9 @@ impl Positions {
         self.oldest.is_some()
     }
 
-    pub(super) const fn oldest(&self) -> Option<SegmentNumber> {
+    pub(super) fn oldest(&self) -> Option<SegmentNumber> {
         self.oldest
+            .filter(|_| !planted::takes(Shortcut::PositionFromRecords))
     }
 
     pub(super) fn are_logged(&self) -> bool {
@@ -70,7 +72,7 @@ impl Positions {
         last: SegmentNumber,
         is_whole: impl Fn(Slot) -> bool,
     ) -> bool {
-        if !self.is_used() {
+        if self.oldest().is_none() {
             return false;
         }
         let placed = Slot::all()
