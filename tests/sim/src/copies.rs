@@ -7,6 +7,9 @@
 //! visits all states. `steps` lists the possible events. In a plan with marks, `promises` checks
 //! those of known slots, and `cases` has a story for each of their rules.
 //!
+//! A plan with ranks has two keys, and the further events of `ranked`. `history` is its only judge.
+//! `shortcuts` has a story for each of its rules, and `replay` those that need a real shard.
+//!
 //! # Checks
 //!
 //! - **Random walks** mix writes with retries, all kinds of faults and timers, while a few links
@@ -25,6 +28,9 @@
 //! - A host drops its copy only if `replication` others have it.
 //! - A host forgets a record only if it has ended by the clocks of all hosts.
 //!
+//! With ranks, all states that clients can have seen lie on one history, and each whole copy is one
+//! of its states. After the healing all copies are whole, and any one of three holders may be lost.
+//!
 //! # Limits
 //!
 //! The output says for each triple whether all its states were visited, or whether the limit of N
@@ -40,7 +46,7 @@
 //! - If hosts join, the slot has two copies instead of three, so that one host takes the place of
 //!   another. There are three hosts, or four if three join. For the rest: the random walks have
 //!   three copies on four hosts.
-//! - The ring keeps no marks. For the rest: `--marks`, and the random walks.
+//! - The ring keeps no marks. For the rest: `--marks`, `--ranks`, and the random walks.
 //! - Hosts number their requests, and states that differ only in these numbers count as one.
 //!
 //! With `--states 8000000`, 52 of the 56 triples are complete, and no state breaks a promise. All
@@ -57,14 +63,19 @@
 pub mod cases;
 pub mod cast;
 pub mod explore;
+mod history;
 pub mod judge;
 pub mod log;
 pub mod plan;
 mod promises;
+mod ranked;
+mod replay;
 mod rules;
 pub mod search;
 mod shared;
+pub mod shortcuts;
 mod steps;
+pub mod story;
 #[cfg(test)]
 mod tests;
 pub mod triples;

@@ -8,10 +8,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-use proto::planted::{self, Bug};
+use proto::planted::{self, Bug, Shortcut};
 
 use crate::copies::cases::CASES;
 use crate::copies::search::trial;
+use crate::copies::story::Outcome;
 use crate::nodes::campaign::run_caught;
 use crate::nodes::swarm::{Profile, Swarm};
 
@@ -115,6 +116,15 @@ impl Hunts {
             Some((place, seed, why.filter(|_| is_found)?))
         })
     }
+}
+
+/// Plays a story with its shortcut. Returns the promise that it breaks, if it keeps all without it.
+#[must_use]
+pub fn expose(shortcut: Shortcut, story: fn() -> Outcome) -> Option<String> {
+    planted::take(Some(shortcut));
+    let why = story().err();
+    planted::take(None);
+    why.filter(|_| story().is_ok())
 }
 
 /// Whether a seed has the load and the faults that a bug needs.

@@ -8,13 +8,13 @@ use clap::Args;
 
 use crate::copies::explore::{Explored, Scope};
 use crate::copies::plan::{Plan, REFUSE, SERVE};
-use crate::copies::search::{Found, trial, trial_with_marks};
+use crate::copies::search::{Found, trial, trial_with_marks, trial_with_ranks};
 use crate::copies::triples::{Triple, explore_plans};
 
 /// Explore how hosts keep the copies of one slot.
 #[derive(Debug, Args)]
 pub(super) struct Copies {
-    /// Number of random walks with all kinds of faults, each without marks and with them.
+    /// Number of random walks with all kinds of faults, each without marks, with marks, and with ranks.
     #[arg(long, default_value_t = 100_000)]
     walks: u64,
     /// The first random walk.
@@ -37,6 +37,9 @@ pub(super) struct Copies {
     /// Explore the triples in a ring with marks, and with this value of `minority`.
     #[arg(long, value_parser = ["serve", "refuse"])]
     marks: Option<String>,
+    /// Take only the walks with ranks, and explore the triples with ranks. A retry is a read then.
+    #[arg(long, conflicts_with = "marks")]
+    ranks: bool,
     /// Number of triples that are explored at the same time.
     #[arg(long, default_value_t = 2)]
     threads: usize,
@@ -44,9 +47,13 @@ pub(super) struct Copies {
 
 impl Copies {
     pub(super) fn run(self) -> anyhow::Result<()> {
+        let trials: &[fn(u64) -> Result<(), Found>] = match self.ranks {
+            true => &[trial_with_ranks],
+            false => &[trial, trial_with_marks, trial_with_ranks],
+        };
         for seed in self.from..self.from + self.walks {
-            if let Err(found) = trial(seed).and_then(|()| trial_with_marks(seed)) {
-                bail!("random walk {seed}: {}", show(&found));
+            if let Err(found) = trials.iter().try_for_each(|trial| trial(seed)) {
+                bail!("random walk {seed}: {}", show(&found.shrink()));
             }
         }
         println!("{} random walks", self.walks);
@@ -80,9 +87,12 @@ impl Copies {
             .map(|it| if it == "serve" { SERVE } else { REFUSE });
         explore_plans(
             triples,
-            |triple| Plan {
-                marks,
-                ..triple.plan(self.ticks)
+            |triple| match self.ranks {
+                true => triple.ranked_plan(self.ticks),
+                false => Plan {
+                    marks,
+                    ..triple.plan(self.ticks)
+                },
             },
             scope,
             self.threads,

@@ -11,12 +11,13 @@ use proto::planted::Bug;
 use serde_json::json;
 
 use crate::copies::cases::CASES;
-use crate::planted::{Hunted, Hunts};
+use crate::copies::shortcuts::STORIES;
+use crate::planted::{Hunted, Hunts, expose};
 
 /// Count the seeds until each planted bug is found.
 #[derive(Debug, Args)]
 pub(super) struct Planted {
-    /// Hunt only for bugs whose name contains this text.
+    /// Hunt only for bugs whose name contains this text. `shortcuts` selects those of ranks.
     #[arg(default_value = "")]
     filter: String,
     /// Number of hunts for each bug.
@@ -38,6 +39,7 @@ pub(super) struct Planted {
 
 impl Planted {
     pub(super) fn run(self) -> anyhow::Result<()> {
+        self.expose_shortcuts()?;
         let threads = self.threads;
         let threads =
             threads.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));
@@ -76,6 +78,22 @@ impl Planted {
         let lost = hunted.iter().filter(|hunted| hunted.longest().is_none());
         let lost: Vec<_> = lost.map(|hunted| hunted.bug).collect();
         anyhow::ensure!(lost.is_empty(), "not found in every hunt: {lost:?}");
+        Ok(())
+    }
+
+    /// Each shortcut of ranks has a story instead of seeds.
+    fn expose_shortcuts(&self) -> anyhow::Result<()> {
+        let mut missed = Vec::new();
+        for (shortcut, story) in STORIES {
+            let name = format!("{shortcut:?}");
+            if name.contains(&self.filter) || self.filter == "shortcuts" {
+                match expose(shortcut, story) {
+                    Some(why) => println!("{name:<22} {why}"),
+                    None => missed.push(shortcut),
+                }
+            }
+        }
+        anyhow::ensure!(missed.is_empty(), "not found by their stories: {missed:?}");
         Ok(())
     }
 }

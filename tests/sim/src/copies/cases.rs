@@ -1,20 +1,12 @@
 //! For each rule of known slots, a story that breaks a promise without the rule. The tests run them
 //! as they are, and `sim planted` runs each with the bug that removes its rule.
 
-use std::time::Duration;
-
 use engine::replica::DoubtRules;
-use proto::message::copies::Ask;
 use proto::planted::Bug;
 
-use super::cast::Cast;
-use super::plan::Step::{Crash, Cut, Deliver, Fill, Free, Heal, Notice, Start, Sync, Write};
-use super::plan::{self, Budget, Plan, REFUSE, SERVE, Step};
-use super::promises;
-use super::world::{Content, Number, World};
-
-/// The error names the broken promise.
-pub type Outcome = Result<(), String>;
+use super::plan::Step::{Crash, Cut, Deliver, Fill, Notice, Start, Sync, Write};
+use super::plan::{REFUSE, SERVE};
+use super::story::{Outcome, Story};
 
 pub const CASES: [(Bug, fn() -> Outcome); 10] = [
     (Bug::TermNotLogged, a_forgotten_claim_wins_no_tie),
@@ -137,147 +129,4 @@ fn a_host_that_is_cut_off_stamps_below_its_successor() -> Outcome {
     // The wall clocks pass the head start of host 1.
     story.world.left.ticks -= 2;
     story.take(&[Write(0)])
-}
-
-/// A ring at rest with one value. The promises are checked after each step.
-struct Story {
-    cast: Cast,
-    world: World,
-}
-
-impl Story {
-    fn new(hosts: Number, copies: usize, joiners: &'static [Number], rules: DoubtRules) -> Self {
-        let cuts = if rules.needs_majority { 9 } else { 0 };
-        let left = Budget {
-            writes: 9,
-            crashes: 9,
-            joins: 9,
-            fills: 9,
-            ticks: 9,
-            cuts,
-            ..Budget::default()
-        };
-        let cast = Cast::new(Plan {
-            hosts,
-            joiners,
-            copies,
-            write_quorum: copies.min(2),
-            lives_ms: [0; 3],
-            start: plan::Start::Quiet,
-            left,
-            marks: Some(rules),
-        });
-        Self {
-            world: cast.start(),
-            cast,
-        }
-    }
-
-    fn take(&mut self, steps: &[Step]) -> Outcome {
-        steps.iter().try_for_each(|step| {
-            self.cast.apply(&mut self.world, *step);
-            promises::hold(&self.cast, &self.world)
-        })
-    }
-
-    /// Lets those messages, disk writes and news take their course that `may_happen`.
-    fn run(&mut self, may_happen: impl Fn(&Self, Step) -> bool) -> Outcome {
-        let is_next = |it: &Self, step| {
-            !matches!(step, Start(_) | Heal(..) | Free(_)) && may_happen(it, step)
-        };
-        while let Some(step) = self
-            .cast
-            .healing(&self.world)
-            .into_iter()
-            .find(|step| is_next(self, *step))
-        {
-            self.take(&[step])?;
-        }
-        Ok(())
-    }
-
-    fn run_until(&mut self, is_reached: impl Fn(&Self) -> bool) -> Outcome {
-        self.run(|it, _| !is_reached(it))?;
-        assert!(is_reached(self), "the story has taken another course");
-        Ok(())
-    }
-
-    /// Lets so many seconds pass.
-    fn pass(&mut self, seconds: u64) -> Outcome {
-        for _ in 0..seconds * 20 {
-            for number in 0..self.world.hosts.len() {
-                self.run(|_, _| true)?;
-                self.world.hosts[number].clock += Duration::from_millis(50);
-                if self
-                    .world
-                    .timer(number)
-                    .is_some_and(|due| due <= self.world.hosts[number].clock)
-                {
-                    self.cast.tick(&mut self.world, number);
-                }
-            }
-        }
-        self.run(|_, _| true)
-    }
-
-    fn try_write(&mut self, number: Number) -> Outcome {
-        if self.serves(number) {
-            self.take(&[Write(number)])?;
-        }
-        self.run(|_, _| true)
-    }
-
-    fn write(&mut self, number: Number) -> Outcome {
-        assert!(self.serves(number), "{number} does not serve");
-        self.try_write(number)?;
-        assert!(
-            self.world
-                .writes
-                .last()
-                .is_some_and(|it| it.hosts.is_some()),
-            "the write has no answer"
-        );
-        Ok(())
-    }
-
-    fn expect_doubt(&mut self, number: Number) -> Outcome {
-        self.pass(3)?;
-        assert!(
-            self.world.hosts[number]
-                .machine
-                .is_in_doubt(|| self.cast.slot)
-        );
-        Ok(())
-    }
-
-    fn expect_service(&mut self, number: Number) -> Outcome {
-        self.pass(3)?;
-        self.serves(number)
-            .then_some(())
-            .ok_or_else(|| format!("the slot needs an operator: {number} does not serve"))
-    }
-
-    fn serves(&self, number: Number) -> bool {
-        self.world.hosts[number].machine.is_serving(self.cast.slot)
-    }
-
-    fn is_claiming(&self, number: Number) -> bool {
-        let links = self
-            .world
-            .links
-            .iter()
-            .filter(|((from, _), _)| *from == number);
-        links.flat_map(|(_, packets)| packets).any(|it| matches!(&it.content, Content::Ask(ask) if matches!(ask.bare(), Ask::Claim { .. })))
-    }
-
-    /// The group of the mark on a host's disk.
-    fn group(&self, number: Number) -> Vec<Number> {
-        let marks = self.world.hosts[number].log.durable_standing().mark.iter();
-        let mut group: Vec<_> = marks
-            .flat_map(|mark| mark.group.iter())
-            .map(|name| self.cast.number(name))
-            .collect();
-        group.sort_unstable();
-        group
-    }
 }

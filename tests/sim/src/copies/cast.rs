@@ -5,33 +5,37 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::replica::message::record_of;
-use engine::replica::{Copies as _, Replica, ReplicaConfig, ReplicaOutput, Share};
+use engine::replica::{Copies as _, Effect, Replica, ReplicaConfig, ReplicaOutput, Share};
 use engine::store::record::Record;
 use engine::wal::names::Lsn;
 use proto::chord::{OwnMember, RoutingView};
+use proto::codec::decode;
 use proto::copy_rules::Zone;
+use proto::frame::Frame;
 use proto::key::Key;
 use proto::message::copies::{Ask, Reply};
-use proto::message::{ReplyTo, RequestId};
+use proto::message::{Message, ReplyTo, RequestId};
 use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{VersionClock, WriteId};
 
 use super::log::Log;
-use super::plan::{Plan, Start, Step};
+use super::plan::{Change, Plan, Start, Step};
 use super::shared::{Shared, hash_of};
 use super::world::{Content, Host, Number, World, Written};
-use super::{promises, rules};
+use super::{history, promises, ranked, rules};
 
 /// The names of the hosts, and the slot. They never change.
 #[derive(Clone, Debug)]
 pub struct Cast {
     pub plan: Plan,
     params: RingParams,
-    peers: Vec<Peer>,
+    pub(super) peers: Vec<Peer>,
     pub slot: Slot,
     pub key: Key,
+    /// That key and a second one of its slot, for plans with ranks.
+    pub(super) keys: [Key; 2],
 }
 
 impl Cast {
@@ -55,6 +59,7 @@ impl Cast {
             peers,
             slot,
             key,
+            keys: [key, Key::from_name("{key}2")],
         }
     }
 
@@ -69,10 +74,15 @@ impl Cast {
         let mut serving = 0..world.hosts.len();
         let serving = serving.find(|number| world.hosts[*number].machine.is_serving(self.slot));
         let serving = serving.expect("a host serves in a ring at rest");
-        self.write(&mut world, serving, None);
+        let write = |world: &mut World| match self.plan.ranks {
+            Some(_) => ranked::change(self, world, serving, Change::SetBoth),
+            None => self.write(world, serving, None),
+        };
+        write(&mut world);
         self.settle(&mut world);
+        world.backups = world.hosts.iter().map(|host| host.log.clone()).collect();
         if self.plan.start == Start::Writing {
-            self.write(&mut world, serving, None);
+            write(&mut world);
         }
         world
     }
@@ -86,6 +96,8 @@ impl Cast {
             links: Shared::default(),
             cuts: Vec::new(),
             writes: Vec::new(),
+            history: Shared::default(),
+            backups: vec![Log::default(); plan.hosts].into(),
             left: plan.left,
             offence: None,
         };
@@ -107,9 +119,15 @@ impl Cast {
     fn begin_marks(&self, world: &mut World, number: Number, founds: bool) {
         let Some(rules) = self.plan.marks else { return };
         let tie = (self.plan.hosts - number) as u64 * 256 + u64::from(world.crashes[number]);
+        let host = &mut *world.hosts[number];
+        let (knows_ranks, is_salvaged) = (host.knows_ranks, std::mem::take(&mut host.is_salvaged));
         self.on(world, number, |machine, log, now| {
             machine.set_doubt_rules(rules);
+            machine.set_ranks(knows_ranks, log, now);
             machine.begin_marks(tie, founds, log, now);
+            if is_salvaged {
+                machine.distrust(log, now);
+            }
             log.sync();
         });
     }
@@ -124,8 +142,9 @@ impl Cast {
 
     /// Delivers all messages, and ends all disk writes.
     fn settle(&self, world: &mut World) {
-        while let Some(step) = self.healing(world).first() {
-            self.apply(world, *step);
+        let is_due = |step: &Step| !matches!(step, Step::Upgrade(_));
+        while let Some(step) = self.healing(world).into_iter().find(is_due) {
+            self.apply(world, step);
         }
     }
 
@@ -141,8 +160,12 @@ impl Cast {
         let mut awaited = Vec::new();
         for (&(from, to), packets) in world.links.iter() {
             awaited.extend(packets.iter().map(|packet| match packet.content {
-                Content::Ask(_) => is_awaited(from, to, packet.request),
-                Content::Reply(_) => is_awaited(to, from, packet.request),
+                Content::Ask(..) | Content::Append(_) | Content::Probes(_) => {
+                    is_awaited(from, to, packet.request)
+                }
+                Content::Reply(..) | Content::Ack(_) | Content::Confirmed(_) => {
+                    is_awaited(to, from, packet.request)
+                }
                 Content::Leaving => None,
             }));
         }
@@ -160,10 +183,12 @@ impl Cast {
             links,
             cuts,
             writes,
+            history,
+            backups: _,
             left,
             offence,
         } = world;
-        hash_of(&(awaited, hosts, links, cuts, writes, left, offence))
+        hash_of(&(awaited, hosts, links, cuts, writes, history, left, offence))
     }
 
     fn host(&self, number: Number) -> Host {
@@ -186,6 +211,8 @@ impl Cast {
             is_leaving: false,
             is_asleep: false,
             is_new: false,
+            knows_ranks: self.plan.ranks.is_some_and(|it| !it.is_upgrade),
+            is_salvaged: false,
             view,
             broken: vec![false; self.plan.hosts],
             partners: vec![false; self.plan.hosts],
@@ -211,12 +238,9 @@ impl Cast {
     fn carry_out(&self, world: &mut World, step: Step) {
         match step {
             Step::Deliver(from, to) => self.deliver(world, from, to),
-            Step::Sync(number) => {
-                world.hosts[number].log.sync();
-                self.on(world, number, |machine, log, now| {
-                    machine.handle_committed(log, now);
-                });
-            }
+            Step::Sync(number) => self.step_log(world, number, Log::sync),
+            Step::SyncFirst(number) => self.step_log(world, number, Log::sync_first),
+            Step::EndTurn(number) => world.hosts[number].log.end_turn(),
             Step::Notice(number, other) => self.notice(world, number, other),
             Step::Learn(number, other) => {
                 world.hosts[number].is_new &= number != other;
@@ -243,7 +267,10 @@ impl Cast {
                 world.left.fills -= 1;
                 world.hosts[number].log.is_full = true;
             }
-            Step::Free(number) => world.hosts[number].log.is_full = false,
+            Step::Free(number) if world.hosts[number].log.is_stuck() => {
+                self.step_log(world, number, Log::free)
+            }
+            Step::Free(number) => world.hosts[number].log.free(),
             Step::Wipe(number) => self.wipe(world, number),
             Step::Start(number) => {
                 if !world.hosts[number].is_member {
@@ -279,7 +306,51 @@ impl Cast {
                 world.break_link(one, other);
             }
             Step::Heal(one, other) => world.cuts.retain(|cut| *cut != (one, other)),
+            Step::Change(number, change) => {
+                world.left.writes -= 1;
+                ranked::change(self, world, number, change);
+            }
+            Step::Read(number) => {
+                world.left.reads -= 1;
+                ranked::read(self, world, number);
+            }
+            Step::Skip(from, to) => {
+                world.left.skips -= 1;
+                world
+                    .links
+                    .get_mut(&(from, to))
+                    .and_then(VecDeque::pop_front);
+            }
+            Step::Stall(number) => {
+                world.left.stalls -= 1;
+                ranked::stall(self, world, number);
+            }
+            Step::Tear(number) => {
+                world.hosts[number].log.keep_dropped();
+                self.carry_out(world, Step::Crash(number));
+            }
+            Step::Shed(number) => {
+                world.left.sheds -= 1;
+                world.hosts[number].log.shed();
+            }
+            Step::Salvage(number) => {
+                self.wipe(world, number);
+                let host = &mut *world.hosts[number];
+                (host.log, host.is_salvaged) = (world.backups[number].clone(), true);
+            }
+            Step::Upgrade(number) => {
+                world.hosts[number].knows_ranks = true;
+                self.on(world, number, |machine, log, now| {
+                    machine.set_ranks(true, log, now)
+                });
+            }
         }
+    }
+
+    /// Lets the log of a host take a step, and tells its machine.
+    fn step_log(&self, world: &mut World, number: Number, step: fn(&mut Log)) {
+        step(&mut world.hosts[number].log);
+        self.on(world, number, Replica::handle_committed);
     }
 
     /// A host notices that its link to another one is broken.
@@ -342,10 +413,11 @@ impl Cast {
         }
         world.hosts[number].is_up = false;
         world.crashes[number] += 1;
+        world.history.note_crash(number);
         world.links.retain(|(_, to), _| *to != number);
         let (mut host, old) = (self.host(number), &mut *world.hosts[number]);
         old.log.crash();
-        host.is_member = true;
+        (host.is_member, host.knows_ranks) = (true, old.knows_ranks);
         (host.log, host.clock) = (std::mem::take(&mut old.log), old.clock);
         *old = host;
     }
@@ -419,30 +491,63 @@ impl Cast {
         };
         let (slot, name) = (self.slot, self.peers[from].name());
         let is_leaving = packet.content == Content::Leaving;
-        if matches!(&packet.content, Content::Reply(reply) if rules::is_held(reply)) {
+        if matches!(&packet.content, Content::Reply(reply, _) if rules::is_held(reply)) {
             world.hosts[to].partners[from] = !packet.is_late;
         }
-        if packet.content == Content::Reply(Reply::Failed) {
+        if packet.content == Content::Reply(Reply::Failed, None) {
             world.hosts[to].partners[from] = false;
         }
-        let is_store =
-            matches!(&packet.content, Content::Ask(ask) if matches!(ask.bare(), Ask::Store { .. }));
+        let is_store = match &packet.content {
+            Content::Ask(ask, _) => matches!(ask.bare(), Ask::Store { .. }),
+            content => matches!(content, Content::Append(_)),
+        };
         let is_fenced = is_store && !rules::may_store(self, world, to, from);
         let appended = world.hosts[to].log.appended();
+        let (request, mut confirmed) = (packet.request, None);
+        let asker = ReplyTo {
+            core: 0,
+            link: from as u64,
+            request,
+        };
         self.on(world, to, |machine, log, now| match packet.content {
-            Content::Ask(ask) => {
-                let reply = ReplyTo {
-                    core: 0,
-                    link: from as u64,
-                    request: packet.request,
+            Content::Ask(ask, rank) => {
+                machine.handle_ranked_ask(name, asker, slot, (ask, rank), log, now)
+            }
+            Content::Reply(reply, rank) => {
+                machine.handle_ranked_reply(
+                    name,
+                    slot,
+                    request.sequence(),
+                    (reply, rank),
+                    log,
+                    now,
+                );
+            }
+            Content::Append(frame) => {
+                let bytes = frame.finish(request);
+                let frame = Frame::split(&bytes).ok().flatten().expect("a whole frame");
+                let Ok(Message::Append(append)) =
+                    decode(&self.params, frame.header.kind, frame.body)
+                else {
+                    unreachable!("a stream has only such frames");
                 };
-                machine.handle_ask(name, reply, slot, ask, log, now);
+                let (records, ranks): (Vec<_>, Vec<_>) = append.ranked_records().unzip();
+                machine.handle_ranked_append(
+                    (name, asker),
+                    append.span,
+                    (&records, &ranks),
+                    log,
+                    now,
+                );
             }
-            Content::Reply(reply) => {
-                machine.handle_reply(name, slot, packet.request.sequence(), reply, log, now);
-            }
+            Content::Ack(ack) => machine.handle_ack(name, &ack, log, now),
+            Content::Probes(probes) => confirmed = Some(machine.handle_probes(asker, &probes, log)),
+            Content::Confirmed(confirmed) => machine.handle_confirmed(name, &confirmed, log, now),
             Content::Leaving => machine.handle_leaving(name, log, now),
         });
+        if let Some(confirmed) = confirmed {
+            reply(world, to, asker, Content::Confirmed(confirmed));
+        }
         let has_stored = world.hosts[to].log.appended() > appended;
         let action = "a host has stored a record for one that it does not follow";
         world.check(!is_fenced || !has_stored, action);
@@ -463,7 +568,8 @@ impl Cast {
     pub fn wall_ms(&self, world: &World, number: Number) -> u64 {
         let ahead_ms = [450, 0, 300, 150][number];
         let ticks = u64::from(self.plan.left.ticks - world.left.ticks);
-        1_000_000 + 600 * ticks + 10 * world.writes.len() as u64 + ahead_ms
+        let writes = world.writes.len() as u64 + world.history.begun;
+        1_000_000 + 600 * ticks + 10 * writes + ahead_ms
     }
 
     /// Passes the routing view of a host to its machine.
@@ -514,48 +620,89 @@ impl Cast {
             let may_forget = rules::may_forget(self, world, end_ms);
             world.check(may_forget, "a host has forgotten a record that others show");
         }
+        if self.plan.ranks.is_some_and(|it| it.has_streams) {
+            ranked::open_streams(self, world, number);
+        }
         let host = &mut *world.hosts[number];
         let now = Now {
             mono: host.clock,
             wall_ms,
         };
         call(&mut host.machine, &mut host.log, now);
-        while let Some(output) = world.hosts[number].machine.poll_output() {
-            match output {
-                ReplicaOutput::Ask { to, round, ask, .. } => {
-                    promises::note_sent(world, self.number(&to), &ask);
-                    let request = RequestId::of(world.crashes[number], 0, 0, round);
-                    world.send(number, self.number(&to), request, Content::Ask(ask));
-                }
-                ReplicaOutput::Reply { to, reply } => {
-                    let may_reply = rules::may_reply(self, world, number, &reply);
-                    world.check(may_reply, "a host has answered a claim before its disk");
-                    let (asker, request) = (host_of(to), to.request);
-                    if request.core() == world.crashes[asker] {
-                        world.send(number, asker, request, Content::Reply(reply));
-                    }
-                }
-                ReplicaOutput::Leaving { to } => {
-                    let to = self.number(&to);
-                    world.send(number, to, RequestId::default(), Content::Leaving);
-                }
-                ReplicaOutput::Stored { lsn, hosts } => self.answer(world, number, lsn, hosts),
-                ReplicaOutput::Drop { .. } => {
-                    let may_drop = rules::may_drop(self, world, number);
-                    world.check(
-                        may_drop,
-                        "a host has dropped a copy that too few others have",
-                    );
-                    world.hosts[number].log.drop_all();
-                    let host = &mut *world.hosts[number];
-                    host.machine.handle_committed(&mut host.log, now);
-                }
-                ReplicaOutput::Append { .. } | ReplicaOutput::Ack { .. } => {
-                    unreachable!("no host takes streams")
-                }
-                ReplicaOutput::Unknown { .. } | ReplicaOutput::SetAside { .. } => {}
+        while let Some(effect) = world.hosts[number].machine.poll_effect() {
+            self.put_out(world, number, effect, now);
+        }
+        while let Some((to, probes)) = world.hosts[number].machine.poll_probes() {
+            let to = self.number(to);
+            ask(world, (number, to), 0, Content::Probes(probes));
+        }
+        while let Some((ticket, is_confirmed)) = world.hosts[number].machine.poll_verdict() {
+            if is_confirmed {
+                world.history.confirm(ticket);
             }
         }
+        history::watch(self, world, number);
+    }
+
+    fn put_out(&self, world: &mut World, number: Number, effect: Effect, now: Now) {
+        let (rank, has_ranks) = (effect.rank, self.plan.ranks.is_some());
+        match effect.output {
+            ReplicaOutput::Ask {
+                to,
+                round,
+                ask: request,
+                ..
+            } => {
+                promises::note_sent(world, self.number(&to), &request);
+                ask(
+                    world,
+                    (number, self.number(&to)),
+                    round,
+                    Content::Ask(request, rank),
+                );
+            }
+            ReplicaOutput::Reply { to, reply: answer } => {
+                let may_reply = rules::may_reply(self, world, number, &answer);
+                world.check(may_reply, "a host has answered a claim before its disk");
+                reply(world, number, to, Content::Reply(answer, rank));
+            }
+            ReplicaOutput::Append { to, frame, .. } => {
+                ask(world, (number, self.number(&to)), 0, Content::Append(frame));
+            }
+            ReplicaOutput::Ack { to, ack } => reply(world, number, to, Content::Ack(ack)),
+            ReplicaOutput::Leaving { to } => {
+                let to = self.number(&to);
+                world.send(number, to, RequestId::default(), Content::Leaving);
+            }
+            ReplicaOutput::Stored { lsn, .. } if has_ranks => {
+                world.history.acknowledge(number, lsn)
+            }
+            ReplicaOutput::Stored { lsn, hosts } => self.answer(world, number, lsn, hosts),
+            ReplicaOutput::Drop { .. } if has_ranks => world.hosts[number].log.begin_drop(),
+            ReplicaOutput::Drop { .. } => {
+                let may_drop = rules::may_drop(self, world, number);
+                world.check(
+                    may_drop,
+                    "a host has dropped a copy that too few others have",
+                );
+                world.hosts[number].log.drop_all();
+                let host = &mut *world.hosts[number];
+                host.machine.handle_committed(&mut host.log, now);
+            }
+            ReplicaOutput::Unknown { .. } | ReplicaOutput::SetAside { .. } => {}
+        }
+    }
+}
+
+fn ask(world: &mut World, (from, to): (Number, Number), round: u32, content: Content) {
+    let request = RequestId::of(world.crashes[from], 0, 0, round);
+    world.send(from, to, request, content);
+}
+
+/// Answers a request, unless its host has crashed since.
+fn reply(world: &mut World, from: Number, to: ReplyTo, content: Content) {
+    if to.request.core() == world.crashes[host_of(to)] {
+        world.send(from, host_of(to), to.request, content);
     }
 }
 

@@ -6,12 +6,16 @@ use engine::store::record::is_expired;
 use proto::message::copies::Entry;
 
 use super::cast::Cast;
-use super::promises;
+use super::plan::Step;
 use super::world::{Host, Number, World, Written};
+use super::{history, promises};
 
 /// Checks what must hold in every state.
 pub fn holds(cast: &Cast, world: &World) -> Result<(), String> {
     keeps_rules(world)?;
+    if cast.plan.ranks.is_some() {
+        return history::holds(cast, world).and_then(|()| history::are_whole(cast, world));
+    }
     is_durable(cast, world)?;
     // A host that has refused a record counts as away for a while, although it answers.
     if cast.plan.left.fills == 0 {
@@ -77,7 +81,7 @@ pub(super) fn is_over(cast: &Cast, world: &World, write: &Written) -> bool {
     is_expired(write.expiry_ms, latest_ms(cast, world))
 }
 
-fn latest_ms(cast: &Cast, world: &World) -> u64 {
+pub(super) fn latest_ms(cast: &Cast, world: &World) -> u64 {
     let hosts = 0..world.hosts.len();
     hosts
         .map(|host| cast.wall_ms(world, host))
@@ -142,7 +146,7 @@ pub fn heals(cast: &Cast, world: &World) -> Result<(), String> {
                 is_soon = false;
             }
             if !is_soon && check_rest(cast, &world).is_ok() {
-                return Ok(());
+                return outlasts_any_loss(cast, &world);
             }
             for number in 0..world.hosts.len() {
                 if may_end(&world, number) {
@@ -154,12 +158,7 @@ pub fn heals(cast: &Cast, world: &World) -> Result<(), String> {
             }
             continue;
         }
-        // Earlier steps may have made a later one impossible.
-        for step in steps {
-            if cast.steps(&world).contains(&step) {
-                cast.apply(&mut world, step);
-            }
-        }
+        take_all(cast, &mut world, steps)?;
     }
     check_rest(cast, &world)?;
     // Hosts that have all left for good go on to look for one that takes their records.
@@ -172,6 +171,48 @@ pub fn heals(cast: &Cast, world: &World) -> Result<(), String> {
         return Ok(());
     }
     Err("the hosts do not come to rest".to_owned())
+}
+
+/// Takes those of the steps that earlier ones have not made impossible.
+fn take_all(cast: &Cast, world: &mut World, steps: Vec<Step>) -> Result<(), String> {
+    for step in steps {
+        if cast.steps(world).contains(&step) {
+            cast.apply(world, step);
+        }
+    }
+    match cast.plan.ranks {
+        Some(_) => holds(cast, world).map_err(|why| format!("during the healing, {why}")),
+        None => Ok(()),
+    }
+}
+
+/// Checks that a ring with ranks that is in sync goes on without any one of three holders.
+fn outlasts_any_loss(cast: &Cast, world: &World) -> Result<(), String> {
+    let holders = Vec::from_iter(members(world).into_iter().take(cast.plan.copies));
+    if cast.plan.ranks.is_none() || holders.len() < 3 {
+        return Ok(());
+    }
+    for lost in holders {
+        let mut world = world.clone();
+        retire(cast, &mut world, lost);
+        let heir = members(&world)[0];
+        for _ in 0..ROUNDS_MAX {
+            let steps = cast.healing(&world);
+            if steps.is_empty() && world.hosts[heir].machine.is_serving(cast.slot) {
+                break;
+            }
+            if steps.is_empty() && is_due_soon(&world.hosts[heir]) {
+                cast.tick(&mut world, heir);
+            }
+            take_all(cast, &mut world, steps)?;
+        }
+        if !world.hosts[heir].machine.is_serving(cast.slot) {
+            return Err(format!(
+                "{heir} does not serve after the loss of {lost} alone"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Ends a doubt that has lasted, if the promises allow it to. Returns whether there was one.
@@ -233,7 +274,8 @@ pub(super) fn lasting(cast: &Cast, world: &World, number: Number) -> Option<Entr
 fn has_ended_record(cast: &Cast, world: &World) -> bool {
     let has_held = |number: &Number| world.hosts[*number].log.held(&cast.key).is_some();
     let mut held = members(world).into_iter().filter(has_held);
-    held.any(|number| lasting(cast, world, number).is_none())
+    // A mirror replaces such a record like any other.
+    cast.plan.ranks.is_none() && held.any(|number| lasting(cast, world, number).is_none())
 }
 
 fn check_copies(cast: &Cast, world: &World) -> Result<(), String> {
@@ -245,6 +287,9 @@ fn check_copies(cast: &Cast, world: &World) -> Result<(), String> {
     };
     if serving != [first] {
         return Err(format!("{serving:?} serve, and not only {first}"));
+    }
+    if cast.plan.ranks.is_some() {
+        return history::are_level(cast, world, &members[..members.len().min(cast.plan.copies)]);
     }
     if has_ended_record(cast, world) {
         return Ok(());
@@ -282,7 +327,9 @@ fn check_rest(cast: &Cast, world: &World) -> Result<(), String> {
             ));
         }
     }
-    if let Some(holder) = holders.iter().find(|it| lasting(cast, world, **it) != kept) {
+    // With ranks, the copies may differ in the tombstones that they have dropped.
+    let differs = |it: &&Number| cast.plan.left.sheds == 0 && lasting(cast, world, **it) != kept;
+    if let Some(holder) = holders.iter().find(differs) {
         return Err(format!(
             "the copies of {first} and {holder} end at different times"
         ));

@@ -1,4 +1,7 @@
 //! The records of one host: a shard without a store, whose disk writes end when the search says so.
+//!
+//! Entries become durable in their order. A standing gets its entry only at the end of a turn or when
+//! the machine flushes it, so later records can overtake it.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,10 +10,12 @@ use engine::replica::message::{copy_of, record_of};
 use engine::shard::WriteError;
 use engine::store::record::{Record, is_forgotten};
 use engine::store::{Newest, PutError};
+use engine::wal::log::AppendError;
 use engine::wal::names::Lsn;
 use proto::key::Key;
 use proto::mark::Standing;
 use proto::message::copies::Copied;
+use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::Version;
@@ -18,101 +23,247 @@ use proto::version::Version;
 /// The log of a host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Log {
-    on_disk: BTreeMap<Key, Copied>,
-    in_flight: VecDeque<Copied>,
+    memory: State,
+    disk: State,
+    /// Each entry with the stamp that the log had when it was appended.
+    in_flight: VecDeque<(Entry, u64)>,
+    /// Entries that the log has dropped, and that a crash may still find on the disk.
+    dropped: Vec<(Entry, u64)>,
     committed: Lsn,
-    stamp: u64,
-    /// The greatest stamp on the disk, also of records that are gone.
-    stamp_on_disk: u64,
-    /// The last standing that was set, and that on the disk.
-    standings: [Standing; 2],
-    /// The number of disk writes that had a standing.
+    /// Whether the standing and the position wait for their entries.
+    is_changed: bool,
+    is_raised: bool,
+    /// The number of standings that have become durable.
     standings_synced: u64,
+    /// Whether the memory takes no values, and whether the disk takes nothing.
     pub is_full: bool,
+    is_stalled: bool,
+}
+
+/// The contents of a shard, or those that a restart would read.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct State {
+    records: BTreeMap<Key, Copied>,
+    standing: Standing,
+    rank: Option<Rank>,
+    position: u64,
+    /// The greatest stamp, also of records that are gone.
+    stamp: u64,
+}
+
+/// Something that survives a crash as a whole or not at all.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+enum Entry {
+    Records(Vec<Copied>),
+    Standing(Standing, Option<Rank>),
+    Position(u64),
+    Drop,
 }
 
 impl Log {
     /// Ends all disk writes in progress.
     pub fn sync(&mut self) {
-        if self.is_busy() && self.standings[0] != Standing::BLANK {
-            self.stamp_on_disk = self.stamp;
+        self.end_turn();
+        while !self.in_flight.is_empty() {
+            self.sync_first();
         }
-        self.standings_synced += u64::from(self.standings[0] != self.standings[1]);
-        self.standings[1] = self.standings[0].clone();
-        self.committed = self.appended();
-        for copied in self.in_flight.drain(..) {
-            self.stamp_on_disk = self.stamp_on_disk.max(copied.entry.version.stamp);
-            self.on_disk.insert(copied.entry.key, copied);
+    }
+
+    /// Appends the standing, if it has changed.
+    pub(super) fn end_turn(&mut self) {
+        if std::mem::take(&mut self.is_raised) {
+            self.append(Entry::Position(self.memory.position));
         }
+        if std::mem::take(&mut self.is_changed) {
+            self.append(Entry::Standing(
+                self.memory.standing.clone(),
+                self.memory.rank,
+            ));
+        }
+    }
+
+    /// Ends the first disk write.
+    pub(super) fn sync_first(&mut self) {
+        let Some((entry, stamp)) = self.in_flight.pop_front() else {
+            return;
+        };
+        self.committed.0 += entry.lsns();
+        self.standings_synced += u64::from(matches!(entry, Entry::Standing(..)));
+        for copied in entry.records() {
+            // A restart lets the higher version win, and the memory may have dropped that one.
+            if self.memory.records.remove(&copied.entry.key).is_some() {
+                self.disk.records.remove(&copied.entry.key);
+            }
+            self.memory.put(copied);
+        }
+        self.disk.replay(entry, stamp);
     }
 
     /// Removes the records that are no longer needed at this time. Returns their latest end.
     pub fn sweep(&mut self, wall_ms: u64) -> Option<u64> {
-        let ends = self.on_disk.values().map(|copied| copied.entry.end_ms);
+        let ends = self.memory.records.values().map(|it| it.entry.end_ms);
         let latest = ends.filter(|end| is_forgotten(*end, wall_ms)).max()?;
-        let is_needed = |copied: &Copied| !is_forgotten(copied.entry.end_ms, wall_ms);
-        self.on_disk.retain(|_, copied| is_needed(copied));
+        for state in [&mut self.memory, &mut self.disk] {
+            state
+                .records
+                .retain(|_, it| !is_forgotten(it.entry.end_ms, wall_ms));
+        }
         Some(latest)
     }
 
     /// Whether disk writes are in progress.
     #[must_use]
     pub fn is_busy(&self) -> bool {
-        !self.in_flight.is_empty() || self.standings[0] != self.standings[1]
+        !self.is_stalled && (!self.in_flight.is_empty() || self.is_changed)
+    }
+
+    /// Whether a standing waits for the end of the turn.
+    pub(super) const fn is_in_turn(&self) -> bool {
+        !self.is_stalled && self.is_changed
+    }
+
+    /// Whether a disk write can end while others go on.
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.is_stalled && self.in_flight.len() + usize::from(self.is_changed) > 1
     }
 
     #[must_use]
     pub const fn durable_standing(&self) -> &Standing {
-        &self.standings[1]
+        &self.disk.standing
+    }
+
+    pub(super) const fn durable_rank(&self) -> Option<Rank> {
+        self.disk.rank
     }
 
     /// The lsn of the newest record of a key, if it is on its way to the disk.
     #[must_use]
     pub fn in_flight(&self, key: &Key) -> Option<Lsn> {
-        let place = self.in_flight.iter().rposition(|it| it.entry.key == *key)?;
-        Some(Lsn(self.committed.0 + place as u64 + 1))
+        let behind = self.pending().rev().position(|it| it.entry.key == *key)?;
+        Some(Lsn(self.appended().0 - behind as u64))
     }
 
     /// Removes all records.
     pub fn drop_all(&mut self) {
         self.sync();
-        self.on_disk.clear();
+        self.memory.records.clear();
+        self.disk.records.clear();
+    }
+
+    /// Removes all records from the memory, if the log allows it. A crash may bring them back.
+    pub(super) fn begin_drop(&mut self) {
+        if !self.has_writes() && self.flush_standings() {
+            self.memory.records.clear();
+            self.append(Entry::Drop);
+        }
+    }
+
+    pub(super) fn has_tombstones(&self) -> bool {
+        self.memory.records.values().any(|it| it.value.is_none())
+    }
+
+    /// Drops the tombstones from the memory. A restart reads them again.
+    pub(super) fn shed(&mut self) {
+        self.memory.records.retain(|_, it| it.value.is_some());
+    }
+
+    /// The disk has no room. The log drops the records on their way, and keeps the standings for later.
+    pub(super) fn stall(&mut self) {
+        self.dropped = self.in_flight.iter().cloned().collect();
+        self.in_flight.retain(|(entry, _)| entry.lsns() == 0);
+        self.is_stalled = true;
+    }
+
+    pub(super) fn has_dropped(&self) -> bool {
+        !self.dropped.is_empty()
+    }
+
+    /// The disk has the dropped entries after all. Only a crash may follow.
+    pub(super) fn keep_dropped(&mut self) {
+        for (entry, stamp) in std::mem::take(&mut self.dropped) {
+            self.disk.replay(entry, stamp);
+        }
+    }
+
+    /// The memory and the disk have room again.
+    pub(super) fn free(&mut self) {
+        self.dropped.clear();
+        (self.is_full, self.is_stalled) = (false, false);
     }
 
     /// The process ends: only what is on the disk is left.
     pub fn crash(&mut self) {
         self.in_flight.clear();
-        self.standings[0] = self.standings[1].clone();
-        self.stamp = self.stamp_on_disk;
+        self.dropped.clear();
+        (self.is_changed, self.is_raised, self.is_stalled) = (false, false, false);
+        self.memory = self.disk.clone();
     }
 
-    /// The record of a key on the disk.
+    /// The committed record of a key.
     #[must_use]
     pub fn held(&self, key: &Key) -> Option<&Copied> {
-        self.on_disk.get(key)
+        self.memory.records.get(key)
     }
 
     /// The version of a key on the disk.
     #[must_use]
     pub fn durable(&self, key: &Key) -> Option<Version> {
-        self.held(key).map(|copied| copied.entry.version)
+        self.disk.records.get(key).map(|it| it.entry.version)
     }
 
     /// The newest record of a key.
     #[must_use]
     pub fn newest(&self, key: &Key) -> Option<&Copied> {
-        let in_flight = self.in_flight.iter().rev();
-        let mut found = in_flight.filter(|copied| copied.entry.key == *key);
-        found.next().or_else(|| self.held(key))
+        let last = self.pending().rfind(|it| it.entry.key == *key);
+        let newest = last.or_else(|| self.held(key));
+        newest.filter(|it| !record_of(it).is_forget())
     }
-}
 
-/// The longest time for which a record stays because of those that it has replaced.
-const TOMBSTONE_AGE_MS: u64 = 86_400_000;
+    fn pending(&self) -> impl DoubleEndedIterator<Item = &Copied> {
+        self.in_flight.iter().flat_map(|(entry, _)| entry.records())
+    }
 
-impl Copies for Log {
-    fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError> {
-        if self.is_full {
+    fn has_writes(&self) -> bool {
+        self.pending().next().is_some()
+    }
+
+    fn append(&mut self, entry: Entry) {
+        // Without marks no promise rests on the stamp in an entry, and fewer states differ.
+        let has_marks = self.memory.standing != Standing::BLANK;
+        let stamp = if has_marks { self.memory.stamp } else { 0 };
+        self.in_flight.push_back((entry, stamp));
+    }
+
+    /// Appends the records that are newer than those of their keys, as one entry.
+    fn append_newer(
+        &mut self,
+        records: &[Record<'_>],
+        is_bound: bool,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        self.check_room(records, is_bound)?;
+        let newer = Vec::from_iter(records.iter().filter_map(|record| {
+            let old = self.newest(&record.key).map(|it| it.entry);
+            let Some(old) = old.filter(|it| !is_forgotten(it.end_ms, now.wall_ms)) else {
+                return Some(copy_of(record));
+            };
+            let (version, end_ms) = (old.version, old.end_ms);
+            let is_newer = !(Newest { version, end_ms }).outranks(&Newest::of(record));
+            is_newer.then(|| copy_of(&record.replacing(end_ms, TOMBSTONE_AGE_MS)))
+        }));
+        if let Some(stamp) = newer.iter().map(|it| it.entry.version.stamp).max() {
+            self.observe(stamp);
+            self.append(Entry::Records(newer));
+        }
+        Ok(())
+    }
+
+    fn check_room(&self, records: &[Record<'_>], is_bound: bool) -> Result<(), WriteError> {
+        if self.is_stalled {
+            let reason = String::new();
+            return Err(AppendError::Full { reason }.into());
+        }
+        if self.is_full && !is_bound && records.iter().any(|it| it.value.is_some()) {
             return Err(PutError::Full {
                 bytes_used: 0,
                 needed: 1,
@@ -120,34 +271,109 @@ impl Copies for Log {
             }
             .into());
         }
-        self.apply_beyond_cap(record, slot, now)
+        Ok(())
+    }
+
+    /// The ticket of the entry that the standing gets next.
+    fn change(&mut self) -> u64 {
+        self.is_changed = true;
+        let entries = self.in_flight.iter();
+        let standings = entries.filter(|(entry, _)| matches!(entry, Entry::Standing(..)));
+        self.standings_synced + standings.count() as u64 + 1
+    }
+}
+
+impl State {
+    fn put(&mut self, copied: &Copied) {
+        let (key, version) = (copied.entry.key, copied.entry.version);
+        let is_newer = self
+            .records
+            .get(&key)
+            .is_none_or(|it| it.entry.version <= version);
+        self.stamp = self.stamp.max(version.stamp);
+        if record_of(copied).is_forget() {
+            self.records.retain(|other, _| *other != key || !is_newer);
+            return;
+        }
+        self.position = self.position.max(version.stamp);
+        if is_newer {
+            self.records.insert(key, copied.clone());
+        }
+    }
+
+    fn replay(&mut self, entry: Entry, stamp: u64) {
+        self.stamp = self.stamp.max(stamp);
+        match entry {
+            Entry::Records(records) => records.iter().for_each(|it| self.put(it)),
+            Entry::Standing(standing, rank) => (self.standing, self.rank) = (standing, rank),
+            Entry::Position(position) => self.position = self.position.max(position),
+            Entry::Drop => self.records.clear(),
+        }
+    }
+}
+
+impl Entry {
+    fn records(&self) -> &[Copied] {
+        match self {
+            Self::Records(records) => records,
+            _ => &[],
+        }
+    }
+
+    fn lsns(&self) -> u64 {
+        self.records().len() as u64 + u64::from(*self == Self::Drop)
+    }
+}
+
+/// The longest time for which a record stays because of those that it has replaced.
+const TOMBSTONE_AGE_MS: u64 = 86_400_000;
+
+impl Copies for Log {
+    fn apply(&mut self, record: &Record<'_>, _: Slot, now: Now) -> Result<(), WriteError> {
+        self.append_newer(&[*record], false, now)
+    }
+
+    fn apply_all(&mut self, records: Vec<Record<'_>>, _: Slot, now: Now) -> Result<(), WriteError> {
+        self.append_newer(&records, false, now)
     }
 
     fn apply_beyond_cap(
         &mut self,
         record: &Record<'_>,
-        _slot: Slot,
+        _: Slot,
         now: Now,
     ) -> Result<(), WriteError> {
-        let mut record = *record;
-        let newest = self.newest(&record.key).map(|copied| copied.entry);
-        if let Some(newest) = newest.filter(|newest| !is_forgotten(newest.end_ms, now.wall_ms)) {
-            let (version, end_ms) = (newest.version, newest.end_ms);
-            if (Newest { version, end_ms }).outranks(&Newest::of(&record)) {
-                return Ok(());
-            }
-            record = record.replacing(end_ms, TOMBSTONE_AGE_MS);
-        }
-        self.in_flight.push_back(copy_of(&record));
+        self.append_newer(&[*record], true, now)
+    }
+
+    fn replace(
+        &mut self,
+        record: &Record<'_>,
+        _: Slot,
+        is_bound: bool,
+        _: Now,
+    ) -> Result<(), WriteError> {
+        self.check_room(&[*record], is_bound)?;
+        let mut records = vec![copy_of(&Record::forget(record.key, self.stamp()))];
+        records.extend((!record.is_forget()).then(|| copy_of(record)));
+        self.observe(record.version.stamp);
+        self.append(Entry::Records(records));
         Ok(())
     }
 
-    fn walk(&self, _slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
-        self.on_disk.values().for_each(|it| visit(&record_of(it)));
+    fn is_writing(&self, key: &Key) -> bool {
+        self.pending().any(|it| it.entry.key == *key)
     }
 
-    fn is_storing(&self, _slot: Slot) -> bool {
-        !self.in_flight.is_empty()
+    fn walk(&self, _: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
+        self.memory
+            .records
+            .values()
+            .for_each(|it| visit(&record_of(it)));
+    }
+
+    fn is_storing(&self, _: Slot) -> bool {
+        self.has_writes()
     }
 
     fn take(&mut self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
@@ -155,21 +381,60 @@ impl Copies for Log {
         self.drop_all();
     }
 
-    fn standing(&self, _slot: Slot) -> &Standing {
-        &self.standings[0]
+    fn standing(&self, _: Slot) -> &Standing {
+        &self.memory.standing
     }
 
-    fn set_standing(&mut self, _slot: Slot, standing: Standing) -> u64 {
-        self.standings[0] = standing;
-        self.standings_synced + 1
+    fn set_standing(&mut self, _: Slot, standing: Standing) -> u64 {
+        self.memory.standing = standing;
+        self.change()
+    }
+
+    fn rank(&self, _: Slot) -> Option<Rank> {
+        let rank = self.memory.rank?;
+        let whole = rank
+            .is_whole()
+            .then_some(Rank::whole(rank.term, self.memory.position));
+        whole.or(Some(rank))
+    }
+
+    fn set_rank(&mut self, _: Slot, mut rank: Option<Rank>) -> u64 {
+        if let Some(rank) = rank.as_mut().filter(|it| it.is_whole()) {
+            let position = std::mem::take(&mut rank.position);
+            self.observe(position);
+            (self.memory.position, self.is_raised) = (self.memory.position.max(position), true);
+        }
+        self.memory.rank = rank;
+        self.change()
+    }
+
+    fn position(&self, _: Slot) -> u64 {
+        self.memory.position
+    }
+
+    fn flush_standings(&mut self) -> bool {
+        if self.is_stalled {
+            return self.in_flight.is_empty() && !self.is_changed;
+        }
+        self.end_turn();
+        true
     }
 
     fn standings_synced(&self) -> u64 {
         self.standings_synced
     }
 
+    fn is_full(&self) -> bool {
+        self.is_stalled
+    }
+
+    fn is_stuck(&self) -> bool {
+        self.is_stalled
+    }
+
     fn appended(&self) -> Lsn {
-        Lsn(self.committed.0 + self.in_flight.len() as u64)
+        let lsns = self.in_flight.iter().map(|(entry, _)| entry.lsns());
+        Lsn(self.committed.0 + lsns.sum::<u64>())
     }
 
     fn committed(&self) -> Lsn {
@@ -177,10 +442,10 @@ impl Copies for Log {
     }
 
     fn stamp(&self) -> u64 {
-        self.stamp
+        self.memory.stamp
     }
 
     fn observe(&mut self, stamp: u64) {
-        self.stamp = self.stamp.max(stamp);
+        self.memory.stamp = self.memory.stamp.max(stamp);
     }
 }

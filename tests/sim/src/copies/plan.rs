@@ -20,6 +20,49 @@ pub struct Plan {
     pub left: Budget,
     /// The rules for known slots, if the ring keeps marks.
     pub marks: Option<DoubtRules>,
+    /// The use of ranks, which need [`REFUSE`].
+    pub ranks: Option<Ranks>,
+}
+
+/// The settings of a ring with ranks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Ranks {
+    /// The writes that clients choose from.
+    pub changes: &'static [Change],
+    /// Whether writes travel in streams. Otherwise each record is a request of its own.
+    pub has_streams: bool,
+    /// Whether the ring begins without ranks, and its hosts hear of them one by one.
+    pub is_upgrade: bool,
+}
+
+/// A write in a slot with two keys.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Change {
+    SetFirst,
+    SetSecond,
+    DeleteFirst,
+    /// A transaction that sets both keys.
+    SetBoth,
+    /// A transaction that sets the first key and deletes the second one.
+    Move,
+}
+
+impl Change {
+    pub(super) const fn keys(self) -> &'static [usize] {
+        match self {
+            Self::SetFirst | Self::DeleteFirst => &[0],
+            Self::SetSecond => &[1],
+            Self::SetBoth | Self::Move => &[0, 1],
+        }
+    }
+
+    pub(super) const fn deleted(self) -> Option<usize> {
+        match self {
+            Self::DeleteFirst => Some(0),
+            Self::Move => Some(1),
+            Self::SetFirst | Self::SetSecond | Self::SetBoth => None,
+        }
+    }
 }
 
 /// The state in which an exploration begins.
@@ -51,6 +94,14 @@ pub struct Budget {
     pub fills: u8,
     /// Timers that run out.
     pub ticks: u8,
+    /// Confirmed reads. These and the following events need ranks.
+    pub reads: u8,
+    /// Frames of streams that are lost.
+    pub skips: u8,
+    /// Disks that run full.
+    pub stalls: u8,
+    /// Hosts that drop their tombstones.
+    pub sheds: u8,
 }
 
 /// An event.
@@ -84,7 +135,39 @@ pub enum Step {
     /// A host refuses records from now on.
     Fill(Number),
     Free(Number),
+    /// A write in a ring with ranks.
+    Change(Number, Change),
+    Read(Number),
+    /// A host appends its standing to its log.
+    EndTurn(Number),
+    /// Only the first disk write of a host ends.
+    SyncFirst(Number),
+    /// A full mailbox drops a frame of the stream from one host to another one.
+    Skip(Number, Number),
+    /// The disk of a host runs full until [`Step::Free`], and its log drops its tail.
+    Stall(Number),
+    /// A host crashes, and its disk has the tail that the log has dropped.
+    Tear(Number),
+    /// A host drops its tombstones for lack of memory.
+    Shed(Number),
+    /// A host crashes, its disk falls back to the start of the exploration, and the host knows that.
+    Salvage(Number),
+    /// A host hears that all hosts know ranks.
+    Upgrade(Number),
 }
+
+/// A ring that has had ranks since its founding, with all kinds of writes.
+pub const RANKS: Ranks = Ranks {
+    changes: &[
+        Change::SetBoth,
+        Change::SetFirst,
+        Change::SetSecond,
+        Change::Move,
+        Change::DeleteFirst,
+    ],
+    has_streams: true,
+    is_upgrade: false,
+};
 
 /// Rules under which time alone ends no doubt.
 pub const SERVE: DoubtRules = DoubtRules {

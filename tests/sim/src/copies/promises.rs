@@ -58,7 +58,7 @@ pub(super) fn is_uncut(plan: &Plan) -> bool {
 
 /// Whether a slot may need `accept-loss` although all members are back.
 pub(super) const fn may_stay_in_doubt(plan: &Plan) -> bool {
-    plan.left.wipes > 0 || plan.left.leaves > 0 && plan.left.cuts > 0
+    plan.ranks.is_none() && (plan.left.wipes > 0 || plan.left.leaves > 0 && plan.left.cuts > 0)
 }
 
 pub(super) fn note_sent(world: &mut World, to: Number, ask: &Ask) {

@@ -30,7 +30,8 @@ pub(super) fn may_count(cast: &Cast, world: &World, write: &Written, hosts: usiz
 
 /// Whether a host may send this answer. It answers a claim only when its disk has all records.
 pub(super) fn may_reply(cast: &Cast, world: &World, number: Number, reply: &Reply) -> bool {
-    !is_held(reply) || !world.hosts[number].log.is_storing(cast.slot)
+    // With ranks the disk writes end one by one, so records that came after the claim may be left.
+    cast.plan.ranks.is_some() || !is_held(reply) || !world.hosts[number].log.is_storing(cast.slot)
 }
 
 pub(super) const fn is_held(reply: &Reply) -> bool {

@@ -6,7 +6,7 @@ use harness::random::Dice;
 
 use super::cast::Cast;
 use super::judge::{heals, holds};
-use super::plan::{Budget, Plan, REFUSE, SERVE, Start, Step};
+use super::plan::{Budget, Plan, RANKS, REFUSE, Ranks, SERVE, Start, Step};
 use super::world::{Number, World};
 
 /// A state that breaks a property, and the way there.
@@ -21,6 +21,28 @@ impl Found {
     pub(super) fn new(why: String, plan: Plan, steps: Vec<Step>) -> Self {
         let plan = Box::new(plan);
         Self { why, plan, steps }
+    }
+
+    /// The same error after fewer steps.
+    #[must_use]
+    pub fn shrink(mut self) -> Self {
+        let cast = Cast::new(*self.plan);
+        let start = cast.start();
+        let mut length = self.steps.len();
+        while length > 0 {
+            let mut end = self.steps.len();
+            while end > 0 {
+                let first = end.saturating_sub(length);
+                let fewer = [&self.steps[..first], &self.steps[end..]].concat();
+                let (steps, result) = replay(&cast, start.clone(), fewer);
+                if result.is_err_and(|why| why == self.why) {
+                    self.steps = steps;
+                }
+                end = first.min(self.steps.len());
+            }
+            length /= 2;
+        }
+        self
     }
 
     /// All steps in words.
@@ -55,6 +77,16 @@ pub fn trial_with_marks(seed: u64) -> Result<(), Found> {
     walk(Plan { marks, ..plan }, seed)
 }
 
+/// The same in a ring with ranks. One walk in eight has no streams.
+pub fn trial_with_ranks(seed: u64) -> Result<(), Found> {
+    let plans = RANKED.len() as u64;
+    let mut plan = RANKED[(seed % plans) as usize];
+    plan.ranks
+        .iter_mut()
+        .for_each(|it| it.has_streams = seed / plans % 8 != 7);
+    walk(plan, seed)
+}
+
 fn walk(plan: Plan, seed: u64) -> Result<(), Found> {
     let cast = Cast::new(plan);
     let mut walk = Walk {
@@ -66,6 +98,22 @@ fn walk(plan: Plan, seed: u64) -> Result<(), Found> {
     };
     let walked = walk.run().and_then(|()| heals(&walk.cast, &walk.world));
     walked.map_err(|why| Found::new(why, plan, walk.steps))
+}
+
+/// Takes those of the steps that are possible, up to the first error, and heals the last state.
+/// Returns the steps that it has taken.
+fn replay(cast: &Cast, mut world: World, steps: Vec<Step>) -> (Vec<Step>, Result<(), String>) {
+    let mut taken = Vec::new();
+    for step in steps {
+        if cast.steps(&world).contains(&step) {
+            taken.push(step);
+            cast.apply(&mut world, step);
+            if let Err(why) = holds(cast, &world) {
+                return (taken, Err(why));
+            }
+        }
+    }
+    (taken, heals(cast, &world))
 }
 
 /// A walk lets faults, clients and timers strike, one after the other. Between two strikes the
@@ -83,14 +131,19 @@ struct Walk {
 impl Walk {
     fn run(&mut self) -> Result<(), String> {
         let slow_one_in = 2 + self.dice.below(5);
+        // A claim with ranks takes more steps, and its faults need more strikes.
+        let (strikes, soon) = match self.cast.plan.ranks {
+            Some(_) => (2 * STRIKES, 50),
+            None => (STRIKES, 10),
+        };
         // Each host that has crashed needs another strike to start.
-        for _ in 0..STRIKES + 3 * usize::from(self.cast.plan.left.crashes.saturating_sub(2)) {
+        for _ in 0..strikes + 3 * usize::from(self.cast.plan.left.crashes.saturating_sub(2)) {
             if let Some(strike) = self.choose_strike() {
                 self.take(strike)?;
             }
             // Half of the strikes come soon after the one before, and the others at rest.
             let length = match self.dice.one_in(2) {
-                true => self.choose_low(10),
+                true => self.choose_low(soon),
                 false => STEPS_MAX,
             };
             self.go_on(length, slow_one_in)?;
@@ -202,6 +255,60 @@ const OUTAGES: [Plan; 12] = [
     full(plan(4, 3, &[0], [3, 0, 1, 0, 2])),
 ];
 
+/// Plans with ranks. A lost disk comes only with groups of three, which outlast it.
+const RANKED: [Plan; 20] = [
+    ranked(plan(3, 3, &[], [6, 0, 0, 0, 0]), [0, 0, 0]),
+    ranked(plan(3, 3, &[], [0, 0, 0, 1, 6]), [0, 0, 0]),
+    ranked(plan(3, 3, &[], [3, 0, 0, 1, 3]), [2, 0, 0]),
+    ranked(plan(3, 3, &[], [3, 0, 0, 0, 0]), [4, 0, 0]),
+    ranked(plan(3, 3, &[], [3, 0, 0, 0, 0]), [0, 4, 0]),
+    ranked(plan(3, 3, &[], [3, 0, 0, 0, 2]), [2, 2, 0]),
+    ranked(plan(3, 3, &[], [3, 0, 0, 0, 2]), [1, 0, 4]),
+    ranked(full(plan(3, 3, &[], [3, 0, 0, 0, 1])), [0, 0, 1]),
+    ranked(plan(3, 3, &[], [3, 1, 0, 0, 0]), [1, 0, 0]),
+    ranked(plan(3, 3, &[], [1, 1, 0, 0, 5]), [0, 0, 0]),
+    ranked(plan(4, 3, &[0], [4, 0, 0, 0, 3]), [1, 0, 0]),
+    ranked(plan(4, 3, &[1], [3, 0, 1, 1, 0]), [1, 1, 1]),
+    ranked(plan(4, 3, &[], [3, 0, 1, 0, 3]), [1, 0, 0]),
+    ranked(plan(4, 2, &[0, 1], [3, 0, 1, 0, 1]), [1, 0, 1]),
+    ranked(full(plan(4, 3, &[0, 2], [3, 0, 0, 0, 2])), [0, 1, 0]),
+    ranked(fresh(plan(4, 3, &[0], [3, 0, 0, 0, 2])), [0, 0, 0]),
+    ranked(
+        short_lived([1_500, 100, 0], plan(3, 3, &[], [3, 0, 0, 0, 2])),
+        [1, 0, 0],
+    ),
+    ranked(
+        short_lived([0, 300, 2_500], plan(4, 3, &[0], [3, 0, 0, 0, 1])),
+        [1, 0, 1],
+    ),
+    upgrade(plan(3, 3, &[], [4, 0, 0, 0, 3])),
+    upgrade(plan(4, 3, &[0], [3, 0, 1, 0, 2])),
+];
+
+const fn ranked(mut plan: Plan, [skips, stalls, sheds]: [u8; 3]) -> Plan {
+    (plan.marks, plan.ranks) = (Some(REFUSE), Some(RANKS));
+    plan.left = Budget {
+        writes: 8,
+        retries: 0,
+        reads: 3,
+        ticks: 10,
+        skips,
+        stalls,
+        sheds,
+        ..plan.left
+    };
+    plan
+}
+
+const fn upgrade(plan: Plan) -> Plan {
+    let mut plan = ranked(plan, [1, 0, 0]);
+    plan.ranks = Some(Ranks {
+        is_upgrade: true,
+        ..RANKS
+    });
+    plan
+}
+
 const fn full(mut plan: Plan) -> Plan {
     plan.left.fills = 3;
     plan
@@ -221,6 +328,7 @@ const fn plan(
         write_quorum: if copies > 1 { 2 } else { 1 },
         lives_ms: [0; 3],
         marks: None,
+        ranks: None,
         start: Start::Quiet,
         left: Budget {
             writes: 3,
@@ -233,6 +341,10 @@ const fn plan(
             cuts,
             fills: 0,
             ticks: 6,
+            reads: 0,
+            skips: 0,
+            stalls: 0,
+            sheds: 0,
         },
     }
 }
@@ -260,6 +372,12 @@ const fn short_lived(lives_ms: [u64; 3], mut plan: Plan) -> Plan {
 const fn is_strike(step: Step) -> bool {
     !matches!(
         step,
-        Step::Deliver(..) | Step::Sync(_) | Step::Notice(..) | Step::Learn(..) | Step::Forget(..)
+        Step::Deliver(..)
+            | Step::Sync(_)
+            | Step::SyncFirst(_)
+            | Step::EndTurn(_)
+            | Step::Notice(..)
+            | Step::Learn(..)
+            | Step::Forget(..)
     )
 }

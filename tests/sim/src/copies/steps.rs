@@ -1,9 +1,11 @@
 //! The events that are possible in a state.
 
+use engine::replica::Copies as _;
+
 use super::cast::Cast;
 use super::plan::Step;
-use super::promises;
 use super::world::{Packet, World};
+use super::{promises, ranked};
 
 impl Cast {
     /// Everything that can happen next.
@@ -40,12 +42,14 @@ impl Cast {
             if left.ticks > 0 && may_tick && host.machine.poll_timeout().is_some() {
                 steps.push(Step::Tick(number));
             }
-            if host.log.is_full {
+            if host.log.is_full || host.log.is_stuck() {
                 steps.push(Step::Free(number));
             } else if left.fills > 0 {
                 steps.push(Step::Fill(number));
             }
-            if host.machine.is_serving(self.slot)
+            if let Some(ranks) = self.plan.ranks {
+                ranked::list(self, ranks, world, number, &mut steps);
+            } else if host.machine.is_serving(self.slot)
                 && host.machine.may_write(|| self.slot)
                 && !host.log.is_full
             {
@@ -99,6 +103,7 @@ impl Cast {
             | Step::Forget(..)
             | Step::Free(_)
             | Step::Wake(_)
+            | Step::Upgrade(_)
             | Step::Heal(..) => true,
             Step::Start(number) => world.hosts[*number].is_member,
             _ => false,
@@ -120,7 +125,7 @@ impl Cast {
         !is_deserted
             && away < self.plan.write_quorum
             && left.wipes + left.fills == 0
-            && left.cuts == 0
+            && left.cuts + left.skips + left.stalls == 0
     }
 
     /// Whether one link may break, and no host can be away.

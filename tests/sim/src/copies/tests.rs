@@ -5,7 +5,7 @@ use super::explore::{Explored, Scope, all};
 use super::judge::holds;
 use super::plan::Step::{Crash, Deliver, Learn, Notice, Start, Sync, Tick};
 use super::plan::{self, Budget, Plan, Step};
-use super::search::{trial, trial_with_marks};
+use super::search::{trial, trial_with_marks, trial_with_ranks};
 use super::triples::{Event, Triple};
 use super::world::{Number, World};
 
@@ -18,6 +18,7 @@ fn a_write_reaches_all_copies_in_every_order_of_messages() {
         write_quorum: 2,
         lives_ms: [0; 3],
         marks: None,
+        ranks: None,
         start: plan::Start::Fresh,
         left: Budget {
             writes: 1,
@@ -71,6 +72,29 @@ fn random_walks_keep_the_promises_of_known_slots() {
 fn each_rule_of_known_slots_prevents_its_counter_example() {
     for (bug, case) in super::cases::CASES {
         assert_eq!(case(), Ok(()), "{bug:?}");
+    }
+}
+
+#[test]
+fn random_walks_with_ranks_show_one_history() {
+    for seed in 0..2_000 {
+        if let Err(found) = trial_with_ranks(seed) {
+            panic!("seed {seed}: {found:?}");
+        }
+    }
+}
+
+#[test]
+fn a_transaction_and_a_read_show_one_history_in_the_first_orders_of_a_crash() {
+    let triple = Triple([Event::Write, Event::Retry, Event::Crash]);
+    let explored = explore(triple.ranked_plan(0), 10_000, false);
+    assert!(explored.healed > 0, "{explored:?}");
+}
+
+#[test]
+fn each_rule_of_ranks_prevents_its_counter_example() {
+    for (shortcut, story) in super::shortcuts::STORIES {
+        assert_eq!(story(), Ok(()), "{shortcut:?}");
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::thread;
 
 use super::explore::{Explored, Scope, all};
-use super::plan::{Budget, Plan, Start};
+use super::plan::{Budget, Change, Plan, RANKS, REFUSE, Ranks, Start};
 use super::search::Found;
 use super::world::Number;
 
@@ -68,6 +68,7 @@ impl Triple {
             write_quorum: 2,
             lives_ms: [0; 3],
             marks: None,
+            ranks: None,
             start: if left.retries > 0 && left.writes == 0 {
                 Start::Writing
             } else {
@@ -75,6 +76,17 @@ impl Triple {
             },
             left,
         }
+    }
+
+    /// The same with ranks. Each write is a transaction. No write is sent again there, so a retry
+    /// stands for a confirmed read.
+    #[must_use]
+    pub fn ranked_plan(self, ticks: u8) -> Plan {
+        let mut plan = self.plan(ticks);
+        plan.left.reads = std::mem::take(&mut plan.left.retries);
+        let changes = &[Change::SetBoth];
+        (plan.marks, plan.ranks) = (Some(REFUSE), Some(Ranks { changes, ..RANKS }));
+        plan
     }
 }
 

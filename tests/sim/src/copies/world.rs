@@ -2,14 +2,20 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::hash::{Hash, Hasher};
+use std::rc::Rc;
 use std::time::Duration;
 
 use engine::replica::Replica;
 use engine::wal::names::Lsn;
+use proto::codec::AppendFrame;
 use proto::message::RequestId;
 use proto::message::copies::{Ask, Reply};
+use proto::message::probe::{Confirmed, Probes};
+use proto::message::stream::Ack;
+use proto::rank::Rank;
 use proto::version::{Version, WriteId};
 
+use super::history::History;
 use super::log::Log;
 use super::plan::{Budget, Step};
 use super::shared::{Pool, Shared};
@@ -29,6 +35,10 @@ pub struct World {
     /// Pairs of hosts that cannot reach each other, the lower number first.
     pub(super) cuts: Vec<(Number, Number)>,
     pub writes: Vec<Written>,
+    /// It takes the place of `writes` in a ring with ranks.
+    pub(super) history: Shared<History>,
+    /// The logs at the start, to which a salvage falls back.
+    pub(super) backups: Rc<[Log]>,
     pub left: Budget,
     /// The first action that has broken one of [`super::rules`].
     pub(super) offence: Option<&'static str>,
@@ -44,6 +54,9 @@ pub struct Host {
     pub is_asleep: bool,
     /// Whether the host has started, and its machine does not know the ring yet.
     pub(super) is_new: bool,
+    pub(super) knows_ranks: bool,
+    /// Whether its next start reads a salvaged log.
+    pub(super) is_salvaged: bool,
     /// The hosts that this one believes to be in the ring.
     pub(super) view: Vec<bool>,
     /// The hosts to which the link has broken without this one having noticed.
@@ -99,8 +112,12 @@ impl Hash for Packet {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Content {
-    Ask(Ask),
-    Reply(Reply),
+    Ask(Ask, Option<Rank>),
+    Reply(Reply, Option<Rank>),
+    Append(AppendFrame),
+    Ack(Ack),
+    Probes(Probes),
+    Confirmed(Confirmed),
     Leaving,
 }
 
@@ -138,6 +155,10 @@ impl World {
             _ => None,
         };
         match packets.and_then(VecDeque::front) {
+            Some(Packet {
+                content: Content::Append(_),
+                ..
+            }) => format!("{step:?}: Append"),
             Some(packet) => format!("{step:?}: {:?}", packet.content),
             None => format!("{step:?}"),
         }
@@ -269,6 +290,7 @@ impl World {
             pools.hosts.share(host);
         }
         pools.links.share(&mut self.links);
+        pools.histories.share(&mut self.history);
     }
 }
 
@@ -277,6 +299,7 @@ impl World {
 pub(super) struct Pools {
     hosts: Pool<Host>,
     links: Pool<Links>,
+    histories: Pool<History>,
 }
 
 impl Pools {
@@ -284,5 +307,6 @@ impl Pools {
     pub(super) fn sweep(&mut self) {
         self.hosts.sweep();
         self.links.sweep();
+        self.histories.sweep();
     }
 }
