@@ -445,7 +445,8 @@ impl SlotState {
             }
         }
         self.answer_writes(cx.slot, cx.copies.committed(), cx.host);
-        if !self.stream.is_empty() {
+        // A host that knows a later term refuses each probe, and each refusal would cause the next ones.
+        if !self.stream.is_empty() && !self.stream.is_draining() {
             // Probes may be lost, or other hosts may count by now.
             let (reads, route) = self.stream.reads();
             reads.probe(cx.slot, route, &mut cx.host.outbox);

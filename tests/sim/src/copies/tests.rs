@@ -1,13 +1,16 @@
 //! Small explorations, and random walks with faults.
 
+use engine::replica::Copies as _;
+
 use super::cast::Cast;
 use super::explore::{Explored, Scope, all};
 use super::judge::holds;
 use super::plan::Step::{Crash, Deliver, Learn, Notice, Start, Sync, Tick};
 use super::plan::{self, Budget, Plan, Step};
 use super::search::{trial, trial_with_marks, trial_with_ranks};
+use super::story::Story;
 use super::triples::{Event, Triple};
-use super::world::{Number, World};
+use super::world::{Content, Number, World};
 
 #[test]
 fn a_write_reaches_all_copies_in_every_order_of_messages() {
@@ -147,6 +150,26 @@ fn a_copy_stays_if_it_had_records_on_their_way_to_the_disk_when_it_was_offered()
     script.take(&[Sync(1), Deliver(1, 0), Sync(2)]);
     script.exchange(0, 2);
     assert!(script.has_copy(2));
+}
+
+/// Regression: host 0 answered each refusal of a probe with new probes, until its time to drain ended.
+#[test]
+fn a_refused_probe_is_not_sent_again() {
+    let mut story = Story::ranked();
+    // Host 2 has answered a later claim, and host 0 has not heard of it.
+    let log = &mut story.world.hosts[2].log;
+    let mut standing = log.standing(story.cast.slot).clone();
+    standing.term.counter += 1;
+    log.set_standing(story.cast.slot, standing);
+    let is_probing = |it: &Story| {
+        let mut packets = it.world.links.get(&(0, 2)).into_iter().flatten();
+        packets.any(|it| matches!(it.content, Content::Probes(_)))
+    };
+    story.take(&[Step::Read(0)]).unwrap();
+    assert!(is_probing(&story));
+    story.run(|_, step| step == Deliver(0, 2)).unwrap();
+    story.run(|_, step| step == Deliver(2, 0)).unwrap();
+    assert!(!story.serves(0) && !is_probing(&story));
 }
 
 /// Takes given steps, and checks each state.
