@@ -201,6 +201,8 @@ pub enum Shortcut {
     OldProbeConfirms,
     /// All probes have the same number.
     ProbeNumberReused,
+    /// A repaired copy counts as in sync although it has missed a write during the repair.
+    NoGapCheckInRepair,
 }
 
 /// Whether this thread takes this shortcut.

@@ -37,6 +37,9 @@ pub(super) struct Follower {
     /// The term in which it has last shown its copy, unless it may have missed a record since.
     shown_in: Option<Term>,
     tip: Tip,
+    /// The position up to which the last comparison covers the slot. A claim covers all of it.
+    compared_at: Option<u64>,
+    run: Option<Run>,
     /// Grows whenever an earlier answer to an offer becomes void.
     round: Unhashed<u32>,
     /// Whether the followed host owes the answer to a check whether it serves, and to an offer.
@@ -68,6 +71,15 @@ struct Tip {
     term: Option<Term>,
     /// It outlasts the term, because the writes up to it may still be acknowledged.
     position: u64,
+}
+
+/// The last writes that a copy under repair has taken without a gap between them.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+struct Run {
+    term: Term,
+    /// The positions before the first of them and after the last one.
+    first: u64,
+    last: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -191,7 +203,7 @@ impl Follower {
 
     /// This host may have missed a record.
     pub(super) const fn lapse(&mut self) {
-        (self.is_live, self.shown_in) = (false, None);
+        (self.is_live, self.shown_in, self.run) = (false, None, None);
     }
 
     /// Follows no host any more, and ignores the answers to earlier offers.
@@ -263,12 +275,42 @@ impl Follower {
     pub(super) const fn note_write(&mut self, stamp: u64) {
         if self.tip.term.is_some() {
             self.tip.position = stamp;
+        } else if let Some(run) = &mut self.run {
+            run.last = stamp;
         }
+    }
+
+    /// A comparison begins that covers the slot up to this rank.
+    pub(super) fn note_comparison(&mut self, covered: Option<Rank>) {
+        self.compared_at = covered.map(|it| it.position);
+    }
+
+    /// Whether the stream has brought all writes up to this rank that the last comparison does not cover.
+    fn has_followed(&self, expected: Rank) -> bool {
+        self.compared_at.is_none_or(|covered| {
+            let mut run = self.run.iter().filter(|it| it.term == expected.term);
+            covered == expected.position
+                || run.any(|it| it.first <= covered && it.last == expected.position)
+                || planted::takes(Shortcut::NoGapCheckInRepair)
+        })
     }
 
     /// Whether the copy may take a write of an owner that expects this rank.
     pub(super) fn admit_write(&mut self, expected: Rank, cx: &mut Context<'_>) -> bool {
-        self.is_at(expected) || self.admit_repair(expected, cx)
+        if self.is_at(expected) {
+            return true;
+        }
+        let is_admitted = self.admit_repair(expected, cx);
+        let (term, first) = expected.order();
+        if is_admitted
+            && self
+                .run
+                .is_none_or(|it| (it.term, it.last) != (term, first))
+        {
+            let last = first;
+            self.run = Some(Run { term, first, last });
+        }
+        is_admitted
     }
 
     /// Makes the copy partial, unless its owner relies on it: that one has to hear of it first.
@@ -276,6 +318,10 @@ impl Follower {
         let is_admitted =
             !expected.is_whole() && mirror::begin_change(self.tip.position, cx).is_ok();
         if is_admitted {
+            if let Some(term) = self.tip.term {
+                let (first, last) = (0, self.tip.position);
+                self.run = Some(Run { term, first, last });
+            }
             self.lose_tip();
         }
         is_admitted
@@ -338,7 +384,10 @@ impl Follower {
         (mut copy, expected): (CopyState, Option<Rank>),
         cx: &mut Context<'_>,
     ) {
-        let has_gap = expected.is_some_and(|it| it.is_whole() && !self.is_at(it));
+        let has_gap = expected.is_some_and(|it| {
+            !self.is_at(it)
+                && (it.is_whole() || copy == CopyState::InSync && !self.has_followed(it))
+        });
         let has_shown = self.shown_in == Some(mark.term) && !has_gap;
         if expected.is_some() {
             // The term of the next mark says nothing about the records.
@@ -381,6 +430,7 @@ impl Follower {
                 term: Some(term),
                 position,
             };
+            self.run = None;
         }
         // The log may still drop records that are on their way, and would keep the rank behind them.
         if let Some(rank) = rank.take_if(|_| !cx.copies.is_storing(cx.slot)) {

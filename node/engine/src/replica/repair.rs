@@ -233,6 +233,10 @@ impl Repair {
     pub(super) fn rely_on(&mut self, is_relied_on: impl Fn(&NodeName) -> bool) {
         for session in &mut self.sessions {
             session.is_relied_on = is_relied_on(&session.host);
+            // The host checks its first mark against its last comparison, so that one has to end first.
+            if session.way == Way::Push && !session.is_relied_on {
+                self.in_sync.retain(|it| *it != session.host);
+            }
         }
     }
 
@@ -303,6 +307,9 @@ impl Repair {
 
     /// Starts the sessions that wait for credit, if the slot gets it.
     pub(super) fn start_queued(&mut self, sending: Sending, cx: &mut Context<'_>) {
+        for session in &mut self.sessions {
+            session.position.get_or_insert(sending.position);
+        }
         let work = match sending.is_urgent {
             true => Work::Urgent,
             false => Work::Repair,

@@ -35,6 +35,8 @@ pub(super) struct SyncSession {
     pub(super) is_repeated: bool,
     /// The last lsn when the session began. At its end the other host has all records up to there.
     pub(super) covers: Lsn,
+    /// The slot's position at that time. The other host has to get all later writes from the stream.
+    pub(super) position: Option<u64>,
     /// Whether the other host gets the records that it lacks. Otherwise it only hands over.
     pub(super) pushes: bool,
     pub(super) way: Way,
@@ -114,6 +116,7 @@ impl SyncSession {
             at_ms: 0,
             is_repeated: false,
             covers,
+            position: None,
             pushes,
             way,
             is_relied_on: false,
@@ -164,7 +167,16 @@ impl SyncSession {
             digest: cx.digest(at_ms),
             at_ms,
         };
-        self.ask_in_term(Stage::Comparing, ask, sending, cx);
+        let position = self.position.unwrap_or(sending.position);
+        self.ask_in_term(
+            Stage::Comparing,
+            ask,
+            Sending {
+                position,
+                ..sending
+            },
+            cx,
+        );
     }
 
     /// Goes on after an answer. The caller has applied the records in it.

@@ -15,7 +15,7 @@ use super::replay;
 use super::story::{Outcome, Story};
 use super::world::{Content, Number};
 
-pub const STORIES: [(Shortcut, fn() -> Outcome); 14] = [
+pub const STORIES: [(Shortcut, fn() -> Outcome); 15] = [
     (
         Shortcut::MergesCopies,
         a_write_with_an_outdated_read_stays_out,
@@ -56,6 +56,10 @@ pub const STORIES: [(Shortcut, fn() -> Outcome); 14] = [
     (
         Shortcut::ProbeNumberReused,
         a_late_answer_confirms_no_later_read,
+    ),
+    (
+        Shortcut::NoGapCheckInRepair,
+        a_write_that_is_lost_during_a_repair_is_noticed,
     ),
 ];
 
@@ -195,6 +199,21 @@ fn a_late_answer_confirms_no_later_read() -> Outcome {
     story.run(|_, step| !held.contains(&step))?;
     assert!(story.serves(0), "host 0 has noticed nothing");
     story.take(&[Read(0), Deliver(1, 0)])
+}
+
+/// Regression: the repair left the key to the stream, and host 1 took the rank of a write that it lacked.
+fn a_write_that_is_lost_during_a_repair_is_noticed() -> Outcome {
+    let mut story = Story::ranked();
+    story.take(&[Crash(1)])?;
+    write(&mut story, 0, SetFirst)?;
+    story.take(&[Start(1)])?;
+    story.wait(&[], is_comparing)?;
+    story.run(|_, step| step == Deliver(0, 1))?;
+    story.take(&[Step::Change(0, SetSecond), Skip(0, 1)])?;
+    story.run(|_, step| step != Sync(0))?;
+    story.run(|_, _| true)?;
+    story.take(&[Crash(0)])?;
+    story.expect_service(1)
 }
 
 /// Lets a host write, and waits for the acknowledgement.

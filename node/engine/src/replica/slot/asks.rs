@@ -61,6 +61,7 @@ impl SlotState {
                 if !self.admit(asker, member, mandate, cx) {
                     return;
                 }
+                self.follower.note_comparison(rank);
                 if cx.standing().is_stale && digest == cx.digest(at_ms) {
                     cx.log(|standing| standing.is_stale = false);
                 }
@@ -239,6 +240,7 @@ impl SlotState {
             self.resign(cx.host, cx.now.mono);
         }
         self.follower.follow_claim(from, distance, cx.now.mono);
+        self.follower.note_comparison(None);
         self.follower.defer((from, to), Answer::Held { at_ms }, cx);
     }
 
