@@ -203,6 +203,8 @@ pub enum Shortcut {
     ProbeNumberReused,
     /// A repaired copy counts as in sync although it has missed a write during the repair.
     NoGapCheckInRepair,
+    /// An owner lets a host of its group count again that has lost its disk, without a new claim.
+    MirrorsLostDiskAtOnce,
 }
 
 /// Whether this thread takes this shortcut.

@@ -33,6 +33,8 @@ pub(super) struct Repair {
     in_sync: Vec<NodeName>,
     /// Copies whose records this host has as well or in a newer version, in the order of the names.
     merged: Vec<Merged>,
+    /// Hosts that have answered the claim with a lost copy, and are not mirrored yet.
+    lost: Vec<NodeName>,
     /// Comparisons in a row that found a difference, and when another one may begin.
     unlike: u32,
     rest_until: Option<Duration>,
@@ -156,6 +158,17 @@ impl Repair {
                 session.held = Some(digest);
             }
         }
+    }
+
+    /// A host has answered the claim with a lost copy, so its answer did not count.
+    pub(super) fn note_lost(&mut self, host: &NodeName) {
+        if !self.was_lost(host) {
+            self.lost.push(host.clone());
+        }
+    }
+
+    pub(super) fn was_lost(&self, host: &NodeName) -> bool {
+        self.lost.contains(host)
     }
 
     /// Whether all hosts have answered the claim, and no copy is being taken.
@@ -461,6 +474,7 @@ impl Repair {
             && !session.is_outdated
         {
             self.in_sync.insert(place, host.clone());
+            self.lost.retain(|it| it != host);
         }
         Some(session)
     }

@@ -15,7 +15,7 @@ use super::replay;
 use super::story::{Outcome, Story};
 use super::world::{Content, Number};
 
-pub const STORIES: [(Shortcut, fn() -> Outcome); 15] = [
+pub const STORIES: [(Shortcut, fn() -> Outcome); 16] = [
     (
         Shortcut::MergesCopies,
         a_write_with_an_outdated_read_stays_out,
@@ -60,6 +60,10 @@ pub const STORIES: [(Shortcut, fn() -> Outcome); 15] = [
     (
         Shortcut::NoGapCheckInRepair,
         a_write_that_is_lost_during_a_repair_is_noticed,
+    ),
+    (
+        Shortcut::MirrorsLostDiskAtOnce,
+        a_lost_disk_revives_no_replaced_owner,
     ),
 ];
 
@@ -214,6 +218,30 @@ fn a_write_that_is_lost_during_a_repair_is_noticed() -> Outcome {
     story.run(|_, _| true)?;
     story.take(&[Crash(0)])?;
     story.expect_service(1)
+}
+
+/// Regression: host 2 forgot the term of host 1 with its disk, and gave host 0 a majority again.
+fn a_lost_disk_revives_no_replaced_owner() -> Outcome {
+    let (mut story, held) = (Story::ranked(), [Notice(0, 1), Notice(0, 2)]);
+    story.take(&[Cut(0, 1), Cut(0, 2)])?;
+    story.wait(&held, |it| it.serves(1))?;
+    story.take(&[Step::Change(1, SetFirst)])?;
+    story.run(|_, step| !held.contains(&step))?;
+    story.take(&[Step::Wipe(2), Cut(1, 2), Step::Heal(0, 2), Start(2)])?;
+    let is_mirrored = |it: &Story| {
+        it.world.hosts[2]
+            .log
+            .durable_rank()
+            .is_some_and(|it| it.is_whole())
+    };
+    story.wait(&held[..1], |it| !it.serves(0) || is_mirrored(it))?;
+    story.run(|_, step| step != held[0])?;
+    if story.serves(0) {
+        story.take(&[Read(0)])?;
+        story.run(|_, step| step != held[0])?;
+    }
+    story.take(&[Step::Heal(0, 1), Step::Heal(1, 2)])?;
+    story.expect_service(0)
 }
 
 /// Lets a host write, and waits for the acknowledgement.

@@ -3,11 +3,12 @@
 use proto::message::copies::Reply;
 use proto::message::group::{GroupReply, Holding, Progress};
 use proto::peer::NodeName;
-use proto::planted::{self, Bug};
+use proto::planted::{self, Bug, Shortcut};
 use proto::rank::{Rank, RankState};
 
 use super::SlotState;
 use crate::replica::context::Context;
+use crate::replica::group::Group;
 use crate::replica::reach::RETRY;
 use crate::shard::WriteError;
 use crate::wal::log::AppendError;
@@ -120,15 +121,25 @@ impl SlotState {
     }
 
     /// Whether a copy must not be mirrored before a claim has asked for it: it has records of another
-    /// origin, or stamps that the next write would not exceed.
+    /// origin, stamps that the next write would not exceed, or a vote that it may have forgotten.
     fn was_missed(&self, host: &NodeName, rank: Option<Rank>, is_same: bool) -> bool {
         rank.filter(|_| self.leadership.is_ranked())
             .is_some_and(|rank| {
                 rank.position > self.stream.position()
+                    || rank.state == RankState::Lost && self.may_have_voted(host)
                     || rank.state == RankState::Foreign
                         && !is_same
                         && !self.repair.has_merged(host, None)
             })
+    }
+
+    /// Whether a host may have given a later term its majority before it lost its disk. Together with it,
+    /// this host would then be a second majority.
+    fn may_have_voted(&self, host: &NodeName) -> bool {
+        let mut groups = self.leadership.group().into_iter().flat_map(Group::groups);
+        groups.any(|it| it.contains(host))
+            && !self.repair.was_lost(host)
+            && !planted::takes(Shortcut::MirrorsLostDiskAtOnce)
     }
 
     fn take_progress(&mut self, from: &NodeName, reply: &Reply, cx: &mut Context<'_>) {
@@ -164,6 +175,10 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) {
         cx.host.reach.detours.0.end(cx.slot, from);
+        let is_lost = rank.is_some_and(|it| it.state == RankState::Lost);
+        if is_lost && holding.standing.term == self.leadership.term() {
+            self.repair.note_lost(from);
+        }
         let evidence = self.leadership.evidence().or(self.leadership.doubtful());
         let has_answered = match evidence {
             Some(evidence) => evidence.answers().contains_key(from),
