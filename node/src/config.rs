@@ -266,6 +266,18 @@ impl Config {
         self.minority == Minority::Refuse && self.work().is_none()
     }
 
+    /// Whether the serving host answers reads without asking the other hosts.
+    #[must_use]
+    pub fn has_local_reads(&self) -> bool {
+        self.minority == Minority::Serve || self.has_word("reads", "local")
+    }
+
+    /// Whether a setting that has no field here is this word.
+    fn has_word(&self, key: &str, word: &str) -> bool {
+        let setting = self.settings.get(key);
+        setting.is_some_and(|it| it.text.eq_ignore_ascii_case(word))
+    }
+
     /// When the node founds a ring if it has no data.
     #[must_use]
     pub const fn founding_rule(&self) -> FoundingRule {

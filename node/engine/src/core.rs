@@ -543,6 +543,11 @@ impl Core {
         formats::switch_ranks(self);
     }
 
+    /// Lets commands that can only read skip the confirmation by a majority.
+    pub fn set_local_reads(&mut self, is_local: bool) {
+        self.owner.set_local_reads(is_local);
+    }
+
     /// Makes the slots that are in doubt now known, with the records of the hosts in reach. Returns
     /// their number.
     pub fn accept_loss(&mut self, now: Now) -> u64 {

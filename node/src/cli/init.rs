@@ -48,7 +48,7 @@ pub(crate) struct Init {
     /// Take the old password out of all bundles
     #[arg(long, group = "all_bundles")]
     drop_old_password: bool,
-    /// Set up a cache: full hosts evict the least recently used values, and FLUSHDB works
+    /// Set up a cache: full hosts evict the least recently used values, reads are local, and FLUSHDB works
     #[arg(long, conflicts_with = "add")]
     cache: bool,
     /// The folder for all files. It has the ring's secrets
@@ -175,9 +175,13 @@ impl Init {
 
     fn settings(&self) -> Result<Settings, Failure> {
         let flags = serve::parse_set(&self.set)?;
-        let cache = [("eviction", "allkeys-lru"), ("flush", "allow")]
-            .into_iter()
-            .filter(|_| self.cache);
+        let cache = [
+            ("eviction", "allkeys-lru"),
+            ("flush", "allow"),
+            ("reads", "local"),
+        ]
+        .into_iter()
+        .filter(|_| self.cache);
         let all = cache.chain(flags.iter().map(|it| (it.key(), it.value())));
         Ok(all.map(|(key, value)| (key.into(), value.into())).collect())
     }

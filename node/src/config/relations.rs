@@ -99,7 +99,10 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
 
 /// The broken relations with which a node does not start.
 pub(super) fn errors(config: &Config, settings: &Settings) -> Vec<ConfigError> {
-    let fatal = broken(config).filter(|rule| !rule.is_excused(config, settings));
+    let reads = reads_rules(config, settings).into_iter();
+    let fatal = broken(config)
+        .chain(reads.filter(|rule| !rule.holds))
+        .filter(|rule| !rule.is_excused(config, settings));
     fatal.map(|rule| rule.error(settings)).collect()
 }
 
@@ -278,6 +281,29 @@ fn name_of_p2p(config: &Config, settings: &Settings) -> Result<NodeName, ConfigE
         });
     }
     Ok(NodeName::parse(&setting.text).expect("an address that was parsed is a name"))
+}
+
+/// Only a ring whose copies have ranks can confirm reads.
+fn reads_rules(c: &Config, settings: &Settings) -> [Rule; 2] {
+    let is_confirmed = settings
+        .get("reads")
+        .is_some_and(|it| it.text.eq_ignore_ascii_case("confirmed"));
+    let rule = |other, holds: bool, why: &str| Rule {
+        why: why.into(),
+        ..Rule::new("reads", other, holds || !is_confirmed)
+    };
+    [
+        rule(
+            "minority",
+            c.minority == Minority::Refuse,
+            "needs a majority: set minority = refuse on all hosts, or reads = local",
+        ),
+        rule(
+            "admission",
+            c.work().is_none(),
+            "is not possible in an open ring: set reads = local",
+        ),
+    ]
 }
 
 fn memory_rule(c: &Config) -> Rule {

@@ -52,6 +52,10 @@ impl Config {
         if new.advertise != self.advertise && !renewal.waiting.contains(&"advertise") {
             renewal.waiting.push("advertise");
         }
+        // The loop sees only settings that have a field.
+        if new.has_word("reads", "local") != self.has_word("reads", "local") {
+            renewal.waiting.push("reads");
+        }
         ConfigError::of_all(relations::errors(&renewal.config, &renewal.config.settings))?;
         Ok(renewal)
     }
@@ -81,6 +85,8 @@ mod tests {
         let renewal = old.renewed(&new).unwrap();
         assert_eq!(renewal.changed, ["memory_max", "log_level"]);
         assert_eq!(renewal.waiting, ["p2p_address", "shards", "advertise"]);
+        let local = old.renewed(&config(&["shards=2", "reads=local"])).unwrap();
+        assert_eq!(local.waiting, ["reads"]);
         let now = &renewal.config;
         assert_eq!((now.shards, now.memory_max), (2, 64 << 20));
         assert_eq!(

@@ -45,6 +45,22 @@ fn the_rules_of_doubt_follow_the_settings_and_the_data_folder() {
 }
 
 #[test]
+fn reads_are_confirmed_only_with_refuse() {
+    let refuse = format!("{MINIMAL}data_dir = d\nminority = refuse\n");
+    for (text, is_local) in [
+        (MINIMAL.to_owned(), true),
+        (refuse.clone(), false),
+        (refuse.clone() + "reads = confirmed", false),
+        (refuse + "reads = Local", true),
+    ] {
+        let config = load(&text, &[], &[]).unwrap();
+        assert_eq!(config.has_local_reads(), is_local, "{text}");
+    }
+    let error = error(&format!("{MINIMAL}reads = confirmed"), &[], &[]);
+    assert!(error.contains("set minority = refuse"), "{error}");
+}
+
+#[test]
 fn settings_of_doubt_that_cannot_work_are_refused() {
     let three = "bootstrapper = 127.0.0.1:7501, 127.0.0.1:1, 127.0.0.1:2";
     for (lines, wanted) in [

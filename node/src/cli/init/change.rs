@@ -273,8 +273,9 @@ fn warn_of_missing(old: &[Draft], new: &Draft) {
 
 const BOOTSTRAPPER: &str = "bootstrapper";
 const EXPECT: &str = "bootstrap_expect";
-const SHARED: [&str; 14] = [
+const SHARED: [&str; 15] = [
     "minority",
+    "reads",
     "replication",
     "write_quorum",
     "write_quorum_min",

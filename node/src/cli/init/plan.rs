@@ -50,6 +50,8 @@ impl Plan {
     pub(super) fn covers(&self, settings: &Settings, san: &[String]) -> bool {
         let has = |(key, value): (&String, &String)| match self.settings.get(key) {
             Some(own) => own == value,
+            // `--cache` has not always set this.
+            None if key == "reads" => self.settings.contains_key("eviction") && value == "local",
             None => {
                 key == "bootstrapper"
                     && edit::items(value).all(|name| self.bootstrappers.iter().any(|it| it == name))

@@ -279,6 +279,17 @@ pub const KEYS: &[Key] = &[
          members; `refuse` needs data_dir, and a number in bootstrap_expect has to be above half of \
          the bootstrappers",
     ),
+    dht(
+        "reads",
+        Some(AUTO),
+        Kind::Word {
+            words: &[AUTO, "confirmed", "local"],
+            set: |_, _| {},
+        },
+        "With `confirmed`, a read waits until a majority of its slot's group has confirmed the \
+         serving host. With `local`, it is faster, but may show an old value during a failover. \
+         `auto` is `confirmed` with minority = refuse, and otherwise `local`",
+    ),
     live(dht(
         "bootstrap_expect",
         Some("1"),

@@ -227,6 +227,7 @@ fn configure(core: &mut Core, config: &Config) {
     core.set_stopwatch(crate::runtime::clock::thread_time);
     core.set_open(config.work().is_some());
     core.set_doubt_rules(config.doubt_rules());
+    core.set_local_reads(config.has_local_reads());
     let is_blank = core.levels().own() == Level::Joining;
     if let Some(ring) = core.ring_mut() {
         if is_blank {

@@ -220,6 +220,7 @@ fn the_bundles_of_a_cache_evict_and_allow_a_flush() {
     hosts.sh(r#"
         export REDISCLI_AUTH=$(cat chordite-ring/password)
         redis() { redis-cli --tls --cacert chordite-ring/10.77.0.1/ca.pem -h 10.77.0.2 -p 7301 "$@"; }
+        grep -x 'reads = local' chordite-ring/10.77.0.1/node.ini
         same "$(redis CONFIG GET maxmemory-policy | xargs)" 'maxmemory-policy allkeys-lru'
         for database in 0 1; do
           same "$(redis -n $database MSET $(seq 200))" OK
