@@ -1,5 +1,6 @@
 //! The data folder of a node: its manifest, the segments of its logs, and rewriting them.
 
+pub mod distrust;
 pub mod export;
 pub(crate) mod files;
 pub mod folder;
@@ -10,5 +11,6 @@ pub mod rebuild;
 pub mod rewrite;
 pub mod segments;
 pub mod set_aside;
+mod standings;
 mod survey;
 pub(crate) mod watch;

@@ -548,6 +548,19 @@ impl Core {
         self.owner.set_local_reads(is_local);
     }
 
+    /// The log may lack writes that this host has acknowledged, so its copies count for no majority
+    /// until they are mirrored. Call this before any input, at each start until
+    /// [`Core::has_distrusted`] is true.
+    pub fn distrust_copies(&mut self) {
+        self.owner.distrust_copies();
+    }
+
+    /// Whether the log has the effect of [`Core::distrust_copies`], or the ring has no ranks.
+    #[must_use]
+    pub fn has_distrusted(&self) -> bool {
+        self.owner.has_distrusted()
+    }
+
     /// Makes the slots that are in doubt now known, with the records of the hosts in reach. Returns
     /// their number.
     pub fn accept_loss(&mut self, now: Now) -> u64 {
@@ -576,7 +589,7 @@ impl Core {
     }
 
     /// The next records that this core drops because the host was off for longer than
-    /// `tombstone_age`. The shell saves them before it carries out the next `Output::Disk`.
+    /// `tombstone_age`, or because its copy has diverged. The shell saves them before it carries out the next `Output::Disk`.
     pub fn poll_set_aside(&mut self) -> Option<Vec<Copied>> {
         self.owner.without_effects().poll_set_aside()
     }

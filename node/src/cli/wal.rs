@@ -1,6 +1,7 @@
 //! `chordite wal`: tools for the data folder of a stopped node. All of them lock the folder, and
 //! read the log with the same code as a node.
 
+mod distrust;
 mod folder;
 mod inspect;
 pub(super) mod meter;
@@ -21,6 +22,7 @@ pub(crate) enum Wal {
     Verify(verify::Verify),
     Salvage(salvage::Salvage),
     RebuildManifest(rebuild::RebuildManifest),
+    Distrust(distrust::Distrust),
 }
 
 impl Wal {
@@ -30,6 +32,7 @@ impl Wal {
             Self::Verify(verify) => verify.run(),
             Self::Salvage(salvage) => salvage.run(),
             Self::RebuildManifest(rebuild) => rebuild.run(),
+            Self::Distrust(distrust) => distrust.run(),
         }
     }
 }

@@ -6,6 +6,7 @@ mod source;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::ptr;
 
 use proto::peer::NodeName;
 use proto::slot::Slot;
@@ -39,6 +40,8 @@ pub struct Gaps {
     pub hosts: BTreeSet<NodeName>,
     /// Whether the ring has format 1 or 2, whose logs never tell which hosts keep a slot.
     pub is_old_format: bool,
+    /// Whether some slots have all their folders, but only copies that were in repair or distrusted.
+    pub lacks_whole_copies: bool,
 }
 
 /// A problem that the operator has to solve.
@@ -139,6 +142,8 @@ impl Export {
         for coverage in Slot::all().map(|slot| Coverage::of(slot, &self.sources, self.rules)) {
             if !coverage.is_complete() {
                 gaps.slots += 1;
+                gaps.lacks_whole_copies |=
+                    coverage.lacks_choice() && coverage.missing().next().is_none();
                 gaps.hosts.extend(coverage.missing().cloned());
             }
         }
@@ -154,18 +159,22 @@ impl Export {
         mut take: impl FnMut(&Record<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let passes = self.sources.len().min(PASSES_MAX);
+        let coverages = Slot::all().map(|slot| Coverage::of(slot, &self.sources, self.rules));
+        let chosen = Vec::from_iter(coverages.map(|it| it.chosen()));
         for pass in 0..passes {
             let is_due = |slot: &Slot| usize::from(slot.number()) % passes == pass;
-            let read = self
-                .sources
-                .iter()
-                .map(|it| it.records(is_due, wall_ms, watch));
+            let read = self.sources.iter().map(|source| {
+                let is_chosen = |slot: Slot| {
+                    chosen[usize::from(slot.number())].is_some_and(|it| ptr::eq(it, source))
+                };
+                source.records(is_due, is_chosen, wall_ms, watch)
+            });
             let records = read.collect::<Result<Vec<_>, _>>()?;
             for slot in Slot::all().filter(is_due) {
                 let coverage = Coverage::of(slot, &self.sources, self.rules);
                 let sources = self.sources.iter().zip(&records);
                 let replicas: Vec<_> = sources
-                    .filter(|(source, _)| !coverage.sets_aside(source))
+                    .filter(|(source, _)| coverage.takes(source))
                     .map(|(source, records)| (&records.stores()[0], source.floor(slot)))
                     .collect();
                 self.merge(slot, &replicas, wall_ms)?

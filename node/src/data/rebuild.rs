@@ -10,9 +10,12 @@ use proto::peer::Peer;
 use proto::slot::{SLOTS, Slot};
 use thiserror::Error;
 
+use super::distrust;
 use super::folder::{self, DataFolderError};
 use super::keys::{self, Keys};
-use super::manifest::{self, FILE, FORMAT, FORMAT_UPGRADED, Manifest, ManifestError};
+use super::manifest::{
+    self, FILE, FORMAT, FORMAT_RANKED, FORMAT_UPGRADED, Manifest, ManifestError,
+};
 use super::rewrite::RewriteError;
 use super::rewrite::generation::Generation;
 use super::rewrite::watch::Watch;
@@ -142,7 +145,11 @@ pub fn rebuild(
     let usual = NonZeroU16::new(config.virtual_nodes).filter(|_| level != Level::Compatible);
     let mut rebuilt = Rebuilt {
         manifest: Manifest {
-            format,
+            format: if survey.has_ranks {
+                FORMAT_RANKED
+            } else {
+                format
+            },
             level,
             generation: generation.number(),
             founder: level == Level::Founding,
@@ -155,8 +162,18 @@ pub fn rebuild(
         kept: Vec::new(),
     };
     if !choices.is_dry_run {
+        // The other generations may have writes that the chosen one lacks.
+        if survey.has_ranks && !others.is_empty() {
+            distrust::declare(dir)?;
+        }
         rebuilt.kept = keep_aside(dir, &others)?;
-        rebuilt.manifest.write(dir)?;
+        // A log without ranks may belong to either kind of ring, so the node has to ask its peers.
+        let rank_level = if survey.has_ranks {
+            Some(Level::New)
+        } else {
+            config.allows_ranks().then_some(Level::Joining)
+        };
+        rebuilt.manifest.write_with(dir, rank_level)?;
     }
     Ok(rebuilt)
 }

@@ -1,5 +1,6 @@
-//! The files with the values that a host has dropped after a long absence. Each line is a JSON
-//! object, so that an operator can choose among them before `chordite load`.
+//! The files with the values that a host has dropped after a long absence, or from a copy that has
+//! diverged from the one that the ring chose. Each line is a JSON object,
+//! so that an operator can choose among them before `chordite load`.
 //!
 //! In an encrypted folder a line has hexadecimal digits instead: 32 random bytes from which its key is
 //! derived, then the object in AES-256-GCM with a nonce of zeros.
@@ -83,15 +84,30 @@ pub(crate) fn path(dir: &Path, shard: u8) -> PathBuf {
     dir.join(format!("set-aside-{shard:03}.jsonl"))
 }
 
-/// Appends the values among the records durably, and returns their number.
+/// The size at which the file of a shard with this much memory takes no more lines. All values of the
+/// shard fit into it, even in hexadecimal digits.
+pub(crate) fn bytes_max(memory_max: u64) -> u64 {
+    memory_max.saturating_mul(BYTES_PER_MEMORY_BYTE)
+}
+
+/// The numbers of values that a file has taken, and that it had no room for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Appended {
+    pub(crate) saved: u64,
+    pub(crate) dropped: u64,
+}
+
+/// Appends the values among the records durably, while the file is shorter than `bytes_max`.
 pub(crate) fn append(
     path: &Path,
     key: Option<MasterKey>,
+    bytes_max: u64,
     records: impl Iterator<Item = Copied>,
-) -> io::Result<u64> {
+) -> io::Result<Appended> {
     let mut lines = records.filter_map(Line::of).peekable();
+    let mut appended = Appended::default();
     if lines.peek().is_none() {
-        return Ok(0);
+        return Ok(appended);
     }
     let mut file = patient(|| private_file(path, false))?;
     // A crash may have left a part of a line. The log still has that value.
@@ -101,20 +117,25 @@ pub(crate) fn append(
     }
     file.set_len(end)?;
     file.seek(SeekFrom::Start(end))?;
-    let (mut out, mut count) = (BufWriter::new(&file), 0);
+    let mut out = BufWriter::new(&file);
     for line in lines {
-        let text = serde_json::to_vec(&line)?;
-        out.write_all(&match key {
-            Some(key) => encrypt(key, text)?,
-            None => text,
-        })?;
-        out.write_all(b"\n")?;
-        count += 1;
+        if end >= bytes_max {
+            appended.dropped += 1;
+            continue;
+        }
+        let mut text = serde_json::to_vec(&line)?;
+        if let Some(key) = key {
+            text = encrypt(key, text)?;
+        }
+        text.push(b'\n');
+        out.write_all(&text)?;
+        end += text.len() as u64;
+        appended.saved += 1;
     }
     out.flush()?;
     file.sync_all()?;
     path.parent().map_or(Ok(()), sync_folder)?;
-    Ok(count)
+    Ok(appended)
 }
 
 /// The line with which an encrypted folder stores `text`.
@@ -142,6 +163,7 @@ pub fn decrypt(key: MasterKey, line: &[u8]) -> Option<Vec<u8>> {
     opened.ok().map(|text| text.to_vec())
 }
 
+const BYTES_PER_MEMORY_BYTE: u64 = 8;
 const PURPOSE: &[u8] = b"chordite set aside";
 
 #[cfg(test)]
@@ -173,7 +195,14 @@ mod tests {
             let before = fs::read_to_string(&path).unwrap_or_default();
             fs::write(&path, before + "{\"torn").unwrap();
             assert_eq!(
-                append(&path, None, [record(None), record(Some(value))].into_iter()).unwrap(),
+                append(
+                    &path,
+                    None,
+                    u64::MAX,
+                    [record(None), record(Some(value))].into_iter()
+                )
+                .unwrap()
+                .saved,
                 1
             );
         }
@@ -190,7 +219,9 @@ mod tests {
             [b"a\nb", b"\xff\0b"]
         );
         let key = MasterKey::new([1; 32]);
-        append(&path, Some(key), [record(Some(b"apple"))].into_iter()).unwrap();
+        let fruits = [record(Some(b"apple")), record(Some(b"pear"))].into_iter();
+        let appended = append(&path, Some(key), text.len() as u64 + 1, fruits).unwrap();
+        assert_eq!((appended.saved, appended.dropped), (1, 1));
         let line = decrypt(key, fs::read(&path).unwrap()[text.len()..].trim_ascii()).unwrap();
         assert_eq!(value(str::from_utf8(&line).unwrap()), b"apple");
     }

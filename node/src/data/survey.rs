@@ -67,6 +67,8 @@ impl Sample {
 pub(super) struct Survey {
     /// Whether an entry needs format 3.
     pub(super) has_format_3: bool,
+    /// Whether an entry needs format 4.
+    pub(super) has_ranks: bool,
     /// Whether another host has served a write, or has taken a slot over.
     pub(super) has_peers: bool,
     /// The slots that each process has claimed, by the tie of its terms. Only a ring of format 3 logs claims.
@@ -122,6 +124,7 @@ impl Survey {
             }
             Entry::Standing(entry) => {
                 self.has_format_3 = true;
+                self.has_ranks |= entry.rank().is_some() || !entry.positions().is_empty();
                 let standing = entry.standing();
                 if standing.term == Term::default() && standing.mark.is_none() {
                     return;

@@ -518,24 +518,32 @@ impl Shell {
         }
     }
 
-    /// Saves the records that the core drops after a long absence; this blocks the core for a sync.
-    /// After a failure the log is not written any more, so that it keeps them.
+    /// Saves the records that the core drops after a long absence or from a diverged copy; this blocks
+    /// the core for a sync. After a failure the log is not written any more, so that it keeps them.
     fn save_set_aside(&self) -> bool {
         let mut batches = iter::from_fn(|| self.core.borrow_mut().poll_set_aside()).peekable();
         let (Some(_), Some(dir)) = (batches.peek(), &self.data_dir) else {
             return true;
         };
         let path = set_aside::path(dir, self.number);
+        let bytes_max = set_aside::bytes_max(self.look(|core| core.shard().memory().memory_max));
         let (saved, path) = (
-            set_aside::append(&path, self.key, batches.flatten()),
+            set_aside::append(&path, self.key, bytes_max, batches.flatten()),
             path.display(),
         );
         match &saved {
-            Ok(0) => {}
+            Ok(appended) if appended.dropped > 0 => self.warn("set aside: full", |_| {
+                tracing::warn!(
+                    count = appended.dropped,
+                    "{path} is full, so old values are dropped without a copy: move the file away"
+                );
+            }),
+            Ok(appended) if appended.saved == 0 => {}
             Ok(_) => self.warn("set aside", |_| {
                 tracing::warn!(
-                    "this host was off for longer than tombstone_age: its old values are set aside \
-                     in {path}, and `chordite load` can bring them back"
+                    "this host was off for longer than tombstone_age, or has values that the ring \
+                     went on without: they are set aside in {path}, and `chordite load` can bring \
+                     them back"
                 );
             }),
             Err(error) => {

@@ -100,6 +100,14 @@ fn describe(gaps: &Gaps) -> (String, &'static str) {
             "give the folders of all hosts and add --all-hosts",
         );
     }
+    if gaps.lacks_whole_copies && gaps.hosts.is_empty() {
+        let lack = format!(
+            "{} of {SLOTS} slots may lack writes, because their folders were salvaged, restored or \
+             in repair",
+            gaps.slots
+        );
+        return (lack, "start the ring and back it up while it runs");
+    }
     let hosts: Vec<_> = gaps.hosts.iter().map(NodeName::as_str).collect();
     let hosts = if hosts.is_empty() {
         "other hosts".into()

@@ -146,6 +146,7 @@ const SUBJECT: &str = "data_dir";
 mod tests {
     use super::super::Verdict;
     use super::*;
+    use node::config::Minority;
     use node::data::folder::DataFolder;
 
     fn config(shards: u8) -> Config {
@@ -168,6 +169,28 @@ mod tests {
         assert!(!dir.exists(), "looking creates nothing");
         let findings = examine(&config(1), Path::new("/dev/null/below"), None);
         assert_eq!(findings[0].verdict, Verdict::Fail(Exit::Data));
+    }
+
+    #[test]
+    fn only_a_ring_that_refuses_is_told_to_upgrade_from_format_3() {
+        let dir = tempfile::tempdir().unwrap();
+        for (number, minority, is_told) in [
+            (3, Minority::Refuse, true),
+            (3, Minority::Serve, false),
+            (4, Minority::Refuse, false),
+        ] {
+            let manifest = Manifest {
+                format: number,
+                level: Level::New,
+                ..Manifest::first("a:1", "dev", 1)
+            };
+            manifest.write(dir.path()).unwrap();
+            let config = Config {
+                minority,
+                ..config(1)
+            };
+            assert_eq!(format(&config, dir.path()).is_some(), is_told);
+        }
     }
 
     #[test]

@@ -1,10 +1,13 @@
 //! Decides whether some folders have a slot whole. The rules are those by which a restarted ring
-//! knows a slot (docs/DESIGN.md), without the ones that presume or accept a loss.
+//! knows a slot (docs/DESIGN.md), without the ones that presume or accept a loss. Where copies have
+//! ranks, it also chooses one of them.
 
+use std::ptr;
 use std::time::Duration;
 
 use proto::mark::Mark;
 use proto::peer::NodeName;
+use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
 use proto::version::stamp_at;
 
@@ -39,7 +42,7 @@ impl<'a> Coverage<'a> {
     pub(super) fn of(slot: Slot, sources: &'a [Source], rules: Rules) -> Self {
         let newest = sources
             .iter()
-            .filter_map(|it| it.standings.get(&slot)?.mark.as_ref())
+            .filter_map(|it| it.standings.get(slot)?.mark.as_ref())
             .max();
         Self {
             slot,
@@ -50,7 +53,50 @@ impl<'a> Coverage<'a> {
     }
 
     pub(super) fn is_complete(&self) -> bool {
-        self.is_known_from(|_| true) || matches!(self.sources, [only] if only.is_whole_ring)
+        self.is_known_from(|_| true) && !self.lacks_choice()
+            || matches!(self.sources, [only] if only.is_whole_ring)
+    }
+
+    /// The highest whole copy, if it ranks at least as high as a majority of the group.
+    pub(super) fn chosen(&self) -> Option<&'a Source> {
+        let ranked = self
+            .sources
+            .iter()
+            .filter_map(|it| Some((it, self.rank(it).filter(Rank::is_whole)?.order())));
+        let (source, highest) = ranked.max_by_key(|(_, order)| *order)?;
+        let ranks = self
+            .group()
+            .iter()
+            .filter_map(|host| self.rank(self.source(host)?));
+        let below = ranks.filter(|it| {
+            !matches!(it.state, RankState::Lost | RankState::Foreign) && it.order() <= highest
+        });
+        (below.count() * 2 > self.group().len()).then_some(source)
+    }
+
+    /// Whether the copies have ranks, and none of them surely has all acknowledged writes.
+    pub(super) fn lacks_choice(&self) -> bool {
+        let has_rank = |source: &Source| {
+            let logged = source.standings.rank(self.slot);
+            logged.is_some_and(|it| matches!(it.state, RankState::Whole | RankState::Partial))
+        };
+        self.sources.iter().any(has_rank) && self.chosen().is_none()
+    }
+
+    /// Whether the records of a folder count. Beside a chosen copy, only those of another origin do.
+    pub(super) fn takes(&self, source: &Source) -> bool {
+        let Some(chosen) = self.chosen() else {
+            return !self.sets_aside(source);
+        };
+        let mark = source
+            .standings
+            .get(self.slot)
+            .and_then(|it| it.mark.as_ref());
+        ptr::eq(source, chosen)
+            || mark.is_some_and(|it| !self.is_related(it))
+            || source
+                .rank(self.slot)
+                .is_some_and(|it| it.state == RankState::Foreign)
     }
 
     /// The hosts of the newest group whose folders are not there.
@@ -65,9 +111,10 @@ impl<'a> Coverage<'a> {
     pub(super) fn sets_aside(&self, source: &Source) -> bool {
         let mark = source
             .standings
-            .get(&self.slot)
+            .get(self.slot)
             .and_then(|it| it.mark.as_ref());
         self.is_stale(source)
+            && self.chosen().is_none()
             && mark.is_none_or(|it| self.is_related(it))
             && self.is_known_from(|it| !self.is_stale(it))
     }
@@ -85,8 +132,12 @@ impl<'a> Coverage<'a> {
         given.count() == hosts && marked > 0 || self.rules.needs_majority && marked * 2 > hosts
     }
 
+    fn rank(&self, source: &Source) -> Option<Rank> {
+        source.rank(self.slot).filter(|_| self.is_marked(source))
+    }
+
     fn is_marked(&self, source: &Source) -> bool {
-        let standing = source.standings.get(&self.slot).filter(|it| !it.is_void);
+        let standing = source.standings.get(self.slot).filter(|it| !it.is_void);
         standing
             .and_then(|it| it.mark.as_ref())
             .is_some_and(|it| self.is_related(it))
@@ -96,7 +147,7 @@ impl<'a> Coverage<'a> {
         source.stamp < self.rules.stale_stamp
             || source
                 .standings
-                .get(&self.slot)
+                .get(self.slot)
                 .is_some_and(|it| it.is_stale)
     }
 

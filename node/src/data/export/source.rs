@@ -1,13 +1,12 @@
 //! One folder of an export: its lock, the standings of its slots, and reading its records.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::hash::{BuildHasher as _, RandomState};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use proto::mark::Standing;
 use proto::message::level::Level;
+use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -17,18 +16,20 @@ use crate::data::rewrite::generation::Generation;
 use crate::data::rewrite::survivors::Survivors;
 use crate::data::rewrite::watch::{Phase, Watch};
 use crate::data::rewrite::{RewriteError, reading};
-use crate::data::{folder, keys};
+use crate::data::standings::Standings;
+use crate::data::{distrust, folder, keys};
 use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::entry::Entry;
 use crate::engine::wal::recovery::RecoveryConfig;
 
 pub(super) struct Source {
     pub(super) manifest: Manifest,
-    pub(super) standings: BTreeMap<Slot, Standing>,
+    pub(super) standings: Standings,
     /// The greatest stamp in the log, which tells about when the node last ran.
     pub(super) stamp: u64,
     /// Whether the node has founded a ring, has never met another node, and has the logs of all shards.
     pub(super) is_whole_ring: bool,
+    is_distrusted: bool,
     dir: PathBuf,
     node: u64,
     key: Option<MasterKey>,
@@ -49,7 +50,8 @@ impl Source {
             .shards()
             .all(|(_, path)| reading::segment_bytes(&path).is_ok_and(|bytes| bytes > 0));
         let mut source = Self {
-            standings: BTreeMap::new(),
+            standings: Standings::default(),
+            is_distrusted: distrust::is_declared(dir),
             stamp: 0,
             is_whole_ring: manifest.level == Level::Founding && has_logs,
             dir: dir.into(),
@@ -58,16 +60,9 @@ impl Source {
             manifest,
             _lock: lock,
         };
-        let mut standings = BTreeMap::new();
+        let mut standings = Standings::default();
         source.stamp = source.read(watch, |entry| {
-            if let Entry::Standing(entry) = entry {
-                standings.extend(
-                    entry
-                        .slots()
-                        .into_iter()
-                        .zip(std::iter::repeat(entry.standing())),
-                );
-            }
+            standings.apply(entry);
             Ok(())
         })?;
         // Marks from before a ring gave way to an older one say nothing about its copies now.
@@ -82,19 +77,28 @@ impl Source {
     }
 
     pub(super) fn has_marks(&self) -> bool {
-        self.standings.values().any(|it| it.mark.is_some())
+        self.standings.has_marks()
+    }
+
+    /// The rank that the node would report after its next start.
+    pub(super) fn rank(&self, slot: Slot) -> Option<Rank> {
+        let rank = self.standings.rank(slot)?;
+        let is_lost = self.is_distrusted && rank.state != RankState::Foreign;
+        Some(if is_lost { Rank::default() } else { rank })
     }
 
     pub(super) fn floor(&self, slot: Slot) -> u64 {
-        let standing = self.standings.get(&slot).filter(|it| !it.is_void);
+        let standing = self.standings.get(slot).filter(|it| !it.is_void);
         standing.map_or(0, |it| it.floor)
     }
 
     /// The newest records of some slots, in one store. Every deleted or expired value leaves a
     /// tombstone, however long ago the node has stopped: another folder may have an older value.
+    /// A chosen copy is read as its node would, because a mirror may have brought such a value back.
     pub(super) fn records(
         &self,
         is_wanted: impl Fn(&Slot) -> bool,
+        is_chosen: impl Fn(Slot) -> bool,
         wall_ms: u64,
         watch: &mut Watch<'_>,
     ) -> Result<Survivors, ExportError> {
@@ -102,7 +106,11 @@ impl Source {
         let mut records = Survivors::new(1, u64::MAX, seed, Now::at_ms(wall_ms));
         self.read(watch, |entry| match entry {
             Entry::Record(record) if is_wanted(&record.key.slot()) => {
-                records.migrate(entry, Duration::from_secs(1))
+                if is_chosen(record.key.slot()) {
+                    records.apply(entry)
+                } else {
+                    records.migrate(entry, Duration::from_secs(1))
+                }
             }
             Entry::DroppedSlot(_) => records.apply(entry),
             Entry::Record(_) | Entry::Commit(_) | Entry::Standing(_) => Ok(()),

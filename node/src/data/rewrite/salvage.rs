@@ -2,7 +2,7 @@
 //! kept as a whole, in the folder `quarantine-NUMBER`, and is never removed.
 //!
 //! If a delete or a newer version of a key is among the lost records, an older version of that key
-//! may come back.
+//! may come back. In a ring with ranks, the folder is distrusted, so the other copies replace its own.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -13,8 +13,9 @@ use super::reading::{self, ShardRead};
 use super::survivors::Survivors;
 use super::watch::Watch;
 use super::{Layout, RewriteError, Rewritten};
+use crate::data::distrust;
 use crate::data::files::copy_owner;
-use crate::data::manifest::Manifest;
+use crate::data::manifest::{FORMAT_RANKED, Manifest};
 use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::names::{FileName, Lsn};
 use crate::engine::wal::recovery::{DamagedRange, RecoveryError};
@@ -122,6 +123,7 @@ impl Salvage {
         // Mark the old generation before the switch: after a crash it would otherwise be removed as
         // a leftover.
         self.old.annotate(&self.note())?;
+        declare_loss(dir, manifest)?;
         super::switch(dir, manifest, &new, watch)?;
         watch.step()?;
         let quarantine = Some(self.old.quarantine()?);
@@ -153,6 +155,7 @@ impl Salvage {
             .map_err(failed)?;
         let next = manifest.generation + 1;
         let new = super::write(out, next, self.old.key, &self.survivors, layout, watch)?;
+        declare_loss(out, manifest)?;
         super::switch(out, manifest, &new, watch)?;
         Ok(Salvaged {
             rewritten: Rewritten::of(&new, &self.survivors, &self.shards),
@@ -185,6 +188,14 @@ impl Loss {
         let DamagedRange { first, last, .. } = self.range;
         last.0.saturating_add(1).saturating_sub(first.0)
     }
+}
+
+/// Call this before the switch, so that no crash leaves the new generation without the note.
+fn declare_loss(dir: &Path, manifest: &Manifest) -> Result<(), RewriteError> {
+    if manifest.format < FORMAT_RANKED {
+        return Ok(());
+    }
+    distrust::declare(dir).map_err(|error| RewriteError::folder("writing to", dir, error))
 }
 
 /// An empty range in `file`, because it is not known which records are missing.

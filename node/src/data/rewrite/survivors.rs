@@ -1,24 +1,23 @@
 //! Collects the records to keep: the newest one of every key, unless it is no longer needed. Each
 //! record goes into the store of its new shard.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use proto::mark::Standing;
 use proto::slot::Slot;
 use proto::time::Now;
 
+use crate::data::standings::Standings;
 use crate::engine::shard::restore;
 use crate::engine::store::record::Record;
 use crate::engine::store::{Store, StoreLimits};
 use crate::engine::wal::entry::Entry;
 use crate::engine::wal::names::SegmentNumber;
-use crate::engine::wal::standing::{EncodedStanding, STANDING_COPIES};
+use crate::engine::wal::standing::EncodedStanding;
 
 /// The records of the new generation.
 pub(crate) struct Survivors {
     stores: Vec<Store>,
-    standings: BTreeMap<Slot, Standing>,
+    standings: Standings,
     /// The greatest version stamp seen.
     stamp: u64,
     now: Now,
@@ -37,25 +36,22 @@ impl Survivors {
         };
         Self {
             stores: (0..shards).map(store).collect(),
-            standings: BTreeMap::new(),
+            standings: Standings::default(),
             stamp: 0,
             now,
         }
     }
 
-    /// Applies an entry of a log. The logs may be read in any order.
+    /// Applies an entry of a log. The logs may be read in any order, but the entries of each
+    /// one must keep theirs: an order to forget lets an older version follow.
     pub(crate) fn apply(&mut self, entry: &Entry<'_>) -> Result<(), String> {
+        self.standings.apply(entry);
         let slot = match entry {
             Entry::Commit(commit) => {
                 self.observe(commit.stamp);
                 return Ok(());
             }
-            Entry::Standing(entry) => {
-                let standings = std::iter::repeat(entry.standing());
-                self.standings
-                    .extend(entry.slots().into_iter().zip(standings));
-                return Ok(());
-            }
+            Entry::Standing(_) => return Ok(()),
             Entry::Record(record) => record.key.slot(),
             Entry::DroppedSlot(slot) => *slot,
         };
@@ -79,6 +75,7 @@ impl Survivors {
         tombstone_age: Duration,
     ) -> Result<(), String> {
         match entry {
+            Entry::Record(record) if record.is_forget() => self.apply(entry),
             Entry::Record(record) if record.shown(self.now.wall_ms).is_none() => {
                 let end_ms = self.now.wall_ms + tombstone_age.as_secs() * 1_000;
                 let tombstone = Record::tombstone(record.key, record.version, end_ms);
@@ -108,18 +105,10 @@ impl Survivors {
         self.stores.iter().map(Store::tombstones).sum()
     }
 
-    /// The entries with the standings of a new shard's slots.
+    /// The entries with the standings and ranks of a new shard's slots.
     pub(crate) fn standings(&self, shard: u16) -> Vec<EncodedStanding> {
-        let mut equals: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (slot, standing) in &self.standings {
-            if shard_of(*slot, self.stores.len()) == usize::from(shard) {
-                equals.entry(standing).or_default().push(*slot);
-            }
-        }
-        let copies = std::iter::repeat_n(&equals, STANDING_COPIES).flatten();
-        copies
-            .map(|(standing, slots)| EncodedStanding::new(standing, slots))
-            .collect()
+        self.standings
+            .entries(|slot| shard_of(slot, self.stores.len()) == usize::from(shard))
     }
 
     pub(crate) fn stores(&self) -> &[Store] {

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use proto::key::Key;
-use proto::mark::Standing;
+use proto::mark::{Standing, Term};
+use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::Version;
@@ -23,6 +24,7 @@ use super::{Layout, RewriteError, reading, reshard};
 use crate::data::folder::{DataFolder, Owner};
 use crate::data::keys::Keys;
 use crate::data::manifest::{Manifest, generation_path};
+use crate::data::standings::Standings;
 use crate::engine::store::record::Record;
 use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::entry::Entry;
@@ -467,6 +469,57 @@ fn a_salvage_cut_short_at_any_operation_loses_nothing_more() {
         assert_eq!(fs::read(kept).unwrap(), damaged, "operation {limit}");
     }
     assert!(limit > 30, "{limit} operations");
+}
+
+#[test]
+fn ranks_survive_other_shards_without_the_records_at_their_positions() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(DataFolder::open(dir.path(), &owner(1)).unwrap());
+    let mut tell = |_: &Progress| Ok(());
+    let mut watch = Watch::new(&mut tell);
+    let path = generation_path(dir.path(), 0).join("shard-000");
+    let mut writer = Writer::new(&path, layout(1).log(0), 0, &mut watch);
+    let (term, key) = (Term { counter: 3, tie: 4 }, Key::from_name("ended"));
+    let (moved, repaired) = (Slot::new(1), Slot::new(2));
+    let partial = Rank {
+        state: RankState::Partial,
+        ..Rank::whole(term, 5)
+    };
+    let ranked = |rank, slots: &[_]| EncodedStanding::ranked(&Standing::BLANK, Some(rank), slots);
+    for encoded in [
+        ranked(Rank::whole(term, 0), &[moved, key.slot()]),
+        ranked(partial, &[repaired]),
+        EncodedStanding::of_positions(&[(moved, 6), (key.slot(), 6), (repaired, 6)]),
+    ] {
+        writer.append(&Entry::Standing(encoded.entry())).unwrap();
+    }
+    let expired = Record::new(
+        key,
+        Version {
+            stamp: 7,
+            source: 1,
+        },
+        9,
+        b"value",
+    );
+    for record in [expired, Record::forget(key, 8)] {
+        writer.append(&Entry::Record(record)).unwrap();
+    }
+    writer.finish().unwrap();
+    resharded(dir.path(), 3, &mut watch).unwrap();
+    let mut found = Standings::default();
+    for (shard, path) in Generation::new(dir.path(), 1, 3).shards() {
+        let config = layout(3).recovery(shard, false);
+        let read = reading::read_shard(&path, config, &mut watch, |entry| {
+            found.apply(entry);
+            Ok(())
+        });
+        read.unwrap().outcome.unwrap();
+    }
+    assert_eq!(
+        [moved, key.slot(), repaired].map(|slot| found.rank(slot).unwrap()),
+        [Rank::whole(term, 6), Rank::whole(term, 7), partial]
+    );
 }
 
 #[test]

@@ -145,6 +145,7 @@ pub(crate) struct Health {
     pub(crate) refused_full: u64,
     /// Whether the ring was founded with a format that is not final yet.
     pub(crate) has_new_format: bool,
+    pub(crate) has_distrusted: bool,
     pub(crate) doubt: DoubtReport,
 }
 
@@ -162,6 +163,7 @@ impl Health {
             is_replicated: core.replica().replication() > 1 && core.replica().places().has_others(),
             memory: core.shard().memory(),
             refused_full: core.shard().counters().refused_full,
+            has_distrusted: core.has_distrusted(),
             has_new_format: core.levels().own() == Level::New
                 || core.rank_level() == Some(Level::New),
             doubt: core.doubt_report(),

@@ -14,7 +14,7 @@ use super::reshard;
 use super::worker::{Go, Recovered};
 use super::{Node, Phase};
 use crate::data::folder::DataFolder;
-use crate::data::keys;
+use crate::data::{distrust, keys};
 use crate::engine::wal::recovery::RecoveryReport;
 use crate::runtime::error::ServeError;
 
@@ -44,6 +44,13 @@ impl Startup {
             .as_ref()
             .is_some_and(|it| it.manifest().is_founder());
         let rank_level = self.data.as_ref().map(DataFolder::rank_level);
+        let is_distrusted = (self.data.as_ref()).is_some_and(|it| distrust::is_declared(it.path()));
+        if is_distrusted && node.current().config.allows_ranks() {
+            tracing::warn!(
+                "the data folder was salvaged or restored: its copies count for no majority until \
+                 the other hosts have replaced them"
+            );
+        }
         for (shard, worker) in (0..).zip(self.go.drain(..)) {
             let folder = self.data.as_ref().map(|data| data.shard_path(shard));
             let encryption = keys::encryption(self.data.as_ref().and_then(|it| it.keys().current))
@@ -53,6 +60,7 @@ impl Startup {
                 encryption,
                 is_founder,
                 rank_level: rank_level.unwrap_or_default(),
+                is_distrusted,
             });
         }
         let reports = self.recover(node, since).await?;

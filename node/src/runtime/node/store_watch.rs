@@ -11,6 +11,7 @@ use super::control::{Call, CoreReport, Health, total_doubt};
 use super::doubt_log::DoubtLog;
 use super::memory_log::MemoryLog;
 use super::{Current, NoAnswer, Node, roster};
+use crate::data::distrust;
 use crate::engine::core::Core;
 use crate::engine::store::Eviction;
 use crate::runtime::error::ServeError;
@@ -21,6 +22,8 @@ use crate::runtime::error::ServeError;
 pub(super) async fn run(node: &Node) -> ServeError {
     let (mut told, mut tell_at) = (0, Instant::now());
     let mut logs = Default::default();
+    let dir = node.current().config.data_dir.clone();
+    let mut distrusted = dir.filter(|dir| distrust::is_declared(dir));
     loop {
         let renewed = node.renewed.notified();
         let (mut dropped, mut shards) = (0, Vec::new());
@@ -36,6 +39,11 @@ pub(super) async fn run(node: &Node) -> ServeError {
             shards.push(health);
         }
         if shards.len() == node.cores.len() {
+            if let Some(dir) = distrusted.take_if(|_| shards.iter().all(|it| it.has_distrusted))
+                && let Err(error) = distrust::remove(&dir)
+            {
+                tracing::warn!(%error, "the data folder stays distrusted at the next start");
+            }
             // The next look tries again.
             let _ = sum_up(node, &shards, &mut logs).await;
         }

@@ -89,6 +89,8 @@ pub(crate) struct Go {
     pub(crate) is_founder: bool,
     /// The ring's rank level in the data folder.
     pub(crate) rank_level: Level,
+    /// Whether the folder may lack acknowledged writes.
+    pub(crate) is_distrusted: bool,
 }
 
 /// The result of reading a shard's log.
@@ -137,6 +139,7 @@ impl Worker {
             encryption,
             is_founder,
             rank_level,
+            is_distrusted,
         }: Go,
         driver: Driver,
     ) -> bool {
@@ -161,6 +164,9 @@ impl Worker {
             core.restore_founder();
         }
         configure(&mut core, &self.current.config);
+        if is_distrusted {
+            core.distrust_copies();
+        }
         let ports = Ports {
             key: encryption.as_ref().map(|it| it.key),
             number,

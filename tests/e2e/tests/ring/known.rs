@@ -6,6 +6,7 @@ mod cuts;
 mod failover;
 pub(crate) mod hosts;
 mod losses;
+mod lost_disks;
 mod moves;
 mod operations;
 mod restarts;

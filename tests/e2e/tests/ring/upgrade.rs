@@ -1,4 +1,4 @@
-//! Upgrades a ring node by node under load, takes it back, and switches it to format 3.
+//! Upgrades a ring node by node under load, takes it back, and switches it to formats 3 and 4.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -71,6 +71,17 @@ impl Hosts {
         let process = self.nodes[host].take().expect("it runs").process;
         process.signal(Signal::TERM);
         assert_eq!(process.wait(secs(40)).code, Some(0));
+    }
+
+    fn kill(&mut self, hosts: &[usize]) {
+        let taken = hosts
+            .iter()
+            .map(|host| self.nodes[*host].take().expect("it runs"));
+        let nodes = Vec::from_iter(taken);
+        nodes.iter().for_each(|it| it.process.signal(Signal::KILL));
+        for node in nodes {
+            node.process.wait(secs(20));
+        }
     }
 
     /// Stops all hosts, and gives them the manifests of a ring that is not upgraded.
@@ -269,15 +280,95 @@ fn a_ring_of_e2d31c5_is_upgraded_node_by_node_with_exact_counts() {
         hosts.replace(host, &new);
         expect_served(&format!("host {host} is upgraded"));
         for (victim, program) in [(0, &new), (2, if host == 2 { &new } else { &old })] {
-            let process = hosts.nodes[victim].take().expect("it runs").process;
-            process.signal(Signal::KILL);
-            process.wait(secs(20));
+            hosts.kill(&[victim]);
             hosts.wait_whole();
             hosts.launch(victim, program);
             hosts.wait_whole();
             expect_served(&format!("host {victim} was killed after upgrade {host}"));
         }
     }
+}
+
+#[test]
+#[ignore = "long: builds an earlier release"]
+fn a_ring_of_e2d31c5_gets_format_4_under_load_and_then_refuses_that_release() {
+    let Some(old) = released::chordite("e2d31c5") else {
+        return;
+    };
+    let mut hosts = upgrade_to_format_4(&old, |hosts| {
+        let said = hosts.upgrade(&[]);
+        assert!(said.stdout.contains("writes format 4"), "{said:?}");
+    });
+    hosts.stop(2);
+    hosts.launch(2, &old);
+    let process = hosts.nodes[2].take().expect("it ran").process;
+    assert_eq!(process.wait(secs(20)).code, Some(3));
+    fs::remove_dir_all(hosts.plans[2].dir.join("data")).expect("it is there");
+    hosts.launch(2, &old);
+    let node = hosts.nodes[2].as_ref().expect("it runs");
+    node.wait_log(&["upgraded to format 4", "install the new one"]);
+}
+
+/// The hosts are killed when the first one has stored the level, or when all have.
+#[test]
+#[ignore = "long: builds an earlier release"]
+fn a_ring_of_e2d31c5_gets_format_4_although_hosts_are_killed_meanwhile() {
+    let Some(old) = released::chordite("e2d31c5") else {
+        return;
+    };
+    let steps: [(usize, &[usize]); 4] = [(1, &[0]), (1, &[0, 1, 2]), (3, &[1]), (3, &[0, 1, 2])];
+    for (stored, victims) in steps {
+        upgrade_to_format_4(&old, |hosts| {
+            let (new, admin) = (binaries::chordite(), hosts.plans[0].admin().to_string());
+            let _command = Process::start(&new, &["upgrade", "-a", &admin]);
+            deadline::until("hosts have stored the level", secs(30), || {
+                let upgraded = hosts.formats().into_iter().filter(|it| *it == 4);
+                (upgraded.count() >= stored).then_some(())
+            });
+            hosts.kill(victims);
+            victims.iter().for_each(|host| hosts.launch(*host, &new));
+            hosts.wait_whole();
+            let said = hosts.upgrade(&[]);
+            assert_eq!(said.code, Some(0), "{said:?}");
+        });
+    }
+}
+
+/// Fills a ring of the program `old`, and replaces that host by host. Clients count meanwhile, and
+/// while `switch` upgrades the ring.
+fn upgrade_to_format_4(old: &Path, switch: impl FnOnce(&mut Hosts)) -> Hosts {
+    let new = binaries::chordite();
+    let mut settings = deployed::lines(3);
+    settings.push("bootstrap_expect = 3".into());
+    let mut hosts = Hosts::start_with(old, &settings);
+    let mut counts = Counts([(0, 0); 600]);
+    counts.round(hosts.plans[0].resp()).expect("a round");
+    let client = |number: usize| {
+        let mut client = resp::Client::new(hosts.plans[number % 3].resp(), secs(20));
+        move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))
+    };
+    let clients = Clients::start("count", (0..6).map(client));
+    hosts.replace(0, &new);
+    let said = hosts.upgrade(&[]);
+    assert!(said.stderr.contains("runs an older version"), "{said:?}");
+    (1..3).for_each(|host| hosts.replace(host, &new));
+    assert_eq!(hosts.formats(), [3; 3]);
+
+    switch(&mut hosts);
+    assert_eq!(hosts.formats(), [4; 3]);
+    let before = clients.take();
+    // The first claims by rank show whether the upgrade has left the copies whole.
+    hosts.kill(&[1]);
+    hosts.launch(1, &new);
+    hosts.wait_whole();
+    let are_served = clients.wait_all_keys(secs(60));
+    let after = clients.take();
+    assert!(are_served, "{:?}", after.errors.last());
+    for wrong in [before.wrong, after.wrong] {
+        assert!(wrong.is_empty(), "{wrong:?}");
+    }
+    counts.round(hosts.plans[1].resp()).expect("a round");
+    hosts
 }
 
 #[test]

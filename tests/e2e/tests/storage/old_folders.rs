@@ -193,8 +193,24 @@ fn the_records_of_a_ring_of_format_1_reach_their_new_hosts() {
 }
 
 #[test]
-fn a_ring_of_format_3_opens_whole() {
-    open_ring("format-3-ring", 3, "minority = refuse", assert_format_3);
+fn a_ring_of_format_3_opens_whole_and_is_upgraded() {
+    open_ring("format-3-ring", 3, "minority = refuse", |plan| {
+        let send = |request| http::send(plan.admin(), request, "\r\n");
+        assert_format_3(plan);
+        let status = send("GET /status").json();
+        assert_eq!(status["format"], 3);
+        let advice = status["format_advice"].as_str().expect("an advice");
+        assert!(advice.contains("`chordite upgrade`"), "{advice}");
+
+        // The status 202 asks for a repetition, until the slots are level again.
+        let reply = deadline::until("the end of the upgrade", secs(60), || {
+            Some(send("POST /upgrade")).filter(|it| it.status != 202)
+        });
+        assert!(reply.body.contains("writes format 4"), "{reply:?}");
+        assert!(send("GET /status").json()["format_advice"].is_null());
+        assert_eq!(manifest(&data(plan)).format, 4);
+        assert_format_3(plan);
+    });
 }
 
 #[test]

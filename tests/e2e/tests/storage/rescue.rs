@@ -209,7 +209,7 @@ fn lose_a_manifest(settings: &[&str], key_flag: &str, misfit: &str) {
     for node in &ring.nodes {
         assert_eq!(
             http::send(node.admin, "GET /status", "\r\n").json()["format"],
-            3
+            3 + u8::from(settings.contains(&"minority=refuse"))
         );
         assert_eq!(run(&mut connect(node.resp), "HGET user name"), "'Ada'");
     }
@@ -217,7 +217,7 @@ fn lose_a_manifest(settings: &[&str], key_flag: &str, misfit: &str) {
 
 /// Runs `chordite` in the folder `dir`.
 #[track_caller]
-pub(super) fn expect(dir: &Path, line: &str, code: i32, words: &str) {
+pub(crate) fn expect(dir: &Path, line: &str, code: i32, words: &str) {
     let args: Vec<_> = line.split_whitespace().collect();
     let tool = Process::start_with(&binaries::chordite(), &args, |command| {
         command.current_dir(dir);

@@ -149,6 +149,8 @@ impl RecordReport {
                     "hash"
                 } else if record.value.is_some() {
                     "put"
+                } else if record.is_forget() {
+                    "forget"
                 } else {
                     "delete"
                 },

@@ -1,7 +1,8 @@
-//! Shows an entry with the term and the mark of some slots.
+//! Shows an entry with the term, the mark and the rank of some slots, or with their positions.
 
 use node::engine::wal::standing::StandingEntry;
 use proto::mark::Term;
+use proto::rank::Rank;
 use serde::Serialize;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -14,6 +15,19 @@ pub(super) struct StandingReport {
     is_void: bool,
     is_stale: bool,
     floor: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rank: Option<RankReport>,
+    /// Slots, each with the least position of its whole copy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    positions: Vec<(u16, u64)>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+struct RankReport {
+    state: String,
+    term: String,
+    /// `None` for a whole copy, whose position moves with its records.
+    position: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
@@ -40,10 +54,19 @@ impl StandingReport {
             is_void: standing.is_void,
             is_stale: standing.is_stale,
             floor: standing.floor,
+            rank: entry.rank().map(RankReport::of),
+            positions: (entry.positions().into_iter())
+                .map(|(slot, stamp)| (slot.number(), stamp))
+                .collect(),
         }
     }
 
     pub(super) fn line(&self) -> String {
+        match self.positions[..] {
+            [] => {}
+            [(slot, stamp)] => return format!("slot {slot}, position {stamp}"),
+            _ => return format!("positions of {} slots", self.positions.len()),
+        }
         let slots = match &self.slots[..] {
             [slot] => format!("slot {slot}"),
             slots => format!("{} slots", slots.len()),
@@ -54,7 +77,25 @@ impl StandingReport {
         });
         let void = if self.is_void { ", dropped" } else { "" };
         let stale = if self.is_stale { ", stale" } else { "" };
-        format!("{slots}, term {}, {mark}{void}{stale}", self.term)
+        let rank = self.rank.as_ref().map_or(String::new(), RankReport::words);
+        format!("{slots}, term {}, {mark}{void}{stale}{rank}", self.term)
+    }
+}
+
+impl RankReport {
+    fn of(rank: Rank) -> Self {
+        Self {
+            state: format!("{:?}", rank.state).to_lowercase(),
+            term: show(rank.term),
+            position: (!rank.is_whole()).then_some(rank.position),
+        }
+    }
+
+    fn words(&self) -> String {
+        let position = self
+            .position
+            .map_or(String::new(), |it| format!(" at {it}"));
+        format!(", rank {} in term {}{position}", self.state, self.term)
     }
 }
 
@@ -93,6 +134,30 @@ mod tests {
         assert_eq!(
             report.line(),
             "2 slots, term 2.0000000000000003, mark 2.0000000000000003 step 4 for a:1 b:2, dropped"
+        );
+    }
+
+    #[test]
+    fn ranks_and_positions_are_shown() {
+        let line = |encoded: EncodedStanding| StandingReport::of(encoded.entry()).line();
+        let (term, slot) = (Term { counter: 2, tie: 3 }, Slot::new(7));
+        let rank = Rank {
+            term,
+            position: 9,
+            state: proto::rank::RankState::Partial,
+        };
+        let shown = line(EncodedStanding::ranked(
+            &Standing::BLANK,
+            Some(rank),
+            &[slot],
+        ));
+        assert!(
+            shown.ends_with(", rank partial in term 2.0000000000000003 at 9"),
+            "{shown}"
+        );
+        assert_eq!(
+            line(EncodedStanding::of_positions(&[(slot, 9)])),
+            "slot 7, position 9"
         );
     }
 }

@@ -17,6 +17,7 @@ use proto::key::Key;
 use proto::mark::{Mark, Standing, Term};
 use proto::message::level::Level;
 use proto::peer::NodeName;
+use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
 use proto::version::{Version, stamp_at};
 
@@ -119,6 +120,46 @@ fn a_majority_of_whole_copies_is_enough_only_with_refuse_and_damage_never_passes
     fs::write(segment, &bytes[..BLOCK_BYTES]).expect("writable");
     expect(dir, "backup other --from a --partial", 6, "wal salvage");
     assert!(!dir.join("other").exists());
+}
+
+#[test]
+fn the_highest_whole_copy_is_taken_alone() {
+    let dir = &workdir::create("ranks");
+    let standing = group("abc", 2);
+    let write_ranked = |host, counter, state, entries: &[Entry<'_>]| {
+        let rank = Rank {
+            term: Term { counter, tie: 1 },
+            position: 0,
+            state,
+        };
+        let ranked = EncodedStanding::ranked(&standing, Some(rank), &[Slot::of_name(b"t")]);
+        let entries = [&[Entry::Standing(ranked.entry())], entries].concat();
+        write(dir, host, 3, &standing, &entries);
+    };
+    // The ring went on without a's last writes, and a mirror has taken one of them back on b.
+    let (kept, key) = (put("{t}kept", 1, 0), Key::from_name("{t}kept"));
+    let delete = Entry::Record(Record::tombstone(key, version(3), 1 << 42));
+    let forget = Entry::Record(Record::forget(key, version(3).stamp));
+    write_ranked(
+        "a",
+        1,
+        RankState::Whole,
+        &[kept, delete, put("{t}lost", 3, 0)],
+    );
+    write_ranked(
+        "b",
+        2,
+        RankState::Whole,
+        &[delete, forget, kept, put("{t}last", 2, 0)],
+    );
+    write_ranked("c", 2, RankState::Whole, &[kept]);
+    let all = "--from a --from b --from c";
+    assert_eq!(names(dir, all), ["{t}kept", "{t}last"]);
+
+    write_ranked("c", 3, RankState::Partial, &[kept]);
+    expect(dir, "wal distrust --dir a", 0, "is distrusted");
+    let lack = "1 of 16384 slots may lack writes";
+    expect(dir, &format!("backup other {all}"), 3, lack);
 }
 
 /// The names in a complete backup with these arguments.

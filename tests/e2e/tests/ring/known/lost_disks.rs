@@ -1,0 +1,102 @@
+//! A host loses writes that only it and one other host have acknowledged. Its folder must not help
+//! the third host, which has missed them, to a majority.
+
+use std::fs;
+use std::path::Path;
+
+use harness::deadline::{self, secs};
+use rustix::process::Signal;
+
+use super::hosts::Hosts;
+use super::stock::{expect, pipe, write};
+use crate::storage::rescue::{self, tree};
+
+#[test]
+fn a_restored_folder_removes_no_acknowledged_write() {
+    lose_writes(|dir| {
+        fs::remove_dir_all(dir.join("data")).expect("it is there");
+        fs::rename(dir.join("snapshot"), dir.join("data")).expect("it is there");
+        rescue::expect(dir, "wal distrust -c node.ini", 0, "is distrusted");
+    });
+}
+
+#[test]
+#[ignore = "long: several restarts"]
+fn a_salvaged_folder_removes_no_acknowledged_write() {
+    lose_writes(|dir| {
+        for path in tree(&dir.join("data")).iter().filter(|it| it.is_file()) {
+            let mut bytes = fs::read(path).expect("readable");
+            for at in 0..bytes.len() {
+                if bytes[at..].starts_with(NEW.as_bytes()) {
+                    bytes[at] = 0;
+                }
+            }
+            fs::write(path, bytes).expect("writable");
+        }
+        rescue::expect(
+            dir,
+            "wal salvage -c node.ini",
+            0,
+            "the damaged files are in",
+        );
+    });
+}
+
+#[test]
+#[ignore = "long: several restarts"]
+fn an_emptied_folder_removes_no_acknowledged_write() {
+    lose_writes(|dir| fs::remove_dir_all(dir.join("data")).expect("it is there"));
+}
+
+/// `lose` gets the folder of the stopped host 1, with a `snapshot` of its data from before the writes.
+fn lose_writes(lose: impl FnOnce(&Path)) {
+    let mut hosts = Hosts::ring(3, &["minority = refuse", "bootstrap_expect = all"]);
+    let (dir, address) = (hosts.plans[1].dir.clone(), hosts.resp(0));
+    let read = |key| format!("GET key{key}");
+    write(address, KEYS, |key| format!("SET key{key} old"));
+    hosts.kill([1, 2]);
+    copy(&dir.join("data"), &dir.join("snapshot"));
+    hosts.start([1]);
+    deadline::until("two hosts serve all keys", secs(60), || {
+        let answers = pipe(address, KEYS, |key| format!("SET key{key} old"));
+        answers.iter().all(|it| it == "OK").then_some(())
+    });
+    write(address, KEYS, |key| format!("SET key{key} {NEW}"));
+    hosts.kill([0]);
+    // After a clean stop, damage at the end of the log is no torn tail.
+    hosts.end([1], Signal::TERM);
+    lose(&dir);
+
+    hosts.start([1, 2]);
+    for host in [1, 2] {
+        hosts.wait_page(host, "/readyz", 200, "");
+    }
+    deadline::until("all slots are in doubt", secs(60), || {
+        (hosts.doubt("slots") == 16_384).then_some(())
+    });
+    for answer in pipe(hosts.resp(2), KEYS, read) {
+        assert!(answer.starts_with('-'), "{answer}");
+    }
+    hosts.start([0]);
+    hosts.wait_level();
+    expect(hosts.resp(2), KEYS, read, NEW);
+    assert_eq!(hosts.doubt("presumed") + hosts.doubt("given_up"), 0);
+    deadline::until("the node has removed the note", secs(10), || {
+        (!dir.join("data/DISTRUSTED.txt").exists()).then_some(())
+    });
+}
+
+fn copy(from: &Path, to: &Path) {
+    // The tree names a folder after its files.
+    for path in tree(from).iter().rev() {
+        let target = to.join(path.strip_prefix(from).expect("it is below"));
+        if path.is_dir() {
+            fs::create_dir(target).expect("writable");
+        } else {
+            fs::copy(path, target).expect("writable");
+        }
+    }
+}
+
+const KEYS: usize = 50;
+const NEW: &str = "acknowledged-by-two";
