@@ -64,14 +64,18 @@ impl<'a> Coverage<'a> {
             .iter()
             .filter_map(|it| Some((it, self.rank(it).filter(Rank::is_whole)?.order())));
         let (source, highest) = ranked.max_by_key(|(_, order)| *order)?;
-        let ranks = self
-            .group()
+        let group = self.group();
+        let ranks = group
             .iter()
             .filter_map(|host| self.rank(self.source(host)?));
-        let below = ranks.filter(|it| {
-            !matches!(it.state, RankState::Lost | RankState::Foreign) && it.order() <= highest
-        });
-        (below.count() * 2 > self.group().len()).then_some(source)
+        let votes = Vec::from_iter(ranks.filter(|it| it.state != RankState::Lost));
+        // Hosts that had not heard of the upgrade may have served the slot after its first rank.
+        let is_unranked_later = |it: &Rank| it.state == RankState::Unranked && it.term > highest.0;
+        let below = votes.iter().filter(|it| it.order() <= highest).count();
+        // With half of the disks kept, each majority has one of them.
+        let is_enough = below * 2 > group.len()
+            || below * 2 == group.len() && below == votes.len() && self.missing().next().is_none();
+        (is_enough && !votes.iter().any(is_unranked_later)).then_some(source)
     }
 
     /// Whether the copies have ranks, and none of them surely has all acknowledged writes.
