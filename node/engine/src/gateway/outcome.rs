@@ -5,16 +5,11 @@
 //! the id of the write proves that the write was applied. Any other record proves nothing: the write
 //! may have been applied and replaced.
 
-use proto::chord::Router;
-use proto::message::{
-    Action, Answer, Changed, Edit, FailureCode, ReplyTo, Request, RequestId, Returned, Stored,
-};
-use proto::time::Now;
+use proto::message::{Action, Answer, Changed, Edit, FailureCode, Returned, Stored};
 use proto::version::WriteId;
 
-use super::Gateway;
 use super::operation::Operation;
-use crate::request::{Asker, Terms, failure};
+use crate::request::failure;
 
 /// A write that may have been applied, with all that its answer needs besides the record.
 #[derive(Clone, Copy, Debug)]
@@ -32,7 +27,7 @@ enum Form {
 impl LostWrite {
     /// `None` if no read can give the answer: a read shows no tombstone, no old value, and none of
     /// the replies of a program.
-    fn of(operation: &Operation) -> Option<Self> {
+    pub(super) fn of(operation: &Operation) -> Option<Self> {
         let (id, form) = match &operation.task.request()?.action {
             Action::Put { write, .. } => (*write, Form::Stored),
             Action::Change(it)
@@ -72,50 +67,6 @@ impl LostWrite {
                 value: has_value.then_some(found.value),
             }),
         }
-    }
-}
-
-impl Gateway {
-    /// Gives up a request that is not sent again. For the write of a client, a read of its key
-    /// follows if that may tell the outcome.
-    pub(super) fn give_up(&mut self, number: RequestId, router: &mut Router, now: Now) {
-        let patience = self.relay_patience();
-        let Some(operation) = self.operations.get_mut(number) else {
-            return;
-        };
-        let may_ask = operation.is_sent_once && operation.terms.asker.is_client();
-        let Some(write) = LostWrite::of(operation).filter(|_| may_ask) else {
-            return self.fail(number, FailureCode::NoRoute, now);
-        };
-        (operation.terms.is_doubtful, operation.relay_at) = (true, now.mono + patience);
-        if let Some(number) = self.operations.turn_into_read(number, write) {
-            self.pause(number, router, now);
-        }
-    }
-
-    /// Asks a shard of this node for an outcome as if it were a peer, so that its answer comes back
-    /// here and does not go to the client. The operation stays, under a new number.
-    pub(super) fn ask_shard(
-        &mut self,
-        number: RequestId,
-        router: &Router,
-        now: Now,
-    ) -> Option<(Terms, Request<Vec<u8>>)> {
-        let (request, operation) = self.operations.next_attempt(number)?;
-        let name = &self.config.name;
-        operation.expect_owner(name, router.rtt().timeout(name), 0, now);
-        self.sweep.expect(operation.due());
-        let terms = Terms {
-            asker: Asker::Gateway(ReplyTo {
-                core: request.core(),
-                link: OWN_LINK,
-                request,
-            }),
-            since: now.mono,
-            deadline: operation.terms.deadline,
-            is_doubtful: false,
-        };
-        Some((terms, operation.task.request()?.clone()))
     }
 }
 

@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::chord::Router;
-use proto::message::{Answer, FailureCode, Message, Request, RequestId};
+use proto::message::{Answer, FailureCode, Message, ReplyTo, Request, RequestId};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 
 use super::Gateway;
 use super::operation::{Operation, Stage, Task};
+use super::outcome::{LostWrite, OWN_LINK};
 use super::output::Step;
-use crate::request::{Terms, failure};
+use crate::request::{Asker, Terms, failure};
 
 impl Gateway {
     /// The path to a peer has ended. If it `was_up`, the peer may still apply the writes on it, so they
@@ -231,6 +232,48 @@ impl Gateway {
                 self.give_up(number, router, now);
             }
         }
+    }
+
+    /// Gives up a request that is not sent again. For the write of a client, a read of its key
+    /// follows if that may tell the outcome.
+    pub(super) fn give_up(&mut self, number: RequestId, router: &mut Router, now: Now) {
+        let patience = self.relay_patience();
+        let Some(operation) = self.operations.get_mut(number) else {
+            return;
+        };
+        let may_ask = operation.is_sent_once && operation.terms.asker.is_client();
+        let Some(write) = LostWrite::of(operation).filter(|_| may_ask) else {
+            return self.fail(number, FailureCode::NoRoute, now);
+        };
+        (operation.terms.is_doubtful, operation.relay_at) = (true, now.mono + patience);
+        if let Some(number) = self.operations.turn_into_read(number, write) {
+            self.pause(number, router, now);
+        }
+    }
+
+    /// Asks a shard of this node for an outcome as if it were a peer, so that its answer comes back
+    /// here and does not go to the client. The operation stays, under a new number.
+    fn ask_shard(
+        &mut self,
+        number: RequestId,
+        router: &Router,
+        now: Now,
+    ) -> Option<(Terms, Request<Vec<u8>>)> {
+        let (request, operation) = self.operations.next_attempt(number)?;
+        let name = &self.config.name;
+        operation.expect_owner(name, router.rtt().timeout(name), 0, now);
+        self.sweep.expect(operation.due());
+        let terms = Terms {
+            asker: Asker::Gateway(ReplyTo {
+                core: request.core(),
+                link: OWN_LINK,
+                request,
+            }),
+            since: now.mono,
+            deadline: operation.terms.deadline,
+            is_doubtful: false,
+        };
+        Some((terms, operation.task.request()?.clone()))
     }
 }
 
