@@ -69,7 +69,10 @@ pub(super) fn detour(
 #[inline(always)]
 fn is_ready(owner: &mut Owner, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
     let waits_for_log = request.is_write() && owner.shard().is_backed_up(request.held_bytes());
-    !waits_for_log && owner.can_run(request, probe, now)
+    // A confirmed read waits in the owner, and the front of another core cannot see that it is full.
+    let waits_for_room =
+        owner.replica().needs_majority() && !request.is_write() && !owner.has_room(0);
+    !waits_for_log && !waits_for_room && owner.can_run(request, probe, now)
 }
 
 /// The way of a request that this core cannot serve now, mostly because another host does.

@@ -194,8 +194,14 @@ impl ApiQueue {
 
     /// Whether a read of this key waits for its answer. It might see a write that started now.
     pub(crate) fn is_reading(&self, key: &Key) -> bool {
-        let is_it = |asked: &Asked| asked.is_read && asked.answer.is_none() && asked.key == *key;
+        let has_key = |asked: &Asked| asked.key == *key || asked.key == NO_KEY;
+        let is_it = |asked: &Asked| asked.is_read && asked.answer.is_none() && has_key(asked);
         self.reads_waiting > 0 && self.asked.iter().any(is_it)
+    }
+
+    /// Whether all requests in progress are reads, so that another read needs to wait for none.
+    pub(crate) fn has_only_reads(&self) -> bool {
+        self.in_flight() == self.reads_waiting
     }
 
     /// Adds an answer that is known at once, after all earlier ones. `encode` writes it.
@@ -215,6 +221,11 @@ impl ApiQueue {
     pub(crate) fn start_read(&mut self, key: Key, form: Form) -> u32 {
         self.reads_waiting += 1;
         self.push_asked(key, form, true, 0)
+    }
+
+    /// The same for a read of several keys. The writes of all keys wait for it.
+    pub(crate) fn start_wide_read(&mut self, form: Form) -> u32 {
+        self.start_read(NO_KEY, form)
     }
 
     /// Adds a request that is about to start. It holds `held_bytes` of a value until it ends.
@@ -579,7 +590,7 @@ fn mark(key: &Key) -> u32 {
     (words.iter().fold(0, mix) >> 32) as u32
 }
 
-/// The key of a group.
+/// The key of a group, and of a read of several keys.
 const NO_KEY: Key = Key::from_bytes([0; 32]);
 
 /// The next step of a connection's writer.

@@ -5,11 +5,13 @@ use super::commands::Command;
 use crate::engine::redis::program::{CROSS_SLOT, Outcome, Program};
 use crate::engine::redis::simple::{Simple, increment};
 use proto::key::Key;
+use proto::message::level::Level;
 use proto::message::{Action, Change, Expiry, Request};
 
 use super::{Done, Stop, Turn, error};
 use crate::engine::owner::LocalRead;
 use crate::engine::redis::reply::{self, Shape};
+use crate::runtime::front::ordered::Number;
 
 #[inline(always)]
 pub(super) fn run(turn: &mut Turn<'_>, command: &Command) -> Done {
@@ -91,29 +93,70 @@ fn program(turn: &Turn<'_>, key: Key, is_write: bool) -> Result<Request<Vec<u8>>
 }
 
 /// Runs a command on several keys of one slot as one step, so that it never meets half of a
-/// transaction. Returns false if it has to go key by key: it is too large, or the owner takes no program.
+/// transaction. Returns false if it has to go key by key.
 fn in_one_step(turn: &mut Turn<'_>, step: usize, is_write: bool) -> Result<bool, Stop> {
     if let Some(is_answered) = turn.session.attempt.take() {
         return Ok(is_answered);
     }
+    // A ring of format 2 runs no programs.
+    let is_strict =
+        turn.core.replica().needs_majority() && turn.core.levels().own() != Level::Compatible;
     let keys = (1..turn.words.len()).step_by(step);
-    if turn.session.next_word > 0 || !(2..=STEP_KEYS_MAX).contains(&keys.len()) {
+    if turn.session.next_word > 0 || keys.len() < 2 || keys.len() > STEP_KEYS_MAX && !is_strict {
         return Ok(false);
     }
     let Ok(key) = common_key(turn, keys) else {
         return Ok(false);
     };
+    match (is_strict, is_write) {
+        (true, false) => read_together(turn, key).map(|()| true),
+        (true, true) => write_together(turn, key).map(|()| true),
+        (false, _) => try_together(turn, key, step, is_write),
+    }
+}
+
+/// Reads keys of one slot in one step, or fails. It runs beside the other reads of a pipeline,
+/// because each of them may wait for a majority.
+fn read_together(turn: &mut Turn<'_>, key: Key) -> Done {
+    if !turn.queue.has_only_reads() {
+        return Err(Stop::Wait(Served::Paused));
+    }
+    let request = program(turn, key, false)?;
+    let request = request.borrowed();
+    turn.admit(&request)?;
+    let number = turn.queue.start_wide_read(turn.form(Shape::Program));
+    turn.pass(Number::Asked(number), request);
+    Ok(())
+}
+
+/// Writes keys of one slot in one step, or fails. Single writes after a failure could be seen one by
+/// one, and would repeat a step that may have been applied.
+fn write_together(turn: &mut Turn<'_>, key: Key) -> Done {
+    turn.await_earlier()?;
+    let request = program(turn, key, true)?;
+    turn.alone(async |task, out| task.run(request).await.write(out))
+}
+
+/// Tries a command as one step, with `minority = serve`. Returns false if it has to go key by key:
+/// it is too large, or the owner takes no program.
+fn try_together(turn: &mut Turn<'_>, key: Key, step: usize, is_write: bool) -> Result<bool, Stop> {
     turn.await_earlier()?;
     let Ok(request) = program(turn, key, is_write) else {
         return Ok(false);
     };
     turn.alone(async move |task, out| {
-  let outcome = task.run(request).await;
-  // Only single writes are repeated after a failover, and a full disk takes only single deletes.
-  let is_declined = matches!(&outcome, Outcome::Failed(text) if ["ERR", "NOREPLICAS", "TIMEOUT"].iter().any(|it| text.starts_with(it)) || step == 1 && text.starts_with("OOM"));
-  task.connection.session().attempt = Some(!is_declined);
-  if !is_declined { outcome.write(out); }
- })?;
+        let outcome = task.run(request).await;
+        // Only single writes are repeated after a failover, and a full disk takes only single deletes.
+        let may_pass = |text: &str| {
+            let kinds = ["ERR", "NOREPLICAS", "TIMEOUT"];
+            kinds.iter().any(|it| text.starts_with(it)) || step == 1 && text.starts_with("OOM")
+        };
+        let is_declined = matches!(&outcome, Outcome::Failed(text) if may_pass(text));
+        task.connection.session().attempt = Some(!is_declined);
+        if !is_declined {
+            outcome.write(out);
+        }
+    })?;
     Err(Stop::Wait(Served::Paused))
 }
 
@@ -159,6 +202,10 @@ pub(super) fn del(turn: &mut Turn<'_>) -> Done {
 }
 
 pub(super) fn exists(turn: &mut Turn<'_>) -> Done {
+    // A group that reads would hold up the writes of all keys.
+    if turn.words.len() == 2 {
+        return turn.read(1, Shape::Count);
+    }
     each(turn, 1, Shape::Sum, false, |turn, group, index| {
         let (key, prepared) = turn.prepare(index);
         match turn.core.read_local(prepared, &key, turn.now) {
@@ -216,4 +263,5 @@ fn each(
     Ok(())
 }
 
+/// The most keys that are tried as one step with `minority = serve`.
 const STEP_KEYS_MAX: usize = 1_024;
