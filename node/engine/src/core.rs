@@ -7,6 +7,7 @@
 //! Calls may be batched: draining once after several keeps frames for one peer together.
 
 mod config;
+mod copies;
 mod exchange;
 mod formats;
 mod frames;

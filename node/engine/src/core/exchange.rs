@@ -33,8 +33,6 @@ use crate::mail::{Mail, Parcel, SharedView};
 use crate::operators::{AdminAnswer, OperatorsOutput};
 use crate::output::Output;
 use crate::owner::Located;
-use crate::replica::Effect;
-use crate::replica::{NO_ROUND, ReplicaOutput};
 use crate::request::{Asker, Taker, Terms, failure};
 use crate::roster::RosterOutput;
 use crate::scan::{ScanError, ScanOutput};
@@ -277,16 +275,7 @@ impl Core {
                 break;
             }
         }
-        while let Some((to, probes)) = self.owner.poll_probes() {
-            let id = RequestId::of(
-                self.config.core,
-                TAG_COPIES,
-                probes.slots[0].0.number(),
-                NO_ROUND,
-            );
-            self.outbox
-                .send_frame(to.clone(), codec::encode_probes(id, &probes));
-        }
+        self.send_probes();
     }
 
     fn drain_broker(&mut self) {
@@ -389,51 +378,6 @@ impl Core {
             && !request.is_write()
         {
             self.outbox.mail(core, Mail::Later(ticket));
-        }
-    }
-
-    /// Sends a message about the copies of a slot.
-    fn send_about_copies(&mut self, Effect { output, rank }: Effect) {
-        let id = |slot: u16, round| RequestId::of(self.config.core, TAG_COPIES, slot, round);
-        match output {
-            ReplicaOutput::Ask {
-                to,
-                slot,
-                round,
-                ask,
-            } => {
-                let ask = for_ring(Message::CopiesAsk(ask), &self.levels);
-                self.outbox.note_slot();
-                let id = id(slot.number(), round);
-                match rank {
-                    Some(rank) => self
-                        .outbox
-                        .send_frame(to, codec::encode_ranked(id, rank, &ask)),
-                    None => self.outbox.send(&to, id, &ask),
-                }
-            }
-            ReplicaOutput::Reply { to, reply } => {
-                self.outbox.note_slot();
-                let reply = for_ring(Message::CopiesReply(reply), &self.levels);
-                match rank {
-                    Some(rank) => self
-                        .outbox
-                        .reply_frame(to, codec::encode_ranked(to.request, rank, &reply)),
-                    None => self.outbox.reply(to, &reply),
-                }
-            }
-            // The slot with the number of a core is on that core.
-            ReplicaOutput::Append { to, core, frame } => self
-                .outbox
-                .send_frame(to, frame.finish(id(core.into(), NO_ROUND))),
-            ReplicaOutput::Ack { to, ack } => self.outbox.reply(to, &Message::Ack(ack)),
-            ReplicaOutput::Leaving { to } => {
-                self.outbox.send(&to, id(0, 0), &Message::Leaving);
-            }
-            ReplicaOutput::Stored { .. }
-            | ReplicaOutput::Unknown { .. }
-            | ReplicaOutput::SetAside { .. }
-            | ReplicaOutput::Drop { .. } => unreachable!("the owner keeps these to itself"),
         }
     }
 

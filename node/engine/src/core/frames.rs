@@ -9,15 +9,12 @@ use std::convert::Infallible;
 use proto::chord::Misbehaviour;
 use proto::codec::{self, kind};
 use proto::frame::{Frame, Header, RELAYED};
-use proto::message::copies::{Ask, Reply};
-use proto::message::group::{GroupAsk, GroupReply};
 use proto::message::health::{ClockState, Doubt};
 use proto::message::stream::{Ack, streams_of};
 use proto::message::{
     Answer, Failed, FailureCode, Message, ReplyTo, Request, RequestId, Role, Summary,
 };
 use proto::peer::NodeName;
-use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
 use smallvec::SmallVec;
@@ -300,57 +297,9 @@ impl Core {
         taken.inspect_err(|_| self.counters.misbehaviours += 1)
     }
 
-    #[inline(never)]
-    fn take_slot_answers(&mut self, from: &NodeName, body: &[u8]) -> Result<(), BrokenRule> {
-        for (header, body) in codec::split_slots(body)? {
-            if header.kind == kind::RANKED_REPLY {
-                self.take_ranked_answer(header.request, from, body)?;
-                continue;
-            }
-            let message = codec::decode(&self.config.params, header.kind, body)?;
-            self.take_answer(header.request, from, for_ring(message, &self.levels))?;
-        }
-        Ok(())
-    }
-
-    #[inline(never)]
-    fn take_ranked_answer(
-        &mut self,
-        request: RequestId,
-        from: &NodeName,
-        body: &[u8],
-    ) -> Result<(), BrokenRule> {
-        match codec::decode_ranked(&self.config.params, kind::RANKED_REPLY, body)? {
-            (rank, Message::CopiesReply(reply)) if request.tag() == TAG_COPIES => {
-                self.take_reply(request, from, (reply, Some(rank)))
-            }
-            _ => self.counters.stray_answers += 1,
-        }
-        Ok(())
-    }
-
-    #[inline(never)]
-    fn take_confirmed(&mut self, from: &NodeName, body: &[u8]) -> Result<(), BrokenRule> {
-        self.owner
-            .handle_confirmed(from, &codec::decode_confirmed(body)?, self.now);
-        Ok(())
-    }
-
-    /// Handles an answer about the copies of a slot.
-    fn take_reply(&mut self, request: RequestId, from: &NodeName, reply: (Reply, Option<Rank>)) {
-        if matches!(
-            reply.0,
-            Reply::Held { .. } | Reply::Group(GroupReply::Held { .. })
-        ) {
-            self.pager.forget_slot(Slot::new(request.instance()));
-        }
-        self.owner
-            .handle_ranked_reply(from, request, reply, self.now);
-    }
-
     /// Handles an answer that is not for the gateway.
     #[inline(never)]
-    fn take_answer(
+    pub(super) fn take_answer(
         &mut self,
         request: RequestId,
         from: &NodeName,
@@ -554,39 +503,6 @@ impl Core {
         Ok(())
     }
 
-    /// Handles a request that only a ring with ranks has.
-    #[inline(never)]
-    fn take_ranked(
-        &mut self,
-        sender: &Sender<'_>,
-        kind: u8,
-        body: &[u8],
-    ) -> Result<(), BrokenRule> {
-        let reply = sender.reply;
-        if kind == kind::PROBES {
-            let confirmed = self
-                .owner
-                .handle_probes(reply, &codec::decode_probes(body)?);
-            self.outbox
-                .reply_frame(reply, codec::encode_confirmed(reply.request, &confirmed));
-        } else if let (rank, Message::CopiesAsk(ask)) =
-            codec::decode_ranked(&self.config.params, kind, body)?
-        {
-            self.admit_ask(sender, (ask, Some(rank)), body.len());
-        }
-        Ok(())
-    }
-
-    /// Handles a request about copies with so many `bytes`, as soon as the time is known.
-    fn admit_ask(&mut self, sender: &Sender<'_>, ask: (Ask, Option<Rank>), bytes: usize) {
-        if self.clock.state() != ClockState::Comparing {
-            self.take_ask(sender.name, sender.reply, ask);
-        } else if !self.hold.push(sender.name, sender.reply, ask, bytes) {
-            self.outbox
-                .reply(sender.reply, &Message::CopiesReply(Reply::Failed));
-        }
-    }
-
     #[cold]
     fn answer_report(&mut self, sender: &Sender<'_>, body: &[u8]) -> Result<(), BrokenRule> {
         let report = codec::decode_report(body)?;
@@ -667,28 +583,6 @@ impl Core {
             slots,
             without_room: report.without_room,
             awaited: report.awaited,
-        }
-    }
-
-    /// Handles a request of another host. One that catches up, or whose claim is refused, passes its
-    /// clients' requests on, and these may arrive on any core.
-    pub(super) fn take_ask(
-        &mut self,
-        from: &NodeName,
-        reply: ReplyTo,
-        (ask, rank): (Ask, Option<Rank>),
-    ) {
-        let slot = Slot::new(reply.request.instance());
-        let is_ward = matches!(ask, Ask::Group(GroupAsk::CatchUp { is_full, .. }) if is_full || self.replica().is_serving(slot));
-        let is_claim = matches!(ask.bare(), Ask::Claim { .. });
-        self.owner
-            .handle_ranked_ask(from, reply, (ask, rank), self.now);
-        let is_refused = is_claim && self.replica().detour(slot, self.now.mono).is_some();
-        if (is_ward || is_refused) && !self.owner.is_heir(from, slot) {
-            self.owner.add_ward(from.clone());
-            for core in (0..self.config.cores).filter(|core| *core != self.config.core) {
-                self.outbox.mail(core, Mail::Ward(from.clone()));
-            }
         }
     }
 

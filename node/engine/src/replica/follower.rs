@@ -17,7 +17,8 @@ use proto::rank::{Rank, RankState};
 use super::context::{Context, Host};
 use super::floors;
 use super::message::record_of;
-use super::mirror;
+use super::tip::Tip;
+
 use super::output::ReplicaOutput;
 use super::reach::{HAND_OVER_PAUSE, RETRY};
 use super::scheduler::Work;
@@ -36,10 +37,7 @@ pub(super) struct Follower {
     has_led: bool,
     /// The term in which it has last shown its copy, unless it may have missed a record since.
     shown_in: Option<Term>,
-    tip: Tip,
-    /// The position up to which the last comparison covers the slot. A claim covers all of it.
-    compared_at: Option<u64>,
-    run: Option<Run>,
+    pub(super) tip: Tip,
     /// Grows whenever an earlier answer to an offer becomes void.
     round: Unhashed<u32>,
     /// Whether the followed host owes the answer to a check whether it serves, and to an offer.
@@ -62,24 +60,6 @@ pub(super) struct Follower {
     is_needed: bool,
     /// Answers that wait for this host's disk, in the order of their lsns.
     deferred: VecDeque<Deferred>,
-}
-
-/// The rank that a copy has when its records are on the disk.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
-struct Tip {
-    /// `None` unless the copy is in sync.
-    term: Option<Term>,
-    /// It outlasts the term, because the writes up to it may still be acknowledged.
-    position: u64,
-}
-
-/// The last writes that a copy under repair has taken without a gap between them.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-struct Run {
-    term: Term,
-    /// The positions before the first of them and after the last one.
-    first: u64,
-    last: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -203,7 +183,8 @@ impl Follower {
 
     /// This host may have missed a record.
     pub(super) const fn lapse(&mut self) {
-        (self.is_live, self.shown_in, self.run) = (false, None, None);
+        (self.is_live, self.shown_in) = (false, None);
+        self.tip.lapse();
     }
 
     /// Follows no host any more, and ignores the answers to earlier offers.
@@ -257,106 +238,6 @@ impl Follower {
         true
     }
 
-    /// Whether the copy has the rank that its owner expects.
-    #[inline]
-    pub(super) fn is_at(&self, expected: Rank) -> bool {
-        self.tip.term == Some(expected.term)
-            && (self.tip.position == expected.position || planted::takes(Shortcut::NoGapCheck))
-    }
-
-    /// Begins to load the state that the next write needs into the processor's cache.
-    #[inline]
-    pub(super) fn prefetch(&self) {
-        crate::store::prefetch(&self.tip);
-    }
-
-    /// The copy has taken a write with this stamp.
-    #[inline]
-    pub(super) const fn note_write(&mut self, stamp: u64) {
-        if self.tip.term.is_some() {
-            self.tip.position = stamp;
-        } else if let Some(run) = &mut self.run {
-            run.last = stamp;
-        }
-    }
-
-    /// A comparison begins that covers the slot up to this rank.
-    pub(super) fn note_comparison(&mut self, covered: Option<Rank>) {
-        self.compared_at = covered.map(|it| it.position);
-    }
-
-    /// Whether the stream has brought all writes up to this rank that the last comparison does not cover.
-    fn has_followed(&self, expected: Rank) -> bool {
-        self.compared_at.is_none_or(|covered| {
-            let mut run = self.run.iter().filter(|it| it.term == expected.term);
-            covered == expected.position
-                || run.any(|it| it.first <= covered && it.last == expected.position)
-                || planted::takes(Shortcut::NoGapCheckInRepair)
-        })
-    }
-
-    /// Whether the copy may take a write of an owner that expects this rank.
-    pub(super) fn admit_write(&mut self, expected: Rank, cx: &mut Context<'_>) -> bool {
-        if self.is_at(expected) {
-            return true;
-        }
-        let is_admitted = self.admit_repair(expected, cx);
-        let (term, first) = expected.order();
-        if is_admitted
-            && self
-                .run
-                .is_none_or(|it| (it.term, it.last) != (term, first))
-        {
-            let last = first;
-            self.run = Some(Run { term, first, last });
-        }
-        is_admitted
-    }
-
-    /// Makes the copy partial, unless its owner relies on it: that one has to hear of it first.
-    fn admit_repair(&mut self, expected: Rank, cx: &mut Context<'_>) -> bool {
-        let is_admitted =
-            !expected.is_whole() && mirror::begin_change(self.tip.position, cx).is_ok();
-        if is_admitted {
-            if let Some(term) = self.tip.term {
-                let (first, last) = (0, self.tip.position);
-                self.run = Some(Run { term, first, last });
-            }
-            self.lose_tip();
-        }
-        is_admitted
-    }
-
-    /// The records do not follow the owner's writes any more.
-    pub(super) fn lose_tip(&mut self) {
-        self.tip.term = None;
-        for it in &mut self.deferred {
-            if let (Some(_), Answer::Marked(.., copy)) = (it.rank.take(), &mut it.answer) {
-                *copy = CopyState::Merged;
-            }
-        }
-    }
-
-    /// Takes records that an owner pushes to make this copy equal to its own. Returns false if it cannot.
-    pub(super) fn mirror(
-        &mut self,
-        records: &[Copied],
-        expected: Rank,
-        cx: &mut Context<'_>,
-    ) -> bool {
-        // Copies of one rank differ in the tombstones that they have dropped, and a list may be out of date.
-        let is_level = self.is_at(expected);
-        let is_new = |it: &&Copied| {
-            !is_level
-                || !cx.copies.is_writing(&it.entry.key)
-                || planted::takes(Shortcut::ForgetsNewWrites)
-        };
-        let records = Vec::from_iter(records.iter().filter(is_new));
-        let stays_whole = is_level && !records.iter().any(|it| mirror::changes_value(it, cx));
-        (stays_whole || self.admit_repair(expected, cx))
-            && mirror::replace(records, false, cx).is_ok()
-    }
-
     /// Applies records. Returns false if this host has no room for them.
     pub(super) fn store(&mut self, records: &[Copied], cx: &mut Context<'_>) -> bool {
         let mut is_stored = true;
@@ -384,10 +265,7 @@ impl Follower {
         (mut copy, expected): (CopyState, Option<Rank>),
         cx: &mut Context<'_>,
     ) {
-        let has_gap = expected.is_some_and(|it| {
-            !self.is_at(it)
-                && (it.is_whole() || copy == CopyState::InSync && !self.has_followed(it))
-        });
+        let has_gap = expected.is_some_and(|it| self.tip.has_gap(it, copy));
         let has_shown = self.shown_in == Some(mark.term) && !has_gap;
         if expected.is_some() {
             // The term of the next mark says nothing about the records.
@@ -425,12 +303,8 @@ impl Follower {
         let mut rank = expected
             .filter(|_| is_in_sync)
             .map(|it| Rank::whole(it.term, it.position));
-        if let Some(Rank { term, position, .. }) = rank {
-            self.tip = Tip {
-                term: Some(term),
-                position,
-            };
-            self.run = None;
+        if let Some(rank) = rank {
+            self.tip.set(rank, cx.copies.appended());
         }
         // The log may still drop records that are on their way, and would keep the rank behind them.
         if let Some(rank) = rank.take_if(|_| !cx.copies.is_storing(cx.slot)) {
@@ -476,9 +350,13 @@ impl Follower {
         while let Some(first) = self.deferred.front_mut()
             && first.lsn <= cx.copies.committed()
         {
-            if let Some(rank) = first.rank.take() {
-                log_whole(rank, cx);
-                first.ticket = cx.host.ticket;
+            match (first.rank.take(), &mut first.answer) {
+                (Some(rank), _) if self.tip.has_lasted(rank.term, first.lsn) => {
+                    log_whole(rank, cx);
+                    first.ticket = cx.host.ticket;
+                }
+                (Some(_), Answer::Marked(.., copy)) => *copy = CopyState::Merged,
+                _ => {}
             }
             if !cx.is_logged(first.ticket) && !cx.copies.is_stuck() {
                 return;
@@ -556,7 +434,7 @@ impl Follower {
         });
         if has_refused {
             self.lapse();
-            self.lose_tip();
+            self.tip.lose();
         }
     }
 
@@ -703,7 +581,7 @@ impl Follower {
             Reply::Release if cx.standing().is_member() => {}
             Reply::Release => {
                 self.lapse();
-                self.lose_tip();
+                self.tip.lose();
                 cx.log_rank(cx.copies.rank(cx.slot).map(|_| Rank::default()));
                 cx.log(|standing| {
                     standing.mark.take_if(|_| planted::is(Bug::MarkDropped));

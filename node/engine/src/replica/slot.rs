@@ -352,7 +352,7 @@ impl SlotState {
         {
             self.follower.unfollow();
             self.follower.set_led(cx.host.keeps_marks());
-            self.follower.lose_tip();
+            self.follower.tip.lose();
             // A host without room is nearer to the slot, and may have its only mark.
             for host in self.learners.hosts() {
                 if self.repair.session(host).is_none() {

@@ -139,7 +139,7 @@ impl Slots {
             Some(place) if self.known.contains(slot) => prefetch_whole(&self.states[place].stream),
             Some(place) => {
                 prefetch(&self.admitted.0[place]);
-                self.states[place].follower.prefetch();
+                prefetch(&self.states[place].follower.tip);
             }
             None => {}
         }

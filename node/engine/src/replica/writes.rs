@@ -208,7 +208,7 @@ impl Replica {
         if self.slots.get(slot).is_some() {
             let follower = &mut self.slots.get_mut(slot).follower;
             follower.lapse();
-            follower.lose_tip();
+            follower.tip.lose();
         }
     }
 
@@ -308,8 +308,8 @@ impl Replica {
             ..unstreamed(streamed)
         };
         let stamp = record.version.stamp.max(mandate.map_or(0, |it| it.clock));
-        let is_admitted =
-            is_admitted && expected.is_none_or(|it| self.slots.get_mut(slot).follower.is_at(it));
+        let is_admitted = is_admitted
+            && expected.is_none_or(|it| self.slots.get_mut(slot).follower.tip.is_at(it));
         let position = || {
             group
                 .iter()
@@ -318,7 +318,7 @@ impl Replica {
         };
         if is_admitted && apply(copies, &record, group, stamp, now) {
             if expected.is_some() {
-                self.slots.get_mut(slot).follower.note_write(position());
+                self.slots.get_mut(slot).follower.tip.note_write(position());
             }
             return true;
         }
@@ -329,7 +329,7 @@ impl Replica {
             if state.admit_stream(asker, streamed.member, (mandate, expected), cx) {
                 is_stored = !is_admitted && apply(cx.copies, &record, group, stamp, now);
                 match is_stored {
-                    true => state.follower.note_write(position()),
+                    true => state.follower.tip.note_write(position()),
                     false => state.refuse_record(asker, cx),
                 }
             }

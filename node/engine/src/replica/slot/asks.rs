@@ -61,7 +61,7 @@ impl SlotState {
                 if !self.admit(asker, member, mandate, cx) {
                     return;
                 }
-                self.follower.note_comparison(rank);
+                self.follower.tip.note_comparison(rank);
                 if cx.standing().is_stale && digest == cx.digest(at_ms) {
                     cx.log(|standing| standing.is_stale = false);
                 }
@@ -240,7 +240,7 @@ impl SlotState {
             self.resign(cx.host, cx.now.mono);
         }
         self.follower.follow_claim(from, distance, cx.now.mono);
-        self.follower.note_comparison(None);
+        self.follower.tip.note_comparison(None);
         self.follower.defer((from, to), Answer::Held { at_ms }, cx);
     }
 
@@ -322,11 +322,11 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) {
         let is_stored = match expected {
-            Some(expected) if number == PUSHED => self.follower.mirror(records, expected, cx),
+            Some(expected) if number == PUSHED => self.follower.tip.mirror(records, expected, cx),
             _ => self.is_willing(mandate, expected, cx) && self.follower.store(records, cx),
         };
         if let Some(write) = records.last().filter(|_| is_stored && number != PUSHED) {
-            self.follower.note_write(write.entry.version.stamp);
+            self.follower.tip.note_write(write.entry.version.stamp);
         }
         if !is_stored {
             self.note_full(asker.0);
@@ -367,7 +367,7 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) -> bool {
         match expected {
-            Some(expected) => cx.host.keeps_ranks() && self.follower.admit_write(expected, cx),
+            Some(expected) => cx.host.keeps_ranks() && self.follower.tip.admit_write(expected, cx),
             None => {
                 (!cx.host.is_leaving || cx.host.needs_majority())
                     && !has_rank(cx)
