@@ -47,10 +47,8 @@ pub(super) struct Copies {
 
 impl Copies {
     pub(super) fn run(self) -> anyhow::Result<()> {
-        let trials: &[fn(u64) -> Result<(), Found>] = match self.ranks {
-            true => &[trial_with_ranks],
-            false => &[trial, trial_with_marks, trial_with_ranks],
-        };
+        let all = [trial_with_ranks, trial, trial_with_marks];
+        let trials = if self.ranks { &all[..1] } else { &all };
         for seed in self.from..self.from + self.walks {
             if let Err(found) = trials.iter().try_for_each(|trial| trial(seed)) {
                 bail!("random walk {seed}: {}", show(&found.shrink()));

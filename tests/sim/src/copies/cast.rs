@@ -268,7 +268,7 @@ impl Cast {
                 world.hosts[number].log.is_full = true;
             }
             Step::Free(number) if world.hosts[number].log.is_stuck() => {
-                self.step_log(world, number, Log::free)
+                self.step_log(world, number, Log::free);
             }
             Step::Free(number) => world.hosts[number].log.free(),
             Step::Wipe(number) => self.wipe(world, number),
@@ -341,7 +341,7 @@ impl Cast {
             Step::Upgrade(number) => {
                 world.hosts[number].knows_ranks = true;
                 self.on(world, number, |machine, log, now| {
-                    machine.set_ranks(true, log, now)
+                    machine.set_ranks(true, log, now);
                 });
             }
         }
@@ -511,7 +511,7 @@ impl Cast {
         };
         self.on(world, to, |machine, log, now| match packet.content {
             Content::Ask(ask, rank) => {
-                machine.handle_ranked_ask(name, asker, slot, (ask, rank), log, now)
+                machine.handle_ranked_ask(name, asker, slot, (ask, rank), log, now);
             }
             Content::Reply(reply, rank) => {
                 machine.handle_ranked_reply(
@@ -675,7 +675,7 @@ impl Cast {
                 world.send(number, to, RequestId::default(), Content::Leaving);
             }
             ReplicaOutput::Stored { lsn, .. } if has_ranks => {
-                world.history.acknowledge(number, lsn)
+                world.history.acknowledge(number, lsn);
             }
             ReplicaOutput::Stored { lsn, hosts } => self.answer(world, number, lsn, hosts),
             ReplicaOutput::Drop { .. } if has_ranks => world.hosts[number].log.begin_drop(),

@@ -9,6 +9,7 @@ use engine::store::record::is_expired;
 use engine::wal::names::Lsn;
 use proto::mark::Term;
 use proto::message::copies::Copied;
+use proto::rank::Rank;
 use proto::version::Version;
 
 use super::cast::Cast;
@@ -270,7 +271,7 @@ pub(super) fn holds(cast: &Cast, world: &World) -> Result<(), String> {
 pub(super) fn are_whole(cast: &Cast, world: &World) -> Result<(), String> {
     let (states, at_ms) = (&world.history.states, latest_ms(cast, world));
     for (number, host) in world.hosts.iter().enumerate() {
-        let rank = host.log.rank(cast.slot).filter(|it| it.is_whole());
+        let rank = host.log.rank(cast.slot).filter(Rank::is_whole);
         let is_judged = rank
             .zip(states.first())
             .is_some_and(|(it, first)| it.term >= first.term);

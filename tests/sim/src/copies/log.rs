@@ -425,7 +425,7 @@ impl Copies for Log {
     }
 
     fn is_full(&self) -> bool {
-        self.is_stalled
+        self.is_stuck()
     }
 
     fn is_stuck(&self) -> bool {

@@ -102,7 +102,7 @@ pub(super) fn change(cast: &Cast, world: &mut World, number: Number, change: Cha
 pub(super) fn read(cast: &Cast, world: &mut World, number: Number) {
     let ticket = world.history.note_read(number);
     cast.on(world, number, |machine, log, now| {
-        machine.confirm_read(cast.slot, ticket, log, now)
+        machine.confirm_read(cast.slot, ticket, log, now);
     });
 }
 

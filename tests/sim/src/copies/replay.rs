@@ -112,8 +112,8 @@ impl Host {
 
     /// Checks that a key shows this write now, after a restart, and after a compaction and a restart.
     fn expect_always(&mut self, key: Key, write: u64) -> Outcome {
-        let events: [(&str, fn(&mut Self)); 4] = [
-            ("the mirror", Self::run),
+        let events = [
+            ("the mirror", Self::run as fn(&mut Self)),
             ("a restart", Self::restart),
             ("a compaction", Self::compact),
             ("a second restart", Self::restart),

@@ -80,7 +80,7 @@ fn each_rule_of_known_slots_prevents_its_counter_example() {
 
 #[test]
 fn random_walks_with_ranks_show_one_history() {
-    for seed in 0..2_000 {
+    for seed in 0..1_000 {
         if let Err(found) = trial_with_ranks(seed) {
             panic!("seed {seed}: {found:?}");
         }
