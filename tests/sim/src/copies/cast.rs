@@ -503,6 +503,8 @@ impl Cast {
         };
         let is_fenced = is_store && !rules::may_store(self, world, to, from);
         let appended = world.hosts[to].log.appended();
+        let standing = world.hosts[to].log.standing(slot);
+        let outsider_term = (!standing.is_member()).then_some(standing.term);
         let (request, mut confirmed) = (packet.request, None);
         let asker = ReplyTo {
             core: 0,
@@ -549,6 +551,9 @@ impl Cast {
             reply(world, to, asker, Content::Confirmed(confirmed));
         }
         let has_stored = world.hosts[to].log.appended() > appended;
+        // A claim need not reach a host outside the group, which follows a later term at once.
+        let term = world.hosts[to].log.standing(slot).term;
+        let is_fenced = is_fenced && outsider_term.is_none_or(|it| it == term);
         let action = "a host has stored a record for one that it does not follow";
         world.check(!is_fenced || !has_stored, action);
         if is_leaving {
