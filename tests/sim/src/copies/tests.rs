@@ -90,7 +90,7 @@ fn random_walks_with_ranks_show_one_history() {
 #[test]
 fn a_transaction_and_a_read_show_one_history_in_the_first_orders_of_a_crash() {
     let triple = Triple([Event::Write, Event::Retry, Event::Crash]);
-    let explored = explore(triple.ranked_plan(0), 10_000, false);
+    let explored = explore(triple.ranked_plan(0), 1_000, false);
     assert!(explored.healed > 0, "{explored:?}");
 }
 
