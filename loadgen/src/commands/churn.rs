@@ -35,6 +35,7 @@ pub(crate) use fleet::Commands;
 use fleet::{DevRing, Fleet};
 use ledger::Ledger;
 pub(crate) use ledger::Promise;
+pub(crate) use recording::HistoryPace;
 use recording::Recording;
 use sessions::Sessions;
 pub use sessions::{Course, End, Habits};
@@ -80,7 +81,8 @@ pub fn run(
         .transpose()
         .map_err(RunError::Ring)?;
     // A run that cannot begin leaves an earlier history as it is.
-    let recording = arguments.history().map(record).transpose()?;
+    let create = |path| record(path, arguments.history_pace());
+    let recording = arguments.history().map(create).transpose()?;
     let (begin, begun) = oneshot::channel();
     let (end, ended) = oneshot::channel();
     let told = course.to_string();
@@ -139,14 +141,14 @@ pub fn run(
 }
 
 /// Creates the file of `--history`.
-fn record(path: &Path) -> Result<Arc<Recording>, SetupError> {
+fn record(path: &Path, pace: HistoryPace) -> Result<Arc<Recording>, SetupError> {
     let refuse = |why: String| SetupError(format!("--history {}: {why}", path.display()));
     if http_client::password::from_environment().is_some() {
         let why =
             "its clients cannot log in, so unset CHORDITE_PASSWORD and use a ring without one";
         return Err(refuse(why.to_owned()));
     }
-    Recording::create(path).map_err(|error| refuse(error.to_string()))
+    Recording::create(path, pace).map_err(|error| refuse(error.to_string()))
 }
 
 /// Brings all nodes back, and checks the values. No value is read while slots stay in doubt.

@@ -23,7 +23,15 @@ pub(super) struct Recording {
     /// The beginning of the names of the keys. Each run has its own.
     prefix: String,
     began: Instant,
+    pace: HistoryPace,
     books: Mutex<Books>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HistoryPace {
+    pub(crate) calls_per_s: u16,
+    /// The calls after which a new object takes the place of one.
+    pub(crate) object_calls_max: u16,
 }
 
 struct Books {
@@ -52,7 +60,7 @@ enum Kind {
 }
 
 impl Recording {
-    pub(super) fn create(path: &Path) -> io::Result<Arc<Self>> {
+    pub(super) fn create(path: &Path, pace: HistoryPace) -> io::Result<Arc<Self>> {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         let kinds = [Kind::Register, Kind::Counter, Kind::Lock, Kind::Accounts];
         let objects = kinds.into_iter().cycle().take(OBJECTS).map(Object::new);
@@ -60,6 +68,7 @@ impl Recording {
             path: path.to_owned(),
             prefix: format!("loadgen-{:x}", now.as_micros()),
             began: Instant::now(),
+            pace,
             books: Mutex::new(Books {
                 file: Ok(BufWriter::new(File::create(path)?)),
                 objects: objects.collect(),
@@ -76,22 +85,29 @@ impl Recording {
         mut ended: oneshot::Receiver<()>,
     ) {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
-        let (mut pace, mut turns) = (interval(TURN_PAUSE), JoinSet::new());
+        let (mut pace, mut turns) = (
+            interval(Duration::from_secs(1) / TICKS_PER_S),
+            JoinSet::new(),
+        );
         pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        let mut in_use = Vec::from_iter(0..OBJECTS);
+        let (mut in_use, mut credit) = (Vec::from_iter(0..OBJECTS), 0);
+        let calls_max = self.pace.object_calls_max.into();
         loop {
             tokio::select! {
                 _ = &mut ended => break,
                 _ = pace.tick() => while turns.try_join_next().is_some() {},
             }
-            let place = rng.random_range(0..OBJECTS);
-            let turn = self.books().begin(&mut in_use[place], &mut rng);
-            if let Some((call, node)) = turn.zip(fleet.nodes().choose(&mut rng).cloned()) {
-                let (this, object, way) = (Arc::clone(&self), in_use[place], rng.random());
-                turns.spawn(async move {
-                    this.turn(&node, object, call, way).await;
-                    this.books().objects[object].open -= 1;
-                });
+            credit = credit % TICKS_PER_S + u32::from(self.pace.calls_per_s);
+            for _ in 0..credit / TICKS_PER_S {
+                let place = rng.random_range(0..OBJECTS);
+                let turn = self.books().begin(&mut in_use[place], calls_max, &mut rng);
+                if let Some((call, node)) = turn.zip(fleet.nodes().choose(&mut rng).cloned()) {
+                    let (this, object, way) = (Arc::clone(&self), in_use[place], rng.random());
+                    turns.spawn(async move {
+                        this.turn(&node, object, call, way).await;
+                        this.books().objects[object].open -= 1;
+                    });
+                }
             }
         }
         turns.join_all().await;
@@ -198,9 +214,14 @@ impl Recording {
 impl Books {
     /// Chooses the next call on an object, unless too many are in progress. A new object takes the
     /// place of one whose history would become hard to check.
-    fn begin(&mut self, number: &mut usize, rng: &mut Xoshiro256PlusPlus) -> Option<Call> {
+    fn begin(
+        &mut self,
+        number: &mut usize,
+        calls_max: i64,
+        rng: &mut Xoshiro256PlusPlus,
+    ) -> Option<Call> {
         let object = self.objects[*number];
-        if object.calls >= CALLS_MAX || object.unknown >= UNKNOWN_MAX {
+        if object.calls >= calls_max || object.unknown >= UNKNOWN_MAX {
             *number = self.objects.len();
             self.objects.push(Object::new(object.kind));
         }
@@ -272,11 +293,10 @@ impl Kind {
     }
 }
 
-const TURN_PAUSE: Duration = Duration::from_millis(4);
+const TICKS_PER_S: u32 = 250;
 /// The objects that are in use at a time.
 const OBJECTS: usize = 48;
 /// The limits of one object. The checker's work can double with each call that is open or unknown.
-const CALLS_MAX: i64 = 500;
 const OPEN_MAX: usize = 5;
 const UNKNOWN_MAX: usize = 4;
 const RETRIES_MAX: usize = 50;

@@ -10,7 +10,7 @@ use proto::message::LookupMode;
 use super::{LoadArgs, OPEN_DEPTH};
 use crate::SetupError;
 use crate::commands::churn::partitions::{self, Partition, Partitions};
-use crate::commands::churn::{Commands, Course, End, Habits, Promise, script};
+use crate::commands::churn::{Commands, Course, End, Habits, HistoryPace, Promise, script};
 use crate::plan::{Load, Plan, Protocol};
 use crate::quantity::duration;
 use crate::workload::schedule::Arrivals;
@@ -100,6 +100,24 @@ struct NodeArgs {
     /// `loadgen check`. The nodes must be those of `chordite dev`, without a password
     #[arg(long, value_name = "FILE", conflicts_with = "ring")]
     history: Option<PathBuf>,
+    /// Calls a second in that history
+    #[arg(
+        long,
+        default_value_t = 250,
+        value_name = "COUNT",
+        requires = "history"
+    )]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    history_rate: u16,
+    /// Calls on one register, counter, lock or set of accounts, after which a new one takes its place
+    #[arg(
+        long,
+        default_value_t = 500,
+        value_name = "COUNT",
+        requires = "history"
+    )]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    history_calls: u16,
     /// Also partition the ring, in one of these ways at a time, for as long as --return says
     #[arg(
         long,
@@ -178,6 +196,13 @@ impl ChurnArgs {
 
     pub(crate) fn history(&self) -> Option<&Path> {
         self.nodes.history.as_deref()
+    }
+
+    pub(crate) const fn history_pace(&self) -> HistoryPace {
+        HistoryPace {
+            calls_per_s: self.nodes.history_rate,
+            object_calls_max: self.nodes.history_calls,
+        }
     }
 
     pub(crate) fn partitions(&self) -> Option<Partitions> {
@@ -293,6 +318,8 @@ mod tests {
             ("--dev 3 --judge all", "complete, writes"),
             ("--dev 3 --judge --judge-keys 0", "--judge-keys"),
             ("--dev 3 --judge-keys 5", "--judge [<PROMISE>]"),
+            ("--dev 3 --history-rate 5", "--history <FILE>"),
+            ("--dev 3 --history x --history-calls 0", "--history-calls"),
             ("--dev 3 --identity x", "--identity"),
             ("--dev 3 --target 127.0.0.1:1", "--target"),
         ] {
