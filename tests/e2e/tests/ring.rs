@@ -3,6 +3,7 @@
 mod founding;
 mod kademlia;
 pub(crate) mod known;
+mod linearizable;
 mod papers;
 mod ring_copies;
 mod ring_detours;

@@ -1,18 +1,24 @@
 //! `loadgen churn --history` and `loadgen check`, on real rings.
 
-use std::fs;
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{env, fmt, fs};
 
 use harness::deadline::secs;
 use harness::process::Process;
 use harness::test_slots::Permit;
-use harness::{binaries, workdir};
+use harness::{binaries, deployed, workdir};
+use serde_json::Value;
 
 /// The exit code and the output of `loadgen`.
 fn loadgen(arguments: &str, file: &Path) -> (Option<i32>, String) {
+    run(&binaries::loadgen(), arguments, file)
+}
+
+fn run(loadgen: &Path, arguments: &str, file: &Path) -> (Option<i32>, String) {
     let file = file.display().to_string();
     let words = Vec::from_iter(arguments.split_whitespace().chain([file.as_str()]));
-    let ended = Process::finish(&binaries::loadgen(), &words, secs(150));
+    let ended = Process::finish(loadgen, &words, secs(300));
     (ended.code, ended.stdout + &ended.stderr)
 }
 
@@ -58,6 +64,53 @@ fn a_partition_of_a_ring_that_serves_minorities_is_rejected() {
 }
 
 #[test]
+fn the_history_of_a_ring_of_init_under_faults_is_linearizable() {
+    let _permit = Permit::whole_machine();
+    let mut tally = Tally::default();
+    tally.add_run(
+        &binaries::loadgen(),
+        3,
+        &[(1, "pause"), (4, "kill")],
+        "--seed 1",
+    );
+    assert!(tally.faults.is_empty(), "{tally}");
+}
+
+/// A history is all calls on one register, counter, lock or set of three accounts, which has a slot
+/// of its own. It counts if at least [`ANSWERS_MIN`] of them were answered; the shorter ones are
+/// checked too. `CHORDITE_UNDER_TEST` may name another `chordite`. `--nocapture` shows the figures.
+#[test]
+#[ignore = "long: rings under faults for six minutes"]
+fn two_thousand_histories_of_rings_of_init_under_faults_are_linearizable() {
+    let _permit = Permit::whole_machine();
+    let other = env::var_os("CHORDITE_UNDER_TEST");
+    let loadgen = other.map_or_else(binaries::loadgen, |it| loadgen_beside(it.as_ref()));
+    // A leave takes long, and a ring refuses it while a host is down. So it comes first.
+    let events = [
+        (1, "leave"),
+        (12, "kill"),
+        (17, "pause"),
+        (21, "join"),
+        (26, "kill"),
+        (31, "pause"),
+        (35, "stop"),
+    ];
+    let mut tally = Tally::default();
+    for (seed, nodes) in (1..=20).zip([3, 5].into_iter().cycle()) {
+        let pace = format!("--seed {seed} --history-rate 1000 --history-calls 80");
+        tally.add_run(&loadgen, nodes, &events, &pace);
+        println!("after run {seed}, with {nodes} hosts: {}", tally.figures());
+        if nodes == 5 && tally.histories >= 2_000 {
+            break;
+        }
+    }
+    assert!(
+        tally.histories >= 2_000 && tally.faults.is_empty(),
+        "{tally}"
+    );
+}
+
+#[test]
 fn a_file_that_is_no_history_does_not_pass() {
     let file = workdir::create("history-wrong").join("history.jsonl");
     let call = r#"{"object":"a","node":"b","sent_us":1,"ended_us":2,"call":"get","outcome":{"answer":[null]}}"#;
@@ -72,3 +125,98 @@ fn a_file_that_is_no_history_does_not_pass() {
         assert!(ended == Some(code) && said.contains(why), "{said}");
     }
 }
+
+/// A copy of `loadgen` that starts this `chordite`, because it takes the programs beside itself.
+fn loadgen_beside(chordite: &Path) -> PathBuf {
+    let folder = workdir::create("history-programs");
+    for name in ["loadgen", "loadgen-check"] {
+        fs::copy(binaries::loadgen().with_file_name(name), folder.join(name)).unwrap();
+    }
+    fs::copy(chordite, folder.join("chordite")).expect("CHORDITE_UNDER_TEST names a program");
+    folder.join("loadgen")
+}
+
+/// The sum of several runs.
+#[derive(Default)]
+struct Tally {
+    /// The objects with at least [`ANSWERS_MIN`] answered calls, and all.
+    histories: usize,
+    objects: usize,
+    calls: usize,
+    refused: usize,
+    unknown: usize,
+    /// The output of each run and each check that has failed.
+    faults: Vec<String>,
+}
+
+impl Tally {
+    /// Runs a ring with the settings of `init` through these events, each at its second, and through partitions.
+    /// Checks its history.
+    fn add_run(&mut self, loadgen: &Path, nodes: usize, events: &[(u64, &str)], more: &str) {
+        let folder = workdir::create("history-faults");
+        let (script, file) = (folder.join("script.toml"), folder.join("history.jsonl"));
+        let event =
+            |(at_s, what): &(u64, &str)| format!("[[event]]\nat = {at_s}\nwhat = '{what}'\n");
+        let lines = String::from_iter(events.iter().map(event));
+        let length_s = events.last().map_or(0, |(at_s, _)| *at_s) + 3;
+        fs::write(&script, lines).unwrap();
+        let churn = format!(
+            "churn --dev {nodes} --set {} --keys 100 --rate 20 --puts 0 --lookups 0 --warmup 0s \
+             --duration {length_s}s --script {} --return 1500ms --partition host,link,direction \
+             --partition-pause 2s {more} --history",
+            deployed::lines(nodes).join(" --set "),
+            script.display(),
+        );
+        for arguments in [&churn, "check"] {
+            let (code, said) = run(loadgen, arguments, &file);
+            if code != Some(0) {
+                let fault = format!("loadgen {arguments} {}: {code:?}\n{said}", file.display());
+                self.faults.push(fault);
+            }
+        }
+        self.count(&fs::read_to_string(&file).unwrap_or_default(), length_s);
+    }
+
+    /// Counts the calls of the time with faults. Later ones are checked, but would flatter the figures.
+    fn count(&mut self, history: &str, length_s: u64) {
+        let mut answers = BTreeMap::<String, usize>::new();
+        for line in history.lines() {
+            let entry: Value = serde_json::from_str(line).unwrap();
+            if entry["sent_us"].as_u64() >= Some(length_s * 1_000_000) {
+                continue;
+            }
+            let outcome = &entry["outcome"];
+            // An EXEC that has lost against another client was served well.
+            let is_conflict = outcome["refused"] == "a watched key has changed";
+            let answered = answers.entry(entry["object"].to_string()).or_default();
+            *answered += usize::from(outcome["answer"].is_array());
+            self.calls += 1;
+            self.refused += usize::from(outcome["refused"].is_string() && !is_conflict);
+            self.unknown += usize::from(outcome["unknown"].is_string());
+        }
+        self.objects += answers.len();
+        self.histories += answers.values().filter(|it| **it >= ANSWERS_MIN).count();
+    }
+
+    fn figures(&self) -> String {
+        let percent = |count: usize| 100.0 * count as f64 / self.calls as f64;
+        format!(
+            "{} histories with at least {ANSWERS_MIN} answers, {} in all; {} calls, {:.2} % refused, \
+             {:.2} % unknown; {} runs or checks failed",
+            self.histories,
+            self.objects,
+            self.calls,
+            percent(self.refused),
+            percent(self.unknown),
+            self.faults.len(),
+        )
+    }
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}\n{}", self.faults.join("\n"), self.figures())
+    }
+}
+
+const ANSWERS_MIN: usize = 50;
