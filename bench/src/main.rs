@@ -38,7 +38,7 @@ enum Command {
     },
     /// Run a scenario in alternating rounds and write a result
     Run {
-        /// Name of a built-in scenario, `failover`, `overlays`, or path of a .toml file
+        /// Name of a built-in scenario, `etcd`, `failover`, `overlays`, or path of a .toml file
         #[arg(default_value = "default")]
         scenario: String,
         /// Folder in which the result folder is created [default: results, or target/bench if the

@@ -4,6 +4,7 @@
 //! are measured seconds apart. Every second round goes through the subjects backwards, so that none
 //! is always first.
 
+pub(crate) mod etcd;
 pub mod failover;
 pub mod forecast;
 pub mod log_watch;
@@ -70,6 +71,9 @@ impl RunOptions {
 /// Runs the scenario `name`, or the one in the file of that name. Returns the result and the folder
 /// that holds it. Fails if a process fails or an answer is wrong.
 pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf)> {
+    if name == etcd::NAME {
+        return etcd::run(options);
+    }
     if name == failover::NAME {
         return failover::run(options);
     }
@@ -367,7 +371,7 @@ pub(crate) fn load_scenario(name: &str) -> Result<Scenario> {
         Some(text) => text.to_owned(),
         None => input::text(&scenario_file(name)).with_context(|| {
             let names = built_in::names().join(", ");
-            format!("cannot read scenario {name} (available: {names}, failover, overlays)")
+            format!("cannot read scenario {name} (available: {names}, etcd, failover, overlays)")
         })?,
     };
     Scenario::parse(&text).with_context(|| name.to_owned())

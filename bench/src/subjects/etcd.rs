@@ -1,4 +1,4 @@
-//! Three members of etcd from `PATH` with their default settings, asked through their JSON gateway.
+//! Three members of etcd from `PATH` with their default settings, and a client of their JSON gateway.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -32,7 +32,7 @@ pub(crate) struct Client {
 }
 
 impl Etcd {
-    pub(crate) fn start(folder: &Path) -> Result<Self> {
+    pub(crate) fn start(folder: &Path, core: Option<usize>) -> Result<Self> {
         std::fs::create_dir_all(folder)?;
         let addresses = free_addresses(2 * MEMBERS)?;
         let (clients, peers) = addresses.split_at(MEMBERS);
@@ -41,7 +41,7 @@ impl Etcd {
         let mut members = Vec::new();
         for (number, (address, peer)) in clients.iter().zip(peers).enumerate() {
             let name = format!("m{number}");
-            let program = Program::new(PROGRAM).folder(folder).args([
+            let program = Program::new(PROGRAM).folder(folder).on_core(core).args([
                 format!("--name={name}"),
                 format!("--listen-client-urls=http://{address}"),
                 format!("--advertise-client-urls=http://{address}"),

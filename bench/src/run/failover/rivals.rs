@@ -61,7 +61,7 @@ impl Rival {
 }
 
 fn silence_leader(folder: &Path, hold: Duration) -> Result<(String, Vec<Event>)> {
-    let etcd = Etcd::start(folder)?;
+    let etcd = Etcd::start(folder, None)?;
     let leader = etcd.leader()?;
     let follower = etcd.members[(leader + 1) % etcd.members.len()].address;
     let witness = Witness::start(Rival::Etcd.name(), "key", hold, || {
