@@ -49,6 +49,7 @@ use proto::version::VersionClock;
 
 pub use self::answers::LocalRead;
 use self::answers::refusal;
+pub(crate) use self::calls::handle_call;
 use self::clocks::PeerClocks;
 use self::commit_times::CommitTimes;
 use self::marks::Marking;

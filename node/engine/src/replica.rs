@@ -15,7 +15,7 @@
 //!   through `senders` and `receipts`, which all slots share. `reads` and `prober` confirm the
 //!   answers that have written nothing.
 //!
-//! This file passes each input to the slots that it concerns, and `steps` lets them act. The slots
+//! This file passes each input to the slots that it concerns. The slots
 //! share `reach` (the other hosts), `scheduler` (the pace of their work) and `outbox`.
 //!
 //! After any call that takes `&mut self`, call [`Replica::poll_output`] until it returns `None`,
@@ -52,7 +52,7 @@ mod senders;
 mod session;
 mod slot;
 mod slots;
-mod steps;
+
 mod stream;
 mod timers;
 mod tip;
@@ -72,13 +72,14 @@ use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
 
-use self::context::Host;
+use self::context::{Context, Host};
 pub use self::doubt::{DoubtReport, DoubtRules};
 use self::evidence::Evidence;
 use self::message::{HAS_ROOM, PROBE_ROUND, ROOM_ROUND};
 pub(crate) use self::message::{NO_ROUND, PUSHED};
 pub use self::output::{Copies, CopiesReport, Effect, ReplicaConfig, ReplicaOutput};
 pub use self::placement::{Placement, Placement as Places, choose_hosts};
+use self::reach::{LOOK_PAUSE, PROBE_PAUSE};
 
 use self::receipts::Receipts;
 use self::scheduler::Scheduler;
@@ -610,6 +611,160 @@ impl Replica {
 }
 
 impl Replica {
+    /// Passes an input to a slot, and lets it take its next steps. Then the slots go on that have
+    /// waited for the credit that it returns.
+    fn step(
+        &mut self,
+        slot: Slot,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
+    ) {
+        self.step_alone(slot, copies, now, input);
+        self.resume(copies, now);
+    }
+
+    fn step_alone(
+        &mut self,
+        slot: Slot,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
+    ) {
+        let was_whole = self.is_whole();
+        self.steps.0 += 1;
+        let state = self.slots.get_mut(slot);
+        let mut cx = Context {
+            slot,
+            now,
+            host: &mut self.host,
+            copies,
+        };
+        input(state, &mut cx);
+        state.advance(&mut cx);
+        self.host.scheduler.note_step(slot);
+        self.refile(slot, copies, now);
+        if self.is_whole() && !was_whole {
+            self.host.reach.reminding.clear();
+            self.host.is_new = false;
+        }
+    }
+
+    fn resume(&mut self, copies: &mut dyn Copies, now: Now) {
+        while let Some(slot) = self.host.scheduler.next(now.mono) {
+            self.step_alone(slot, copies, now, |_, _| {});
+        }
+        self.expect(self.host.scheduler.next_due(now.mono));
+    }
+
+    /// The same for the slots that are meant, and not idle.
+    fn step_all(
+        &mut self,
+        is_meant: impl Fn(&SlotState) -> bool,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl Fn(&mut SlotState, &mut Context<'_>),
+    ) {
+        self.step_each(self.slots.select(is_meant), copies, now, input);
+    }
+
+    fn step_each(
+        &mut self,
+        slots: Vec<Slot>,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl Fn(&mut SlotState, &mut Context<'_>),
+    ) {
+        for slot in slots {
+            self.step_alone(slot, copies, now, &input);
+        }
+        self.resume(copies, now);
+    }
+
+    /// Lets all slots take a step that may have something to do: those with writes or in doubt
+    /// now, and the others in a sweep.
+    fn advance_all(&mut self, copies: &mut dyn Copies, now: Now) {
+        if !self.places().has_others() {
+            // Without other hosts, one step makes a slot ready.
+            return self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
+        }
+        self.host.reach.void_routes();
+        self.host
+            .scheduler
+            .sweep(self.slots.active.iter(), now.mono);
+        let urgent = self.slots.writing.iter().chain(self.slots.doubtful.iter());
+        self.step_each(urgent.collect(), copies, now, |_, _| {});
+        self.sweep(copies, now);
+    }
+
+    /// Passes an input to the slots that are meant. Those at rest take their next steps in a sweep.
+    fn tell_each(
+        &mut self,
+        slots: Vec<Slot>,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl Fn(&mut SlotState, &mut Context<'_>),
+    ) {
+        for slot in slots {
+            let state = self.slots.get_mut(slot);
+            if !state.is_at_rest() {
+                self.step_alone(slot, copies, now, &input);
+                continue;
+            }
+            let mut cx = Context {
+                slot,
+                now,
+                host: &mut self.host,
+                copies,
+            };
+            input(state, &mut cx);
+            state.stream.set_route(None);
+            *self.slots.admitted(slot).expect("the core has the slot") = None;
+            let state = self.slots.get_mut(slot);
+            // A slot without a majority must answer no further request.
+            if state.is_at_rest() && !state.lacks_majority(&self.host) {
+                self.host.scheduler.sweep([slot].into_iter(), now.mono);
+            } else {
+                self.step_alone(slot, copies, now, |_, _| {});
+            }
+        }
+        self.sweep(copies, now);
+    }
+
+    /// Steps the next portion of the sweep, if that is due.
+    fn sweep(&mut self, copies: &mut dyn Copies, now: Now) {
+        let is_meant = |slot| self.slots.get(slot).is_some_and(SlotState::is_of_interest);
+        let portion = self.host.scheduler.take_portion(is_meant, now.mono);
+        self.step_each(portion, copies, now, |_, _| {});
+    }
+
+    fn refile(&mut self, slot: Slot, copies: &dyn Copies, now: Now) {
+        let due = self
+            .slots
+            .refile(slot, &mut self.host, copies.committed(), now.mono);
+        self.expect(due.map(|at| {
+            if at < now.mono {
+                now.mono + LOOK_PAUSE
+            } else {
+                at
+            }
+        }));
+        self.expect(
+            self.host
+                .setting_aside
+                .first()
+                .map(|_| now.mono + LOOK_PAUSE),
+        );
+        if self.probe_at.is_none() && !self.slots.doubtful.is_empty() {
+            self.probe_at = Some(now.mono + PROBE_PAUSE);
+            self.expect(self.probe_at);
+        }
+    }
+
+    fn expect(&mut self, due: Option<Duration>) {
+        self.next_look = self.next_look.into_iter().chain(due).min();
+    }
+
     /// Goes on with the hand-overs and the departure that have waited for the answers to writes.
     #[inline]
     fn after_answers(&mut self, copies: &mut dyn Copies, now: Now) {

@@ -24,6 +24,7 @@ use thiserror::Error;
 pub use self::apply::restore;
 use self::in_flight::InFlight;
 pub(super) use self::in_flight::Last;
+pub(crate) use self::mirror::replace;
 use self::standings::Standings;
 use super::store::record::RecordRef;
 use super::store::{Eviction, Probe, PutError, Segments, Store, StoreLimits, Swept};

@@ -519,7 +519,8 @@ impl Shell {
     }
 
     /// Saves the records that the core drops after a long absence or from a diverged copy; this blocks
-    /// the core for a sync. After a failure the log is not written any more, so that it keeps them.
+    /// the core for a sync. After a failure in a ring without ranks, the log is not written any more,
+    /// so that it keeps them.
     fn save_set_aside(&self) -> bool {
         let mut batches = iter::from_fn(|| self.core.borrow_mut().poll_set_aside()).peekable();
         let (Some(_), Some(dir)) = (batches.peek(), &self.data_dir) else {
@@ -531,6 +532,7 @@ impl Shell {
             set_aside::append(&path, self.key, bytes_max, batches.flatten()),
             path.display(),
         );
+        let has_ranks = self.look(Core::has_ranks);
         match &saved {
             Ok(appended) if appended.dropped > 0 => self.warn("set aside: full", |_| {
                 tracing::warn!(
@@ -546,13 +548,17 @@ impl Shell {
                      them back"
                 );
             }),
+            // A mirror is part of most failovers, and must not end a host whose disk is full.
+            Err(error) if has_ranks => self.warn("set aside: failed", |_| {
+                tracing::warn!(%error, "old values are dropped without a copy in {path}");
+            }),
             Err(error) => {
                 let reason = format!("cannot set old values aside in {path}: {error}");
                 self.input(|core, now| core.handle_lost_log(&reason, now));
                 self.tell_refusal();
             }
         }
-        saved.is_ok()
+        saved.is_ok() || has_ranks
     }
 
     fn begin_job(self: &Rc<Self>, job: DiskJob) {

@@ -3,6 +3,7 @@
 
 mod format_3;
 mod group;
+mod ranked;
 mod stream;
 
 use proptest::collection::vec;

@@ -22,6 +22,7 @@ use proto::peer::{NodeName, Peer};
 
 use proto::time::Now;
 
+use super::copies;
 use super::formats;
 use super::frames::Sender;
 use super::{Core, NO_LINK, TAG_COPIES, TAG_HEALTH, TAG_ROSTER, TAG_SCAN};
@@ -33,6 +34,7 @@ use crate::mail::{Mail, Parcel, SharedView};
 use crate::operators::{AdminAnswer, OperatorsOutput};
 use crate::output::Output;
 use crate::owner::Located;
+use crate::owner::handle_call;
 use crate::request::{Asker, Taker, Terms, failure};
 use crate::roster::RosterOutput;
 use crate::scan::{ScanError, ScanOutput};
@@ -248,7 +250,7 @@ impl Core {
     pub(super) fn drain_owner(&mut self) {
         let now = self.now;
         while let Some(effect) = self.owner.poll_effect(now) {
-            self.send_about_copies(effect);
+            copies::send_about_copies(self, effect);
         }
 
         while let Some((to, slot, evict)) = self.owner.poll_demand() {
@@ -275,7 +277,7 @@ impl Core {
                 break;
             }
         }
-        self.send_probes();
+        copies::send_probes(self);
     }
 
     fn drain_broker(&mut self) {
@@ -324,10 +326,7 @@ impl Core {
     fn try_call(&mut self, terms: &Terms, request: &Request<&[u8]>) -> bool {
         let is_ring_new =
             self.now.mono < self.ring_changed_at + 20 * self.config.copies.reach_timeout;
-        match self
-            .owner
-            .handle_call(terms, request, is_ring_new, self.now)
-        {
+        match handle_call(&mut self.owner, terms, request, is_ring_new, self.now) {
             Ok(Some(answer)) => self.outbox.answer(terms.asker, answer),
             Ok(None) => self.tell_later(terms.asker, request),
             Err(_) => return false,
@@ -647,7 +646,7 @@ impl Core {
             self.gateway.handle_view(self.now);
         }
         for (from, reply, ask) in self.hold.release(self.now.mono) {
-            self.take_ask(&from, reply, ask);
+            copies::take_ask(self, &from, reply, ask);
         }
     }
 

@@ -20,6 +20,7 @@ use proto::time::Now;
 use smallvec::SmallVec;
 use thiserror::Error;
 
+use super::copies;
 use super::exchange::for_ring;
 use super::{
     Core, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_OPERATION, TAG_PEERS, TAG_RING,
@@ -285,9 +286,9 @@ impl Core {
             Ok(message) => self.take_answer(request, from, for_ring(message, &self.levels)),
             Err(error) => match frame.header.kind {
                 kind::SLOTS | kind::RANKED_REPLY if !is_path => Ok(()),
-                kind::RANKED_REPLY => self.take_ranked_answer(request, from, frame.body),
-                kind::CONFIRMED => self.take_confirmed(from, frame.body),
-                kind::SLOTS => self.take_slot_answers(from, frame.body),
+                kind::RANKED_REPLY => copies::take_ranked_answer(self, request, from, frame.body),
+                kind::CONFIRMED => copies::take_confirmed(self, from, frame.body),
+                kind::SLOTS => copies::take_slot_answers(self, from, frame.body),
                 kind::REPORT => self.take_report(from, frame.body),
                 kind::RANK_LEVEL => formats::take_rank_answer(self, from, frame.body),
                 kind::RUMOUR | kind::TUNNEL => paths::take_answer(self, from, frame),
@@ -341,7 +342,9 @@ impl Core {
                 _ => self.counters.stray_answers += 1,
             },
             TAG_COPIES => match message {
-                Message::CopiesReply(reply) => self.take_reply(request, from, (reply, None)),
+                Message::CopiesReply(reply) => {
+                    copies::take_reply(self, request, from, (reply, None));
+                }
                 Message::Done => self.owner.handle_told(from),
                 Message::Ack(ack) => self.owner.handle_ack(from, &ack, now),
                 _ => self.counters.stray_answers += 1,
@@ -383,7 +386,7 @@ impl Core {
         let taken = match codec::decode(&self.config.params, header.kind, body) {
             Ok(message) => self.take_message(sender, header, for_ring(message, &self.levels)),
             Err(_) if matches!(header.kind, kind::RANKED_ASK | kind::PROBES) => {
-                self.take_ranked(sender, header.kind, body)
+                copies::take_ranked(self, sender, header.kind, body)
             }
             Err(_) if header.kind == kind::REPORT => self.answer_report(sender, body),
             Err(_) if header.kind == kind::RANK_LEVEL => {
@@ -446,7 +449,7 @@ impl Core {
                 self.outbox.reply(reply, &Message::Doubt(doubt));
             }
             Message::CopiesAsk(ask) => {
-                self.admit_ask(sender, (ask, None), header.body_len as usize)
+                copies::admit_ask(self, sender, (ask, None), header.body_len as usize);
             }
             Message::Append(append) if self.clock.state() == ClockState::Comparing => {
                 self.outbox.reply(

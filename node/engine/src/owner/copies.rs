@@ -603,7 +603,7 @@ impl Copies for Shard {
         is_bound: bool,
         now: Now,
     ) -> Result<(), WriteError> {
-        self.replace(record, slot, is_bound, now)
+        crate::shard::replace(self, record, slot, is_bound, now)
     }
 
     fn standings_synced(&self) -> u64 {

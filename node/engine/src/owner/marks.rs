@@ -64,11 +64,22 @@ impl Marking {
     ) {
         if std::mem::replace(&mut self.may_rank, may_rank) != may_rank && self.applied.is_some() {
             replica.set_ranks(may_rank, shard, now);
+            self.distrust(replica, shard, now);
         }
     }
 
     pub(super) fn has_distrusted(&self, shard: &Shard) -> bool {
-        self.applied.is_some() && self.distrust_ticket <= shard.standings_synced()
+        self.applied.is_some()
+            && !self.distrusts
+            && self.distrust_ticket <= shard.standings_synced()
+    }
+
+    /// A folder from before the upgrade has no ranks yet, and gets them when the host hears of the upgrade.
+    fn distrust(&mut self, replica: &mut Replica, shard: &mut Shard, now: Now) {
+        if self.distrusts && (replica.confirms() || !replica.needs_majority()) {
+            replica.distrust(shard, now);
+            (self.distrusts, self.distrust_ticket) = (false, replica.ticket());
+        }
     }
 
     /// The folder of the shard is empty. If the host was in a ring, it has lost its copies.
@@ -87,10 +98,7 @@ impl Marking {
         self.is_founder &= Slot::all().all(|slot| *shard.standing(slot) == Standing::BLANK);
         replica.set_ranks(self.may_rank, shard, now);
         self.apply(replica, shard, now);
-        if self.distrusts {
-            replica.distrust(shard, now);
-            self.distrust_ticket = replica.ticket();
-        }
+        self.distrust(replica, shard, now);
         if was_off && replica.keeps_marks() {
             replica.handle_absence(shard, now);
         }

@@ -63,7 +63,7 @@ pub(super) fn choose<'a>(
             Choice::Mirror(host, *rank)
         }
         // No further answer can come, and a merge keeps what is left of the lost disks.
-        _ if has_all && lost > 0 => Choice::Merge,
+        _ if has_all && is_majority(lost) => Choice::Merge,
         _ => Choice::Wait,
     }
 }

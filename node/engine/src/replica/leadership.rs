@@ -599,7 +599,7 @@ fn take_copies(
             is_done => return is_done.is_some(),
         },
         Some(Choice::Wait) if evidence.verdict(patience) == Verdict::InDoubt => {
-            repair.pass_over(|_| false, cx)
+            repair.pass_over(|_| false, cx);
         }
         _ => {
             if !skip_stale(evidence, patience, repair, cx) {

@@ -8,7 +8,7 @@ use proto::message::probe::Probes;
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
 
-use super::senders::PeerId;
+use super::route::PeerId;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Prober {
@@ -16,7 +16,7 @@ pub(super) struct Prober {
     /// can confirm a request that arrives now.
     round: u64,
     /// These probes, each list with its peer and that peer's core.
-    unsent: Vec<(PeerId, u16, Vec<(Slot, Term)>)>,
+    unsent: Vec<(PeerId, u16, Probes)>,
     /// Whether some of them have left, so that the next one belongs to a new round.
     has_sent: bool,
     /// The peers that owe answers, each with the last round that it was sent.
@@ -54,19 +54,21 @@ impl Prober {
             .iter_mut()
             .find(|it| (it.0, it.1) == (peer, core))
         {
-            Some((.., slots)) => slots.push((slot, term)),
-            None => self.unsent.push((peer, core, vec![(slot, term)])),
+            Some((.., probes)) => probes.slots.push((slot, term)),
+            None => {
+                let (round, slots) = (self.round, vec![(slot, term)]);
+                self.unsent.push((peer, core, Probes { round, slots }));
+            }
         }
     }
 
     /// The next frame. Take all of them before the next [`Prober::push`].
     pub(super) fn pop(&mut self) -> Option<(PeerId, Probes)> {
-        let (peer, _, slots) = self.unsent.pop()?;
+        let (peer, _, probes) = self.unsent.pop()?;
         self.give_up(peer);
         self.awaited.push((peer, self.round));
         self.has_sent = true;
-        let round = self.round;
-        Some((peer, Probes { round, slots }))
+        Some((peer, probes))
     }
 
     /// Notes an answer. Returns whether probes with its number can have been sent.

@@ -3,21 +3,13 @@
 
 use std::time::Duration;
 
-use proto::message::copies::Reply;
-use proto::message::group::GroupReply;
-use proto::message::probe::{Confirmed, Probes};
-use proto::message::{ReplyTo, RequestId};
-use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
-use proto::time::Now;
+
 use smallvec::SmallVec;
 
-use super::message::NO_ROUND;
 use super::outbox::Outbox;
-use super::route::Route;
-use super::senders::PeerId;
-use super::{Copies, Replica};
+use super::route::{PeerId, Route};
 
 /// The requests of one slot that wait for a majority.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -38,7 +30,14 @@ impl Reads {
 
     /// Asks the hosts that count, unless the slot is among the probes of this turn.
     #[inline]
-    fn add(&mut self, ticket: u32, slot: Slot, route: &Route, outbox: &mut Outbox, now: Duration) {
+    pub(super) fn add(
+        &mut self,
+        ticket: u32,
+        slot: Slot,
+        route: &Route,
+        outbox: &mut Outbox,
+        now: Duration,
+    ) {
         let round = outbox.prober.round();
         if self.is_empty() {
             self.since = now;
@@ -64,7 +63,7 @@ impl Reads {
     }
 
     #[inline]
-    fn confirm(&mut self, peer: PeerId, round: u64) {
+    pub(super) fn confirm(&mut self, peer: PeerId, round: u64) {
         match self.confirmed.iter_mut().find(|it| it.0 == peer) {
             Some((_, last)) => *last = round.max(*last),
             None => self.confirmed.push((peer, round)),
@@ -116,92 +115,5 @@ impl Reads {
     /// Gives the requests their full time again.
     pub(super) const fn extend_wait(&mut self, now: Duration) {
         self.since = now;
-    }
-}
-
-impl Replica {
-    /// Whether the answers of a slot that this host serves have to be confirmed.
-    #[inline]
-    #[must_use]
-    pub const fn confirms(&self) -> bool {
-        self.host.keeps_ranks()
-    }
-
-    /// Lets a request on a slot that this host serves wait for a majority. It ends with the same
-    /// `ticket` in [`Replica::poll_verdict`].
-    #[inline]
-    pub fn confirm_read(&mut self, slot: Slot, ticket: u32, copies: &impl Copies, now: Now) {
-        let state = self.slots.get_mut(slot);
-        state.route(slot, &mut self.host);
-        let (reads, route) = state.stream.reads();
-        reads.add(ticket, slot, route, &mut self.host.outbox, now.mono);
-        self.answer_writes(slot, copies.committed());
-        self.expect(Some(now.mono + self.host.urgent_patience()));
-    }
-
-    /// The ticket of the next request that waits no longer, and whether it is confirmed.
-    #[inline]
-    pub fn poll_verdict(&mut self) -> Option<(u32, bool)> {
-        self.host.outbox.prober.verdicts.pop_front()
-    }
-
-    /// The next probes, for the core of a host that has their first slot. That core passes them to
-    /// [`Replica::handle_probes`]. Call this until it returns `None`.
-    pub fn poll_probes(&mut self) -> Option<(&NodeName, Probes)> {
-        let outbox = &mut self.host.outbox;
-        let (peer, probes) = outbox.prober.pop()?;
-        Some((outbox.senders.name(peer), probes))
-    }
-
-    /// Answers the probes of an owner, which passes the result to [`Replica::handle_confirmed`]. Its
-    /// slots that have a later term here get that as their answer.
-    pub fn handle_probes(
-        &mut self,
-        to: ReplyTo,
-        probes: &Probes,
-        copies: &impl Copies,
-    ) -> Confirmed {
-        let mut slots = Vec::with_capacity(probes.slots.len());
-        for &(slot, term) in &probes.slots {
-            let own = copies.standing(slot).term;
-            if own == term {
-                slots.push(slot);
-            } else if own > term {
-                let request =
-                    RequestId::of(to.request.core(), to.request.tag(), slot.number(), NO_ROUND);
-                let refusal = Reply::Group(GroupReply::Outdated(own));
-                self.host.outbox.reply(ReplyTo { request, ..to }, refusal);
-            }
-        }
-        let round = probes.round;
-        Confirmed { round, slots }
-    }
-
-    /// Handles a holder's answer to probes.
-    pub fn handle_confirmed(
-        &mut self,
-        from: &NodeName,
-        confirmed: &Confirmed,
-        copies: &mut impl Copies,
-        now: Now,
-    ) {
-        self.host.reach.note_answer(from, now.mono);
-        let peer = self.host.outbox.senders.id(from);
-        if !self.host.outbox.prober.note_answer(peer, confirmed.round) {
-            return;
-        }
-        for &slot in &confirmed.slots {
-            if self.slots.writing.contains(slot) {
-                let state = self.slots.get_mut(slot);
-                state.route(slot, &mut self.host);
-                let (reads, route) = state.stream.reads();
-                reads.confirm(peer, confirmed.round);
-                if reads.answer(route, &mut self.host.outbox) {
-                    reads.extend_wait(now.mono);
-                    self.answer_writes(slot, copies.committed());
-                }
-            }
-        }
-        self.after_answers(copies, now);
     }
 }

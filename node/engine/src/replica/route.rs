@@ -9,7 +9,6 @@ use proto::planted::{self, Bug};
 use proto::rank::Rank;
 use smallvec::SmallVec;
 
-use super::senders::PeerId;
 use crate::wal::names::Lsn;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -32,6 +31,10 @@ pub(super) struct Route {
     /// Whether sessions are in progress, which a write makes urgent.
     pub(super) is_repairing: bool,
 }
+
+/// A core's number for another host. It is never given again.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(super) struct PeerId(pub(super) u32);
 
 pub(super) type Peers = SmallVec<[PeerId; 4]>;
 

@@ -14,7 +14,7 @@ use proto::slot::Slot;
 
 use super::message::{NO_ROUND, copy_of, in_term, unstreamed};
 use super::output::{Effect, ReplicaOutput};
-use super::route::Route;
+use super::route::{PeerId, Route};
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Senders {
@@ -30,10 +30,6 @@ pub(super) struct Senders {
     /// Whether new frames have room for ranks.
     pub(super) is_ranked: bool,
 }
-
-/// A core's number for another host. It is never given again.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub(super) struct PeerId(u32);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Peer {

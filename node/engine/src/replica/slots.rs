@@ -8,7 +8,7 @@ use proto::mark::Term;
 use proto::slot::{SLOTS, Slot, SlotSet};
 
 use super::context::Host;
-use super::senders::PeerId;
+use super::route::PeerId;
 use super::slot::SlotState;
 use super::unhashed::Unhashed;
 use crate::store::{prefetch, prefetch_whole};

@@ -17,8 +17,8 @@ use super::context::Host;
 use super::message::entry_of;
 use super::output::ReplicaOutput;
 use super::reads::Reads;
-use super::route::{Peers, Route, Write};
-use super::senders::PeerId;
+use super::route::{PeerId, Peers, Route, Write};
+
 use super::unhashed::Unhashed;
 use crate::store::record::Record;
 use crate::wal::names::Lsn;

@@ -1,6 +1,9 @@
-//! The way of a write from the serving host to the holders, and of its acknowledgement back. While
+//! The way of a write or a probe from the serving host to the holders, and of its answer back. While
 //! nothing else happens to a slot, its machines take no step for that.
 
+use proto::message::copies::Reply;
+use proto::message::group::GroupReply;
+use proto::message::probe::{Confirmed, Probes};
 use proto::message::stream::{Ack, Span, Streamed};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
@@ -10,7 +13,8 @@ use proto::time::Now;
 
 use super::follower::Asker;
 use super::message::{NO_ROUND, unstreamed};
-use super::senders::{PeerId, Sent};
+use super::route::PeerId;
+use super::senders::Sent;
 use super::slot::Loss;
 use super::{Copies, Replica};
 use crate::store::record::Record;
@@ -274,7 +278,7 @@ impl Replica {
     }
 
     #[inline]
-    pub(super) fn answer_writes(&mut self, slot: Slot, committed: Lsn) {
+    fn answer_writes(&mut self, slot: Slot, committed: Lsn) {
         let state = self.slots.get_mut(slot);
         state.answer_writes(slot, committed, &mut self.host);
         let is_writing = !state.stream.is_empty();
@@ -341,6 +345,94 @@ impl Replica {
             *admitted = sender;
         }
         is_stored
+    }
+}
+
+/// The way of a probe.
+impl Replica {
+    /// Whether the answers of a slot that this host serves have to be confirmed.
+    #[inline]
+    #[must_use]
+    pub const fn confirms(&self) -> bool {
+        self.host.keeps_ranks()
+    }
+
+    /// Lets a request on a slot that this host serves wait for a majority. It ends with the same
+    /// `ticket` in [`Replica::poll_verdict`].
+    #[inline]
+    pub fn confirm_read(&mut self, slot: Slot, ticket: u32, copies: &impl Copies, now: Now) {
+        let state = self.slots.get_mut(slot);
+        state.route(slot, &mut self.host);
+        let (reads, route) = state.stream.reads();
+        reads.add(ticket, slot, route, &mut self.host.outbox, now.mono);
+        self.answer_writes(slot, copies.committed());
+        self.expect(Some(now.mono + self.host.urgent_patience()));
+    }
+
+    /// The ticket of the next request that waits no longer, and whether it is confirmed.
+    #[inline]
+    pub fn poll_verdict(&mut self) -> Option<(u32, bool)> {
+        self.host.outbox.prober.verdicts.pop_front()
+    }
+
+    /// The next probes, for the core of a host that has their first slot. That core passes them to
+    /// [`Replica::handle_probes`]. Call this until it returns `None`.
+    pub fn poll_probes(&mut self) -> Option<(&NodeName, Probes)> {
+        let outbox = &mut self.host.outbox;
+        let (peer, probes) = outbox.prober.pop()?;
+        Some((outbox.senders.name(peer), probes))
+    }
+
+    /// Answers the probes of an owner, which passes the result to [`Replica::handle_confirmed`]. Its
+    /// slots that have a later term here get that as their answer.
+    pub fn handle_probes(
+        &mut self,
+        to: ReplyTo,
+        probes: &Probes,
+        copies: &impl Copies,
+    ) -> Confirmed {
+        let mut slots = Vec::with_capacity(probes.slots.len());
+        for &(slot, term) in &probes.slots {
+            let own = copies.standing(slot).term;
+            if own == term {
+                slots.push(slot);
+            } else if own > term {
+                let request =
+                    RequestId::of(to.request.core(), to.request.tag(), slot.number(), NO_ROUND);
+                let refusal = Reply::Group(GroupReply::Outdated(own));
+                self.host.outbox.reply(ReplyTo { request, ..to }, refusal);
+            }
+        }
+        let round = probes.round;
+        Confirmed { round, slots }
+    }
+
+    /// Handles a holder's answer to probes.
+    pub fn handle_confirmed(
+        &mut self,
+        from: &NodeName,
+        confirmed: &Confirmed,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        self.host.reach.note_answer(from, now.mono);
+        let peer = self.host.outbox.senders.id(from);
+        if !self.host.outbox.prober.note_answer(peer, confirmed.round) {
+            return;
+        }
+        for &slot in &confirmed.slots {
+            if self.slots.writing.contains(slot) {
+                let state = self.slots.get_mut(slot);
+                state.route(slot, &mut self.host);
+                let (reads, route) = state.stream.reads();
+                reads.confirm(peer, confirmed.round);
+                if reads.answer(route, &mut self.host.outbox) {
+                    reads.extend_wait(now.mono);
+                    self.answer_writes(slot, copies.committed());
+                }
+            }
+        }
+        self.after_answers(copies, now);
     }
 }
 

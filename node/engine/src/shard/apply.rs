@@ -167,6 +167,7 @@ impl Shard {
                     .iter()
                     .map(|it| Entry::Record(*it).padded_bytes())
                     .sum(),
+                records.iter().all(|it| it.value.is_none()),
             )?),
             _ => Ok(()),
         }
@@ -482,7 +483,7 @@ impl Shard {
                         Entry::Standing(entry) => self.standings.restore(*entry, segment),
                         Entry::Record(record) => {
                             self.standings
-                                .restore_record(record, record.key.slot(), segment)
+                                .restore_record(record, record.key.slot(), segment);
                         }
                         Entry::Commit(_) | Entry::DroppedSlot(_) => {}
                     }

@@ -58,6 +58,7 @@ pub(super) fn samples() -> [Message<'static>; 2] {
     let append = Append {
         span,
         bytes: bytes.leak(),
+        is_ranked: false,
     };
     assert!(append.records().eq(records));
     [

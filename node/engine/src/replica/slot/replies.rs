@@ -113,7 +113,7 @@ impl SlotState {
             Reply::Compared { is_same }
                 if is_current && !is_claiming && self.was_missed(from, rank, is_same) =>
             {
-                self.claim_with(from, cx)
+                self.claim_with(from, cx);
             }
             reply if is_current => self.continue_session(from, &reply, cx),
             _ => {}

@@ -51,9 +51,15 @@ impl Log {
     }
 
     /// Begins a group. The caller then appends entries of exactly `inner_bytes`, which cannot fail.
-    pub(crate) fn begin_group(&mut self, inner_bytes: usize) -> Result<(), AppendError> {
+    /// A full disk takes a group that `is_delete` as it takes a single delete.
+    pub(crate) fn begin_group(
+        &mut self,
+        inner_bytes: usize,
+        is_delete: bool,
+    ) -> Result<(), AppendError> {
         let (bytes, segment_bytes) = (HEAD_BYTES + inner_bytes, self.config.segment_bytes);
-        self.refusal().map_or(Ok(()), Err)?;
+        self.refusal_of(is_delete && self.leaves_reserve(bytes))
+            .map_or(Ok(()), Err)?;
         if bytes > ENTRY_BYTES_MAX
             || self.batch_bytes(bytes) + BLOCK_BYTES as u64 > u64::from(segment_bytes)
         {
