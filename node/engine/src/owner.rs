@@ -4,7 +4,8 @@
 //! Each core has one owner, which holds the core's shard and looks after its copies on other hosts.
 //! After any call that takes `&mut self`, except the fast reads, which only count, call
 //! [`Owner::poll_message`] and [`Owner::poll_answer`] until they return `None`. At the end of a
-//! turn, also call [`Owner::poll_job`] and [`Owner::poll_timeout`].
+//! turn, also call [`Owner::poll_job`] and [`Owner::poll_timeout`]. The messages of a ring with ranks
+//! leave only through [`crate::core::Core`].
 
 mod absences;
 mod answers;
@@ -537,6 +538,8 @@ impl Owner {
             self.replica.end_merge(&mut self.shard, now);
         }
         self.replica.handle_timeout(&mut self.shard, now);
+        self.marking
+            .look_at_distrust(&self.replica, &self.shard, now);
         self.marking
             .handle_timeout(Slot::new(self.config.core.into()), &mut self.shard, now);
         self.look_around();

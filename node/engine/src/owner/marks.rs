@@ -21,6 +21,8 @@ pub(super) struct Marking {
     /// Whether the log may lack acknowledged writes, and the ticket of the ranks that say so.
     pub(super) distrusts: bool,
     distrust_ticket: u64,
+    /// When to look again whether such a log has caught up in a ring without ranks.
+    distrust_look_at: Option<Duration>,
     /// A random number of this process.
     tie: u64,
     /// Whether this host has founded the ring. It logs the marks only when it meets another host,
@@ -79,6 +81,16 @@ impl Marking {
         if self.distrusts && (replica.confirms() || !replica.needs_majority()) {
             replica.distrust(shard, now);
             (self.distrusts, self.distrust_ticket) = (false, replica.ticket());
+        }
+        self.distrust_look_at = self.distrusts.then_some(now.mono + DISTRUST_LOOK_PAUSE);
+    }
+
+    /// Without ranks, the copies are merged with those of the other hosts. A later upgrade can trust them.
+    pub(super) fn look_at_distrust(&mut self, replica: &Replica, shard: &Shard, now: Now) {
+        if self.distrust_look_at.is_some_and(|at| at <= now.mono) {
+            let report = replica.report(shard);
+            self.distrusts = report.served == 0 || report.unserved + report.incomplete() > 0;
+            self.distrust_look_at = self.distrusts.then_some(now.mono + DISTRUST_LOOK_PAUSE);
         }
     }
 
@@ -141,8 +153,11 @@ impl Marking {
         }
     }
 
-    pub(super) const fn poll_timeout(&self) -> Option<Duration> {
+    pub(super) fn poll_timeout(&self) -> Option<Duration> {
         self.heartbeat_at
+            .into_iter()
+            .chain(self.distrust_look_at)
+            .min()
     }
 
     fn heartbeat_pause(&self) -> Duration {
@@ -153,3 +168,4 @@ impl Marking {
 /// The heartbeats within `tombstone_age`.
 const HEARTBEATS: u64 = 16;
 const HEARTBEAT_MS_MIN: u64 = 500;
+const DISTRUST_LOOK_PAUSE: Duration = Duration::from_secs(1);

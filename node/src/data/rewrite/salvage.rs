@@ -15,7 +15,7 @@ use super::watch::Watch;
 use super::{Layout, RewriteError, Rewritten};
 use crate::data::distrust;
 use crate::data::files::copy_owner;
-use crate::data::manifest::{FORMAT_RANKED, Manifest};
+use crate::data::manifest::{FORMAT_UPGRADED, Manifest};
 use crate::engine::wal::cipher::MasterKey;
 use crate::engine::wal::names::{FileName, Lsn};
 use crate::engine::wal::recovery::{DamagedRange, RecoveryError};
@@ -191,8 +191,9 @@ impl Loss {
 }
 
 /// Call this before the switch, so that no crash leaves the new generation without the note.
+/// A folder of format 3 gets it too, because its ring may have been upgraded meanwhile.
 fn declare_loss(dir: &Path, manifest: &Manifest) -> Result<(), RewriteError> {
-    if manifest.format < FORMAT_RANKED {
+    if manifest.format < FORMAT_UPGRADED {
         return Ok(());
     }
     distrust::declare(dir).map_err(|error| RewriteError::folder("writing to", dir, error))

@@ -288,11 +288,17 @@ impl Run {
                 })
             };
             let mut answer = put(self)?;
-            // With `minority = refuse`, a write that went into the cut is not sent again. The next one finds the way.
-            if self.swarm.setup.doubt.needs_majority
-                && matches!(&answer, Answer::Failed(it) if it.code == FailureCode::Unknown)
-            {
-                answer = put(self)?;
+            // With `minority = refuse`, a write that went into the cut is not sent again. Each core
+            // has a link of its own, and loses at most one write to it.
+            let setup = &self.swarm.setup;
+            for _ in 0..if setup.doubt.needs_majority {
+                setup.cores
+            } else {
+                0
+            } {
+                if matches!(&answer, Answer::Failed(it) if it.code == FailureCode::Unknown) {
+                    answer = put(self)?;
+                }
             }
             // The first attempt got no answer. If memory is full at the second one, the gateway can
             // only say that it does not know.

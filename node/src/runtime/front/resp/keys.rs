@@ -5,7 +5,6 @@ use super::commands::Command;
 use crate::engine::redis::program::{CROSS_SLOT, Outcome, Program};
 use crate::engine::redis::simple::{Simple, increment};
 use proto::key::Key;
-use proto::message::level::Level;
 use proto::message::{Action, Change, Expiry, Request};
 
 use super::{Done, Stop, Turn, error};
@@ -98,9 +97,7 @@ fn in_one_step(turn: &mut Turn<'_>, step: usize, is_write: bool) -> Result<bool,
     if let Some(is_answered) = turn.session.attempt.take() {
         return Ok(is_answered);
     }
-    // A ring of format 2 runs no programs.
-    let is_strict =
-        turn.core.replica().needs_majority() && turn.core.levels().own() != Level::Compatible;
+    let is_strict = turn.core.has_ranks();
     let keys = (1..turn.words.len()).step_by(step);
     if turn.session.next_word > 0 || keys.len() < 2 || keys.len() > STEP_KEYS_MAX && !is_strict {
         return Ok(false);
