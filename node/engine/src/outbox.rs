@@ -76,6 +76,12 @@ impl Outbox {
         codec::encode(self.frames(index), request, message);
     }
 
+    /// The same for a short frame, which joins the other messages of the turn for that peer.
+    pub(super) fn send_short(&mut self, to: &NodeName, frame: &[u8]) {
+        let index = self.peer_index(to);
+        self.frames(index).extend_from_slice(frame);
+    }
+
     /// The same for whole frames, which are not copied.
     pub(super) fn send_frame(&mut self, to: NodeName, frames: Vec<u8>) {
         let index = self.push(Output::Send {

@@ -371,6 +371,10 @@ const WRONG_LINES: &[(&str, &str)] = &[
         "successors = 65: too large; allowed: a whole number from 1 to 64",
     ),
     (
+        "reads = yes",
+        "reads = yes: not one of these; allowed: auto | confirmed | local",
+    ),
+    (
         "minority = yes",
         "minority = yes: not one of these; allowed: serve | refuse",
     ),

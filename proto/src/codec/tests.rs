@@ -510,13 +510,13 @@ fn kinds_are_distinct() {
         let known = kind::name(kind) != kind::name(0);
         assert_eq!(
             known,
-            kinds.contains(&kind) || (kind::REPORT..=kind::SLOTS).contains(&kind),
+            kinds.contains(&kind) || (kind::REPORT..=kind::RANK_LEVEL).contains(&kind),
             "kind {kind}"
         );
         let unknown = Err(DecodeError::UnknownKind { kind });
         assert_eq!(
             decode(&params(), kind, &[]) == unknown,
-            !kinds.contains(&kind),
+            !kinds.contains(&kind) && kind != kind::RANKED_APPEND,
             "kind {kind}"
         );
     }

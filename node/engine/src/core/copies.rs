@@ -152,7 +152,7 @@ pub(super) fn send_about_copies(core: &mut Core, Effect { output, rank }: Effect
             match rank {
                 Some(rank) => core
                     .outbox
-                    .send_frame(to, codec::encode_ranked(id, rank, &ask)),
+                    .send_short(&to, &codec::encode_ranked(id, rank, &ask)),
                 None => core.outbox.send(&to, id, &ask),
             }
         }
@@ -195,6 +195,6 @@ pub(super) fn send_probes(core: &mut Core) {
             NO_ROUND,
         );
         core.outbox
-            .send_frame(to.clone(), codec::encode_probes(id, &probes));
+            .send_short(to, &codec::encode_probes(id, &probes));
     }
 }

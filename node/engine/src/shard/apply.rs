@@ -8,6 +8,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 use super::in_flight::{InFlight, Write};
+use super::standings::Standings;
 use super::{Applied, Backing, Shard, ShardCounters, WriteError, extended};
 use crate::store::record::{Record, RecordRef, is_expired, is_forgotten};
 use crate::store::{
@@ -407,9 +408,10 @@ impl Shard {
             return;
         };
         while let Some(batch) = log.poll_committed() {
-            (0..WARM_DISTANCE).for_each(|at| warm(&self.store, &self.in_flight, at));
+            (0..WARM_DISTANCE)
+                .for_each(|at| warm(&self.store, &self.standings, &self.in_flight, at));
             for placed in batch.entries() {
-                warm(&self.store, &self.in_flight, WARM_DISTANCE);
+                warm(&self.store, &self.standings, &self.in_flight, WARM_DISTANCE);
                 let write = self.in_flight.get(0);
                 let write = write.expect("a committed write was in flight");
                 assert_eq!(write.lsn, placed.lsn, "writes are committed in order");
@@ -544,9 +546,10 @@ impl Shard {
 
 /// Prefetches for the write in flight at position `at`.
 #[inline(always)]
-fn warm(store: &Store, in_flight: &InFlight, at: usize) {
+fn warm(store: &Store, standings: &Standings, in_flight: &InFlight, at: usize) {
     if let Some(write) = in_flight.get(at) {
         store.warm_again(write.probe);
+        standings.warm(write.slot);
     }
 }
 

@@ -179,6 +179,14 @@ impl Standings {
         }
     }
 
+    /// Prepares for the commit of a record of this slot.
+    #[inline]
+    pub(super) fn warm(&self, slot: Option<Slot>) {
+        if let Some(slot) = slot.filter(|_| self.positions.is_used()) {
+            self.positions.prefetch(slot);
+        }
+    }
+
     /// Notes a record that the log has committed.
     #[inline]
     pub(super) fn commit_record(

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use proto::planted::{self, Shortcut};
 use proto::slot::{SLOTS, Slot};
 
+use crate::store::prefetch;
 use crate::wal::names::SegmentNumber;
 use crate::wal::standing::EncodedStanding;
 
@@ -37,6 +38,15 @@ impl Positions {
     pub(super) fn oldest(&self) -> Option<SegmentNumber> {
         self.oldest
             .filter(|_| !planted::takes(Shortcut::PositionFromRecords))
+    }
+
+    /// Begins to load the position of a slot into the processor's cache.
+    #[inline]
+    pub(super) fn prefetch(&self, slot: Slot) {
+        self.of_slot
+            .get(usize::from(slot.number()))
+            .into_iter()
+            .for_each(prefetch);
     }
 
     pub(super) fn are_logged(&self) -> bool {
