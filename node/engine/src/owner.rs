@@ -672,20 +672,27 @@ impl Owner {
         request: &Request<&[u8]>,
         now: Now,
     ) -> Option<Answer<&[u8]>> {
-        let (key, is_pending) = (&request.key, self.is_pending(probe, &request.key));
-        if !is_pending && !self.must_confirm(false) {
+        let (key, until) = (&request.key, self.pending(probe, &request.key));
+        if until.is_none() && !self.must_confirm(false) {
             return Some(self.answer_read(terms, probe, key, now));
         }
         if !self.has_room(0) {
             return Some(self.fail(terms, false, failure(FailureCode::Overloaded), now));
         }
+        // This may find that the pending write has its majority. The wait for it then ends in this turn.
         let ticket = self.confirm(false, || request.slot.unwrap_or_else(|| key.slot()), now);
-        if let Some(ticket) = ticket.filter(|_| !is_pending) {
-            self.hold_read(ticket, terms, probe, key, now);
+        let Some(until) = until else {
+            self.hold_read(
+                ticket.expect("the read needs a confirmation"),
+                terms,
+                probe,
+                key,
+                now,
+            );
             return None;
-        }
+        };
         self.counters.waited_reads += 1;
-        let until = self.pending(probe, key).expect("the key is pending");
+
         if self.shard.last_write(probe, key).is_some() {
             self.wait((until, ticket), terms, || Wanted::Read(*key), 0);
         } else {

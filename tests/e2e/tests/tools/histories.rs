@@ -169,7 +169,8 @@ impl Tally {
         );
         for arguments in [&churn, "check"] {
             let (code, said) = run(loadgen, arguments, &file);
-            if code != Some(0) {
+            // A ring that has lost a node to a bug may still give a legal history.
+            if code != Some(0) || said.contains("a bug in Chordite") {
                 let fault = format!("loadgen {arguments} {}: {code:?}\n{said}", file.display());
                 self.faults.push(fault);
             }
