@@ -396,8 +396,9 @@ impl Owner {
             Some(slot) if slot.core(self.config.cores) != self.config.core => Prepared::Near(slot),
             Some(slot) if !self.serves(|| slot) => Prepared::Elsewhere(slot),
             _ => {
-                // More writes are likely while some wait for other hosts.
-                if let Some(slot) = slot.filter(|_| !self.replica.is_quiet()) {
+                // Writes and confirmed reads need the state of their slot.
+                let is_needed = self.must_confirm(false) || !self.replica.is_quiet();
+                if let Some(slot) = slot.filter(|_| is_needed) {
                     self.replica.prefetch(slot);
                 }
                 Prepared::Here(self.shard.prepare(key))

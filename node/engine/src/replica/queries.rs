@@ -153,7 +153,20 @@ impl Replica {
         self.host.config.write_quorum_min <= 1 && !self.needs_majority() || self.has_hosts(slot())
     }
 
+    #[inline]
     fn has_hosts(&self, slot: Slot) -> bool {
+        // The route is in the processor's cache, and the group is not.
+        let route = self.slots.get(slot).and_then(|it| it.stream.route());
+        match route.filter(|it| it.epoch == self.host.reach.epoch()) {
+            Some(route) => {
+                debug_assert_eq!(route.has_hosts, self.count_hosts(slot));
+                route.has_hosts
+            }
+            None => self.count_hosts(slot),
+        }
+    }
+
+    fn count_hosts(&self, slot: Slot) -> bool {
         let is_there = |host: &NodeName| !self.host.reach.is_away(slot, host);
         let group = self.slots.get(slot).and_then(|it| it.leadership.group());
         let has_majority = !self.needs_majority()

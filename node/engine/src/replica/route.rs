@@ -26,6 +26,8 @@ pub(super) struct Route {
     pub(super) majorities: Vec<(Peers, usize)>,
     /// If the slot has ranks: the hosts that were told that their copies are in sync.
     pub(super) relied_on: Option<Peers>,
+    /// Whether enough hosts are in reach for a write.
+    pub(super) has_hosts: bool,
     /// Whether a write concerns no other host.
     pub(super) is_single: bool,
     /// Whether sessions are in progress, which a write makes urgent.

@@ -18,6 +18,8 @@ use crate::wal::names::Lsn;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Slots {
     slots: Vec<Slot>,
+    /// The slots that are at the place which follows from their numbers.
+    evenly_placed: SlotSet,
     states: Vec<SlotState>,
     /// The time of each slot in `plans`.
     planned: Vec<Option<Duration>>,
@@ -76,6 +78,11 @@ impl Slots {
             shared: none(),
             in_sync: none(),
             active: slots.iter().copied().collect(),
+            evenly_placed: (0..)
+                .zip(&slots)
+                .filter(|(place, it)| even_place(**it, slots.len()) == *place)
+                .map(|(_, it)| *it)
+                .collect(),
             writing: none(),
             admitted: Unhashed(vec![None; slots.len()]),
             states: vec![SlotState::default(); slots.len()],
@@ -139,10 +146,18 @@ impl Slots {
             Some(place) if self.known.contains(slot) => prefetch_whole(&self.states[place].stream),
             Some(place) => {
                 prefetch(&self.admitted.0[place]);
-                prefetch(&self.states[place].follower.tip);
+                prefetch_whole(&self.states[place].follower.tip);
             }
             None => {}
         }
+    }
+
+    /// The second pass after [`Slots::prefetch`], for a slot whose writes are about to be confirmed.
+    #[inline]
+    pub(super) fn warm(&self, slot: Slot) {
+        self.get(slot)
+            .into_iter()
+            .for_each(|it| it.stream.prefetch());
     }
 
     /// Notes that a slot has something to do at this time.
@@ -203,10 +218,11 @@ impl Slots {
 
     /// The place of a slot in the table. If the slots are evenly spread, as those of a core are,
     /// the first guess is right.
+    #[inline]
     fn place(&self, slot: Slot) -> Option<usize> {
-        let guess = usize::from(slot.number()) * self.slots.len() / usize::from(SLOTS);
-        if self.slots.get(guess) == Some(&slot) {
-            return Some(guess);
+        // The table of the slots does not stay in the processor's cache, but their set does.
+        if self.evenly_placed.contains(slot) {
+            return Some(even_place(slot, self.slots.len()));
         }
         self.slots.binary_search(&slot).ok()
     }
@@ -241,6 +257,11 @@ impl Slots {
         let meant = self.iter_active().filter(|(_, state)| is_meant(state));
         meant.map(|(slot, _)| slot).collect()
     }
+}
+
+/// The place of a slot among so many that are evenly spread.
+fn even_place(slot: Slot, slots: usize) -> usize {
+    usize::from(slot.number()) * slots / usize::from(SLOTS)
 }
 
 impl Tally {

@@ -18,6 +18,7 @@ use super::message::entry_of;
 use super::output::ReplicaOutput;
 use super::reads::Reads;
 use super::route::{PeerId, Peers, Route, Write};
+use crate::store::prefetch_whole;
 
 use super::unhashed::Unhashed;
 use crate::store::record::Record;
@@ -324,6 +325,12 @@ impl Stream {
     /// Whether all writes and reads are answered.
     pub(super) fn is_empty(&self) -> bool {
         self.unanswered.is_empty() && self.reads.is_empty()
+    }
+
+    /// Begins to load the oldest write into the processor's cache.
+    #[inline]
+    pub(super) fn prefetch(&self) {
+        self.unanswered.front().into_iter().for_each(prefetch_whole);
     }
 
     /// Notes that a holder has the write with this number on its disk.

@@ -163,12 +163,16 @@ impl Replica {
             self.host.outbox.senders.id(from),
             self.host.reach.hear(from),
         );
-        self.host
-            .outbox
-            .senders
-            .acked(peer, ack)
-            .filter(|it| self.slots.writing.contains(it.slot))
-            .for_each(|it| self.slots.prefetch(it.slot));
+        let acked = || {
+            self.host
+                .outbox
+                .senders
+                .acked(peer, ack)
+                .map(|it| it.slot)
+                .filter(|it| self.slots.writing.contains(*it))
+        };
+        acked().for_each(|slot| self.slots.prefetch(slot));
+        acked().for_each(|slot| self.slots.warm(slot));
         while let Some((sent, is_stored)) = self.host.outbox.senders.pop_acked(peer, ack) {
             if is_stored {
                 self.confirm(sent.slot, peer, sent.number, copies.committed());
@@ -271,7 +275,9 @@ impl Replica {
     pub(super) fn commit_writes(&mut self, committed: Lsn) {
         self.receipts
             .flush(committed, &mut self.host.outbox.outputs);
-        for slot in std::mem::take(&mut self.host.outbox.unsynced.0) {
+        let unsynced = std::mem::take(&mut self.host.outbox.unsynced.0);
+        unsynced.iter().for_each(|slot| self.slots.prefetch(*slot));
+        for slot in unsynced {
             self.slots.get_mut(slot).stream.note_commit();
             self.answer_writes(slot, committed);
         }
@@ -420,6 +426,11 @@ impl Replica {
         if !self.host.outbox.prober.note_answer(peer, confirmed.round) {
             return;
         }
+        let waiting = confirmed
+            .slots
+            .iter()
+            .filter(|it| self.slots.writing.contains(**it));
+        waiting.for_each(|slot| self.slots.prefetch(*slot));
         for &slot in &confirmed.slots {
             if self.slots.writing.contains(slot) {
                 let state = self.slots.get_mut(slot);

@@ -41,6 +41,8 @@ pub(super) fn route_of(slot: Slot, state: &SlotState, host: &mut Host) -> Route 
     let relied_on =
         is_ranked.then(|| ids(&targets, &|host| group.is_some_and(|it| it.relies_on(host))));
     let reached = ids(&holders, &is_there);
+    let has_majority =
+        !needs_majority || group.is_some_and(|it| it.is_majority(&placement.name, is_there));
     Route {
         epoch: reach.epoch(),
         member: placement.member_number(slot),
@@ -52,6 +54,7 @@ pub(super) fn route_of(slot: Slot, state: &SlotState, host: &mut Host) -> Route 
                 || is_ranked && state.repair.is_in_sync(it)
         }),
         quorum: config.write_quorum.min(1 + reached.len()),
+        has_hosts: has_majority && 1 + reached.len() >= config.write_quorum_min,
         holders: reached,
         majorities,
         relied_on,
