@@ -434,3 +434,6 @@ fn parse_name(text: &str) -> Result<NodeName, String> {
 fn parse_host(text: &str) -> Result<String, String> {
     parse_name(&format!("{text}:1")).map(|name| name.host().to_owned())
 }
+
+/// The largest `requests_max`.
+pub(super) const REQUESTS_MAX: usize = 32_768;

@@ -67,6 +67,7 @@ fn limit_of(groups: &str, mount: &Path) -> Option<u64> {
 }
 
 pub(super) const BUFFERS_BYTES_MIN: u64 = 16 << 20;
+pub(super) const BUFFERS_BYTES_PER_SHARD: u64 = 32 << 20;
 const SMALL_BUFFERS_BYTES: u64 = 32 << 20;
 const BASE_BYTES: u64 = 88 << 20;
 

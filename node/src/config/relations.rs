@@ -10,6 +10,7 @@ use proto::dht_api;
 use proto::peer::NodeName;
 
 use super::error::ConfigError;
+use super::keys::REQUESTS_MAX;
 use super::layers::{Setting, Settings};
 use super::value::{is_none, show_duration, show_size};
 use super::{Config, Minority, memory};
@@ -72,6 +73,20 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
             "{}: segment_bytes is raised to {}, so that a segment has room for value_max",
             setting.at, setting.text
         ));
+    }
+    let shards = usize::from(config.shards);
+    if let Some(setting) = settings
+        .get_mut("requests_max")
+        .filter(|it| it.is_default())
+    {
+        config.requests_max = (config.requests_max * shards).min(REQUESTS_MAX);
+        setting.text = config.requests_max.to_string();
+    }
+    if let Some(setting) = settings.get_mut("buffers_max").filter(|it| it.is_default()) {
+        config.buffers_max = config
+            .buffers_max
+            .max(memory::BUFFERS_BYTES_PER_SHARD * shards as u64);
+        setting.text = show_size(config.buffers_max);
     }
     let limit = memory::cgroup_limit();
     if let Some(setting) = settings.get_mut("memory_max").filter(|it| it.is_default())

@@ -604,9 +604,12 @@ pub const KEYS: &[Key] = &[
     live(dht(
         "requests_max",
         Some("800"),
-        count(64, 32_768, |c, v| c.requests_max = narrow(v)),
+        count(64, super::REQUESTS_MAX as u64, |c, v| {
+            c.requests_max = narrow(v)
+        }),
         "Client requests that may wait for other nodes, other cores and the disk at a time; the \
-         node reads further ones later. Raise it where nodes are far from each other",
+         node reads further ones later. Raise it where nodes are far from each other. The default \
+         is multiplied by the number of shards",
     )),
     live(dht(
         "buffers_max",
@@ -614,7 +617,8 @@ pub const KEYS: &[Key] = &[
         size(BUFFERS_BYTES_MIN, 16 << 40, |c, v| c.buffers_max = v),
         "Memory for requests from clients and for answers that they have not read yet, beside \
          memory_max. When it is full, the node stops reading connections that hold much of it, and \
-         closes those whose clients are silent. The default is less if the cgroup has no room for it",
+         closes those whose clients are silent. The default is at least 32 MiB for each shard, \
+         and less if the cgroup has no room for it",
     )),
     dht(
         "fsync",
