@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use crate::engine::store::Eviction;
 use proto::chord::FoundingRule;
+use proto::codec::batch::FEATURE_BATCHES;
 use proto::copy_rules::{CopyRules, Zone};
 use proto::kademlia::{FEATURE_KADEMLIA, KademliaConfig};
 use proto::lifetimes::Lifetimes;
@@ -305,6 +306,7 @@ impl Config {
             | feature_streams(self.shards)
             | FEATURE_REPORTS
             | FEATURE_PEERS
+            | FEATURE_BATCHES
             | majority
             | routing
             | self.eviction.features()

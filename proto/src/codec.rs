@@ -14,6 +14,7 @@
     )
 )]
 
+pub mod batch;
 mod code;
 mod copies;
 mod decode;

@@ -205,6 +205,10 @@ pub enum Shortcut {
     NoGapCheckInRepair,
     /// An owner lets a host of its group count again that has lost its disk, without a new claim.
     MirrorsLostDiskAtOnce,
+    /// An owner runs a request behind a refused one, and the gateway repeats the refused one.
+    FollowerRuns,
+    /// A gateway keeps the order of a connection's requests only for each key.
+    OrderByKey,
 }
 
 /// Whether this thread takes this shortcut.

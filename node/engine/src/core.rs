@@ -6,6 +6,7 @@
 //! `None`, then [`Core::poll_timeout`], and call [`Core::handle_timeout`] when that moment comes.
 //! Calls may be batched: draining once after several keeps frames for one peer together.
 
+mod batches;
 mod config;
 mod copies;
 mod exchange;
@@ -21,6 +22,7 @@ use crate::redis::lua::Stopwatch;
 use crate::store::Eviction;
 use proto::chord::{Ring, Router};
 use proto::copy_rules::Zone;
+use proto::message::FailureCode;
 
 use proto::id::Id;
 use proto::kademlia::KademliaConfig;
@@ -29,7 +31,7 @@ use proto::message::copies::Copied;
 use proto::message::health::ClockState;
 use proto::message::level::Level;
 use proto::message::scan::Tally;
-use proto::message::{Answer, LookupMode, Message, Request, RequestIds};
+use proto::message::{Answer, LookupMode, Request, RequestIds};
 use proto::peer::{NodeName, Peer};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -120,7 +122,7 @@ impl Core {
         let router_ids = RequestIds::new(core, TAG_ROUTER, 0).starting_after(first);
         let gateway = GatewayConfig {
             name: name.clone(),
-            value_max: config.params.value_max,
+            params: config.params.clone(),
             request_deadline: config.request_deadline,
             operations_max: config.operations_max,
             bytes_max: config.operations_bytes_max,
@@ -194,6 +196,7 @@ impl Core {
     pub fn restore_level(&mut self, level: Level) {
         self.levels = Levels::stored(level);
         formats::switch_ranks(self);
+        self.gateway.handle_level(level);
         self.owner.handle_level(level, self.now);
     }
 
@@ -677,9 +680,23 @@ impl Core {
     /// Whether the core may take another request that holds `bytes` of a value.
     #[must_use]
     pub fn has_room(&self, bytes: usize) -> bool {
-        self.gateway.has_room(bytes)
+        self.has_room_for(1, bytes)
+    }
+
+    /// The same for so many programs, which hold `bytes` together.
+    #[inline]
+    #[must_use]
+    pub fn has_room_for(&self, requests: usize, bytes: usize) -> bool {
+        self.gateway.has_room_for(requests, bytes)
             && self.owner.has_room(bytes)
-            && self.handed_over.1 < self.config.operations_max
+            && self.handed_over.1 + requests <= self.config.operations_max
+    }
+
+    /// Whether each read waits for a majority, so that no core answers one at once.
+    #[inline]
+    #[must_use]
+    pub fn confirms_reads(&self) -> bool {
+        self.owner.confirms_reads()
     }
 
     /// The number of clients' requests in progress.
@@ -864,19 +881,9 @@ impl Core {
         if dispatch::goes_to_shard(machines, mail, &terms.asker, request, self.now) {
             return self.serve(terms, request, probe, at_once);
         }
-        self.forward(terms.asker, request);
+        self.gateway
+            .handle_request(terms.asker, request, &mut self.router, self.now);
         Taker::Elsewhere
-    }
-
-    /// Encodes a request straight from the client's bytes into this turn's send to the owner.
-    fn forward(&mut self, asker: Asker, request: &mut Request<&[u8]>) {
-        if let Some((to, number)) =
-            self.gateway
-                .handle_request(asker, request, &mut self.router, self.now)
-        {
-            request.name.take_if(|_| !self.levels.own().refuses_old());
-            self.outbox.send(to, number, &Message::Request(*request));
-        }
     }
 
     fn take_lookup(&mut self, asker: Asker, target: Id, mode: LookupMode) {
@@ -923,7 +930,12 @@ impl Core {
                 on_answer(answer);
                 return Taker::Answered;
             }
-            (Some(answer), None) => self.outbox.answer(terms.asker, answer.clone()),
+            (Some(answer), None) => {
+                self.outbox.answer(terms.asker, answer.clone());
+                if matches!(answer, Answer::Failed(it) if it.code == FailureCode::Overloaded) {
+                    return Taker::Elsewhere;
+                }
+            }
             (None, _) => self.tell_later(terms.asker, request),
         }
         Taker::Shard
@@ -934,7 +946,7 @@ impl Core {
 const TAG_RING: u8 = 1;
 /// Request ids of a router.
 const TAG_ROUTER: u8 = 2;
-/// Request ids of a gateway, which also has the tags in `PASSED_TAGS`.
+/// Request ids of a gateway, which also has the tags in `PASSED_TAGS` and those of batches.
 const TAG_OPERATION: u8 = 3;
 /// Request ids of a crawl.
 const TAG_CRAWL: u8 = 4;

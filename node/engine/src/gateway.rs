@@ -2,16 +2,19 @@
 //!
 //! The owner comes from the arc cache or from a lookup. If it does not own the key any more, or
 //! does not answer, the gateway looks again. Every request is answered by its deadline.
+//! Requests travel in batches, and keep the order of their connection: see [`pipeline`].
 //! With `minority = refuse`, a write that may have been applied is never sent again: see [`outcome`].
 //!
 //! After any call that takes `&mut self`, call [`Gateway::poll_output`] until it returns `None`,
 //! then [`Gateway::poll_timeout`].
 
+mod batches;
 mod clocks;
 mod operation;
 mod order;
 mod outcome;
 mod output;
+mod pipeline;
 mod relay;
 mod retries;
 mod slot_map;
@@ -24,21 +27,24 @@ use std::time::Duration;
 use proto::chord::{LookupResult, Router};
 use proto::id::Id;
 use proto::key::Key;
+use proto::message::level::Level;
 use proto::message::{Action, Change, Edit};
 use proto::message::{
     Answer, Failed, FailureCode, LookupAnswer, LookupFailure, LookupMode, Message, Request,
     RequestId, Route,
 };
+use proto::peer::RingParams;
 use proto::peer::{NodeName, Peer};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::WriteId;
 
+use self::batches::Batches;
 use self::clocks::Clocks;
 pub use self::operation::OPERATIONS_MAX;
 pub(crate) use self::operation::PASSED_TAGS;
 use self::operation::{Operation, Operations, Stage, Task};
-use self::order::Order;
+use self::order::{Access, Order};
 pub(crate) use self::outcome::OWN_LINK;
 use self::output::Step;
 pub(super) use self::output::{GatewayOutput, Wanted};
@@ -46,14 +52,15 @@ use self::slot_map::SlotMap;
 use super::counters::Counters;
 use super::request::{Asker, Terms, failure};
 use super::sweep::Sweep;
+use crate::request::TAG_MEMBER;
 
 /// The settings of a gateway.
 #[derive(Clone, Debug)]
 pub(super) struct GatewayConfig {
     /// The name this node advertises.
     pub(super) name: NodeName,
-    /// The length of the longest value, in bytes.
-    pub(super) value_max: u32,
+    /// The parameters of the ring.
+    pub(super) params: RingParams,
     /// The longest time that a client waits for an answer.
     pub(super) request_deadline: Duration,
     /// The most operations in progress; more are refused as overloaded.
@@ -70,6 +77,9 @@ pub(super) struct GatewayConfig {
 pub(super) struct Gateway {
     config: GatewayConfig,
     operations: Operations,
+    batches: Batches,
+    /// Whether requests keep their names in this ring, so that they can be encoded when they arrive.
+    may_batch: bool,
     order: Order,
     slot_map: SlotMap,
     /// Until when there may be operations on keys that this node serves.
@@ -96,6 +106,8 @@ impl Gateway {
     pub(super) fn new(config: GatewayConfig, core: u8, tag: u8) -> Self {
         Self {
             operations: Operations::new(core, tag),
+            batches: Batches::new(core),
+            may_batch: false,
             order: Order::new(config.hash_seed),
             own_until: Duration::ZERO,
             slot_map: SlotMap::default(),
@@ -128,7 +140,7 @@ impl Gateway {
         request: &mut Request<&[u8]>,
     ) -> Result<(), Failed> {
         self.accept_from(asker)?;
-        let (bytes, value_max) = (request.value_bytes(), self.config.value_max);
+        let (bytes, value_max) = (request.value_bytes(), self.config.params.value_max);
         if bytes > value_max as usize && !request.is_call() {
             self.counters.failed_requests += 1;
             return Err(Failed {
@@ -145,36 +157,37 @@ impl Gateway {
         Ok(())
     }
 
-    /// Handles a request on a key of another node. If its owner is known, returns that host and the
-    /// number with which the caller sends the request there.
+    /// Handles a request on a key of another node.
+    #[inline]
     pub(super) fn handle_request(
         &mut self,
         asker: Asker,
         request: &mut Request<&[u8]>,
         router: &mut Router,
         now: Now,
-    ) -> Option<(&NodeName, RequestId)> {
-        let (terms, relay_at) = self.terms(asker, request.write_id(), now);
-        let number = self.admit_request(&terms, request, relay_at)?;
+    ) {
         self.counters.gateway_requests += 1;
-        let host = self.slot_map.host(request.slot(), router, now.mono);
-        let Some(host) = host.filter(|it| !self.avoided.contains(&it.name)) else {
-            self.begin(number, router, now);
-            return None;
-        };
-        let (number, operation) = self.operations.next_attempt(number)?;
-        (operation.route.cached, operation.route.rpcs) = (true, 1);
-        operation.expect_owner(
-            &host.name,
-            host.timeout,
-            self.clocks.ahead_ms(&host.name, now),
-            now,
-        );
-        if let Some(id) = operation.task.write_id() {
-            request.set_write_id(id);
+        if !pipeline::add_member(self, asker, request, router, now) {
+            let (terms, relay_at) = self.terms(asker, request.write_id(), now);
+            if let Some(number) = self.admit_request(&terms, request, relay_at, router, now) {
+                self.begin(number, router, now);
+            }
         }
-        self.sweep.expect(operation.due());
-        Some((operation.peer()?, number))
+    }
+
+    /// A path to a host with these features is up.
+    pub(super) fn handle_features(&mut self, host: &NodeName, features: u64) {
+        self.batches.set_features(host, features);
+    }
+
+    /// Whether a host knows the frames of batches.
+    pub(super) fn takes_batches(&self, host: &NodeName) -> bool {
+        self.batches.are_taken_by(host)
+    }
+
+    /// The ring has this level.
+    pub(super) const fn handle_level(&mut self, level: Level) {
+        self.may_batch = level.refuses_old();
     }
 
     /// Begins to load the owner of a slot into the processor's cache.
@@ -183,12 +196,12 @@ impl Gateway {
         self.slot_map.prefetch(slot);
     }
 
-    /// Whether an earlier request of the same client on this key is in progress here, so that the
+    /// Whether an earlier request of the same connection on this slot may be in progress here, so that the
     /// next one has to wait for it.
     #[inline(always)]
     pub(super) fn must_wait(&self, asker: &Asker, key: &Key, now: Now) -> bool {
-        let line = || self.order.line_of(asker, key);
-        self.may_hold_own(now) && line().is_some_and(|line| self.order.holds(line))
+        let line = || self.order.line_of(asker, key, key.slot());
+        self.may_hold_own(now) && line().is_some_and(|line| pipeline::holds(self, line))
     }
 
     /// Whether this node has lately gained or lost keys, or could not serve one of its keys.
@@ -198,7 +211,7 @@ impl Gateway {
 
     /// Whether this gateway may have operations on keys that this node serves.
     pub(super) fn may_hold_own(&self, now: Now) -> bool {
-        self.may_own(now) && self.operations.len() > 0
+        self.may_own(now) && self.len() > 0
     }
 
     /// The keys that this node serves may be others from now on.
@@ -217,9 +230,9 @@ impl Gateway {
         now: Now,
     ) {
         let (terms, relay_at) = self.terms(asker, None, now);
-        if let Some(number) = self.admit(&terms, 0, || {
-            Operation::new(terms, Task::Lookup(mode), target, relay_at)
-        }) {
+        if let Some(number) =
+            self.admit(Operation::new(terms, Task::Lookup(mode), target, relay_at))
+        {
             self.begin(number, router, now);
         }
     }
@@ -275,9 +288,28 @@ impl Gateway {
         }
     }
 
-    /// Handles the answer of a peer. Returns the answer for the client if it ends the operation.
+    /// Handles the answer of a peer. Returns the answer for the client if it ends the request.
     #[inline(always)]
     pub(super) fn handle_answer<'a>(
+        &mut self,
+        id: RequestId,
+        from: &NodeName,
+        message: &Message<'a>,
+        router: &mut Router,
+        now: Now,
+    ) -> Option<End<'a>> {
+        if let (TAG_MEMBER, Message::Answer(answer)) = (id.tag(), message) {
+            let mut answer = answer.clone();
+            if let Some(asker) = pipeline::end_member(self, id, from, &mut answer, now) {
+                return Some((asker, answer));
+            }
+        }
+        let number = pipeline::operation_of(self, id, router)?;
+        self.take_answer(number, from, message, router, now)
+    }
+
+    #[inline(never)]
+    fn take_answer<'a>(
         &mut self,
         number: RequestId,
         from: &NodeName,
@@ -347,9 +379,14 @@ impl Gateway {
         self.finish(number, answer, now)
     }
 
-    /// Whether an operation waits for the answer of this peer.
-    pub(super) fn is_waiting_for(&mut self, number: RequestId, peer: &NodeName) -> bool {
-        let operation = self.operations.get_mut(number);
+    /// Whether a request waits for the answer of this peer.
+    pub(super) fn is_waiting_for(&mut self, id: RequestId, peer: &NodeName) -> bool {
+        let number = match id.tag() {
+            TAG_MEMBER if self.batches.member(id).is_some() => return true,
+            TAG_MEMBER => self.operations.formerly(id),
+            _ => Some(id),
+        };
+        let operation = number.and_then(|it| self.operations.get_mut(it));
         operation.is_some_and(|operation| operation.peer() == Some(peer))
     }
 
@@ -359,6 +396,7 @@ impl Gateway {
         if !self.sweep.begin(self.operations.capacity(), now.mono) {
             return;
         }
+        pipeline::promote_late(self, router, now);
         let is_due = |it: &Operation| it.due() <= now.mono;
         let mut relays = relay::PER_SWEEP;
         for number in self.operations.select(is_due) {
@@ -395,7 +433,11 @@ impl Gateway {
     /// The next effect.
     pub(super) fn poll_output(&mut self) -> Option<GatewayOutput<'_>> {
         loop {
-            return Some(match self.outputs.pop_front()? {
+            let Some(step) = self.outputs.pop_front() else {
+                let (to, frame) = self.batches.poll_unsent()?;
+                return Some(GatewayOutput::Batch { to, frame });
+            };
+            return Some(match step {
                 Step::Lookup(wanted) => GatewayOutput::Lookup(wanted),
                 Step::Serve(number) => GatewayOutput::Serve(number),
                 Step::Begin(number) => GatewayOutput::Begin(number),
@@ -441,15 +483,26 @@ impl Gateway {
 
     /// Whether the gateway may begin another operation that holds `bytes` of a value.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
-        self.operations.len() < self.config.operations_max
-            && self.operations.held_bytes() + bytes <= self.config.bytes_max
+        self.has_room_for(1, bytes)
+    }
+
+    /// The same for so many requests.
+    #[inline]
+    pub(super) fn has_room_for(&self, requests: usize, bytes: usize) -> bool {
+        let held_bytes = self.operations.held_bytes() + self.batches.held_bytes();
+        self.len() + requests <= self.config.operations_max
+            && held_bytes + bytes <= self.config.bytes_max
+    }
+
+    fn len(&self) -> usize {
+        self.operations.len() + self.batches.len()
     }
 
     /// The number of operations in progress: those of this node's clients, and all.
     pub(super) fn operations_len(&self) -> (usize, usize) {
         let is_client = |operation: &Operation| operation.terms.asker.is_client();
         let clients = self.operations.select(is_client).len();
-        (clients, self.operations.len())
+        (clients + self.batches.len(), self.len())
     }
 
     /// The gateway's own counts.
@@ -459,63 +512,61 @@ impl Gateway {
 }
 
 impl Gateway {
-    /// Adds an operation, unless there are too many or their values take too much memory. It is built
-    /// in its place, because it is too large to be moved for each request.
-    #[inline(always)]
-    fn admit(
-        &mut self,
-        terms: &Terms,
-        held_bytes: usize,
-        build: impl FnOnce() -> Operation,
-    ) -> Option<RequestId> {
-        if !self.has_room(held_bytes) {
+    /// Adds an operation, unless there are too many or their values take too much memory.
+    fn admit(&mut self, operation: Operation) -> Option<RequestId> {
+        let terms = operation.terms;
+        if !self.has_room(operation.held_bytes()) {
             self.counters.failed_requests += 1;
             let failed = terms.settle(Answer::Failed(failure(FailureCode::Overloaded)));
             self.outputs.push_back(Step::Answer(terms.asker, failed));
             return None;
         }
         self.sweep.expect(terms.deadline);
-        Some(self.operations.insert(held_bytes, build))
+        Some(self.operations.insert(operation))
     }
 
-    /// The same for a request on a key. Returns its number only if it may begin now.
-    #[inline(always)]
+    /// The same for a request on a key. Returns its number only if the caller has to begin it now.
+    #[inline(never)]
     fn admit_request(
         &mut self,
         terms: &Terms,
         request: &mut Request<&[u8]>,
         relay_at: Duration,
+        router: &Router,
+        now: Now,
     ) -> Option<RequestId> {
-        let (slot, line) = (
-            request.slot(),
-            self.order.line_of(&terms.asker, &request.key),
-        );
-        let is_sent_once = self.sends_once && request.is_write();
-        let number = self.admit(
-            terms,
-            request.held_bytes(),
-            #[inline(always)]
-            || Operation {
-                line,
-                is_sent_once,
-                ..Operation::new(
-                    *terms,
-                    Task::Request(request.into_owned()),
-                    slot.position(),
-                    relay_at,
-                )
-            },
-        )?;
-        line.is_none_or(|line| self.order.join(line, number, request.is_write()))
-            .then_some(number)
+        let slot = request.slot();
+        let line = self.order.line_of(&terms.asker, &request.key, slot);
+        let task = Task::Request(request.into_owned());
+        let number = self.admit(Operation {
+            line,
+            is_sent_once: self.sends_once && request.is_write(),
+            ..Operation::new(*terms, task, slot.position(), relay_at)
+        })?;
+        let Some(line) = line else {
+            return Some(number);
+        };
+        if let Some(member) = self.batches.marking(line) {
+            pipeline::promote(self, member, router);
+        }
+        if self
+            .order
+            .join(line, number.instance(), Access::of(request))
+        {
+            return Some(number);
+        }
+        pipeline::add_followers(self, line, router, now);
+        None
     }
 
-    /// Removes an operation. The next requests of its client on the key may begin then.
-    #[inline(always)]
+    /// Removes an operation. The next requests of its line may begin then.
     pub(crate) fn remove(&mut self, number: RequestId) {
-        if let Some((Some(line), is_write)) = self.operations.remove(number) {
-            let begin = |next| self.outputs.push_back(Step::Begin(next));
-            self.order.leave(line, number, is_write, begin);
+        if let Some(line) = self.operations.remove(number) {
+            let begin = |next| {
+                self.outputs
+                    .push_back(Step::Begin(self.operations.number_of(next)))
+            };
+            self.order.leave(line, number.instance(), begin);
         }
     }
 
@@ -524,6 +575,9 @@ impl Gateway {
         let Some(operation) = self.operations.get_mut(number) else {
             return;
         };
+        if operation.is_overtaken && operation.lost_write.is_none() {
+            return self.end(number, Answer::Failed(pipeline::overtaken()), now);
+        }
         operation.end_queue(now);
         self.sweep.expect(operation.due());
         let is_own = router.owns(&operation.position);
@@ -588,7 +642,15 @@ impl Gateway {
             self.clocks.ahead_ms(name, now),
             now,
         );
+        self.sweep.expect(operation.due());
+        let line = operation.line.filter(|_| operation.failures == 0);
         let tag = operation.passed_tag().filter(|_| operation.is_diverted);
+        if pipeline::add_operation(self, number, name, now) {
+            // After a refusal the request tries alone.
+            return line
+                .into_iter()
+                .for_each(|it| pipeline::add_followers(self, it, router, now));
+        }
         let with_tag =
             |tag| RequestId::of(number.core(), tag, number.instance(), number.sequence());
         self.outputs.push_back(Step::Ask {
@@ -596,7 +658,6 @@ impl Gateway {
             number: tag.map_or(number, with_tag),
             is_relayed: false,
         });
-        self.sweep.expect(operation.due());
     }
 
     /// Continues an operation that has waited long enough.
@@ -635,7 +696,6 @@ impl Gateway {
     }
 
     /// Removes an operation, and counts it and its latency.
-    #[inline(always)]
     fn finish<'a>(
         &mut self,
         number: RequestId,
@@ -646,7 +706,7 @@ impl Gateway {
         if let Some(write) = operation.lost_write {
             answer = write.answer(answer);
         }
-        let is_write = operation.began_as_write();
+        let (is_write, is_chained) = (operation.began_as_write(), operation.is_chained);
         let Operation { terms, task, .. } = operation;
         // The gateway of another node tries again after this refusal, so no client sees it.
         let is_repeated = !terms.asker.is_client()
@@ -666,6 +726,9 @@ impl Gateway {
             counters.count_lookup_answer(terms, is_failed, now);
         }
         let end = (terms.asker, terms.settle(answer));
+        if is_chained {
+            pipeline::end_chained(self, number, &end.1);
+        }
         self.remove(number);
         Some(end)
     }

@@ -7,6 +7,7 @@ use std::iter;
 use crate::redis::outcome::invalid;
 use crate::redis::reply::WRONG_TYPE;
 use proto::codec;
+use proto::codec::batch;
 use proto::frame::RELAYED;
 use proto::key::Key;
 use proto::message::level::Level;
@@ -38,6 +39,8 @@ pub(super) struct Outbox {
     mails: [Option<usize>; 256],
     /// The index of the output with the answers for this core's own servers.
     answers: Option<usize>,
+    /// By core and link: the answers to requests that came in batches, and the place of the last batch.
+    batches: BTreeMap<(u8, u64), (Vec<u8>, usize)>,
     usual: UsualLengths,
 }
 
@@ -66,6 +69,7 @@ impl Outbox {
             peers: BTreeMap::new(),
             mails: [None; 256],
             answers: None,
+            batches: BTreeMap::new(),
             usual: UsualLengths::default(),
         }
     }
@@ -76,7 +80,7 @@ impl Outbox {
         codec::encode(self.frames(index), request, message);
     }
 
-    /// The same for a short frame, which joins the other messages of the turn for that peer.
+    /// The same for a frame that is encoded already. It joins the other messages of the turn for that peer.
     pub(super) fn send_short(&mut self, to: &NodeName, frame: &[u8]) {
         let index = self.peer_index(to);
         self.frames(index).extend_from_slice(frame);
@@ -116,12 +120,48 @@ impl Outbox {
         if asker.is_client() && answer.is_hash() {
             answer = Answer::Failed(invalid(WRONG_TYPE.into()));
         }
+        if asker.is_batched() {
+            return self.answer_in_batch(reply, answer);
+        }
         if reply.core == self.core {
             return self.reply(reply, &Message::Answer(answer));
         }
         let parcel = self.parcel_for_mail(reply.core);
         let answer = answer.map(|value| parcel.values.add(value));
         parcel.mail.push(Mail::Answer { asker, answer });
+    }
+
+    /// Adds an answer to the batch for its link. If another core holds the link, that one only copies
+    /// the batch.
+    fn answer_in_batch(&mut self, reply: ReplyTo, answer: Answer<&[u8]>) {
+        let (frames, start) = self
+            .batches
+            .entry((reply.core, reply.link))
+            .or_insert_with(|| (self.usual.new_frames(), 0));
+        if frames.is_empty() || frames.len() - *start >= batch::BYTES_FULL {
+            *start = batch::begin(frames, RequestId::default());
+        }
+        let before = frames.len();
+        codec::encode(frames, reply.request, &Message::Answer(answer));
+        // A long answer stays outside, behind the batch.
+        if frames.len() - before <= batch::BYTES_FULL {
+            batch::close(frames, *start);
+        }
+    }
+
+    /// Turns the batches of answers into outputs.
+    fn close_batches(&mut self) {
+        while let Some(((core, link), (frames, _))) = self.batches.pop_first() {
+            self.usual.learn_frames(&frames);
+            if core != self.core {
+                self.mail(core, Mail::Reply { link, frames });
+            } else if self.links.contains_key(&link) {
+                self.relay(link, &frames);
+            } else {
+                let index = self.push(Output::Reply { link, frames });
+                self.links.insert(link, index);
+            }
+        }
     }
 
     /// Answers a peer, on this core's link or through the mailbox of the core that holds it.
@@ -200,7 +240,10 @@ impl Outbox {
 
     /// Whether there is no output.
     pub(super) fn is_empty(&self) -> bool {
-        self.queue.is_empty() && self.levels.is_empty() && self.direct.is_empty()
+        self.batches.is_empty()
+            && self.queue.is_empty()
+            && self.levels.is_empty()
+            && self.direct.is_empty()
     }
 
     /// Counts a message about a slot.
@@ -221,6 +264,7 @@ impl Outbox {
 
     /// Takes out the next output of the queue.
     pub(super) fn pop(&mut self) -> Option<Output> {
+        self.close_batches();
         let Some(output) = self.queue.pop_front() else {
             self.slot_messages = 0;
             return None;

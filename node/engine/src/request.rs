@@ -60,15 +60,20 @@ pub struct AtOnce<'a> {
     pub on_answer: &'a mut dyn FnMut(&Answer<&[u8]>),
 }
 
+/// The tags of the requests in a batch. That of a member has its index as the instance, and the
+/// number of its batch as the sequence number. The other one is that of an operation.
+pub(super) const TAG_MEMBER: u8 = 13;
+pub(super) const TAG_BATCHED: u8 = 14;
+
 /// The number of requests whose records are prefetched together.
 pub const AHEAD_MAX: usize = 32;
 
 /// The part of the system that has a request after `Core::handle_request`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Taker {
-    /// This core's shard, which keeps the order of the requests on a key.
+    /// This core's shard, which keeps the order of the requests on a slot.
     Shard,
-    /// The shard of another core of this node. It receives the requests on a key in their order.
+    /// The shard of another core of this node. It receives the requests on a slot in their order.
     Core,
     /// Another node, or no part at all, because the request was refused.
     Elsewhere,
@@ -80,6 +85,12 @@ impl Asker {
     /// Whether the request came from a client of this node, and not from another node.
     pub(super) const fn is_client(&self) -> bool {
         !matches!(self, Self::Gateway(_))
+    }
+
+    /// Whether the request came in a batch. Its answer then joins a batch on the core that gives it.
+    #[inline]
+    pub(super) const fn is_batched(&self) -> bool {
+        matches!(self, Self::Gateway(it) if matches!(it.request.tag(), TAG_MEMBER | TAG_BATCHED))
     }
 
     /// The connection of this node's client.

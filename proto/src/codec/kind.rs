@@ -36,6 +36,9 @@
 //! Only for peers that know format 4:
 //! 115  RankLevel
 //!
+//! Only for peers that take batches:
+//! 116  Batch
+//!
 //! Only with `routing = kademlia`:
 //! 100  FindNode       101  Nodes
 //! ```
@@ -177,6 +180,8 @@ pub const PROBES: u8 = 113;
 pub const CONFIRMED: u8 = 114;
 /// The rank level of a ring, which [`super::decode_rank_level`] reads.
 pub const RANK_LEVEL: u8 = 115;
+/// Requests on keys or their answers, which [`super::batch::frames`] reads.
+pub const BATCH: u8 = 116;
 
 /// The kind of a message.
 #[inline]
@@ -314,6 +319,7 @@ pub const fn name(kind: u8) -> &'static str {
         SUMMARY => "Summary",
         LEVEL => "Level",
         RANK_LEVEL => "RankLevel",
+        BATCH => "Batch",
         SCAN => "Scan",
         PAGE => "Page",
         GET_CLOCK => "GetClock",
@@ -376,7 +382,7 @@ pub const fn needs_ranks(kind: u8) -> bool {
 /// Whether the receiver of such a request has to know that the ring is upgraded.
 #[must_use]
 pub const fn needs_upgrade(kind: u8) -> bool {
-    is_labelled(kind) || matches!(kind, ASK_IN_TERM | GROUP_ASK) || needs_ranks(kind)
+    is_labelled(kind) || matches!(kind, ASK_IN_TERM | GROUP_ASK | BATCH) || needs_ranks(kind)
 }
 
 /// Whether a peer without format 3 would close its link at a message of this kind.

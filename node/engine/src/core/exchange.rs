@@ -86,7 +86,8 @@ impl Core {
         }
         self.counters.mailbox_hops += 1;
         self.handed_over.0 += usize::from(terms.asker.is_client());
-        self.handed_over.1 += 1;
+        // The answer to a request of a batch does not come back as an answer.
+        self.handed_over.1 += usize::from(!terms.asker.is_batched());
         // A read that has waited already keeps its deadline, so its terms travel with it.
         let is_new = terms.since == self.now.mono;
         match (terms.asker, &request.action) {
@@ -138,7 +139,9 @@ impl Core {
             }
             Mail::Reply { link, frames } => {
                 let first = codec::frames(&frames).flatten().next();
-                if first.is_some_and(|it| !matches!(it.header.kind, kind::ACK | kind::CONFIRMED)) {
+                if first.is_some_and(|it| {
+                    !matches!(it.header.kind, kind::ACK | kind::CONFIRMED | kind::BATCH)
+                }) {
                     self.outbox.note_slot();
                 }
                 self.outbox.relay(link, &frames);
@@ -366,7 +369,7 @@ impl Core {
     /// Passes on another core's answer to a request of this one.
     pub(super) fn pass_answer(&mut self, asker: Asker, answer: Answer<&[u8]>) {
         self.handed_over.0 -= usize::from(asker.is_client());
-        self.handed_over.1 -= 1;
+        self.handed_over.1 -= usize::from(!asker.is_batched());
         self.outbox.answer(asker, answer);
     }
 
@@ -375,6 +378,7 @@ impl Core {
         if let Asker::Front { core, ticket } = asker
             && core != self.config.core
             && !request.is_write()
+            && !self.confirms_reads()
         {
             self.outbox.mail(core, Mail::Later(ticket));
         }
@@ -566,6 +570,7 @@ impl Core {
                 } => self
                     .outbox
                     .send(&to, number, &for_ring(message, &self.levels)),
+                GatewayOutput::Batch { to, frame } => self.outbox.send_short(to, frame),
                 GatewayOutput::EndIfStuck { peer, silence } => {
                     self.outbox.push(Output::EndIfStuck { peer, silence });
                 }

@@ -85,6 +85,7 @@ pub(super) fn take_rank_answer(
 pub(super) fn drain(core: &mut Core) {
     let own = core.config.core;
     let others = (0..core.config.cores).filter(|it| *it != own);
+    core.gateway.handle_level(core.levels.own());
     switch_ranks(core);
     while let Some(output) = core.rank_levels.poll_output() {
         let frame = codec::encode_rank_level(request_id(core), core.rank_levels.own());

@@ -20,6 +20,7 @@ use proto::time::Now;
 use smallvec::SmallVec;
 use thiserror::Error;
 
+use super::batches;
 use super::copies;
 use super::exchange::for_ring;
 use super::{
@@ -36,6 +37,7 @@ use crate::operators::inquiries::Inquiry;
 use crate::output::Output;
 use crate::peers::tunnels::is_tunnel;
 use crate::request::{AHEAD_MAX, Asker, Ticket};
+use crate::request::{TAG_BATCHED, TAG_MEMBER, Taker};
 use crate::shard::Phase;
 use crate::store::Probe;
 
@@ -87,6 +89,7 @@ impl Core {
     ) -> Result<(), TooOld> {
         formats::greet(self, name, features, is_dialled)?;
         if is_dialled {
+            self.gateway.handle_features(name, features);
             self.owner.handle_streams(name, streams_of(features));
             if let Some(roster) = &mut self.roster {
                 roster.handle_hello(name, features);
@@ -139,9 +142,7 @@ impl Core {
                 is_level_told = true;
                 kept.extend(formats::frames(self, peer));
             }
-            if self.is_wanted(&frame.header, peer) {
-                kept.extend_from_slice(frame.bytes);
-            }
+            batches::keep_wanted(self, &frame, peer, &mut kept);
         }
         *frames = kept;
     }
@@ -272,7 +273,8 @@ impl Core {
         let (request, now) = (frame.header.request, self.now);
         let taken = match codec::decode(&self.config.params, frame.header.kind, frame.body) {
             Ok(ref message)
-                if request.tag() == TAG_OPERATION || PASSED_TAGS.contains(&request.tag()) =>
+                if matches!(request.tag(), TAG_OPERATION | TAG_MEMBER | TAG_BATCHED)
+                    || PASSED_TAGS.contains(&request.tag()) =>
             {
                 let (gateway, router) = (&mut self.gateway, &mut self.router);
                 let ended = gateway.handle_answer(request, from, message, router, now);
@@ -287,6 +289,7 @@ impl Core {
             Err(error) => match frame.header.kind {
                 kind::SLOTS | kind::RANKED_REPLY if !is_path => Ok(()),
                 kind::RANKED_REPLY => copies::take_ranked_answer(self, request, from, frame.body),
+                kind::BATCH => batches::take_answers(self, from, frame.body),
                 kind::CONFIRMED => copies::take_confirmed(self, from, frame.body),
                 kind::SLOTS => copies::take_slot_answers(self, from, frame.body),
                 kind::REPORT => self.take_report(from, frame.body),
@@ -356,7 +359,7 @@ impl Core {
 
     /// The core that a frame concerns, if it is another one. Core 0 holds the ring. The end of a
     /// lookup goes to the core that began the lookup, a request about copies to the core that has
-    /// the slot, and one for a summary to the core that it names.
+    /// the slot, and a batch or a request for a summary to the core that it names.
     fn home(&self, header: &Header) -> Option<u8> {
         let home = match header.kind {
             kind::GET_NEIGHBOURS
@@ -369,7 +372,7 @@ impl Core {
             kind::FIND_NODE => 0,
             kind::FOUND | kind::LOOKUP_FAILED => header.request.core(),
 
-            kind::GET_DOUBT | kind::ACCEPT_LOSS | kind::GET_SUMMARY | kind::PUSH => {
+            kind::GET_DOUBT | kind::ACCEPT_LOSS | kind::GET_SUMMARY | kind::PUSH | kind::BATCH => {
                 u8::try_from(header.request.instance()).unwrap_or(0)
             }
             kind if kind::is_on_copies(kind) || matches!(kind, kind::SCAN | kind::EVICT) => {
@@ -388,6 +391,7 @@ impl Core {
             Err(_) if matches!(header.kind, kind::RANKED_ASK | kind::PROBES) => {
                 copies::take_ranked(self, sender, header.kind, body)
             }
+            Err(_) if header.kind == kind::BATCH => batches::take_requests(self, sender, body),
             Err(_) if header.kind == kind::REPORT => self.answer_report(sender, body),
             Err(_) if header.kind == kind::RANK_LEVEL => {
                 formats::take_rank_level(self, sender, body)
@@ -415,7 +419,9 @@ impl Core {
             Message::Ping => self.outbox.reply(reply, &Message::Pong),
 
             // `handle_frames` serves the valid requests of a link itself.
-            Message::Request(mut request) => self.take_sent(sender, header, &mut request, None),
+            Message::Request(mut request) => {
+                self.take_sent(sender, header, &mut request, None);
+            }
             Message::Lookup(lookup) if sender.role == Role::Client => {
                 self.take_lookup(Asker::Client(reply), lookup.target, lookup.mode);
             }
@@ -600,48 +606,38 @@ impl Core {
 
     /// Handles a request on a key from a native client or from the gateway of another node.
     #[inline(never)]
-    fn take_sent(
+    pub(super) fn take_sent(
         &mut self,
         sender: &Sender<'_>,
         header: &Header,
         request: &mut Request<&[u8]>,
         probe: Option<Probe>,
-    ) {
+    ) -> Taker {
         let reply = sender.reply;
-        if sender.role == Role::Client && request.is_call() {
-            self.outbox.answer(
-                Asker::Client(reply),
-                Answer::Failed(crate::request::failure(FailureCode::Forbidden)),
-            );
-        } else if sender.role == Role::Client {
-            self.take_request(&self.terms(Asker::Client(reply)), request, probe, None);
+        let refusal = if sender.role == Role::Client {
+            if !request.is_call() {
+                return self.take_request(&self.terms(Asker::Client(reply)), request, probe, None);
+            }
+            Message::Answer(Answer::Failed(crate::request::failure(
+                FailureCode::Forbidden,
+            )))
         } else if dispatch::is_late(request, self.now) {
             // The gateway learns by how much the clocks differ.
-            let at_ms = self.now.wall_ms;
-            self.outbox.reply(reply, &Message::Late { at_ms });
+            Message::Late {
+                at_ms: self.now.wall_ms,
+            }
         } else if sender.relays(header) {
-            self.take_request(&self.terms(Asker::Gateway(reply)), request, probe, None);
+            return self.take_request(&self.terms(Asker::Gateway(reply)), request, probe, None);
         } else {
-            self.take_owned(sender, request, probe);
-        }
-    }
-
-    /// Handles a request that the gateway of another node has sent to this one as the owner.
-    fn take_owned(
-        &mut self,
-        sender: &Sender<'_>,
-        request: &mut Request<&[u8]>,
-        probe: Option<Probe>,
-    ) {
-        self.counters.owner_requests += 1;
-        if let Some(refusal) = dispatch::refusal(&self.owner, sender.name, request) {
-            return self.outbox.reply(sender.reply, &refusal);
-        }
-        self.serve(
-            &self.terms(Asker::Gateway(sender.reply)),
-            request,
-            probe,
-            None,
-        );
+            self.counters.owner_requests += 1;
+            match dispatch::refusal(&self.owner, sender.name, request) {
+                Some(refusal) => refusal,
+                None => {
+                    return self.serve(&self.terms(Asker::Gateway(reply)), request, probe, None);
+                }
+            }
+        };
+        self.outbox.reply(reply, &refusal);
+        Taker::Elsewhere
     }
 }

@@ -8,6 +8,7 @@ use proto::message::stream::streams_of;
 use proto::message::{Message, ReplyTo, RequestId, Role};
 use proto::peer::NodeName;
 
+use super::batches;
 use super::formats;
 use super::frames::{BrokenRule, Sender};
 use super::{Core, NO_LINK, TAG_CARRIED, TAG_COPIES, TAG_PEERS};
@@ -48,9 +49,7 @@ fn send(core: &mut Core, to: NodeName, mut frames: Vec<u8>) -> Option<Output> {
         Path::Tunnel(via) => {
             let mut wanted = Vec::with_capacity(frames.len());
             for frame in codec::frames(&frames).map_while(Result::ok) {
-                if core.is_wanted(&frame.header, &to) {
-                    wanted.extend_from_slice(frame.bytes);
-                }
+                batches::keep_wanted(core, &frame, &to, &mut wanted);
             }
             match wrap(tunnel_id(core, &via), &wanted) {
                 Some(frames) => core.outbox.send_frame(via.witness, frames),
@@ -247,7 +246,7 @@ fn carry_out(core: &mut Core, output: PeersOutput) {
             core.outbox.direct.push_back(output);
         }
         PeersOutput::Lost { host, was_up } => {
-            core.gateway.handle_lost(&host, was_up, now);
+            core.gateway.handle_lost(&host, was_up, &core.router, now);
             lose(core, &host);
         }
         PeersOutput::Dropped(host) => {
@@ -257,7 +256,7 @@ fn carry_out(core: &mut Core, output: PeersOutput) {
             }
         }
         PeersOutput::Rerouted(host) => core.owner.handle_unreachable(&host, now),
-        PeersOutput::Stranded(host) => core.gateway.handle_lost(&host, true, now),
+        PeersOutput::Stranded(host) => core.gateway.handle_lost(&host, true, &core.router, now),
         PeersOutput::Suspect(host, is_suspect) => {
             core.router.set_suspect(&host, is_suspect, now);
             core.gateway.set_avoided(&host, is_suspect);
@@ -268,7 +267,7 @@ fn carry_out(core: &mut Core, output: PeersOutput) {
             }
             core.router.forget_node(&host);
             core.router.retry_lookups(true, now);
-            core.gateway.handle_down(&host, is_dead, now);
+            core.gateway.handle_down(&host, is_dead, &core.router, now);
         }
         PeersOutput::Up {
             host,
@@ -281,6 +280,7 @@ fn carry_out(core: &mut Core, output: PeersOutput) {
             } else {
                 formats::steer(core, |levels| levels.handle_up(&host));
             }
+            core.gateway.handle_features(&host, features);
             core.owner.handle_streams(&host, streams_of(features));
             core.owner.handle_up(&host, is_back, now);
             if let Some(roster) = &mut core.roster {

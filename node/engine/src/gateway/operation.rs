@@ -1,6 +1,7 @@
 //! Operations: requests that wait for another node. Each lies in a numbered slot, and its request
 //! id contains the number, so that an answer finds its operation without a map.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -16,7 +17,6 @@ use super::order::Line;
 use super::outcome::LostWrite;
 use super::output::Step;
 use crate::request::{Asker, Terms};
-use crate::store::prefetch_whole;
 
 /// The request of an operation, owned for as long as the operation lasts.
 #[derive(Debug)]
@@ -109,6 +109,12 @@ pub(super) struct Operation {
     pub(super) is_sent_once: bool,
     /// The write whose outcome this read asks for.
     pub(super) lost_write: Option<LostWrite>,
+    /// Whether its present attempt is in one batch with others of its line.
+    pub(super) is_chained: bool,
+    /// Whether a later request of its line may have taken effect, so that it must not be sent again.
+    pub(super) is_overtaken: bool,
+    /// The id with which it was sent, if it began as the member of a batch.
+    pub(super) former_id: Option<RequestId>,
 }
 
 impl Operation {
@@ -132,6 +138,9 @@ impl Operation {
             was_late: false,
             is_sent_once: false,
             lost_write: None,
+            is_chained: false,
+            is_overtaken: false,
+            former_id: None,
         }
     }
 
@@ -213,9 +222,7 @@ impl Operation {
             && let Some(id) = request.write_id()
         {
             let left = until.min(self.terms.deadline).saturating_sub(now.mono);
-            let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-            let until_ms = now.wall_ms.saturating_add(ahead_ms).saturating_add(left_ms);
-            request.set_write_id(id.valid_until(until_ms));
+            request.set_write_id(limited(id, left, ahead_ms, now));
         }
     }
 
@@ -246,6 +253,15 @@ impl Operation {
         };
     }
 
+    /// The present attempt is part of a chain, in which a read waits as long as a write. Returns
+    /// whether that is new.
+    pub(super) fn chain(&mut self) -> bool {
+        if let Stage::Owner { since, until, .. } = &mut self.stage {
+            *until = (*since + WRITE_PATIENCE_MIN).max(*until);
+        }
+        !std::mem::replace(&mut self.is_chained, true)
+    }
+
     /// The peer that has to answer.
     pub(super) const fn peer(&self) -> Option<&NodeName> {
         match &self.stage {
@@ -263,9 +279,9 @@ impl Operation {
     }
 
     /// Gives a live peer more time for a write that cannot be repeated, because its answer still
-    /// tells the outcome. Returns whether it does.
+    /// tells the outcome, and for a request that the rest of its chain could overtake. Returns whether it does.
     pub(super) fn wait_longer(&mut self, now: Now) -> bool {
-        let may_wait = !self.is_repeatable() && !self.is_stranded;
+        let may_wait = (self.is_chained || !self.is_repeatable()) && !self.is_stranded;
         if may_wait && let Stage::Owner { until, .. } | Stage::Relay { until, .. } = &mut self.stage
         {
             *until = now.mono + READ_PATIENCE_MIN;
@@ -296,12 +312,17 @@ impl Operation {
             Stage::Queue => return self.terms.deadline,
             Stage::Lookup => Duration::MAX,
         };
-        self.terms.deadline.min(self.relay_at).min(step)
+        let relay_at = if self.is_chained {
+            Duration::MAX
+        } else {
+            self.relay_at
+        };
+        self.terms.deadline.min(relay_at).min(step)
     }
 
-    /// Whether it is time to relay the operation.
+    /// Whether it is time to relay the operation. One in a chain waits for the others first.
     pub(super) fn is_relay_due(&self, now: Now) -> bool {
-        self.stage != Stage::Queue && now.mono >= self.relay_at
+        self.stage != Stage::Queue && !self.is_chained && now.mono >= self.relay_at
     }
 
     /// No earlier request is in the way any more. The time in the queue does not count as an
@@ -334,6 +355,14 @@ impl Operation {
     }
 }
 
+/// The id of a write that a peer may apply for the time that is `left`. The clock of the peer is ahead
+/// by `ahead_ms`.
+#[inline]
+pub(super) fn limited(id: WriteId, left: Duration, ahead_ms: u64, now: Now) -> WriteId {
+    let left_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+    id.valid_until(now.wall_ms.saturating_add(ahead_ms).saturating_add(left_ms))
+}
+
 /// The operations of a core.
 #[derive(Debug)]
 pub(super) struct Operations {
@@ -344,14 +373,14 @@ pub(super) struct Operations {
     /// The generation of a new slot.
     first_generation: u32,
     held_bytes: usize,
+    /// The first number of each operation that began as the member of a batch.
+    by_former_id: BTreeMap<RequestId, RequestId>,
 }
 
 #[derive(Debug)]
 struct Slot {
     generation: u32,
     operation: Option<Operation>,
-    /// The slot of an operation that began soon after this one, and so probably ends soon after it.
-    later: u16,
 }
 
 impl Operations {
@@ -363,6 +392,7 @@ impl Operations {
             slots: Vec::new(),
             free: Vec::new(),
             first_generation: 0,
+            by_former_id: BTreeMap::new(),
             held_bytes: 0,
         }
     }
@@ -384,34 +414,36 @@ impl Operations {
 
     /// Adds an operation and returns its number. The caller makes sure that there are never more
     /// than [`OPERATIONS_MAX`].
-    #[inline(always)]
-    pub(super) fn insert(
-        &mut self,
-        held_bytes: usize,
-        build: impl FnOnce() -> Operation,
-    ) -> RequestId {
+    pub(super) fn insert(&mut self, operation: Operation) -> RequestId {
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(Slot {
                 generation: self.first_generation,
                 operation: None,
-                later: 0,
             });
             u16::try_from(self.slots.len() - 1).expect("operations are bounded by 2^16")
         });
-        self.held_bytes += held_bytes;
-        let later = self
-            .free
-            .iter()
-            .rev()
-            .nth(SLOTS_AHEAD)
-            .copied()
-            .unwrap_or(index);
-        prefetch_whole(&self.slots[usize::from(later)]);
-        let slot = &mut self.slots[usize::from(index)];
-        slot.later = later;
-        slot.operation.get_or_insert_with(build);
-        let generation = slot.generation;
-        self.number(index, generation)
+        let number = self.number_of(index);
+        self.held_bytes += operation.held_bytes();
+        self.by_former_id
+            .extend(operation.former_id.map(|id| (id, number)));
+        self.slots[usize::from(index)].operation = Some(operation);
+        number
+    }
+
+    /// The present number of the operation with this index.
+    pub(super) fn number_of(&self, index: u16) -> RequestId {
+        self.number(index, self.slots[usize::from(index)].generation)
+    }
+
+    /// The operation with this index, which must be in progress.
+    pub(super) fn at(&mut self, index: u16) -> &mut Operation {
+        let operation = self.slots[usize::from(index)].operation.as_mut();
+        operation.expect("the operation is in progress")
+    }
+
+    /// The number of the attempt that was sent as the member of a batch with this id.
+    pub(super) fn formerly(&self, id: RequestId) -> Option<RequestId> {
+        self.by_former_id.get(&id).copied()
     }
 
     /// The operation with this number, unless it has ended.
@@ -464,27 +496,29 @@ impl Operations {
         Some(number)
     }
 
-    /// Removes the operation with this number. Returns its line, and whether it was a write.
-    #[inline(always)]
-    pub(super) fn remove(&mut self, number: RequestId) -> Option<(Option<Line>, bool)> {
+    /// Removes the operation with this number. Returns its line.
+
+    pub(super) fn remove(&mut self, number: RequestId) -> Option<Line> {
         let slot = self.slots.get_mut(slot_index(number))?;
         if slot.generation != number.sequence() {
             return None;
         }
         let operation = slot.operation.as_mut()?;
         self.held_bytes -= operation.held_bytes();
-        let ended = (operation.line, operation.began_as_write());
+        let line = operation.line;
+        if let Some(id) = operation.former_id {
+            self.by_former_id.remove(&id);
+        }
         slot.operation = None;
         if !planted::is(Bug::NumberReused) {
             slot.generation = slot.generation.wrapping_add(1);
         }
-        let later = usize::from(slot.later);
-        prefetch_whole(&self.slots[later]);
+
         self.free.push(number.instance());
         if self.len() == 0 && self.slots.len() > SLOTS_KEPT {
             self.shrink();
         }
-        Some(ended)
+        line
     }
 
     /// Frees the slots after a flood of operations, because every sweep looks at all slots. New
@@ -529,13 +563,11 @@ fn slot_index(number: RequestId) -> usize {
 /// Time for an owner to answer, in retransmission timeouts.
 const OWNER_PATIENCE_RTOS: u32 = 4;
 /// The shortest time that an owner has to answer a read.
-const READ_PATIENCE_MIN: Duration = Duration::from_millis(250);
+pub(super) const READ_PATIENCE_MIN: Duration = Duration::from_millis(250);
 /// The same for a write. It is longer, because asking twice is worse than waiting.
-const WRITE_PATIENCE_MIN: Duration = Duration::from_secs(1);
+pub(super) const WRITE_PATIENCE_MIN: Duration = Duration::from_secs(1);
 /// The longest time for which a node holds the request of another gateway, well within its patience.
 const HOLD_MAX: Duration = Duration::from_millis(100);
-/// The distance at which slots are prefetched.
-const SLOTS_AHEAD: usize = 2;
 
 /// The most slots that are kept when no operation is in progress.
 const SLOTS_KEPT: usize = 4096;

@@ -1,169 +1,210 @@
-//! Keeps the requests of one client on one key in order, although some of them are repeated.
+//! Keeps the requests of one connection on one slot, a *line*, in order, although some of them are
+//! repeated.
 //!
-//! An owner may refuse a request and accept the next one of the same client. The first one is then
-//! repeated, and would be applied last. So the next one is only sent when the first one has ended.
-//! Reads need not wait for other reads.
+//! An owner may refuse a request and accept the next one. So the requests of a line are under way
+//! together only if they are all reads, or if they travel in one batch. The others wait.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use hashbrown::HashTable;
 use proto::key::Key;
-use proto::message::RequestId;
+use proto::message::{Action, Request};
+use proto::planted::{self, Shortcut};
+use proto::slot::Slot;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::request::{Asker, Connection};
 
-/// The hash of a client's connection and a key. The requests of one line stay in order. If two
-/// hashes are equal by chance, a request only waits without need.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Line(u64);
+/// The hash of a client's connection and a slot. If two hashes are equal by chance, a request only
+/// waits without need.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Line(pub(super) u64);
 
-/// The lines in which requests are in progress.
+/// The lines that have operations. An operation is named by its index.
 pub(super) struct Order {
-    lines: HashTable<(Line, Requests)>,
-    /// The requests that have not begun, each with whether it is a write. Few lines have any, and a
-    /// small table of lines stays in the processor's cache.
-    waiting: BTreeMap<Line, VecDeque<(RequestId, bool)>>,
+    lines: HashTable<(Line, Queue)>,
     seed: u64,
 }
 
-/// The requests of one line that have begun.
+/// The operations of a line, in the order of their requests.
 #[derive(Default)]
-struct Requests {
-    /// The number of reads under way. While there are any, no write is.
-    reads: u32,
-    is_writing: bool,
+struct Queue {
+    places: VecDeque<Place>,
+    under_way: usize,
 }
 
-impl Requests {
-    /// Begins a request, unless it has to wait for those under way.
-    fn begin(&mut self, is_write: bool) -> bool {
-        let may_begin = !self.is_writing && (self.reads == 0 || !is_write);
-        if may_begin {
-            self.is_writing = is_write;
-            self.reads += u32::from(!is_write);
+#[derive(Clone, Copy)]
+struct Place {
+    operation: u16,
+    access: Access,
+    state: State,
+}
+
+/// What a request does with its slot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Access {
+    /// A read that the owner may answer with a later value, or pass on. No write travels behind it.
+    Get,
+    /// A program that reads the slot as it is when the program arrives.
+    Query,
+    Write,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Waiting,
+    UnderWay,
+    /// Under way, and last sent in the batch with this number.
+    InBatch(u32),
+}
+
+impl Access {
+    pub(super) const fn of<V>(request: &Request<V>) -> Self {
+        match request.action {
+            Action::Get => Self::Get,
+            _ if request.is_write() => Self::Write,
+            _ => Self::Query,
         }
-        may_begin
     }
 }
 
 impl Order {
-    /// `seed` is secret, so that clients cannot choose keys whose hashes collide.
+    /// `seed` is secret, so that clients cannot choose slots whose hashes collide.
     pub(super) const fn new(seed: u64) -> Self {
         let lines = HashTable::new();
-        Self {
-            lines,
-            waiting: BTreeMap::new(),
-            seed,
-        }
+        Self { lines, seed }
     }
 
     /// The line of a client's request. The node that relays a request has kept the order already.
     #[inline]
-    pub(super) fn line_of(&self, asker: &Asker, key: &Key) -> Option<Line> {
+    pub(super) fn line_of(&self, asker: &Asker, key: &Key, slot: Slot) -> Option<Line> {
         let Connection(core, is_link, number) = asker.connection()?;
         let seed = self.seed ^ number ^ u64::from(core) << 56 ^ u64::from(is_link) << 55;
-        Some(Line(xxh3_64_with_seed(key.as_bytes(), seed)))
+        Some(Line(match planted::takes(Shortcut::OrderByKey) {
+            true => xxh3_64_with_seed(key.as_bytes(), seed),
+            false => xxh3_64_with_seed(&slot.number().to_le_bytes(), seed),
+        }))
     }
 
-    /// Adds a request. Returns whether it may begin now.
-    pub(super) fn join(&mut self, line: Line, number: RequestId, is_write: bool) -> bool {
-        let entry = self
-            .lines
-            .entry(line.0, |it| it.0 == line, |(line, _)| line.0);
-        let (_, requests) = entry
-            .or_insert_with(|| (line, Requests::default()))
-            .into_mut();
-        let may_begin = !self.waiting.contains_key(&line) && requests.begin(is_write);
-        if !may_begin {
-            let waiting = self.waiting.entry(line).or_default();
-            waiting.push_back((number, is_write));
-        }
+    /// Whether a line has operations.
+    #[inline]
+    pub(super) fn holds(&self, line: Line) -> bool {
+        !self.lines.is_empty() && self.queue(line).is_some()
+    }
+
+    /// Adds an operation. Returns whether it may begin now.
+    pub(super) fn join(&mut self, line: Line, operation: u16, access: Access) -> bool {
+        let entry = self.lines.entry(line.0, |it| it.0 == line, |it| it.0.0);
+        let (_, queue) = entry.or_insert_with(|| (line, Queue::default())).into_mut();
+        let is_read_under_way = |it: &Place| it.access != Access::Write && it.is_under_way();
+        let may_begin = queue.places.is_empty()
+            || access != Access::Write && queue.places.iter().all(is_read_under_way);
+        queue.under_way += usize::from(may_begin);
+        queue.places.push_back(Place {
+            operation,
+            access,
+            state: if may_begin {
+                State::UnderWay
+            } else {
+                State::Waiting
+            },
+        });
         may_begin
     }
 
-    /// Whether a request of this line is in progress.
-    pub(super) fn holds(&self, line: Line) -> bool {
-        self.lines.find(line.0, |it| it.0 == line).is_some()
+    /// An operation is under way in a batch.
+    pub(super) fn note_batch(&mut self, line: Line, operation: u16, batch: u32) {
+        if let Some(queue) = self.queue_mut(line)
+            && let Some(at) = queue.find(operation)
+        {
+            queue.under_way += usize::from(!queue.places[at].is_under_way());
+            queue.places[at].state = State::InBatch(batch);
+        }
     }
 
-    /// Removes a request. Calls `begin` for each one that may begin now.
-    pub(super) fn leave(
+    /// The next operation that waits, if it may travel in the batch that has all earlier ones. Returns
+    /// the number of that batch too.
+    pub(super) fn follower(&self, line: Line) -> Option<(u16, u32)> {
+        let queue = self.queue(line)?;
+        let (next, first) = (queue.places.get(queue.under_way)?, queue.places.front()?);
+        let State::InBatch(batch) = first.state else {
+            return None;
+        };
+        let may_lead = |it: &Place| it.state == first.state && it.access != Access::Get;
+        let mut earlier = queue.places.range(..queue.under_way);
+        earlier.all(may_lead).then_some((next.operation, batch))
+    }
+
+    /// The operations before this one in its line, the nearest first.
+    pub(super) fn earlier(&self, line: Line, operation: u16) -> impl Iterator<Item = u16> {
+        let earlier = self
+            .queue(line)
+            .and_then(|queue| Some(queue.places.range(..queue.find(operation)?)));
+        earlier.into_iter().flatten().rev().map(|it| it.operation)
+    }
+
+    /// Lets an operation wait again, in its place. Calls `begin` for each one that may begin now.
+    pub(super) fn requeue(
         &mut self,
         line: Line,
-        number: RequestId,
-        is_write: bool,
-        mut begin: impl FnMut(RequestId),
+        (operation, access): (u16, Access),
+        begin: impl FnMut(u16),
     ) {
+        if let Some(queue) = self.queue_mut(line)
+            && let Some(at) = queue.find(operation)
+        {
+            queue.under_way -= usize::from(queue.places[at].is_under_way());
+            (queue.places[at].state, queue.places[at].access) = (State::Waiting, access);
+            queue.go_on(begin);
+        }
+    }
+
+    /// Removes an operation. Calls `begin` for each one that may begin now.
+    pub(super) fn leave(&mut self, line: Line, operation: u16, begin: impl FnMut(u16)) {
         let Ok(mut entry) = self.lines.find_entry(line.0, |it| it.0 == line) else {
             return;
         };
-        let (_, requests) = entry.get_mut();
-        if self.waiting.is_empty() && requests.reads <= 1 {
+        let (_, queue) = entry.get_mut();
+        let place = queue.find(operation).and_then(|at| queue.places.remove(at));
+        queue.under_way -= usize::from(place.is_some_and(|it| it.is_under_way()));
+        queue.go_on(begin);
+        if queue.places.is_empty() {
             entry.remove();
-            return;
         }
-        let mut waiting = self.waiting.remove(&line).unwrap_or_default();
-        if let Some(at) = waiting.iter().position(|(it, _)| *it == number) {
-            waiting.remove(at);
-        } else if is_write {
-            requests.is_writing = false;
-        } else {
-            requests.reads -= 1;
-        }
-        while let Some((next, is_write)) = waiting.front().copied()
-            && requests.begin(is_write)
-        {
-            waiting.pop_front();
-            begin(next);
-        }
-        if !waiting.is_empty() {
-            self.waiting.insert(line, waiting);
-        }
-        if requests.reads == 0 && !requests.is_writing {
-            entry.remove();
+    }
+
+    fn queue(&self, line: Line) -> Option<&Queue> {
+        Some(&self.lines.find(line.0, |it| it.0 == line)?.1)
+    }
+
+    fn queue_mut(&mut self, line: Line) -> Option<&mut Queue> {
+        Some(&mut self.lines.find_mut(line.0, |it| it.0 == line)?.1)
+    }
+}
+
+impl Queue {
+    fn find(&self, operation: u16) -> Option<usize> {
+        self.places.iter().position(|it| it.operation == operation)
+    }
+
+    /// If no operation is under way, begins the first write, or all reads before it.
+    fn go_on(&mut self, mut begin: impl FnMut(u16)) {
+        if self.under_way == 0 {
+            let reads = self
+                .places
+                .iter()
+                .take_while(|it| it.access != Access::Write);
+            self.under_way = reads.count().max(1).min(self.places.len());
+            for place in self.places.range_mut(..self.under_way) {
+                place.state = State::UnderWay;
+                begin(place.operation);
+            }
         }
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const LINE: Line = Line(7);
-
-    /// Ends a request, and returns those that begin.
-    fn leave(order: &mut Order, number: u64, is_write: bool) -> Vec<u64> {
-        let mut begun = Vec::new();
-        order.leave(LINE, RequestId(number), is_write, |it| begun.push(it.0));
-        begun
-    }
-
-    #[test]
-    fn a_write_waits_for_all_earlier_requests_and_a_read_for_writes() {
-        let mut order = Order::new(1);
-        let requests = [(1, false), (2, false), (3, true), (4, false), (5, false)];
-        let begun =
-            requests.map(|(number, is_write)| order.join(LINE, RequestId(number), is_write));
-        assert_eq!(begun, [true, true, false, false, false]);
-        assert_eq!(leave(&mut order, 1, false), [0; 0]);
-        assert_eq!(leave(&mut order, 2, false), [3]);
-        assert_eq!(leave(&mut order, 3, true), [4, 5]);
-        assert_eq!(leave(&mut order, 5, false), [0; 0]);
-        assert!(order.holds(LINE));
-        assert_eq!(leave(&mut order, 4, false), [0; 0]);
-        assert!(!order.holds(LINE));
-    }
-
-    #[test]
-    fn a_request_may_end_before_it_begins() {
-        let mut order = Order::new(1);
-        for number in 1..=3 {
-            order.join(LINE, RequestId(number), number == 2);
-        }
-        assert_eq!(leave(&mut order, 2, true), [3]);
-        assert_eq!(leave(&mut order, 3, false), [0; 0]);
-        assert_eq!(leave(&mut order, 1, false), [0; 0]);
-        assert!(!order.holds(LINE));
+impl Place {
+    fn is_under_way(&self) -> bool {
+        self.state != State::Waiting
     }
 }

@@ -21,6 +21,8 @@ pub(crate) enum GatewayOutput<'a> {
         /// Whether the peer has to reach the owner, because this node cannot.
         is_relayed: bool,
     },
+    /// Send a batch to a peer, and pass the answers to [`super::Gateway::handle_answer`].
+    Batch { to: &'a NodeName, frame: &'a [u8] },
     /// Serve the request on this node, which owns the key after all: see
     /// [`super::Gateway::hand_over`].
     Serve(RequestId),

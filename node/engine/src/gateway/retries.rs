@@ -13,12 +13,15 @@ use super::Gateway;
 use super::operation::{Operation, Stage, Task};
 use super::outcome::{LostWrite, OWN_LINK};
 use super::output::Step;
+use super::pipeline;
 use crate::request::{Asker, Terms, failure};
 
 impl Gateway {
     /// The path to a peer has ended. If it `was_up`, the peer may still apply the writes on it, so they
     /// wait for their time limits. Otherwise it could apply one after the client's next write.
-    pub(crate) fn handle_lost(&mut self, host: &NodeName, was_up: bool, now: Now) {
+    pub(crate) fn handle_lost(&mut self, host: &NodeName, was_up: bool, router: &Router, now: Now) {
+        self.batches.end_open(host);
+        pipeline::promote_all(self, router, |it| it.host == *host);
         for number in self.operations.select(|it| it.peer() == Some(host)) {
             let Some(operation) = self.operations.get_mut(number) else {
                 continue;
@@ -33,7 +36,15 @@ impl Gateway {
     }
 
     /// A peer is down. If it `is_dead`, the writes that it has received need not wait any longer.
-    pub(crate) fn handle_down(&mut self, host: &NodeName, is_dead: bool, now: Now) {
+    pub(crate) fn handle_down(
+        &mut self,
+        host: &NodeName,
+        is_dead: bool,
+        router: &Router,
+        now: Now,
+    ) {
+        self.batches.set_features(host, 0);
+        pipeline::promote_all(self, router, |it| it.host == *host);
         for number in self
             .operations
             .select(|it| is_dead && it.peer() == Some(host))
@@ -63,7 +74,8 @@ impl Gateway {
 
     /// The peers whose answers operations wait for.
     pub(crate) fn awaited(&self) -> Vec<NodeName> {
-        let hosts = BTreeSet::from_iter(self.operations.iter().filter_map(Operation::peer));
+        let mut hosts = BTreeSet::from_iter(self.operations.iter().filter_map(Operation::peer));
+        hosts.extend(self.batches.awaited().map(|it| &it.host));
         let peers = hosts.into_iter().filter(|it| **it != self.config.name);
         peers.cloned().collect()
     }
@@ -101,7 +113,8 @@ impl Gateway {
             terms.deadline = terms.deadline.min(own.deadline);
         }
         self.own_until = self.own_until.max(terms.deadline);
-        let Some(number) = self.admit_request(&terms, &mut request, Duration::MAX) else {
+        let Some(number) = self.admit_request(&terms, &mut request, Duration::MAX, router, now)
+        else {
             return;
         };
         if let Some(operation) = self.operations.get_mut(number) {
@@ -170,7 +183,7 @@ impl Gateway {
         };
         self.counters.disowned += 1;
         router.forget(&operation.position);
-        if operation.failures == 0 {
+        if operation.failures == 0 && !operation.is_chained {
             operation.failures = 1;
             let is_own = router.owns(&operation.position);
             self.seek(number, is_own, router, now);
@@ -202,6 +215,9 @@ impl Gateway {
 
     fn pause_until(&mut self, number: RequestId, mut until: Duration) {
         if let Some(operation) = self.operations.get_mut(number) {
+            if operation.is_chained {
+                return pipeline::requeue(self, number);
+            }
             if operation.is_taken_back && !operation.terms.asker.is_client() {
                 until = until.min(operation.held_until());
             }

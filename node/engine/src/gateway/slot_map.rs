@@ -1,7 +1,5 @@
 //! The hosts to which the gateway has last sent the requests of each slot. It spares a request the
-//! searches in the routing view, the arc cache and the round-trip times.
-
-use std::time::Duration;
+//! searches in the routing view and the arc cache.
 
 use proto::chord::Router;
 use proto::peer::NodeName;
@@ -13,15 +11,8 @@ use crate::store::prefetch;
 pub(super) struct SlotMap {
     /// For each slot the place of its host, and the epoch of the router in which that holds.
     places: Vec<(u16, u16)>,
-    hosts: Vec<Host>,
+    hosts: Vec<NodeName>,
     epoch: u64,
-}
-
-pub(super) struct Host {
-    pub(super) name: NodeName,
-    /// Its retransmission timeout, and the turn in which that was read.
-    pub(super) timeout: Duration,
-    read_at: Option<Duration>,
 }
 
 impl SlotMap {
@@ -35,7 +26,7 @@ impl SlotMap {
 
     /// The other host that has a slot according to the arc cache.
     #[inline]
-    pub(super) fn host(&mut self, slot: Slot, router: &Router, now: Duration) -> Option<&Host> {
+    pub(super) fn host(&mut self, slot: Slot, router: &Router) -> Option<&NodeName> {
         let epoch = router.epoch();
         let place = match self.places.get(usize::from(slot.number())) {
             Some(&(place, since))
@@ -45,11 +36,7 @@ impl SlotMap {
             }
             _ => self.find(slot, router)?,
         };
-        let host = &mut self.hosts[usize::from(place)];
-        if host.read_at.replace(now) != Some(now) {
-            host.timeout = router.rtt().timeout(&host.name);
-        }
-        Some(host)
+        Some(&self.hosts[usize::from(place)])
     }
 
     fn find(&mut self, slot: Slot, router: &Router) -> Option<u16> {
@@ -69,13 +56,9 @@ impl SlotMap {
         let place = self
             .hosts
             .iter()
-            .position(|it| it.name == *name)
+            .position(|it| it == name)
             .unwrap_or_else(|| {
-                self.hosts.push(Host {
-                    name: name.clone(),
-                    timeout: Duration::ZERO,
-                    read_at: None,
-                });
+                self.hosts.push(name.clone());
                 self.hosts.len() - 1
             }) as u16;
         self.places[usize::from(slot.number())] = (place, epoch as u16);

@@ -89,6 +89,11 @@ impl Owner {
         }
     }
 
+    /// Whether each read waits for a majority.
+    pub(crate) const fn confirms_reads(&self) -> bool {
+        self.must_confirm(false)
+    }
+
     /// Whether this core has begun to serve a slot since the last call.
     pub(crate) fn take_opened(&mut self) -> bool {
         self.replica.take_opened()

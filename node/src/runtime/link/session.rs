@@ -5,11 +5,15 @@ mod sending;
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::fmt;
+use std::iter;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
 use monoio::time;
+use proto::codec::{batch, kind};
+use proto::frame::{Frame, HEADER_BYTES};
+use proto::key::KEY_BYTES;
 use proto::link::{Link, LinkConfig, LinkError};
 use proto::message::Role;
 use proto::peer::NodeName;
@@ -249,10 +253,14 @@ impl PeerLink {
             shell.renew_time();
         }
         let mut machine = self.machine.borrow_mut();
-        let mut taken = 0;
+        let (mut taken, load) = (0, Cell::new(0));
         let broken = shell.input(|core, now| {
             self.heard_at.set(now.mono);
-            let mut frames = machine.poll_frames().take(frames_max).peekable();
+            let mut received = machine.poll_frames();
+            let frames = iter::from_fn(|| (load.get() < frames_max).then(|| received.next())?);
+            let mut frames = frames
+                .inspect(|it| load.update(|load| load + requests_in(it)))
+                .peekable();
             if let Side::Accepted { number, .. } = &self.side {
                 while frames.peek().is_some() {
                     let next = frames.by_ref().take(AHEAD_MAX);
@@ -265,14 +273,14 @@ impl PeerLink {
                     handled.map_err(|broken| broken.to_string())?;
                 }
             }
-            Ok(taken == frames_max)
+            Ok(load.get() >= frames_max)
         });
         drop(machine);
         if *role == Role::Client {
             self.requests.set(self.requests.held() + taken * FRAME_LOAD);
             self.unpaid.set(taken);
         }
-        shell.spend(taken * FRAME_WORK);
+        shell.spend(load.get() * FRAME_WORK);
         broken.unwrap_or_else(|broken: String| {
             self.refuse(&broken);
             false
@@ -549,6 +557,16 @@ impl fmt::Display for PeerLink {
             (Side::Accepted { from, .. }, Some((name, _))) => write!(f, "from {name} ({from})"),
             (Side::Accepted { from, .. }, None) => write!(f, "from {from}"),
         }
+    }
+}
+
+/// The most requests or answers that a frame can have.
+fn requests_in(frame: &Frame<'_>) -> usize {
+    match frame.header.kind {
+        kind::BATCH => {
+            (frame.body.len() / (HEADER_BYTES + KEY_BYTES)).clamp(1, batch::REQUESTS_MAX)
+        }
+        _ => 1,
     }
 }
 

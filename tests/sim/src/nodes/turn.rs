@@ -10,6 +10,7 @@ use engine::mail::Parcel;
 use engine::output::Output;
 use engine::shard::Phase;
 use engine::wal::disk::DiskJob;
+use proto::codec::batch::FEATURE_BATCHES;
 use proto::codec::frames;
 use proto::message::Role;
 use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, Level};
@@ -236,6 +237,7 @@ impl World {
                     | FEATURE_FORMAT_4
                     | FEATURE_REPORTS
                     | FEATURE_PEERS
+                    | FEATURE_BATCHES
                     | feature_streams(cores),
                 is_dialled,
             );

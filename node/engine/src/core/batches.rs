@@ -1,0 +1,118 @@
+//! Passes the requests in a batch to the owner, and the answers in a batch to the gateway.
+
+use std::convert::Infallible;
+
+use proto::codec::{self, batch};
+use proto::frame::{Frame, Header};
+use proto::message::{Answer, FailureCode, Message, ReplyTo, Request};
+use proto::peer::NodeName;
+use proto::planted::{self, Shortcut};
+use proto::slot::Slot;
+use smallvec::SmallVec;
+
+use super::Core;
+use super::frames::{BrokenRule, Sender};
+use crate::request::{AHEAD_MAX, Asker, Taker, failure};
+
+/// Serves the requests of another node's gateway.
+#[inline(never)]
+pub(super) fn take_requests(
+    core: &mut Core,
+    sender: &Sender<'_>,
+    body: &[u8],
+) -> Result<(), BrokenRule> {
+    let (mut requests, mut refused) = (SmallVec::<[_; AHEAD_MAX]>::new(), Vec::new());
+    for (index, frame) in batch::frames(body).enumerate() {
+        let Frame {
+            header, body: part, ..
+        } = frame?;
+        match codec::decode(&core.config.params, header.kind, part)? {
+            Message::Request(request) if index < batch::REQUESTS_MAX => {
+                requests.push((header, request))
+            }
+            _ => return Err(batch::malformed(body).into()),
+        }
+        if requests.len() == AHEAD_MAX {
+            serve(core, sender, &mut requests, &mut refused);
+            requests.clear();
+        }
+    }
+    serve(core, sender, &mut requests, &mut refused);
+    Ok(())
+}
+
+/// `refused` has the slots of the earlier requests in the batch that the shard has not carried out.
+fn serve(
+    core: &mut Core,
+    sender: &Sender<'_>,
+    requests: &mut [(Header, Request<&[u8]>)],
+    refused: &mut Vec<Slot>,
+) {
+    let Ok(()) = core.handle_batch(
+        requests,
+        |(_, it)| &it.key,
+        |core, (header, request), located| {
+            request.slot = located.slot;
+            let reply = ReplyTo {
+                request: header.request,
+                ..sender.reply
+            };
+            let follows =
+                header.flags & batch::FOLLOWS != 0 && !planted::takes(Shortcut::FollowerRuns);
+            if follows && refused.contains(&request.slot()) {
+                let answer = Answer::Failed(failure(FailureCode::Overloaded));
+                core.outbox.answer(Asker::Gateway(reply), answer);
+            } else if core.take_sent(
+                &Sender { reply, ..*sender },
+                header,
+                request,
+                located.probe(),
+            ) != Taker::Shard
+            {
+                refused.push(request.slot());
+            }
+            Ok::<_, Infallible>(())
+        },
+    );
+}
+
+/// Handles the answers of an owner.
+#[inline(never)]
+pub(super) fn take_answers(
+    core: &mut Core,
+    from: &NodeName,
+    body: &[u8],
+) -> Result<(), BrokenRule> {
+    for frame in batch::frames(body) {
+        let Frame { header, body, .. } = frame?;
+        let message = codec::decode(&core.config.params, header.kind, body)?;
+        let (gateway, router) = (&mut core.gateway, &mut core.router);
+        if let Some((asker, answer)) =
+            gateway.handle_answer(header.request, from, &message, router, core.now)
+        {
+            core.outbox.answer(asker, answer);
+        }
+    }
+    Ok(())
+}
+
+/// Appends a frame to `out`, without the requests that the gateway has given up meanwhile.
+pub(super) fn keep_wanted(core: &mut Core, frame: &Frame<'_>, peer: &NodeName, out: &mut Vec<u8>) {
+    if frame.header.kind != codec::kind::BATCH {
+        if core.is_wanted(&frame.header, peer) {
+            out.extend_from_slice(frame.bytes);
+        }
+        return;
+    }
+    // The peer may have started again with an older program, which would not keep the order.
+    let is_taken = core.gateway.takes_batches(peer);
+    let start = is_taken.then(|| batch::begin(out, frame.header.request));
+    for part in batch::frames(frame.body).map_while(Result::ok) {
+        if (is_taken || part.header.flags & batch::FOLLOWS == 0)
+            && core.is_wanted(&part.header, peer)
+        {
+            out.extend_from_slice(part.bytes);
+        }
+    }
+    start.into_iter().for_each(|start| batch::close(out, start));
+}

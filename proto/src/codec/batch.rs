@@ -1,0 +1,94 @@
+//! A frame of the kind [`kind::BATCH`] carries the requests of one turn from a gateway to one core of
+//! an owner, or the answers of one turn back. Its body is a row of whole frames, which are read in
+//! place. The instance in the request id of a batch of requests is the number of the owner's core.
+//!
+//! A request with the flag [`FOLLOWS`] depends on the earlier requests of its slot in the batch. The
+//! owner refuses it unless it has carried out all of these.
+
+use super::encode::end_frame;
+use super::{DecodeError, kind};
+use crate::frame::{Frame, Header};
+use crate::message::RequestId;
+
+/// The bit of `Hello::features` of a node that takes batches.
+pub const FEATURE_BATCHES: u64 = 1 << 19;
+
+/// The flag of a request that must not overtake the earlier ones of its slot in the batch.
+pub const FOLLOWS: u16 = 2;
+
+/// The most requests in a batch.
+pub const REQUESTS_MAX: usize = 128;
+
+/// A batch takes no further frame once it has this length, and no frame with a longer value.
+pub const BYTES_FULL: usize = 256 * 1024;
+
+/// Appends an empty batch to `out`, and returns its place.
+#[inline]
+pub fn begin(out: &mut Vec<u8>, request: RequestId) -> usize {
+    let start = out.len();
+    let header = Header {
+        kind: kind::BATCH,
+        flags: 0,
+        request,
+        body_len: 0,
+    };
+    header.write(out);
+    start
+}
+
+/// Makes all bytes after the header at `start` the body of that batch.
+#[inline]
+pub fn close(out: &mut [u8], start: usize) {
+    end_frame(out, start);
+}
+
+/// The frames in the body of a batch. They end with an error if the body has anything else.
+#[inline]
+pub fn frames(body: &[u8]) -> impl Iterator<Item = Result<Frame<'_>, DecodeError>> {
+    let mut rest = body;
+    std::iter::from_fn(move || {
+        if rest.is_empty() {
+            return None;
+        }
+        let frame = Frame::split(rest).ok().flatten();
+        let frame = frame.filter(|it| it.header.kind != kind::BATCH);
+        rest = frame
+            .and_then(|it| rest.get(it.bytes.len()..))
+            .unwrap_or_default();
+        Some(frame.ok_or_else(|| malformed(body)))
+    })
+}
+
+/// The error for a batch with this body.
+#[must_use]
+pub const fn malformed(body: &[u8]) -> DecodeError {
+    DecodeError::Malformed {
+        kind: kind::BATCH,
+        len: body.len(),
+    }
+}
+
+const _: () = assert!(3 * BYTES_FULL < super::TUNNEL_BYTES_MAX);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::message::Message;
+
+    #[test]
+    fn a_batch_has_whole_frames_and_no_other_batch() {
+        let mut bytes = vec![0; 3];
+        let start = begin(&mut bytes, RequestId(7));
+        for number in [1, 2] {
+            crate::codec::encode(&mut bytes, RequestId(number), &Message::Late { at_ms: 5 });
+        }
+        close(&mut bytes, start);
+        let batch = Frame::split(&bytes[start..]).unwrap().unwrap();
+        let numbers = frames(batch.body).map(|it| it.unwrap().header.request.0);
+        assert_eq!(Vec::from_iter(numbers), [1, 2]);
+
+        let is_valid = |body| Vec::from_iter(frames(body).map(|it| it.is_ok()));
+        assert_eq!(is_valid(&batch.body[..batch.body.len() - 1]), [true, false]);
+        assert_eq!(is_valid(batch.bytes), [false]);
+    }
+}
