@@ -87,6 +87,7 @@ impl ApiConnections {
 
     /// Lets a connection go on after some of its requests were answered.
     pub(super) fn go_on(&self, connection: &ApiConnection) {
+        connection.queue.borrow_mut().wake_publisher();
         connection.send_at_once(&self.shell);
         connection.wake_writer();
         connection.account();

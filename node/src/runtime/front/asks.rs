@@ -52,20 +52,28 @@ impl Asks {
         }
     }
 
-    /// The same, as soon as the core has room.
+    /// The same, as soon as the core has room. The first future ends when the request has started.
+    pub(super) async fn start_soon(
+        &self,
+        shell: &Shell,
+        place: u32,
+        request: Request<Vec<u8>>,
+    ) -> impl Future<Output = Answer<Vec<u8>>> + use<> {
+        let request = request.borrowed();
+        while !shell.look(|core| core.has_room(request.held_bytes())) {
+            monoio::time::sleep(ROOM_PAUSE).await;
+        }
+        shell.input(|core, now| self.start(core, place, request, now))
+    }
+
+    /// Starts a request as soon as the core has room, and waits for its answer.
     pub(super) async fn ask(
         &self,
         shell: &Shell,
         place: u32,
         request: Request<Vec<u8>>,
     ) -> Answer<Vec<u8>> {
-        let request = request.borrowed();
-        while !shell.look(|core| core.has_room(request.held_bytes())) {
-            monoio::time::sleep(ROOM_PAUSE).await;
-        }
-        shell
-            .input(|core, now| self.start(core, place, request, now))
-            .await
+        self.start_soon(shell, place, request).await.await
     }
 
     #[inline(never)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::asks::Asks;
 use super::meter::Figures;
+use super::resp::script_cache::Scripts;
 use super::subscribers::Subscribers;
 use crate::engine::redis::lua::Interpreter;
 use crate::engine::store::Eviction;
@@ -71,6 +72,7 @@ pub(crate) struct ApiConnections {
     pub(crate) figures: Rc<Figures>,
     /// Checks the syntax of new scripts.
     pub(super) interpreter: RefCell<Interpreter>,
+    pub(super) scripts: RefCell<Scripts>,
     pub(super) splits_multi: Cell<bool>,
     pub(super) memory_max: Cell<u64>,
     pub(super) eviction: Eviction,
@@ -136,6 +138,7 @@ impl ApiConnections {
             counts: ApiCounts::default(),
             name: config.advertise.clone(),
             asks: Asks::default(),
+            scripts: RefCell::default(),
             subscribers: Subscribers::default(),
             figures: Rc::new(Figures::new(config.slowlog_after)),
             interpreter: RefCell::default(),

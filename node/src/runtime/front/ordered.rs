@@ -10,11 +10,15 @@
 
 mod known;
 
+use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::collections::VecDeque;
 use std::ops::Range;
+use std::task::{Context, Poll, Waker};
 
 use super::meter::{Meter, Start};
 use proto::key::Key;
+use proto::slot::Slot;
 
 use self::known::{KnownAnswers, Run};
 use super::answer_bytes::AnswerBytes;
@@ -41,8 +45,9 @@ pub(crate) struct ApiQueue {
     /// Answers that were known at once, but wait for an earlier one.
     known: KnownAnswers,
     waiting: usize,
-    /// Reads among those that wait.
+    /// The plain reads and the writes among those that wait.
     reads_waiting: usize,
+    writes_waiting: usize,
     /// Requests among those that wait whose answers may contain a long value.
     values_waiting: usize,
     /// GETs that other cores of this node will answer at once.
@@ -51,6 +56,8 @@ pub(crate) struct ApiQueue {
     /// answers begin the output.
     pipeline: u32,
     output_pipeline: Option<u32>,
+    /// The tasks that wait for their turn to publish, by the numbers of their answers.
+    publishers: BTreeMap<u32, Waker>,
     /// Requests that have one answer together.
     pub(super) groups: Groups,
     /// PUTs that were sent to other nodes.
@@ -104,12 +111,27 @@ impl Form {
     }
 }
 
+/// What a request in progress means for the later ones on its slot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Access {
+    /// A plain read. It may see a later write, so that has to wait for its answer.
+    Read,
+    /// It may write.
+    Write,
+    /// Nothing: the engine keeps the order, or the request has no slot.
+    Other,
+}
+
 struct Asked {
     start: Start,
     pipeline: u32,
     key: Key,
+    /// The slot of the key, once it was needed.
+    slot: Cell<Option<Slot>>,
     form: Form,
-    is_read: bool,
+    access: Access,
+    /// Whether it has sent its last message, and only waits for the broker's answer.
+    has_published: bool,
     /// Bytes of the value that the request holds until it ends.
     held_bytes: u32,
     /// Whether another core of this node will answer it at once.
@@ -189,19 +211,67 @@ impl ApiQueue {
     /// earlier PUT that a shard of this node has: the shard keeps their order. If the owner of the
     /// key has changed in between, the later PUT gets a higher version.
     pub(crate) fn must_write_wait(&self, key: &Key) -> bool {
-        self.must_read_wait(key) || self.is_reading(key)
+        self.must_read_wait(key) || self.is_reading(|| key.slot())
     }
 
-    /// Whether a read of this key waits for its answer. It might see a write that started now.
-    pub(crate) fn is_reading(&self, key: &Key) -> bool {
-        let has_key = |asked: &Asked| asked.key == *key || asked.key == NO_KEY;
-        let is_it = |asked: &Asked| asked.is_read && asked.answer.is_none() && has_key(asked);
-        self.reads_waiting > 0 && self.asked.iter().any(is_it)
+    /// Whether a plain read of a slot waits for its answer. It might see a write that started now.
+    #[inline]
+    pub(crate) fn is_reading(&self, slot: impl FnOnce() -> Slot) -> bool {
+        self.reads_waiting > 0 && self.has(Access::Read, slot())
     }
 
-    /// Whether all requests in progress are reads, so that another read needs to wait for none.
-    pub(crate) fn has_only_reads(&self) -> bool {
-        self.in_flight() == self.reads_waiting
+    /// Whether a write of a slot waits for its answer.
+    #[inline]
+    pub(crate) fn is_writing(&self, slot: impl FnOnce() -> Slot) -> bool {
+        self.writes_waiting > 0 && self.has(Access::Write, slot())
+    }
+
+    fn has(&self, access: Access, slot: Slot) -> bool {
+        let mut waiting = self
+            .asked
+            .iter()
+            .rev()
+            .filter(|it| it.access == access && it.answer.is_none());
+        waiting.any(|it| it.slot() == slot)
+    }
+
+    /// Ready when the request with this number may publish: all earlier ones are answered, or have sent
+    /// their messages. A subscriber that acts on the message then finds the earlier writes.
+    pub(crate) fn poll_publisher(&mut self, number: u32, context: &Context<'_>) -> Poll<()> {
+        if self.next_publisher() == number {
+            return Poll::Ready(());
+        }
+        self.publishers.insert(number, context.waker().clone());
+        Poll::Pending
+    }
+
+    /// The request with this number has sent its last message.
+    pub(crate) fn note_published(&mut self, number: u32) {
+        if let Some(asked) = self
+            .asked
+            .get_mut(number.wrapping_sub(self.first_asked) as usize)
+        {
+            asked.has_published = true;
+        }
+        self.wake_publisher();
+    }
+
+    /// Call this after requests have ended.
+    #[inline]
+    pub(crate) fn wake_publisher(&mut self) {
+        if !self.publishers.is_empty()
+            && let Some(waker) = self.publishers.remove(&self.next_publisher())
+        {
+            waker.wake();
+        }
+    }
+
+    fn next_publisher(&self) -> u32 {
+        let passed = self
+            .asked
+            .iter()
+            .take_while(|it| it.answer.is_some() || it.has_published);
+        self.first_asked.wrapping_add(passed.count() as u32)
     }
 
     /// Adds an answer that is known at once, after all earlier ones. `encode` writes it.
@@ -217,25 +287,22 @@ impl ApiQueue {
         }
     }
 
-    /// Adds a read that is about to start.
+    /// Adds a plain read that is about to start.
     pub(crate) fn start_read(&mut self, key: Key, form: Form) -> u32 {
-        self.reads_waiting += 1;
-        self.push_asked(key, form, true, 0)
-    }
-
-    /// The same for a read of several keys. The writes of all keys wait for it.
-    pub(crate) fn start_wide_read(&mut self, form: Form) -> u32 {
-        self.start_read(NO_KEY, form)
+        self.start((key, None), form, Access::Read, 0)
     }
 
     /// Adds a request that is about to start. It holds `held_bytes` of a value until it ends.
     #[inline(always)]
-    pub(crate) fn start(&mut self, key: Key, form: Form, held_bytes: usize) -> u32 {
-        self.push_asked(key, form, false, held_bytes)
-    }
-
-    #[inline(always)]
-    fn push_asked(&mut self, key: Key, form: Form, is_read: bool, held_bytes: usize) -> u32 {
+    pub(crate) fn start(
+        &mut self,
+        (key, slot): (Key, Option<Slot>),
+        form: Form,
+        access: Access,
+        held_bytes: usize,
+    ) -> u32 {
+        self.reads_waiting += usize::from(access == Access::Read);
+        self.writes_waiting += usize::from(access == Access::Write);
         let number = self.next_asked();
         self.waiting += 1;
         self.values_waiting += usize::from(form.has_value());
@@ -244,8 +311,10 @@ impl ApiQueue {
             start: self.meter.as_ref().map(Meter::start).unwrap_or_default(),
             pipeline: self.pipeline,
             key,
+            slot: Cell::new(slot),
             form,
-            is_read,
+            access,
+            has_published: false,
             held_bytes: u32::try_from(held_bytes).unwrap_or(u32::MAX),
             is_near: false,
             answer: None,
@@ -262,7 +331,7 @@ impl ApiQueue {
 
     /// Begins a group: requests that have one answer together. Returns its number.
     pub(crate) fn start_group(&mut self, form: Form) -> u32 {
-        let answer = self.start(NO_KEY, form, 0);
+        let answer = self.start((NO_KEY, None), form, Access::Other, 0);
         self.groups.begin(answer)
     }
 
@@ -360,7 +429,8 @@ impl ApiQueue {
             meter.end(asked.start, &asked.key);
         }
         self.waiting -= 1;
-        self.reads_waiting -= usize::from(asked.is_read);
+        self.reads_waiting -= usize::from(asked.access == Access::Read);
+        self.writes_waiting -= usize::from(asked.access == Access::Write);
         self.values_waiting -= usize::from(asked.form.has_value());
         self.write_bytes -= asked.held_bytes as usize;
         self.near -= usize::from(std::mem::take(&mut asked.is_near));
@@ -568,6 +638,14 @@ impl ApiQueue {
     }
 }
 
+impl Asked {
+    fn slot(&self) -> Slot {
+        let slot = self.slot.get().unwrap_or_else(|| self.key.slot());
+        self.slot.set(Some(slot));
+        slot
+    }
+}
+
 /// The load of a request whose value or answer has this many bytes. It is never more than a slice,
 /// so that a connection that has waited for its turn may start a request of any size.
 pub(crate) fn load(bytes: usize) -> usize {
@@ -590,7 +668,7 @@ fn mark(key: &Key) -> u32 {
     (words.iter().fold(0, mix) >> 32) as u32
 }
 
-/// The key of a group, and of a read of several keys.
+/// The key of a group.
 const NO_KEY: Key = Key::from_bytes([0; 32]);
 
 /// The next step of a connection's writer.

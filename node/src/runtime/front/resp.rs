@@ -11,6 +11,7 @@ mod keys;
 mod oversize;
 mod pubsub;
 pub(crate) mod question;
+pub(super) mod script_cache;
 mod scripts;
 mod sentinel;
 mod server;
@@ -27,12 +28,14 @@ use std::time::Duration;
 
 use self::pubsub::Subscriptions;
 use self::transaction::{Step, Transaction, Watches};
+use super::ordered;
 use crate::engine::redis::args::{Args, NOT_WHOLE, wrong_count};
 use crate::engine::redis::program::Mode;
 use crate::engine::redis::{bulks, table};
 use proto::key::Key;
 use proto::message::{Answer, Request};
 use proto::resp::{self, Parse, Words};
+use proto::slot::Slot;
 use proto::time::Now;
 use smallvec::SmallVec;
 
@@ -613,8 +616,9 @@ impl<'a> Turn<'a> {
         Ok(())
     }
 
-    /// Reads the key in a word and answers in this form.
-    fn read(&mut self, index: usize, shape: Shape) -> Done {
+    /// Reads the key in a word and answers in this form. `is_query` says that the command is nothing but
+    /// this read, so that a program which only reads can replace it.
+    fn read(&mut self, index: usize, shape: Shape, is_query: bool) -> Done {
         let (key, prepared) = self.prepare(index);
         let (now, reply) = (self.now, self.reply(shape));
         let slot = match self.core.read_local(prepared, &key, now) {
@@ -630,6 +634,14 @@ impl<'a> Turn<'a> {
             LocalRead::Pending => None,
             LocalRead::Near(slot) | LocalRead::Elsewhere(slot) => Some(slot),
         };
+        // A plain read would make the next write of the slot wait for the disk of the last one.
+        if is_query
+            && !self.is_last
+            && self.queue.is_writing(|| slot.unwrap_or_else(|| key.slot()))
+            && self.core.levels().own().refuses_old()
+        {
+            return keys::run_at_owner(self, key, false);
+        }
         self.ask(
             &mut Request {
                 slot,
@@ -659,9 +671,21 @@ impl<'a> Turn<'a> {
         if request.is_write() {
             self.write(request, reply);
         } else {
-            let number = self.queue.start_read(request.key, Form::Resp(reply));
+            let access = if request.is_call() {
+                ordered::Access::Other
+            } else {
+                ordered::Access::Read
+            };
+            let number = self.queue.start(
+                (request.key, request.slot),
+                Form::Resp(reply),
+                access,
+                request.held_bytes(),
+            );
             let taker = self.pass(Number::Asked(number), *request);
-            self.queue.hand(taker);
+            if !self.core.confirms_reads() {
+                self.queue.hand(taker);
+            }
         }
         Ok(())
     }
@@ -686,7 +710,12 @@ impl<'a> Turn<'a> {
             .handle_or_answer(ticket, request, self.now, at_once);
         if taker != Taker::Answered {
             let form = Form::Resp(reply);
-            self.queue.start(request.key, form, request.held_bytes());
+            self.queue.start(
+                (request.key, request.slot),
+                form,
+                ordered::Access::Write,
+                request.held_bytes(),
+            );
         }
     }
 
@@ -706,18 +735,32 @@ impl<'a> Turn<'a> {
             self.check_length(request.value_bytes())?;
         }
         let bytes = request.held_bytes();
-        let is_reading = || self.queue.is_reading(&request.key) || self.queue.groups.are_reading();
-        if request.is_write() && is_reading() {
+        if request.is_write() {
+            self.await_reads(|| request.key.slot())?;
+            return self.take_room(1, bytes, load(bytes));
+        }
+        self.take_room(
+            1,
+            bytes,
+            self.queue.read_load(self.connections.usual_answer_bytes()),
+        )
+    }
+
+    /// Waits for the plain reads that could see a write of a slot.
+    #[inline(always)]
+    fn await_reads(&self, slot: impl FnOnce() -> Slot) -> Done {
+        if self.queue.is_reading(slot) || self.queue.groups.are_reading() {
             return Err(Stop::Wait(Served::Paused));
         }
-        if !self.core.has_room(bytes) {
+        Ok(())
+    }
+
+    /// Takes the room for so many requests, which together hold `bytes` and add `load`.
+    #[inline(always)]
+    fn take_room(&mut self, requests: usize, bytes: usize, load: usize) -> Done {
+        if !self.core.has_room_for(requests, bytes) {
             return Err(Stop::Wait(Served::Full));
         }
-        let load = if request.is_write() {
-            load(bytes)
-        } else {
-            self.queue.read_load(self.connections.usual_answer_bytes())
-        };
         *self.room = self
             .room
             .checked_sub(load)

@@ -1,5 +1,5 @@
 //! A ticket tells which request of this core an answer of the engine belongs to. The engine reads
-//! bits 32–61 as well: it keeps the requests of a connection on one key in order.
+//! bits 32–61 as well: it keeps the requests of a connection on one slot in order.
 //!
 //! | bits | 62–63 | 32–61 | 0–31 |
 //! |---|---|---|---|

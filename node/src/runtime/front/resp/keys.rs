@@ -10,7 +10,6 @@ use proto::message::{Action, Change, Expiry, Request};
 use super::{Done, Stop, Turn, error};
 use crate::engine::owner::LocalRead;
 use crate::engine::redis::reply::{self, Shape};
-use crate::runtime::front::ordered::Number;
 
 #[inline(always)]
 pub(super) fn run(turn: &mut Turn<'_>, command: &Command) -> Done {
@@ -22,13 +21,16 @@ pub(super) fn run(turn: &mut Turn<'_>, command: &Command) -> Done {
 
 #[inline(never)]
 fn parse_and_run(turn: &mut Turn<'_>, command: &Command) -> Done {
-    let words = turn.all_words();
+    let (words, is_write) = (
+        turn.all_words(),
+        command.on_keys.is_some_and(|it| it.is_write),
+    );
     match command
         .on_keys
         .and_then(|it| it.parse(turn.args(&words)))
         .transpose()?
     {
-        Some(Simple::Read(shape)) => turn.read(1, shape),
+        Some(Simple::Read(shape)) => turn.read(1, shape, !is_write),
         Some(Simple::Add(number)) => change(
             turn,
             increment(number.to_string().as_bytes()),
@@ -39,22 +41,16 @@ fn parse_and_run(turn: &mut Turn<'_>, command: &Command) -> Done {
             None => change(turn, it, shape),
         },
         None => {
-            // Only the requests on one key keep their order.
-            let is_single = command.key_words == (1, 1, 1) && command.name != "move";
-            if !is_single {
-                turn.await_earlier()?;
-            }
-            let request = program(
-                turn,
-                common_key(turn, command.keys(words.len()))?,
-                command.on_keys.is_some_and(|it| it.is_write),
-            )?;
-            if is_single {
-                return turn.ask(&mut request.borrowed(), Shape::Program);
-            }
-            turn.alone(async |task, out| task.run(request).await.write(out))
+            let key = common_key(turn, command.keys(words.len()))?;
+            run_at_owner(turn, key, is_write)
         }
     }
+}
+
+/// Sends the command to the owner of a key as a program.
+pub(super) fn run_at_owner(turn: &mut Turn<'_>, key: Key, is_write: bool) -> Done {
+    let request = program(turn, key, is_write)?;
+    turn.ask(&mut request.borrowed(), Shape::Program)
 }
 
 #[inline(always)]
@@ -105,33 +101,12 @@ fn in_one_step(turn: &mut Turn<'_>, step: usize, is_write: bool) -> Result<bool,
     let Ok(key) = common_key(turn, keys) else {
         return Ok(false);
     };
-    match (is_strict, is_write) {
-        (true, false) => read_together(turn, key).map(|()| true),
-        (true, true) => write_together(turn, key).map(|()| true),
-        (false, _) => try_together(turn, key, step, is_write),
+    if !is_strict {
+        return try_together(turn, key, step, is_write);
     }
-}
-
-/// Reads keys of one slot in one step, or fails. It runs beside the other reads of a pipeline,
-/// because each of them may wait for a majority.
-fn read_together(turn: &mut Turn<'_>, key: Key) -> Done {
-    if !turn.queue.has_only_reads() {
-        return Err(Stop::Wait(Served::Paused));
-    }
-    let request = program(turn, key, false)?;
-    let request = request.borrowed();
-    turn.admit(&request)?;
-    let number = turn.queue.start_wide_read(turn.form(Shape::Program));
-    turn.pass(Number::Asked(number), request);
-    Ok(())
-}
-
-/// Writes keys of one slot in one step, or fails. Single writes after a failure could be seen one by
-/// one, and would repeat a step that may have been applied.
-fn write_together(turn: &mut Turn<'_>, key: Key) -> Done {
-    turn.await_earlier()?;
-    let request = program(turn, key, true)?;
-    turn.alone(async |task, out| task.run(request).await.write(out))
+    // Single writes after a failure could be seen one by one, and would repeat a step that may have
+    // been applied.
+    run_at_owner(turn, key, is_write).map(|()| true)
 }
 
 /// Tries a command as one step, with `minority = serve`. Returns false if it has to go key by key:
@@ -158,7 +133,7 @@ fn try_together(turn: &mut Turn<'_>, key: Key, step: usize, is_write: bool) -> R
 }
 
 pub(super) fn get(turn: &mut Turn<'_>) -> Done {
-    turn.read(1, Shape::Value)
+    turn.read(1, Shape::Value, true)
 }
 
 pub(super) fn mget(turn: &mut Turn<'_>) -> Done {
@@ -172,7 +147,7 @@ pub(super) fn mget(turn: &mut Turn<'_>) -> Done {
     }
     while turn.session.next_word < count {
         turn.next_key()?;
-        turn.read(turn.session.next_word, Shape::Listed)?;
+        turn.read(turn.session.next_word, Shape::Listed, false)?;
         turn.session.next_word += 1;
     }
     if !turn.session.pushes.is_empty() {
@@ -201,7 +176,7 @@ pub(super) fn del(turn: &mut Turn<'_>) -> Done {
 pub(super) fn exists(turn: &mut Turn<'_>) -> Done {
     // A group that reads would hold up the writes of all keys.
     if turn.words.len() == 2 {
-        return turn.read(1, Shape::Count);
+        return turn.read(1, Shape::Count, true);
     }
     each(turn, 1, Shape::Sum, false, |turn, group, index| {
         let (key, prepared) = turn.prepare(index);

@@ -5,12 +5,14 @@ use std::rc::Rc;
 
 use super::server::unknown_part;
 use super::task::Task;
+use super::transaction::{self, Step};
 use super::{Done, Turn};
 use crate::engine::broker::Topic;
 use crate::engine::redis::bulks::{self, Bulks};
 use crate::engine::redis::reply;
 use crate::runtime::front::connection::ApiConnection;
 use crate::runtime::front::connections::ApiConnections;
+use crate::runtime::front::ordered::load;
 use crate::runtime::front::subscribers;
 
 /// The topics of one client.
@@ -59,10 +61,10 @@ impl Subscriptions {
 
 pub(crate) fn unsubscribe_all(connections: &Rc<ApiConnections>, connection: &Rc<ApiConnection>) {
     if connection.is_subscriber() {
-        connection.session().subscriptions.clear(&Task {
-            connections: Rc::clone(connections),
-            connection: Rc::clone(connection),
-        });
+        connection
+            .session()
+            .subscriptions
+            .clear(&Task::after_end(connections, connection));
     }
 }
 
@@ -125,13 +127,20 @@ pub(super) fn subscribe(turn: &mut Turn<'_>) -> Done {
 }
 
 pub(super) fn publish(turn: &mut Turn<'_>) -> Done {
-    let [command, channel, text] = [0, 1, 2].map(|index| turn.word(index).to_vec());
-    turn.alone(
-        async move |task, out| match task.publish(&command, &channel, &text).await {
-            Ok(count) => reply::integer(out, count.cast_signed()),
-            Err(why) => reply::error(out, &why),
-        },
-    )
+    let (bytes, message) = (
+        turn.word(1).len() + turn.word(2).len(),
+        |turn: &Turn<'_>| [0, 1, 2].map(|index| turn.word(index).to_vec()),
+    );
+    if turn.session.transaction.is_some() {
+        let message = message(turn);
+        return transaction::queue(turn, 0, |_| Step::Publish(message));
+    }
+    turn.take_room(1, bytes, load(bytes))?;
+    let message = message(turn);
+    turn.spawn(None, bytes, async move |task, out| {
+        task.answer_publish(&message, true, out).await
+    });
+    Ok(())
 }
 
 pub(super) fn pubsub(turn: &mut Turn<'_>) -> Done {

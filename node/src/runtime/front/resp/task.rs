@@ -1,8 +1,10 @@
 //! Commands that take several steps run as tasks. Their answers keep their places among the others.
 
+use std::future::poll_fn;
 use std::rc::Rc;
 
 use proto::message::{Answer, Request};
+use proto::slot::Slot;
 use proto::time::Now;
 
 use super::transaction::{self, Step};
@@ -13,10 +15,13 @@ use crate::engine::redis::program::Outcome;
 use crate::engine::redis::reply::{self, Shape};
 use crate::runtime::front::connection::ApiConnection;
 use crate::runtime::front::connections::ApiConnections;
+use crate::runtime::front::ordered::Access;
 
 pub(super) struct Task {
     pub(super) connections: Rc<ApiConnections>,
     pub(super) connection: Rc<ApiConnection>,
+    /// The number of its answer.
+    number: u32,
 }
 
 /// The work of a task, which writes its reply.
@@ -43,22 +48,33 @@ impl Turn<'_> {
         }
         self.await_earlier()?;
         self.session.awaits_task = true;
-        self.spawn(0, job);
+        self.spawn(None, 0, job);
         Ok(())
     }
 
-    pub(super) fn spawn(&mut self, held_bytes: usize, job: impl Job) {
-        let (task, number) = (
-            self.task(),
-            self.queue
-                .start(*self.first_key, self.form(Shape::Raw), held_bytes),
-        );
+    /// Starts a program now, in order with the other requests of the connection on its slot.
+    pub(super) fn start(
+        &mut self,
+        request: &Request<Vec<u8>>,
+    ) -> impl Future<Output = Answer<Vec<u8>>> + use<> {
+        let (asks, place) = (&self.connections.asks, self.connection.place);
+        asks.start(self.core, place, request.borrowed(), self.now)
+    }
+
+    /// Runs a job beside the other commands. It may have started a write of the slot `written`.
+    pub(super) fn spawn(&mut self, written: Option<Slot>, held_bytes: usize, job: impl Job) {
+        let (task, form) = (self.task(), self.form(Shape::Raw));
+        let access = written.map_or(Access::Other, |_| Access::Write);
+        let number = self
+            .queue
+            .start((*self.first_key, written), form, access, held_bytes);
         self.connections.shell.spawn(async move {
             let (
                 mut reply,
                 Task {
                     connections,
                     connection,
+                    ..
                 },
             ) = (Vec::new(), &task);
             job(&task, &mut reply).await;
@@ -86,11 +102,24 @@ impl Turn<'_> {
                 .get_place(self.connection.place)
                 .map(Rc::clone)
                 .expect("the connection is served"),
+            number: self.queue.next_asked(),
         }
     }
 }
 
 impl Task {
+    /// A task of a connection that has ended. It has no answer, and must not publish.
+    pub(super) fn after_end(
+        connections: &Rc<ApiConnections>,
+        connection: &Rc<ApiConnection>,
+    ) -> Self {
+        Self {
+            connections: Rc::clone(connections),
+            connection: Rc::clone(connection),
+            number: 0,
+        }
+    }
+
     pub(super) async fn run(&self, program: Request<Vec<u8>>) -> Outcome {
         self.conclude(self.ask(program).await).await
     }
@@ -99,50 +128,75 @@ impl Task {
     pub(super) async fn conclude(&self, answer: Answer<Vec<u8>>) -> Outcome {
         let outcome = Outcome::of(&answer.borrowed());
         if let Outcome::Done { messages, .. } = &outcome {
-            self.publish_all(Bulks(messages).array::<1>()[0]).await;
+            self.publish_all(Bulks(messages).array::<1>()[0], true)
+                .await;
         }
         outcome
     }
 
-    pub(super) async fn publish_all(&self, messages: &[u8]) {
-        for [command, channel, text] in Bulks(messages).groups() {
-            if self.publish(command, channel, text).await.is_err() {
+    /// `are_last` says that the command publishes nothing after these messages.
+    pub(super) async fn publish_all(&self, messages: &[u8], are_last: bool) {
+        let mut messages = Bulks(messages).groups().peekable();
+        while let Some(message) = messages.next() {
+            let is_last = are_last && messages.peek().is_none();
+            if self.publish(message, is_last).await.is_err() {
                 break;
             }
         }
     }
 
-    pub(super) async fn publish(
+    /// Carries out a PUBLISH with these words.
+    pub(super) async fn answer_publish(
         &self,
-        command: &[u8],
-        channel: &[u8],
-        text: &[u8],
+        words: &[Vec<u8>; 3],
+        is_last: bool,
+        out: &mut Vec<u8>,
+    ) {
+        match self
+            .publish(words.each_ref().map(Vec::as_slice), is_last)
+            .await
+        {
+            Ok(count) => reply::integer(out, count.cast_signed()),
+            Err(why) => reply::error(out, &why),
+        }
+    }
+
+    /// Publishes a message when its turn has come, and returns the number of its receivers. After the
+    /// command's last message, later commands need not wait for that number.
+    async fn publish(
+        &self,
+        [command, channel, text]: [&[u8]; 3],
+        is_last: bool,
     ) -> Result<u64, String> {
-        let (topic, value_max) = (
-            Topic::of_command(command, channel)?,
-            self.connections.value_max,
-        );
-        if text.len() > value_max {
+        let (
+            topic,
+            ApiConnections {
+                asks,
+                shell,
+                value_max,
+                ..
+            },
+        ) = (Topic::of_command(command, channel)?, &*self.connections);
+        if text.len() > *value_max {
             return Err(format!(
                 "ERR a message has at most {value_max} bytes (value_max)"
             ));
         }
-        Ok(bulks::number(
-            &self
-                .call_broker([b"publish", topic.as_bytes(), text])
-                .await?,
-        ))
+        let queue = &self.connection.queue;
+        poll_fn(|context| queue.borrow_mut().poll_publisher(self.number, context)).await;
+        let call = broker::call([b"publish", topic.as_bytes(), text]);
+        let answer = asks.start_soon(shell, self.connection.place, call).await;
+        if is_last {
+            queue.borrow_mut().note_published(self.number);
+        }
+        Ok(bulks::number(&of_broker(answer.await)?))
     }
 
     pub(super) async fn call_broker(
         &self,
         words: impl IntoIterator<Item = &[u8]>,
     ) -> Result<Vec<u8>, String> {
-        match self.ask(broker::call(words)).await {
-            Answer::Changed(changed) => Ok(changed.value.unwrap_or_default()),
-            Answer::Failed(failed) => Err(reply::reason(&failed)),
-            _ => Err("TIMEOUT the answer of the broker is malformed".into()),
-        }
+        of_broker(self.ask(broker::call(words)).await)
     }
 
     pub(super) async fn ask(&self, request: Request<Vec<u8>>) -> Answer<Vec<u8>> {
@@ -150,5 +204,13 @@ impl Task {
             .asks
             .ask(&self.connections.shell, self.connection.place, request)
             .await
+    }
+}
+
+fn of_broker(answer: Answer<Vec<u8>>) -> Result<Vec<u8>, String> {
+    match answer {
+        Answer::Changed(changed) => Ok(changed.value.unwrap_or_default()),
+        Answer::Failed(failed) => Err(reply::reason(&failed)),
+        _ => Err("TIMEOUT the answer of the broker is malformed".into()),
     }
 }

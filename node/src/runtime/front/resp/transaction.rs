@@ -12,13 +12,15 @@ use proto::slot::Slot;
 
 use super::commands::Command;
 use super::keys::common_key;
-use super::scripts::{self, Script};
+use super::script_cache::Script;
+use super::scripts;
 use super::task::Task;
-use super::{Done, Turn, error};
+use super::{Done, Session, Stop, Turn, error};
 use crate::engine::redis::bulks::Bulks;
 use crate::engine::redis::program::{CROSS_SLOT, Outcome, Program};
 use crate::engine::redis::reply;
 use crate::runtime::count::bump;
+use crate::runtime::front::ordered::load;
 
 pub(super) struct Transaction {
     /// A question about the ring, such as KEYS, ends a phase. There are none after a refused command.
@@ -42,6 +44,8 @@ pub(super) enum Step {
     Slot(Slot),
     /// The next reply of each of these slots: MGET, MSET, DEL or EXISTS, key by key.
     Parts(Vec<Slot>),
+    /// The words of a PUBLISH.
+    Publish([Vec<u8>; 3]),
     Job(BoxedJob),
 }
 
@@ -65,6 +69,22 @@ impl Transaction {
 
     pub(super) fn len(&self) -> usize {
         self.phases.iter().map(|it| it.steps.len()).sum()
+    }
+
+    /// The slots of its programs, if these can all start at EXEC and later commands need not wait for them.
+    fn pipelined_slots(&self, session: &Session) -> Option<impl Iterator<Item = Slot> + use<'_>> {
+        let [phase] = &self.phases[..] else {
+            return None;
+        };
+        let watched = match session.watches {
+            Watches::Tokens(key, _) => Some(key.slot()),
+            _ => None,
+        };
+        let has_job = phase.steps.iter().any(|it| matches!(it, Step::Job(_)));
+        // A transaction that fails takes back its SELECT.
+        let is_plain = !has_job && !phase.is_keyless && self.database == session.database;
+        (is_plain && phase.programs.len() <= PIPELINED_SLOTS_MAX)
+            .then(|| phase.programs.keys().copied().chain(watched))
     }
 }
 
@@ -284,20 +304,41 @@ pub(super) fn end(turn: &mut Turn<'_>) -> Option<(Transaction, Watches)> {
 }
 
 pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
-    turn.await_earlier()?;
     let queued_bytes = turn.connection.kept_bytes.get();
+    let is_pipelined = admit(turn, queued_bytes)?;
     let (transaction, watches) = end(turn).ok_or_else(|| "ERR EXEC without MULTI".to_owned())?;
-    let (database, is_resp3, count) = (
-        transaction.database,
-        turn.session.is_resp3,
-        transaction.len(),
-    );
-    let phases = plan(turn, transaction.phases, watches).inspect_err(|_| turn.select(database))?;
-    let is_whole = phases.iter().map(|it| it.requests.len()).sum::<usize>() <= 1;
-    if !is_whole {
+    let (database, commands) = (transaction.database, transaction.len());
+    let mut phases =
+        plan(turn, transaction.phases, watches).inspect_err(|_| turn.select(database))?;
+    let form = Form {
+        is_whole: phases.iter().map(|it| it.requests.len()).sum::<usize>() <= 1,
+        commands,
+        is_resp3: turn.session.is_resp3,
+    };
+    if !form.is_whole {
         static TOLD: Once = Once::new();
         TOLD.call_once(|| tracing::warn!("a MULTI has keys of several slots, so it is atomic only within each slot; `cross_slot_multi = refuse` forbids that"));
         bump(&turn.connections.counts.split_transactions, 1);
+    }
+    if let Some(Planned {
+        requests, steps, ..
+    }) = phases.pop_if(|_| is_pipelined)
+    {
+        let written = requests
+            .iter()
+            .find(|it| it.is_write())
+            .map(|it| it.key.slot());
+        let answers = Vec::from_iter(requests.iter().map(|it| (it.key.slot(), turn.start(it))));
+        turn.spawn(written, queued_bytes, async move |task, out| {
+            let mut outcomes = Vec::with_capacity(answers.len());
+            for (slot, answer) in answers {
+                outcomes.push((slot, Outcome::of(&answer.await.borrowed())));
+            }
+            if form.begin(&outcomes, out) {
+                answer(task, steps, outcomes, out).await;
+            }
+        });
+        return Ok(());
     }
     turn.connection.kept_bytes.set(queued_bytes);
     turn.alone(async move |task, out| {
@@ -308,25 +349,64 @@ pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
         } in phases
         {
             let outcomes = run_all(task, requests, is_keyless, [queued_bytes, out.len()]).await;
-            if let (true, [(_, outcome @ (Outcome::Conflict | Outcome::Failed(_)))]) =
-                (is_whole && out.is_empty(), &outcomes[..])
-            {
-                match outcome {
-                    Outcome::Conflict => {
-                        out.extend(if is_resp3 { &b"_\r\n"[..] } else { b"*-1\r\n" });
-                    }
-                    failed => failed.write(out),
-                }
+            if out.is_empty() && !form.begin(&outcomes, out) {
                 task.connection.session().database = database;
                 break;
-            }
-            if out.is_empty() {
-                reply::array(out, count);
             }
             answer(task, steps, outcomes, out).await;
         }
         task.connection.kept_bytes.set(0);
     })
+}
+
+/// Checks whether EXEC may start now. Returns whether it runs beside the other commands.
+fn admit(turn: &mut Turn<'_>, queued_bytes: usize) -> Result<bool, Stop> {
+    let transaction = turn
+        .session
+        .transaction
+        .as_ref()
+        .filter(|_| queued_bytes <= PROGRAM_BYTES_MAX);
+    let Some(slots) = transaction.and_then(|it| it.pipelined_slots(turn.session)) else {
+        return turn.await_earlier().map(|()| false);
+    };
+    let mut programs = 0;
+    for slot in slots {
+        turn.await_reads(|| slot)?;
+        programs += 1;
+    }
+    turn.take_room(programs, queued_bytes, load(queued_bytes))
+        .map(|()| true)
+}
+
+/// The form of the reply to EXEC.
+#[derive(Clone, Copy)]
+struct Form {
+    commands: usize,
+    is_resp3: bool,
+    /// Whether the transaction has at most one program, so that it fails as a whole.
+    is_whole: bool,
+}
+
+impl Form {
+    /// Begins the reply with the outcomes of the first phase. Returns false if it is complete, because the
+    /// transaction has not run.
+    fn begin(self, outcomes: &[(Slot, Outcome)], out: &mut Vec<u8>) -> bool {
+        match outcomes {
+            [(_, Outcome::Conflict)] if self.is_whole => {
+                out.extend(if self.is_resp3 {
+                    &b"_\r\n"[..]
+                } else {
+                    b"*-1\r\n"
+                });
+            }
+            [(_, failed @ Outcome::Failed(_))] if self.is_whole => failed.write(out),
+            _ => {
+                reply::array(out, self.commands);
+                return true;
+            }
+        }
+        false
+    }
 }
 
 struct Planned {
@@ -426,13 +506,17 @@ async fn answer(task: &Task, steps: Vec<Step>, outcomes: Vec<(Slot, Outcome)>, o
             }
             Step::Slot(slot) => {
                 let done = next(slot);
-                task.publish_all(done.unwrap_or_default().1).await;
+                task.publish_all(done.unwrap_or_default().1, false).await;
                 done.map(|(reply, _)| out.extend(reply))
             }
             Step::Parts(slots) => merge(
                 &Vec::from_iter(slots.into_iter().map(|slot| Ok(next(slot)?.0))),
                 out,
             ),
+            Step::Publish(words) => {
+                task.answer_publish(&words, false, out).await;
+                Ok(())
+            }
             Step::Job(_) if out.len() > BYTES_MAX => {
                 Err("ERR the replies of the transaction exceed 128 MiB")
             }
@@ -491,5 +575,8 @@ const STEP_BYTES: usize = 64;
 /// About the memory of a map of programs or of scripts with one entry.
 const MAP_BYTES: usize = 1024;
 const SLOTS_AT_ONCE: usize = 128;
+
+/// A transaction with more slots runs alone, because its replies may need much memory.
+const PIPELINED_SLOTS_MAX: usize = 16;
 const NO_ROOM: &str = "TIMEOUT the command has run, but the replies of the transaction exceed 128 MiB or the room in buffers_max";
 const LOST: &str = "TIMEOUT the answer of the owner lacks this reply";
