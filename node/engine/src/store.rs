@@ -290,13 +290,31 @@ impl Store {
         }
     }
 
-    /// Prefetches the record of a key that was looked up before. If the key had none, or the record
-    /// has moved, it prefetches the entry in the index.
+    /// Prefetches all that the write of a key changes, which was looked up before. If the key had no
+    /// record, or the record has moved, that includes the entry in the index.
     #[inline(always)]
-    pub(crate) fn warm_again(&self, probe: Probe) {
-        match self.guessed(probe) {
+    pub(crate) fn warm_again(&self, probe: Probe, key: &Key, slot: Option<Slot>) {
+        let handle = self.guessed(probe);
+        match handle {
             Some(handle) => self.slab.slot(handle).prefetch(),
             None => prefetch(self.index.home(probe.hash)),
+        }
+        let Some(slot) = slot else { return };
+        self.slots.prefetch(slot, handle.is_none());
+        if handle.is_none() {
+            let tallies = &self.tallies[usize::from(key.database())];
+            tallies
+                .get(usize::from(slot.number()))
+                .into_iter()
+                .for_each(prefetch);
+        }
+    }
+
+    /// The second pass after [`Store::warm_again`], for a key that may be new.
+    #[inline(always)]
+    pub(crate) fn warm_link(&self, probe: Probe, slot: Option<Slot>) {
+        if let Some(slot) = slot.filter(|_| self.guessed(probe).is_none()) {
+            self.warm_slot(slot);
         }
     }
 

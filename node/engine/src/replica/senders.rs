@@ -47,7 +47,8 @@ struct Sender {
     first: u64,
     sent: VecDeque<Sent>,
     frame: Option<AppendFrame>,
-    last_frame_bytes: usize,
+    /// The length of the longest of the last few frames.
+    usual_frame_bytes: usize,
 }
 
 /// A write that a host has not acknowledged.
@@ -153,7 +154,7 @@ impl Senders {
                     sender.stream,
                     first,
                     sender
-                        .last_frame_bytes
+                        .usual_frame_bytes
                         .next_power_of_two()
                         .min(FRAME_BYTES * 2),
                 )
@@ -283,7 +284,7 @@ impl Peer {
     fn flush(&mut self, core: u8, outputs: &mut Outputs) {
         let sender = &mut self.streams[usize::from(core)];
         if let Some(frame) = sender.frame.take() {
-            sender.last_frame_bytes = frame.bytes();
+            sender.usual_frame_bytes = frame.bytes().max(sender.usual_frame_bytes / 8 * 7);
             outputs.push_back(
                 ReplicaOutput::Append {
                     to: self.name.clone(),

@@ -544,12 +544,18 @@ impl Shard {
     }
 }
 
-/// Prefetches for the write in flight at position `at`.
+/// Prefetches for the write in flight at position `at`, and in a second pass for an earlier one.
 #[inline(always)]
 fn warm(store: &Store, standings: &Standings, in_flight: &InFlight, at: usize) {
     if let Some(write) = in_flight.get(at) {
-        store.warm_again(write.probe);
+        store.warm_again(write.probe, &write.key, write.slot);
         standings.warm(write.slot);
+    }
+    if let Some(write) = at
+        .checked_sub(WARM_DISTANCE / 2)
+        .and_then(|at| in_flight.get(at))
+    {
+        store.warm_link(write.probe, write.slot);
     }
 }
 

@@ -2,6 +2,7 @@
 //! a pair of them for each kind of list that it may be in. So a list needs no memory except its
 //! head.
 
+use super::prefetch;
 use super::slab::{Handle, Slab};
 
 /// Lists that use the pair of links at offset `AT` of a record.
@@ -20,6 +21,12 @@ impl<const AT: usize> Lists<AT> {
     /// Bytes on the heap.
     pub(crate) fn heap_bytes(&self) -> u64 {
         (self.heads.len() * size_of::<u32>()) as u64
+    }
+
+    /// Begins to load the head of a list into the processor's cache.
+    #[inline]
+    pub(crate) fn prefetch(&self, list: usize) {
+        prefetch(&self.heads[list]);
     }
 
     /// The first record of a list.

@@ -303,6 +303,12 @@ impl<'a> SlabSlot<'a> {
         if has_end { END_BYTES } else { 0 }
     }
 
+    /// Prefetches the number of the record's segment.
+    #[inline]
+    pub(crate) fn prefetch_segment(&self) {
+        prefetch(&self.head[HEAD_BYTES - 1]);
+    }
+
     /// The low bits of the number of the record's segment.
     #[inline]
     pub(crate) fn segment(&self) -> u16 {

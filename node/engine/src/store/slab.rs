@@ -264,7 +264,14 @@ impl Slab {
             let count = in_page.min(usize::try_from(*looks).unwrap_or(usize::MAX));
             let handles = (in_page - count..in_page).map(|slot| Handle::new(number, slot as u32));
             let mut handles = handles.rev();
-            let found = handles.find(|handle| has_records && is_it(page.slot(*handle)));
+            let mut ahead = (0..in_page.saturating_sub(SEEK_AHEAD)).rev();
+            let found = handles.find(|handle| {
+                if let Some(slot) = ahead.next() {
+                    page.slot(Handle::new(number, slot as u32))
+                        .prefetch_segment();
+                }
+                has_records && is_it(page.slot(*handle))
+            });
             let looked = count - handles.len();
             cursor.left = Some(left - looked);
             *looks -= looked as u64;
@@ -470,6 +477,9 @@ impl Slab {
         (bytes + lists.sum::<usize>() + self.classes.capacity() * size_of::<Class>()) as u64
     }
 }
+
+/// The distance in records at which [`Slab::seek`] prefetches.
+const SEEK_AHEAD: usize = 8;
 
 #[cfg(test)]
 mod tests {

@@ -13,6 +13,7 @@ use proto::slot::{SLOTS, Slot};
 use super::digest::{Outline, Sum};
 use super::leaves::{KeyRange, Leaf, Leaves, contains, covers};
 use super::lists::Lists;
+use super::prefetch;
 use super::record::SLOT_LINKS;
 use super::slab::{Handle, Slab};
 
@@ -38,6 +39,18 @@ impl Slots {
             large: BTreeMap::new(),
             sums: OnceCell::new(),
             list_max,
+        }
+    }
+
+    /// Begins to load the entries of a slot that a write changes. `is_new` says that it adds a record.
+    #[inline]
+    pub(super) fn prefetch(&self, slot: Slot, is_new: bool) {
+        if let Some(sums) = self.sums.get() {
+            prefetch(&sums[index(slot)]);
+        }
+        if is_new {
+            self.lists.prefetch(index(slot));
+            prefetch(&self.lens[index(slot)]);
         }
     }
 

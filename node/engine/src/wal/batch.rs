@@ -4,6 +4,7 @@
 use super::buffer::{BLOCK_BYTES, Buffer};
 use super::entry::{COMMIT_BYTES, Commit, Entry, Placed, seal_all, void};
 use super::names::{FileName, Lsn, SegmentNumber};
+use crate::store::prefetch;
 use crate::store::record::Record;
 
 /// Largest batch, in whole blocks. Only a longer record has a batch of its own that is larger.
@@ -153,10 +154,18 @@ impl Batch {
             #[inline(always)]
             move |start| {
                 let record = bytes.get(*start as usize..).unwrap_or(&[]);
+                AHEAD_BYTES
+                    .iter()
+                    .filter_map(|at| record.get(*at))
+                    .for_each(prefetch);
                 Entry::decode_trusted(record).expect("a batch contains valid records")
             },
         )
     }
 }
+
+/// The offsets from a record at which [`Batch::entries`] prefetches. The write to the disk has evicted
+/// the batch from the nearer caches.
+const AHEAD_BYTES: [usize; 3] = [768, 832, 896];
 
 const _: () = assert!(BATCH_BYTES_MAX.is_multiple_of(BLOCK_BYTES));
