@@ -204,6 +204,18 @@ impl TestNet {
         ticket
     }
 
+    /// The same for several requests of one connection, which arrive in one turn.
+    pub(super) fn begin_all(&mut self, place: Place, requests: &[Request<&[u8]>]) -> Vec<Ticket> {
+        let tickets = Vec::from_iter(requests.iter().map(|_| self.ticket()));
+        self.open.extend(&tickets);
+        self.on(place, |core, now| {
+            for (ticket, request) in tickets.iter().zip(requests) {
+                core.handle_request(*ticket, *request, now);
+            }
+        });
+        tickets
+    }
+
     /// The owner of a position, as a core finds it within `ms` milliseconds.
     pub(super) fn find(
         &mut self,

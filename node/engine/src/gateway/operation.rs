@@ -622,10 +622,10 @@ mod tests {
     #[test]
     fn numbers_of_one_slot_come_again_only_after_two_to_the_32() {
         let mut operations = Operations::new(0, 3);
-        let first = operations.insert(operation().held_bytes(), operation);
+        let first = operations.insert(operation());
         operations.remove(first);
         for _ in 0..70_000 {
-            let next = operations.insert(operation().held_bytes(), operation);
+            let next = operations.insert(operation());
             assert_ne!(first, next);
             operations.remove(next);
         }
@@ -635,25 +635,27 @@ mod tests {
     fn slots_of_a_flood_go_and_no_number_comes_again() {
         let mut operations = Operations::new(0, 3);
         let flood: Vec<_> = (0..=SLOTS_KEPT)
-            .map(|_| operations.insert(operation().held_bytes(), operation))
+            .map(|_| operations.insert(operation()))
             .collect();
         for number in &flood {
             operations.remove(*number);
         }
         assert!(operations.slots.is_empty());
-        let next = operations.insert(operation().held_bytes(), operation);
+        let next = operations.insert(operation());
         assert!(!flood.contains(&next) && operations.get_mut(flood[0]).is_none());
     }
 
     #[test]
     fn a_number_dies_with_its_operation() {
         let mut operations = Operations::new(3, 9);
-        let first = operations.insert(operation().held_bytes(), operation);
+        let first = operations.insert(operation());
         assert_eq!((first.core(), first.tag()), (3, 9));
-        assert!(operations.remove(first).is_some());
-        let second = operations.insert(operation().held_bytes(), operation);
+        operations.remove(first);
+        assert_eq!(operations.len(), 0);
+        let second = operations.insert(operation());
         assert_eq!(first.instance(), second.instance());
-        assert!(operations.get_mut(first).is_none() && operations.remove(first).is_none());
+        operations.remove(first);
+        assert!(operations.get_mut(first).is_none());
         assert!(operations.get_mut(second).is_some());
         assert_eq!((operations.len(), operations.held_bytes()), (1, 10));
     }
@@ -663,7 +665,7 @@ mod tests {
     #[test]
     fn a_repeated_write_has_a_new_number() {
         let mut operations = Operations::new(0, 3);
-        let first = operations.insert(operation().held_bytes(), operation);
+        let first = operations.insert(operation());
         let mut next = |number| operations.next_attempt(number).unwrap().0;
         assert_eq!(next(first), first);
         let second = next(first);

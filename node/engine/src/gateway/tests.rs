@@ -1,6 +1,11 @@
 //! Tests of writes whose answers are lost, in rings of whole nodes.
 
+mod pipelines;
+
+use proto::codec::batch::FEATURE_BATCHES;
 use proto::key::Key;
+use proto::message::level::FEATURE_FORMAT_3;
+use proto::message::stream::feature_streams;
 use proto::message::{
     Action, Answer, Change, Condition, Edit, Expiry, FailureCode, LookupMode, Request, Returned,
 };
@@ -18,7 +23,12 @@ fn ring(needs_majority: bool, nth_key: usize) -> (TestNet, Key) {
         needs_majority,
         ..DoubtRules::standard(false)
     };
-    net.on(GATEWAY, |core, _| core.set_doubt_rules(rules));
+    net.on(GATEWAY, |core, _| {
+        core.set_doubt_rules(rules);
+        let features = FEATURE_FORMAT_3 | FEATURE_BATCHES | feature_streams(2);
+        core.handle_hello(&name(OWNER.0), features, true)
+            .expect("the same version");
+    });
     let keys = (0..).map(|number| Key::from_name(format!("key {number}")));
     let mut remote = keys.filter(|key| {
         let found = net.find(GATEWAY, key.position(), LookupMode::Cached, 1_000);

@@ -1,0 +1,148 @@
+//! Tests of requests that travel in batches.
+
+use proto::codec::{self, batch};
+use proto::key::Key;
+use proto::message::{
+    Action, Answer, Change, Condition, Edit, Expiry, FailureCode, Message, Request, RequestId, Role,
+};
+use proto::version::WriteId;
+
+use super::{GATEWAY, OWNER, is_unknown, outcome, ring, value};
+use crate::request::{TAG_BATCHED, Ticket};
+use crate::testnet::{TestNet, name, params};
+
+fn append(key: Key, text: &[u8]) -> Request<&[u8]> {
+    let change = Change {
+        edit: Edit::Append,
+        ..Change::put(Condition::Always, Expiry::Keep, text)
+    };
+    Request::new(key, Action::Change(change))
+}
+
+/// Sends a pipeline whose answers are lost with the link.
+fn lose_answers(net: &mut TestNet, requests: &[Request<&[u8]>]) -> Vec<Ticket> {
+    net.are_answers_lost = true;
+    let tickets = net.begin_all(GATEWAY, requests);
+    net.run(1);
+    net.are_answers_lost = false;
+    net.on(GATEWAY, |core, now| {
+        core.handle_unreachable(&name(OWNER.0), true, now)
+    });
+    tickets
+}
+
+#[test]
+fn dependent_writes_travel_together_and_keep_their_order() {
+    // The keys lie on both cores of the owner.
+    for nth_key in 0..4 {
+        let (mut net, key) = ring(true, nth_key);
+        let frames = |net: &TestNet| net.core(OWNER).unwrap().counters().frames_in;
+        let (bytes, before) = (Vec::from_iter((0..300).map(|it| it as u8)), frames(&net));
+        let appends = Vec::from_iter(bytes.chunks(1).map(|it| append(key, it)));
+        let tickets = net.begin_all(GATEWAY, &appends);
+        net.run(0);
+        assert_eq!(
+            frames(&net) - before,
+            300u64.div_ceil(batch::REQUESTS_MAX as u64)
+        );
+        for (length, ticket) in (1..).zip(tickets) {
+            let answer = net.answer(ticket);
+            assert!(
+                matches!(&answer, Some(Answer::Changed(it)) if it.value_bytes == length),
+                "{answer:?}"
+            );
+        }
+        assert_eq!(value(&mut net, key), Some(bytes));
+    }
+}
+
+#[test]
+fn a_write_does_not_travel_behind_a_plain_read() {
+    let (mut net, key) = ring(true, 0);
+    let tickets = lose_answers(
+        &mut net,
+        &[Request::get(key), Request::put(key, 0, b"later")],
+    );
+    assert!(matches!(outcome(&mut net, tickets[0]), Answer::Absent(_)));
+    assert!(matches!(outcome(&mut net, tickets[1]), Answer::Stored(_)));
+}
+
+#[test]
+fn a_lost_write_is_not_repeated_behind_a_later_one() {
+    let (mut net, key) = ring(false, 0);
+    let tickets = lose_answers(&mut net, &[Request::put(key, 0, b"a"), append(key, b"b")]);
+    assert!(
+        tickets
+            .into_iter()
+            .all(|it| is_unknown(&outcome(&mut net, it)))
+    );
+    assert_eq!(value(&mut net, key).as_deref(), Some(&b"ab"[..]));
+}
+
+#[test]
+fn lost_puts_are_repeated_in_their_order() {
+    let (mut net, key) = ring(false, 0);
+    let tickets = lose_answers(
+        &mut net,
+        &[b"a", b"b", b"c"].map(|it| Request::put(key, 0, &it[..])),
+    );
+    assert!(
+        tickets
+            .into_iter()
+            .all(|it| matches!(outcome(&mut net, it), Answer::Stored(_)))
+    );
+    assert_eq!(value(&mut net, key).as_deref(), Some(&b"c"[..]));
+}
+
+#[test]
+fn an_owner_refuses_the_requests_that_follow_a_refused_one() {
+    let (mut net, key) = ring(true, 0);
+    let mut late = append(key, b"late");
+    late.set_write_id(WriteId::new(1).valid_until(net.now().wall_ms - 1));
+    let requests = [
+        (0, late),
+        (batch::FOLLOWS, append(key, b"follower")),
+        (0, append(key, b"other")),
+    ];
+    let mut frame = Vec::new();
+    batch::begin(
+        &mut frame,
+        RequestId::of(0, 0, key.slot().core(2).into(), 0),
+    );
+    for (number, (flags, request)) in (0..).zip(requests) {
+        let id = RequestId::of(0, TAG_BATCHED, number, 0);
+        codec::encode_flagged(&mut frame, flags, id, &Message::Request(request));
+    }
+    batch::close(&mut frame, 0);
+    net.inject(OWNER, &name(GATEWAY.0), Role::Node, &frame);
+
+    let replies = net.take_replies();
+    let answers = codec::frames(&replies)
+        .flatten()
+        .find(|it| it.header.kind == codec::kind::BATCH);
+    let first = batch::frames(answers.unwrap().body)
+        .next()
+        .unwrap()
+        .unwrap();
+    let refusal = codec::decode(&params(), first.header.kind, first.body).unwrap();
+    assert!(
+        matches!(refusal, Message::Answer(Answer::Failed(it)) if it.code == FailureCode::Overloaded)
+    );
+    assert_eq!(value(&mut net, key).as_deref(), Some(&b"other"[..]));
+}
+
+#[test]
+fn a_batch_with_another_message_or_too_many_requests_closes_the_link() {
+    let (mut net, key) = ring(true, 0);
+    let get = Message::Request(Request::get(key));
+    for (closed, messages) in (1..).zip([vec![Message::Ping], vec![get; batch::REQUESTS_MAX + 1]]) {
+        let mut frame = Vec::new();
+        batch::begin(&mut frame, RequestId::default());
+        messages
+            .iter()
+            .for_each(|it| codec::encode(&mut frame, RequestId::default(), it));
+        batch::close(&mut frame, 0);
+        net.inject(OWNER, &name(GATEWAY.0), Role::Node, &frame);
+        assert_eq!(net.closed().len(), closed);
+    }
+}
