@@ -34,6 +34,10 @@ pub struct MailPort<M = Parcel> {
     streak: Cell<usize>,
     /// A copy of the waker in this core's [`SleepState`].
     waker: RefCell<Option<Waker>>,
+    /// The number of mails sent, each the mail of a turn.
+    sent: Cell<u64>,
+    /// The number of sleeping cores that a flush has woken.
+    wakes: Cell<u64>,
 }
 
 /// Mail that found both the ring and the overflow queue full.
@@ -110,13 +114,16 @@ impl<M> MailPort<M> {
     /// mail after [`MailPort::flush`].
     pub fn send(&self, to: u8, mail: M) -> Result<(), Undelivered<M>> {
         assert_ne!(to, self.core, "a core does not write to itself");
-        self.outboxes.borrow_mut()[usize::from(to)].push(mail)
+        self.outboxes.borrow_mut()[usize::from(to)].push(mail)?;
+        self.sent.set(self.sent.get() + 1);
+        Ok(())
     }
 
     /// Sends mail like [`MailPort::send`], but keeps it when there is no room.
     pub fn insist(&self, to: u8, mail: M) {
         let outbox = &mut self.outboxes.borrow_mut()[usize::from(to)];
         outbox.overflow.push_back(mail);
+        self.sent.set(self.sent.get() + 1);
     }
 
     /// Wakes the sleeping cores that got mail since the last flush. Call this once a turn.
@@ -134,8 +141,8 @@ impl<M> MailPort<M> {
         // this one sees that it sleeps.
         fence(Ordering::SeqCst);
         for (outbox, sleep_state) in outboxes.iter_mut().zip(self.sleep_states.iter()) {
-            if std::mem::take(&mut outbox.is_fresh) {
-                sleep_state.wake();
+            if std::mem::take(&mut outbox.is_fresh) && sleep_state.wake() {
+                self.wakes.set(self.wakes.get() + 1);
             }
         }
     }
@@ -228,6 +235,11 @@ impl<M> MailPort<M> {
             .sum()
     }
 
+    /// The numbers of mails that this core has sent, and of times that it woke another core for them.
+    pub(crate) fn counts(&self) -> (u64, u64) {
+        (self.sent.get(), self.wakes.get())
+    }
+
     fn new(core: u8, sleep_states: &Arc<[SleepState]>) -> Self {
         Self {
             core,
@@ -239,6 +251,8 @@ impl<M> MailPort<M> {
             sleep_states: Arc::clone(sleep_states),
             streak: Cell::new(0),
             waker: RefCell::new(None),
+            sent: Cell::new(0),
+            wakes: Cell::new(0),
         }
     }
 
@@ -270,17 +284,18 @@ impl<M> Drop for MailPort<M> {
 }
 
 impl SleepState {
-    /// Wakes the core if it sleeps. The caller has put a fence between this call and the change
-    /// that the core has to see.
-    fn wake(&self) {
+    /// Wakes the core if it sleeps, and returns whether it did. The caller has put a fence between
+    /// this call and the change that the core has to see.
+    fn wake(&self) -> bool {
         let is_asleep = self.is_asleep.load(Ordering::Relaxed);
         if !is_asleep || !self.is_asleep.swap(false, Ordering::AcqRel) {
-            return;
+            return false;
         }
         let waker = self.waker.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(waker) = waker.as_ref() {
             waker.wake_by_ref();
         }
+        true
     }
 
     fn set_awake(&self) {
@@ -429,7 +444,7 @@ mod tests {
         drop(b);
         a.send(1, 14).unwrap();
         a.flush();
-        assert_eq!(woken(), 0);
+        assert_eq!((woken(), a.counts()), (0, (5, 1)));
     }
 
     #[test]

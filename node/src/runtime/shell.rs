@@ -424,6 +424,11 @@ impl Shell {
         self.clock.read().mono
     }
 
+    /// The numbers of parcels that the core has sent, and of wakes for them.
+    pub(crate) fn mail_counts(&self) -> (u64, u64) {
+        self.mail.counts()
+    }
+
     /// Reads the state of the core.
     pub(crate) fn look<T>(&self, look: impl FnOnce(&Core) -> T) -> T {
         look(&self.core.borrow())

@@ -436,7 +436,7 @@ fn counters_of_copies() -> [Row; 7] {
 }
 
 #[rustfmt::skip]
-fn counters() -> [Row; 58] {
+fn counters() -> [Row; 60] {
     [
         ("api_connections", "Connections of clients accepted", None, |c| c.api.connections),
         ("resp_commands", "Commands of Redis clients", None, |c| c.api.commands),
@@ -459,6 +459,8 @@ fn counters() -> [Row; 58] {
         ("gateway_requests", "Requests sent to other nodes", None, |c| c.counters.gateway_requests),
         ("owner_requests", "Requests served for other nodes", None, |c| c.counters.owner_requests),
         ("mailbox_hops", "Requests handed to another core", None, |c| c.counters.mailbox_hops),
+        ("mailbox_parcels", "Parcels sent to another core, each with the mail of a turn", None, |c| c.mail.0),
+        ("mailbox_wakes", "Times that a core woke another one for its mail", None, |c| c.mail.1),
         ("failed_requests", "Requests that failed", None, |c| c.counters.failed_requests),
         ("disowned", "Nodes asked that did not own the key", None, |c| c.counters.disowned),
         ("owner_timeouts", "Owners that timed out", None, |c| c.counters.owner_timeouts),

@@ -223,6 +223,8 @@ pub(crate) struct CoreReport {
     /// Links open: accepted and dialled.
     pub(crate) links_open: (usize, usize),
     pub(crate) links: LinkReport,
+    /// Parcels sent to other cores, and wakes for them.
+    pub(crate) mail: (u64, u64),
 }
 
 /// A copy of `ApiCounts` for the admin thread.
@@ -302,6 +304,7 @@ impl CoreReport {
                 api: ApiReport::of(api),
                 links_open: links.open(),
                 links: LinkReport::of(&links.counts),
+                mail: shell.mail_counts(),
             }
         })
     }
