@@ -54,15 +54,23 @@ fn survey<D: Dialect>(
     setup: &D::Setup,
 ) -> Result<Option<(Vec<Target>, Homes)>, String> {
     let mut hosts = BTreeMap::<String, Served>::new();
+    // Each host is asked once, because it walks the whole ring for its answer.
+    let mut answers = BTreeMap::new();
     for target in known {
-        hosts.extend(ask::<D>(setup, target)?);
+        let told = ask::<D>(setup, target)?;
+        hosts.extend(told.iter().cloned());
+        answers.insert(&target.name, told);
     }
     let is_native = known.iter().any(|target| target.node.is_some());
     let targets = hosts.keys().map(|name| Target::parse(name, is_native));
     let targets: Vec<_> = targets.collect::<Result<_, _>>()?;
     for target in &targets {
-        let mut told = ask::<D>(setup, target)?.into_iter();
-        if told.any(|(name, slots)| hosts.get(&name) != Some(&slots)) {
+        let answer = answers.remove(&target.name);
+        let told = answer.map_or_else(|| ask::<D>(setup, target), Ok)?;
+        if told
+            .iter()
+            .any(|(name, slots)| hosts.get(name) != Some(slots))
+        {
             return Ok(None);
         }
     }
