@@ -76,9 +76,9 @@ disks:
 fuzz target="recovery" seconds="600":
     tests/fuzz/run {{ if target =~ '^[0-9]+$' { "recovery " + target } else { target + " " + seconds } }}
 
-# Carry out a scenario of bench/scenarios and write it to results/
-bench scenario="default":
-    cargo run --release --bin bench -- run {{scenario}}
+# Carry out a scenario of bench/scenarios and write it to results/ (--seconds, --only, --client)
+bench scenario="default" *options:
+    cargo run --release --bin bench -- run {{scenario}} {{options}}
 
 # The fastest chordite, into target/tuned (needs llvm-profdata)
 tuned:

@@ -19,6 +19,7 @@ pub mod report;
 pub mod run;
 pub mod scenario;
 pub mod subjects;
+mod valkey_benchmark;
 pub mod verdict;
 
 // The released paths of these modules.

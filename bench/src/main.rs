@@ -12,7 +12,7 @@ use bench::floors::disk::{self, DiskWork};
 use bench::floors::gateway_echo::End;
 use bench::floors::minimal_client::{self, Work};
 use bench::report::result::ResultFile;
-use bench::run::{self, RunOptions};
+use bench::run::{self, Client, RunOptions, Selection};
 use bench::{durable_floor, echo, gateway_echo, process, report, smoke, story};
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use harness::binaries::workspace_dir;
@@ -66,6 +66,16 @@ enum Command {
         /// this build divided by the cost in the other. A ratio above 1.03 misses the goal.
         #[arg(long, value_name = "DIR")]
         beside: Option<PathBuf>,
+        /// The program that sends the requests
+        ///
+        /// Loads that valkey-benchmark cannot send stay with loadgen, and loads with commands of
+        /// their own always need valkey-benchmark. The result names the client of each load.
+        #[arg(long, value_enum, default_value_t)]
+        client: Client,
+        /// Run only these loads or subjects, separated by commas; `lone-*` stands for all names that
+        /// begin so
+        #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+        only: Vec<String>,
         /// Exit with 1 if a goal is missed or was not measured
         #[arg(long)]
         check: bool,
@@ -222,6 +232,8 @@ fn carry_out(command: Command) -> Result<()> {
             seconds,
             build,
             beside,
+            client,
+            only,
             check,
         } => {
             let options = RunOptions {
@@ -233,11 +245,14 @@ fn carry_out(command: Command) -> Result<()> {
                 beside,
                 command: own_command(),
             };
+            let mut selection = Selection::default();
+            (selection.client, selection.only) = (client, only);
             if scenario == run::overlays::NAME {
-                ensure!(!check, "{scenario} takes only --out and --seconds");
+                let is_plain = !check && selection == Selection::default();
+                ensure!(is_plain, "{scenario} takes only --out and --seconds");
                 return run::overlays::run(&options);
             }
-            let (result, folder) = run::scenario(&scenario, &options)?;
+            let (result, folder) = run::selected(&scenario, &options, &selection)?;
             let results = workspace_dir().join("results");
             if folder.canonicalize()?.parent() == results.canonicalize().ok().as_deref() {
                 // The page of all results names the latest run of each scenario.

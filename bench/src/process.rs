@@ -124,6 +124,10 @@ impl Process {
         self.0.stdout()
     }
 
+    pub(crate) fn stderr(&self) -> String {
+        self.0.stderr()
+    }
+
     /// Removes the output files, once everything needed has been read.
     pub fn discard_output(&self) {
         self.0.discard_output();

@@ -1,6 +1,7 @@
 //! Renders one result, or two side by side, as Markdown that also lines up in a terminal, and
 //! writes the files of a result.
 
+pub(crate) mod costs;
 pub mod goal_bars;
 pub(crate) mod histograms;
 pub mod html;
@@ -19,6 +20,7 @@ use loadgen::report::stats::Spread;
 use loadgen::report::table::Page;
 
 use crate::measure::Measure;
+use crate::report::costs::Costs;
 use crate::report::histograms::Latency;
 use crate::report::result::{GoalOutcome, Measurement, ResultFile};
 use crate::report::table::{Table, figure};
@@ -30,13 +32,14 @@ use crate::report::table::{Table, figure};
 pub fn write(result: &ResultFile, turns: &Path, folder: &Path) -> Result<()> {
     result.write(folder)?;
     let latencies = histograms::read(result, folder)?;
+    let costs = Costs::read(folder)?;
     fs::write(
         folder.join("README.md"),
-        page(result) + &bars(result, &latencies),
+        page_with(result, &costs) + &bars(result, &latencies),
     )?;
     fs::write(
         folder.join(HTML_FILE),
-        html::page(result, &latencies, turns)?,
+        html::page(result, &costs, &latencies, turns)?,
     )?;
     Ok(())
 }
@@ -47,7 +50,8 @@ pub fn write(result: &ResultFile, turns: &Path, folder: &Path) -> Result<()> {
 /// # Errors
 /// If a histogram log is damaged.
 pub fn full_page(result: &ResultFile, folder: &Path) -> Result<String> {
-    Ok(page(result) + &bars(result, &histograms::read(result, folder)?))
+    let page = page_with(result, &Costs::read(folder)?);
+    Ok(page + &bars(result, &histograms::read(result, folder)?))
 }
 
 /// The histograms of latency and hops as the load generator prints them, and their percentiles.
@@ -79,6 +83,10 @@ fn bars(result: &ResultFile, latencies: &[Latency]) -> String {
 /// One result: its origin, goals and figures.
 #[must_use]
 pub fn page(result: &ResultFile) -> String {
+    page_with(result, &Costs::default())
+}
+
+fn page_with(result: &ResultFile, costs: &Costs) -> String {
     let mut page = head(result);
     for line in &result.subjects {
         let _ = writeln!(page, "- {line}");
@@ -88,6 +96,9 @@ pub fn page(result: &ResultFile) -> String {
     }
     if !result.goals.is_empty() {
         let _ = write!(page, "\n## Goals\n\n{}", goals(&result.goals));
+    }
+    for (title, table) in costs.tables(result) {
+        let _ = write!(page, "\n## {title}\n\n{table}");
     }
     let _ = write!(
         page,

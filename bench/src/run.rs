@@ -1,40 +1,37 @@
 //! Runs a scenario: starts its subjects, lets them take turns and writes the result.
-//!
-//! In every round each load runs on one subject after the other, so that the two sides of a ratio
-//! are measured seconds apart. Every second round goes through the subjects backwards, so that none
-//! is always first.
 
+mod benchmarked;
+mod clients;
 pub(crate) mod etcd;
 pub mod failover;
 pub mod forecast;
 pub mod log_watch;
+mod meter;
 pub mod overlays;
+mod round;
 pub mod smoke;
 pub mod stall;
 pub mod steps;
 pub mod turn;
 pub mod watch;
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use harness::binaries::workspace_dir;
 use harness::machine::Machine;
-use loadgen::report::{SUMMARY_FILE, Summary};
 use time::UtcDateTime;
 use time::format_description::well_known::Rfc3339;
 
+pub use self::clients::Client;
+use self::round::{Plan, Round};
 use crate::binaries::Binaries;
-use crate::measure::{self, Figures, Measure};
 use crate::process;
 use crate::report;
 use crate::report::result::{ResultFile, Rounds, SCHEMA};
-use crate::run::steps::Steps;
-use crate::run::turn::{Findings, Given, Turns};
-use crate::scenario::{Cell, Load, Scenario, Subject, built_in};
-use crate::subjects::subject::{self, Running};
+use crate::scenario::extras::Extras;
+use crate::scenario::{Cell, Scenario, built_in};
 
 /// Changes to a scenario from the command line.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -56,6 +53,16 @@ pub struct RunOptions {
     pub command: String,
 }
 
+/// The part of a scenario that runs, and its client.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Selection {
+    pub client: Client,
+    /// Names of loads and subjects; empty: all. The result of a part does not go to `results/`
+    /// unless [`RunOptions::out`] says so.
+    pub only: Vec<String>,
+}
+
 impl RunOptions {
     fn parent(&self, binaries: &Binaries) -> PathBuf {
         match &self.out {
@@ -71,31 +78,40 @@ impl RunOptions {
 /// Runs the scenario `name`, or the one in the file of that name. Returns the result and the folder
 /// that holds it. Fails if a process fails or an answer is wrong.
 pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf)> {
+    selected(name, options, &Selection::default())
+}
+
+/// Like [`scenario`], for a part of the scenario or with another client.
+pub fn selected(
+    name: &str,
+    options: &RunOptions,
+    selection: &Selection,
+) -> Result<(ResultFile, PathBuf)> {
+    ensure!(
+        ![etcd::NAME, failover::NAME].contains(&name) || *selection == Selection::default(),
+        "{name} takes neither --client nor --only"
+    );
     if name == etcd::NAME {
         return etcd::run(options);
     }
     if name == failover::NAME {
         return failover::run(options);
     }
-    let mut scenario = load_scenario(name)?;
-    scenario.rounds = options.rounds.unwrap_or(scenario.rounds);
-    scenario.seconds = options.seconds.unwrap_or(scenario.seconds);
-    if let Some(build) = &options.beside {
-        scenario.put_beside(build);
-    }
-    for subject in &mut scenario.subject {
-        subject.build = subject.build.take().or_else(|| options.build.clone());
-    }
+    let mut rounds = Rounds::default();
+    let plan = plan(name, options, selection, &mut rounds)?;
+    let scenario = &plan.scenario;
     let binaries = Binaries::ready()?;
     let revision = binaries.revision();
     let started = UtcDateTime::now().truncate_to_second();
-    let parent = options.parent(&binaries);
+    let parent = match options.out.is_none() && !selection.only.is_empty() {
+        true => binaries.results(),
+        false => options.parent(&binaries),
+    };
     // The work folder holds private keys and logs, which do not belong in a result.
     let work = work_folder(&binaries, &parent, "run-")?;
     let files = work.path().join("runs");
-    let rounds = Round::all(&scenario, &binaries, work.path(), &files);
-    let rounds = match rounds {
-        Ok(rounds) => rounds,
+    let (rounds, costs) = match Round::all(&plan, rounds, &binaries, work.path(), &files) {
+        Ok(found) => found,
         Err(error) => return Err(error.context(kept(work))),
     };
     let date = started.date().to_string();
@@ -114,7 +130,7 @@ pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf
         build: options.build.clone(),
         machine: Machine::here(),
         measurements: rounds.measurements(),
-        goals: rounds.outcomes(&scenario),
+        goals: rounds.outcomes(scenario),
         notes: rounds.notes().to_vec(),
         subjects: rounds.subjects().to_vec(),
         skipped: rounds.skipped(),
@@ -125,226 +141,44 @@ pub fn scenario(name: &str, options: &RunOptions) -> Result<(ResultFile, PathBuf
         folders.collect()
     };
     report::histograms::keep(&mut result, turns, &folder)?;
+    costs.write(&folder)?;
     report::write(&result, &files, &folder)?;
     Ok((result, folder))
+}
+
+/// Reads a scenario and applies the command line. Tells `rounds` the clients of the loads.
+fn plan(
+    name: &str,
+    options: &RunOptions,
+    selection: &Selection,
+    rounds: &mut Rounds,
+) -> Result<Plan> {
+    let (mut scenario, extras) = load_scenario(name)?;
+    if !selection.only.is_empty() {
+        scenario.keep_only(&selection.only).context("--only")?;
+        ensure!(
+            !scenario.load.is_empty(),
+            "--only: none of these subjects takes one of these loads"
+        );
+    }
+    scenario.rounds = options.rounds.unwrap_or(scenario.rounds);
+    scenario.seconds = options.seconds.unwrap_or(scenario.seconds);
+    if let Some(build) = &options.beside {
+        scenario.put_beside(build);
+    }
+    for subject in &mut scenario.subject {
+        subject.build = subject.build.take().or_else(|| options.build.clone());
+    }
+    Ok(Plan {
+        benchmarked: clients::benchmarked_loads(&scenario, &extras, selection.client, rounds)?,
+        scenario,
+        extras,
+    })
 }
 
 /// Names of the built-in scenarios.
 pub fn stored() -> Result<Vec<String>> {
     Ok(built_in::names())
-}
-
-/// The state of a running scenario.
-struct Round<'a> {
-    turns: Turns<'a>,
-    work: &'a Path,
-    files: &'a Path,
-    running: BTreeMap<&'a str, Running>,
-    starts: u32,
-    taken: u64,
-    rounds: Rounds,
-}
-
-impl<'a> Round<'a> {
-    fn all(
-        scenario: &'a Scenario,
-        binaries: &'a Binaries,
-        work: &'a Path,
-        files: &'a Path,
-    ) -> Result<Rounds> {
-        let mut round = Self {
-            turns: Turns { binaries, scenario },
-            work,
-            files,
-            running: BTreeMap::new(),
-            starts: 0,
-            taken: 0,
-            rounds: Rounds::default(),
-        };
-        let per_round = scenario
-            .load
-            .iter()
-            .map(|load| scenario.subjects_of(load).count());
-        let turns = per_round.sum::<usize>() as u64 * u64::from(scenario.rounds);
-        let steps = Steps::new(turns + scenario.subject.len() as u64);
-        for subject in &scenario.subject {
-            if let Some(reason) = subject::absence(subject) {
-                steps.next(format!("left out: {reason}"));
-                round.rounds.skip(&subject.name, reason);
-            }
-        }
-        for subject in scenario.subject.iter().filter(|subject| !subject.fresh) {
-            if round.rounds.is_skipped(&subject.name) {
-                continue;
-            }
-            steps.next(format!("start {}", subject.name));
-            let running = round.start(subject)?;
-            round.prepare(subject, &running)?;
-            round.running.insert(&subject.name, running);
-        }
-        for number in 1..=scenario.rounds {
-            round.one(number, &steps)?;
-        }
-        for (name, running) in std::mem::take(&mut round.running) {
-            running.stop().with_context(|| format!("stop {name}"))?;
-        }
-        Ok(round.rounds)
-    }
-
-    fn one(&mut self, number: u32, steps: &Steps) -> Result<()> {
-        let scenario = self.turns.scenario;
-        let mut found_before: BTreeMap<Cell, Figures> = BTreeMap::new();
-        for load in &scenario.load {
-            let mut subjects: Vec<&'a Subject> = scenario.subjects_of(load).collect();
-            subjects.retain(|subject| !self.rounds.is_skipped(&subject.name));
-            if number.is_multiple_of(2) {
-                subjects.reverse();
-            }
-            for subject in subjects {
-                let cell = Cell {
-                    subject: subject.name.clone(),
-                    load: load.name.clone(),
-                };
-                steps.next(format!("round {number}: {} at {}", subject.name, load.name));
-                let folder = self.files.join(cell.folder(number));
-                self.taken += 1;
-                let given = Given {
-                    turn: self.taken,
-                    rate: rate_of(&cell, load, &found_before)?,
-                    batch: batch_of(load, &found_before)?,
-                };
-                let turn = self.turn(subject, load, given, &folder);
-                let found = turn.with_context(|| format!("{} at {}", subject.name, load.name))?;
-                self.rounds.add(&cell, &found.figures);
-                self.add_kinds(&cell, &folder)?;
-                found_before.insert(cell.clone(), found.figures);
-                for reason in found.limits {
-                    self.rounds.note(&cell, number, reason);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds the percentiles of those kinds of request that goals name.
-    fn add_kinds(&mut self, cell: &Cell, folder: &Path) -> Result<()> {
-        for (part, kind) in self.turns.scenario.kinds_of(cell) {
-            let summary = Summary::read(&folder.join(SUMMARY_FILE))?;
-            if let Some(found) = summary.operations.iter().find(|it| it.kind == kind) {
-                self.rounds.add(part, &measure::percentiles(&found.latency));
-            }
-        }
-        Ok(())
-    }
-
-    fn turn(
-        &mut self,
-        subject: &'a Subject,
-        load: &Load,
-        given: Given,
-        files: &Path,
-    ) -> Result<Findings> {
-        if let Some(running) = self.running.get_mut(subject.name.as_str()) {
-            return self.turns.take(running, load, given, files);
-        }
-        let mut running = self.start(subject)?;
-        if load.is_preloaded() {
-            self.write_keys(subject, &running, load)?;
-        }
-        let mut found = self.turns.take(&mut running, load, given, files)?;
-        match (running.stop(), load.flood) {
-            // A node that the flood has broken may not stop gracefully either. Record this as a
-            // finding.
-            (Err(error), Some(_)) => found.limits.push(format!("{error:#}")),
-            (stopped, _) => stopped?,
-        }
-        self.clear(subject)?;
-        Ok(found)
-    }
-
-    fn start(&mut self, subject: &Subject) -> Result<Running> {
-        self.starts += 1;
-        let folder = self.folder_of(subject);
-        let core = self.turns.scenario.server_core;
-        let running = Running::start(self.turns.binaries, &folder, subject, core)
-            .with_context(|| format!("start {}", subject.name))?;
-        self.rounds.describe(running.about());
-        Ok(running)
-    }
-
-    /// The folder of the subject's last start.
-    fn folder_of(&self, subject: &Subject) -> PathBuf {
-        self.work.join(format!("{}-{}", subject.name, self.starts))
-    }
-
-    /// Removes the files of a stopped subject, because the logs of many turns would fill the disk.
-    fn clear(&self, subject: &Subject) -> Result<()> {
-        Ok(fs::remove_dir_all(self.folder_of(subject))?)
-    }
-
-    /// Writes the keys that the loads of `subject` read, each set of keys once.
-    fn prepare(&self, subject: &Subject, running: &Running) -> Result<()> {
-        let scenario = self.turns.scenario;
-        let mut written = Vec::new();
-        for load in &scenario.load {
-            let taken = scenario
-                .subjects_of(load)
-                .any(|other| other.name == subject.name);
-            let keys = (load.keys, load.value_bytes);
-            if !taken || !load.is_preloaded() || written.contains(&keys) {
-                continue;
-            }
-            self.write_keys(subject, running, load)?;
-            written.push(keys);
-        }
-        Ok(())
-    }
-
-    fn write_keys(&self, subject: &Subject, running: &Running, load: &Load) -> Result<()> {
-        if !subject.kind.has_store() {
-            return Ok(());
-        }
-        let folder = format!("preload-{}-{}", subject.name, load.name);
-        self.turns
-            .preload(running, load, &self.work.join(folder))
-            .with_context(|| format!("preload of {}", subject.name))
-    }
-}
-
-/// The rate of an open loop: fixed, or from the rate that another load reached in this round.
-fn rate_of(cell: &Cell, load: &Load, found: &BTreeMap<Cell, Figures>) -> Result<Option<f64>> {
-    let Some((other, times)) = load.relative_rate() else {
-        return Ok(load.rate);
-    };
-    let other_cell = Cell {
-        subject: cell.subject.clone(),
-        load: other.clone(),
-    };
-    let figures = found.get(&other_cell);
-    let reached = figures.and_then(|figures| figures.get(&Measure::Rate));
-    ensure!(
-        reached.is_some(),
-        "load {other} must come before {}",
-        load.name
-    );
-    Ok(reached.map(|rate| rate * times))
-}
-
-/// Records in a batch of a disk load: fixed, or the mean of another cell in this round.
-fn batch_of(load: &Load, found: &BTreeMap<Cell, Figures>) -> Result<Option<u32>> {
-    let Some(other) = &load.batch_of else {
-        return Ok(load.batch);
-    };
-    let figures = found.get(other);
-    let mean = figures.and_then(|figures| figures.get(&Measure::RecordsPerBatch));
-    let Some(mean) = mean else {
-        bail!(
-            "{} reported no batch size before {}",
-            String::from(other.clone()),
-            load.name
-        );
-    };
-    Ok(Some(mean.round().max(1.0) as u32))
 }
 
 /// Creates a folder for private keys, data and logs of processes; dropping it removes it. It lies
@@ -366,7 +200,7 @@ pub(crate) fn work_folder(
     Ok(folder)
 }
 
-pub(crate) fn load_scenario(name: &str) -> Result<Scenario> {
+pub(crate) fn load_scenario(name: &str) -> Result<(Scenario, Extras)> {
     let text = match built_in::text(name) {
         Some(text) => text.to_owned(),
         None => input::text(&scenario_file(name)).with_context(|| {
@@ -374,7 +208,7 @@ pub(crate) fn load_scenario(name: &str) -> Result<Scenario> {
             format!("cannot read scenario {name} (available: {names}, etcd, failover, overlays)")
         })?,
     };
-    Scenario::parse(&text).with_context(|| name.to_owned())
+    Scenario::parse_with_extras(&text).with_context(|| name.to_owned())
 }
 
 /// A plain name that is not built in may still be a new file of a checkout.
@@ -418,35 +252,5 @@ mod tests {
         for path in ["a.toml", "A.TOML", "./a.txt", "/dev/stdin"] {
             assert_eq!(scenario_file(path), Path::new(path));
         }
-    }
-
-    #[test]
-    fn half_of_is_rate_of_times_a_half() {
-        let load: Load = toml::from_str("name = 'tail'\nhalf_of = 'max'").unwrap();
-        assert_eq!(load.relative_rate(), Some((&"max".to_owned(), 0.5)));
-    }
-
-    #[test]
-    fn rate_of_needs_the_other_load_first() {
-        let load = "name = \"tail\"\nrate_of = \"max\"\nrate_times = 0.5";
-        let load: Load = toml::from_str(load).unwrap();
-        let cell = |name: &str| Cell::try_from(name.to_owned()).unwrap();
-        assert!(rate_of(&cell("node/tail"), &load, &BTreeMap::new()).is_err());
-        let at = |rate| Figures::from([(Measure::Rate, rate)]);
-        let found = BTreeMap::from([(cell("node/max"), at(9_000.0)), (cell("echo/max"), at(1.0))]);
-        let rate = rate_of(&cell("node/tail"), &load, &found).unwrap();
-        assert_eq!(rate, Some(4_500.0));
-    }
-
-    #[test]
-    fn batches_are_as_large_as_those_before_on_average() {
-        let load: Load = toml::from_str("name = \"raw\"\nbatch_of = \"node/put\"").unwrap();
-        assert!(batch_of(&load, &BTreeMap::new()).is_err());
-        let cell = Cell::try_from("node/put".to_owned()).unwrap();
-        let of = |mean| {
-            let figures = Figures::from([(Measure::RecordsPerBatch, mean)]);
-            batch_of(&load, &BTreeMap::from([(cell.clone(), figures)])).unwrap()
-        };
-        assert_eq!((of(0.2), of(36.6)), (Some(1), Some(37)));
     }
 }

@@ -10,9 +10,13 @@
 //! seconds = 3.0                  # length of one turn
 //! server_core = 0                # core of all server processes; left out: the kernel chooses
 //! generator_core = 1             # core of the load generator; left out: the kernel chooses
+//! costs = false                  # true: count mails, wakes, packets, syncs and memory of rings,
+//!                                # while idle and under `resp` loads
 //!
 //! [[subject]]
 //! name = "node"
+//! group = ""                     # a group takes all its rounds and stops before the next starts
+//! unpinned = false               # true: `server_core` does not apply
 //! kind = "ring"                  # `ring` (chordite dev), `echo` (the floor, bench echo), `disk`
 //!                                # (the disk's own limit, bench disk), `valkey`, `redis`, `memcached`
 //!                                # (left out if they are not installed); the floors
@@ -25,7 +29,7 @@
 //!                                # other programs: `--key value`
 //! nodes = 1                      # valkey: primaries. The following fields are only for a ring
 //! build = "../old/target/release" # folder with another `chordite` than the run's
-//! shards = 1                     # 0: the node's own default
+//! shards = 1                     # 0: left to `settings`, such as `shards = "cores"`
 //! apart = false                  # true: each node is alone in a ring of its own
 //! fresh = false                  # true: a new ring for every turn instead of one for all rounds
 //! descriptors = 1024             # limit of each node; left out: the system's limit
@@ -48,12 +52,17 @@
 //! through = "all"                # nodes that receive requests: `all`, `first`, `gateway`, or the
 //!                                # `owner` of the key (native, resp)
 //! connections = 50               # total over all these nodes
+//! per_shard = false              # true: so many connections for each shard of each node
 //! depth = 1                      # requests in flight on each connection
 //! threads = 1                    # of the generator
 //! keys = 10000
 //! value_bytes = 64               # also the size of an echoed frame
 //! puts = 0.0                     # share of writes
 //! incr = false                   # resp: only INCR, in place of reads and writes
+//! commands = ["MULTI", "INCR a:__rand_int__", "EXEC"] # resp: one request, in place of reads and
+//!                                # writes. valkey-benchmark sends it to one node, and fills in its
+//!                                # placeholders. `__remote__` is a hash tag of another node's slot
+//! script = "return 1"            # loaded before a turn; `__script__` in a command is its digest
 //! confirm = "turn"               # DHT API: one read confirms all writes sent together; or `each`
 //! lookups = 0.0                  # share of owner lookups (native)
 //! lookup_mode = "cached"         # `cached`, `recursive`, `iterative`, or several with commas
@@ -92,7 +101,9 @@ use crate::verdict::Bound;
 
 mod beside;
 pub(crate) mod built_in;
+pub(crate) mod extras;
 mod load;
+mod only;
 
 pub use load::{Confirm, Distribution, GeneratorKind, Load, LoadKind, Protocol, Through};
 
@@ -263,10 +274,14 @@ impl From<Cell> for String {
 impl Scenario {
     /// Parses and checks the text of a scenario file.
     pub fn parse(text: &str) -> Result<Self, ScenarioError> {
-        let mut scenario: Self = toml::from_str(text)?;
+        Ok(Self::parse_with_extras(text)?.0)
+    }
+
+    pub(crate) fn parse_with_extras(text: &str) -> Result<(Self, extras::Extras), ScenarioError> {
+        let (mut scenario, extras) = extras::split(text)?;
         scenario.spread_goals();
         scenario.check()?;
-        Ok(scenario)
+        Ok((scenario, extras))
     }
 
     /// The subjects that take turns at `load`.

@@ -9,6 +9,7 @@ use loadgen::report::plot::Series;
 use loadgen::report::{SUMMARY_FILE, Summary};
 
 use crate::report;
+use crate::report::costs::Costs;
 use crate::report::histograms::{self, Latency};
 use crate::report::result::ResultFile;
 
@@ -19,12 +20,26 @@ use crate::report::result::ResultFile;
 /// # Errors
 /// If a file is damaged, or a plot cannot be drawn.
 pub fn render(result: &ResultFile, turns: &Path) -> Result<String> {
-    page(result, &histograms::read(result, turns)?, turns)
+    page(
+        result,
+        &Costs::read(turns)?,
+        &histograms::read(result, turns)?,
+        turns,
+    )
 }
 
-pub(super) fn page(result: &ResultFile, latencies: &[Latency], turns: &Path) -> Result<String> {
+pub(super) fn page(
+    result: &ResultFile,
+    costs: &Costs,
+    latencies: &[Latency],
+    turns: &Path,
+) -> Result<String> {
     let mut page = Document::new(&format!("Scenario {}", result.name));
     verdict(&mut page, result);
+    for (title, table) in costs.tables(result) {
+        page.element("h2", title);
+        page.table(&table.rows);
+    }
     if !latencies.is_empty() {
         page.element("h2", "Latency, all rounds merged");
         page.table(&html::percentile_rows(

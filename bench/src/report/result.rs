@@ -46,7 +46,7 @@ pub struct ResultFile {
     /// earlier builds lack this field.
     #[serde(default)]
     pub subjects: Vec<String>,
-    /// The subjects that were left out on this machine, each with its reason.
+    /// The subjects and loads that were left out on this machine, each with its reason.
     #[serde(default)]
     pub skipped: Vec<String>,
     /// Results of earlier builds lack this field.
@@ -110,6 +110,7 @@ pub struct Rounds {
     notes: Vec<Note>,
     subjects: Vec<String>,
     skipped: BTreeMap<String, String>,
+    skipped_loads: BTreeMap<String, String>,
 }
 
 impl Rounds {
@@ -152,10 +153,21 @@ impl Rounds {
         self.skipped.contains_key(name)
     }
 
-    /// The reasons for all subjects that are left out.
+    /// Records why the load `name` is left out.
+    pub(crate) fn skip_load(&mut self, name: &str, reason: String) {
+        self.skipped_loads.insert(name.to_owned(), reason);
+    }
+
+    /// Whether the subject or the load of `cell` is left out.
+    pub(crate) fn leaves_out(&self, cell: &Cell) -> bool {
+        self.is_skipped(&cell.subject) || self.skipped_loads.contains_key(&cell.load)
+    }
+
+    /// The reasons for all subjects and loads that are left out.
     #[must_use]
     pub fn skipped(&self) -> Vec<String> {
-        self.skipped.values().cloned().collect()
+        let reasons = self.skipped.values().chain(self.skipped_loads.values());
+        reasons.cloned().collect()
     }
 
     /// All figures of one measure of one cell, in the order of the rounds.
@@ -196,7 +208,7 @@ impl Rounds {
         };
         let bound = goal.bound();
         let mut cells = std::iter::once(&goal.of).chain(&goal.over);
-        let without = match cells.any(|cell| self.is_skipped(&cell.subject)) {
+        let without = match cells.any(|cell| self.leaves_out(cell)) {
             true => Verdict::Skipped,
             false => Verdict::Unmeasured,
         };
@@ -334,7 +346,10 @@ mod tests {
         rounds.skip("redis", "redis is not installed".to_owned());
         let outcome = rounds.judge(&goal("over = \"redis/get\"\nat_least = 1.0"));
         assert_eq!(outcome.verdict, Some(Verdict::Skipped));
-        assert_eq!(rounds.skipped(), ["redis is not installed"]);
+        rounds.skip_load("multi", "no client".to_owned());
+        let outcome = rounds.judge(&goal("over = \"echo/multi\"\nat_least = 1.0"));
+        assert_eq!(outcome.verdict, Some(Verdict::Skipped));
+        assert_eq!(rounds.skipped(), ["redis is not installed", "no client"]);
     }
 
     #[test]

@@ -49,7 +49,7 @@ fn read(results: &Path) -> Result<Vec<Tale>> {
     let mut goals = BTreeMap::new();
     let mut scenarios = vec![(run::failover::NAME.to_owned(), run::failover::goals()?)];
     for name in run::stored()? {
-        let goals = run::load_scenario(&name)?.goal;
+        let goals = run::load_scenario(&name)?.0.goal;
         scenarios.push((name, goals));
     }
     for (name, of_scenario) in scenarios {

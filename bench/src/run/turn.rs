@@ -45,6 +45,17 @@ pub struct Findings {
     pub limits: Vec<String>,
 }
 
+impl Findings {
+    /// Adds a note if the machine stood still for a share of the turn that matters.
+    pub(super) fn note_stalls(&mut self, share: f64) {
+        if share >= STALLED_MIN {
+            let stalled = share * 100.0;
+            let reason = format!("the whole machine stood still for {stalled:.0} % of the time");
+            self.limits.push(reason);
+        }
+    }
+}
+
 impl From<Figures> for Findings {
     fn from(figures: Figures) -> Self {
         Self {
@@ -66,12 +77,7 @@ impl Turns<'_> {
     ) -> Result<Findings> {
         let stalls = StallWatch::start();
         let mut findings = self.measure(running, load, given, folder)?;
-        let stalled = stalls.share();
-        if stalled >= STALLED_MIN {
-            let stalled = stalled * 100.0;
-            let reason = format!("the whole machine stood still for {stalled:.0} % of the time");
-            findings.limits.push(reason);
-        }
+        findings.note_stalls(stalls.share());
         Ok(findings)
     }
 

@@ -21,7 +21,7 @@ impl Scenario {
                 continue;
             }
             let name = std::mem::take(&mut twin.name);
-            twin.name = format!("{name}-beside");
+            twin.name = format!("{name}{SUFFIX}");
             twin.build = Some(build.to_owned());
             for load in &mut self.load {
                 let is_named = load.subjects.contains(&name);
@@ -60,6 +60,9 @@ fn comparison(load: &Load, subject: &str, twin: &str) -> Option<Goal> {
         at_least: None,
     })
 }
+
+/// The end of a twin's name.
+pub(super) const SUFFIX: &str = "-beside";
 
 /// This build may cost at most this many times as much as the other one.
 const RATIO_MAX: f64 = 1.03;

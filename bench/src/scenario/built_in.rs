@@ -31,6 +31,7 @@ const ALL: &[(&str, &str)] = scenarios![
     "redis_log",
     "repair",
     "replicated",
+    "scale",
     "sizes",
     "tls",
     "training",

@@ -119,8 +119,14 @@ impl Ring {
         for (key, value) in &options.settings {
             dev = dev.args(["--set".to_owned(), format!("{key}={value}")]);
         }
+        let mut within = START_WITHIN;
+        if options.nodes > NODES_IN_TIME {
+            let timeout = START_OF_NODE * options.nodes.into();
+            dev = dev.args(["--timeout".to_owned(), format!("{}s", timeout.as_secs())]);
+            within += timeout;
+        }
         let mut dev = dev.spawn(folder, "dev")?;
-        let said = dev.wait_for("`ready`", START_WITHIN, |said| {
+        let said = dev.wait_for("`ready`", within, |said| {
             let ready = said.lines().any(|line| line.trim() == "ready");
             ready.then(|| said.to_owned())
         })?;
@@ -398,6 +404,13 @@ fn parse_node(line: &str) -> Option<RingNode> {
 }
 
 const START_WITHIN: Duration = Duration::from_secs(90);
+
+/// The default timeout of `chordite dev` is enough for so many nodes, also on two busy cores.
+const NODES_IN_TIME: u16 = 10;
+
+/// Time for each node of a larger ring to become ready.
+const START_OF_NODE: Duration = Duration::from_secs(6);
+
 const STOP_WITHIN: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

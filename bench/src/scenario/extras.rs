@@ -1,0 +1,138 @@
+//! The fields of a scenario file that [`Scenario`] and its parts cannot hold, because released
+//! structs get no new fields. The documentation of `scenario` explains them with the others.
+
+use serde::Deserialize;
+use toml::de::{DeTable, DeValue, Deserializer, Error};
+
+use super::{Load, Scenario, Subject};
+
+#[derive(Clone, PartialEq, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Extras {
+    /// Whether the result counts mails, wakes, packets and syncs.
+    pub(crate) costs: bool,
+    subject: Vec<SubjectExtras>,
+    load: Vec<LoadExtras>,
+}
+
+#[derive(Clone, PartialEq, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct SubjectExtras {
+    name: String,
+    /// Only the subjects of one group run at the same time.
+    pub(crate) group: String,
+    /// The subject may use all cores, whatever `server_core` says.
+    pub(crate) unpinned: bool,
+}
+
+#[derive(Clone, PartialEq, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct LoadExtras {
+    name: String,
+    /// The commands of one request, in place of reads and writes.
+    pub(crate) commands: Vec<String>,
+    /// Lua that the server loads before a turn.
+    pub(crate) script: Option<String>,
+    /// `connections` is the number for each shard of a ring.
+    per_shard: bool,
+}
+
+impl Extras {
+    pub(crate) fn of_subject(&self, subject: &Subject) -> SubjectExtras {
+        let named = |name: &str| self.subject.iter().find(|it| it.name == name);
+        let of_twin = || named(subject.name.strip_suffix(super::beside::SUFFIX)?);
+        let found = named(&subject.name).or_else(of_twin);
+        found.cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn of_load(&self, load: &Load) -> LoadExtras {
+        let found = self.load.iter().find(|it| it.name == load.name);
+        found.cloned().unwrap_or_default()
+    }
+
+    /// The load with the number of connections that `subject` gets.
+    pub(crate) fn sized(&self, load: &Load, subject: &Subject) -> Load {
+        let mut sized = load.clone();
+        if self.of_load(load).per_shard {
+            let shards = u32::from(subject.nodes) * u32::from(subject.shards.max(1));
+            sized.connections = load.connections.saturating_mul(shards);
+        }
+        sized
+    }
+}
+
+/// Reads both parts of a file. An error names its line.
+pub(super) fn split(text: &str) -> Result<(Scenario, Extras), Error> {
+    let mut file = DeTable::parse(text)?;
+    let top = file.get_mut();
+    top.remove("costs");
+    remove_in_each(top, "subject", &["group", "unpinned"]);
+    remove_in_each(top, "load", &["commands", "script", "per_shard"]);
+    let scenario = Scenario::deserialize(Deserializer::from(file)).map_err(|mut error| {
+        error.set_input(Some(text));
+        error
+    })?;
+    Ok((scenario, toml::from_str(text)?))
+}
+
+fn remove_in_each(top: &mut DeTable<'_>, list: &str, keys: &[&str]) {
+    let Some(DeValue::Array(items)) = top.get_mut(list).map(toml::Spanned::get_mut) else {
+        return;
+    };
+    for item in items.iter_mut() {
+        if let DeValue::Table(table) = item.get_mut() {
+            for key in keys {
+                table.remove(*key);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE: &str = r#"
+        name = "x"
+        about = "y"
+        costs = true
+        [[subject]]
+        name = "wide"
+        kind = "ring"
+        nodes = 3
+        shards = 8
+        group = "a"
+        unpinned = true
+        [[load]]
+        name = "each"
+        connections = 2
+        per_shard = true
+        [[load]]
+        name = "total"
+        connections = 2
+        commands = ["PING"]
+    "#;
+
+    #[test]
+    fn only_a_load_per_shard_grows_with_the_ring() {
+        let (scenario, extras) = split(FILE).unwrap();
+        let sized = |load| extras.sized(load, &scenario.subject[0]).connections;
+        assert_eq!(Vec::from_iter(scenario.load.iter().map(sized)), [48, 2]);
+        assert_eq!(extras.of_load(&scenario.load[1]).commands, ["PING"]);
+        assert!(extras.costs);
+    }
+
+    #[test]
+    fn a_twin_has_the_extras_of_its_ring() {
+        let (mut scenario, extras) = split(FILE).unwrap();
+        scenario.put_beside("/other".as_ref());
+        let twin = extras.of_subject(&scenario.subject[1]);
+        assert_eq!((twin.group.as_str(), twin.unpinned), ("a", true));
+    }
+
+    #[test]
+    fn a_field_of_the_wrong_type_or_table_is_an_error() {
+        assert!(split(&FILE.replace("unpinned = true", "unpinned = 1")).is_err());
+        assert!(split(&FILE.replace("unpinned", "per_shard")).is_err());
+    }
+}
