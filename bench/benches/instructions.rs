@@ -13,15 +13,19 @@ use node::engine::shard::{Shard, ShardConfig};
 use node::engine::store::record::Record;
 use node::engine::wal::settings::LogConfig;
 use proto::key::Key;
+use proto::message::Request;
 use proto::resp::{self, Parse, Words};
 use proto::time::Now;
 use proto::version::Version;
 
+#[path = "shared/cores.rs"]
+mod cores;
 #[path = "shared/disk.rs"]
 mod disk;
 #[path = "shared/ring.rs"]
 mod ring;
 
+use self::cores::Cores;
 use self::disk::{Disk, log_config};
 
 /// The same allocator as in the node.
@@ -37,7 +41,7 @@ struct Path {
     run: fn(u64),
 }
 
-const PATHS: [Path; 6] = [
+const PATHS: [Path; 8] = [
     Path {
         name: "read a command",
         bound: 152,
@@ -57,6 +61,16 @@ const PATHS: [Path; 6] = [
         name: "put with a log",
         bound: 1410,
         run: put_logged,
+    },
+    Path {
+        name: "get across cores",
+        bound: 2_000,
+        run: |rounds| across_cores(rounds, Request::get),
+    },
+    Path {
+        name: "put across cores",
+        bound: 3_000,
+        run: |rounds| across_cores(rounds, put_request),
     },
     Path {
         name: "replicated put",
@@ -155,6 +169,23 @@ fn put(rounds: u64) {
 fn put_logged(rounds: u64) {
     let (mut shard, mut disk) = filled(Some(log_config()));
     (0..rounds).for_each(|round| write(&mut shard, &mut disk, 2 + round));
+}
+
+/// Sends requests to the first core of a node for keys of the second. The count has both cores.
+fn across_cores(rounds: u64, request: impl Fn(Key) -> Request<&'static [u8]>) {
+    let mut node = Cores::new(SHARD);
+    let keys = (0..).map(key).filter(Cores::is_across);
+    let keys: Vec<_> = keys.take(REQUESTS).collect();
+    for turn in keys.chunks(TURN) {
+        node.ask(turn, put_request);
+    }
+    for turn in (0..rounds).flat_map(|_| keys.chunks(TURN)) {
+        node.ask(turn, &request);
+    }
+}
+
+fn put_request(key: Key) -> Request<&'static [u8]> {
+    Request::put(key, 0, &[7; VALUE_BYTES])
 }
 
 /// Replaces values on three nodes, through the one that serves them or through another one.

@@ -128,7 +128,7 @@ impl Ring {
     }
 }
 
-fn config(names: &[NodeName], node: usize, shard: ShardConfig) -> CoreConfig {
+pub(crate) fn config(names: &[NodeName], node: usize, shard: ShardConfig) -> CoreConfig {
     let params = RingParams {
         ring: "bench".into(),
         successors: 4,
