@@ -246,6 +246,20 @@ fn bench_carries_out_a_scenario_and_keeps_its_result() {
 }
 
 #[test]
+fn scale_counts_mails_between_shards_and_syncs_of_writes() {
+    let dir = workdir::create("scale");
+    let scenario = include_str!("../../../../bench/scenarios/scale.toml");
+    let smoke = ["--only=shards-2,set", "--rounds=1", "--seconds=1"];
+    let written = run_scenario(&dir, scenario, &smoke);
+    let text = fs::read_to_string(written.join("costs.json")).expect("a file");
+    let costs: Value = serde_json::from_str(&text).expect("JSON");
+    for cost in ["mails", "syncs", "memory_mib"] {
+        let figure = costs["cells"][0]["rounds"][cost][0].as_f64();
+        assert!(figure > Some(0.0), "{cost} in {text}");
+    }
+}
+
+#[test]
 fn a_missed_goal_fails_bench_only_with_check() {
     let dir = workdir::create("missed");
     let scenario = SCENARIO.replace("at_most = 1000", "at_least = 1000000");
