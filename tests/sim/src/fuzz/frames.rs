@@ -33,6 +33,10 @@ fn round_trip(kind: u8, body: &[u8]) -> bool {
         codec::kind::RUMOUR => return codec::decode_rumour(body).is_ok(),
         codec::kind::TUNNEL => return codec::decode_tunnel(body).is_ok(),
         codec::kind::SLOTS => return codec::split_slots(body).is_ok_and(|it| !it.is_empty()),
+        codec::kind::BATCH => {
+            let is_message = |frame: Frame<'_>| round_trip(frame.header.kind, frame.body);
+            return codec::batch::frames(body).all(|it| it.is_ok_and(is_message));
+        }
         _ => {}
     }
     let params = params();

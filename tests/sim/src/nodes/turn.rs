@@ -223,11 +223,11 @@ impl World {
         let is_dialled = peer == Side::Acceptor;
         let peer = self.names[self.net.link(link).node(peer)].clone();
         let zone = self.setup.zone_of(&peer);
-        // Some links have no streams, as those to an earlier release.
-        let cores = if self.dice.below(8) == 0 && !self.work.is_charged {
-            0
-        } else {
-            self.setup.cores
+        // Some links have no batches, or no streams either, as those to earlier releases.
+        let (cores, batches) = match (self.dice.below(8), self.work.is_charged) {
+            (0, false) => (0, 0),
+            (1, false) => (self.setup.cores, 0),
+            _ => (self.setup.cores, FEATURE_BATCHES),
         };
         if let Some(seat) = self.seat(to) {
             seat.core.note_time(now);
@@ -237,7 +237,7 @@ impl World {
                     | FEATURE_FORMAT_4
                     | FEATURE_REPORTS
                     | FEATURE_PEERS
-                    | FEATURE_BATCHES
+                    | batches
                     | feature_streams(cores),
                 is_dialled,
             );

@@ -108,6 +108,7 @@ fn show(
             }
             other => write!(f, "Tunnel {other:?}"),
         },
+        kind::BATCH => write!(f, "Batch [{}]", Spoken(params, body)),
         kind::SLOTS => {
             f.write_str("Slots")?;
             let messages = codec::split_slots(body).unwrap_or_default();

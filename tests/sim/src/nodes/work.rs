@@ -1,6 +1,6 @@
 //! Counts the work of the cores, and turns it into the time that a turn takes.
 
-use proto::codec::frames;
+use proto::codec::{frames, kind};
 
 #[derive(Default)]
 pub(super) struct Work {
@@ -27,7 +27,14 @@ impl Work {
 
     pub(super) fn count_received(&mut self, bytes: &[u8]) {
         if self.is_charged {
-            self.turn_ns += frames(bytes).count() as u64 * FRAME_NS + bytes.len() as u64 * BYTE_NS;
+            // Each frame in a batch is read like one outside.
+            let batches = frames(bytes)
+                .flatten()
+                .filter(|it| it.header.kind == kind::BATCH);
+            let count = frames(bytes)
+                .chain(batches.flat_map(|it| frames(it.body)))
+                .count();
+            self.turn_ns += count as u64 * FRAME_NS + bytes.len() as u64 * BYTE_NS;
         }
     }
 
