@@ -38,6 +38,13 @@ fn simulation_of_many_seeds() {
         let seeds = totals.marks.of(promise);
         assert!(seeds >= count / 20, "{promise:?} in only {seeds} seeds");
     }
+    let pipelines = totals.marks.pipelines();
+    let rare = [
+        pipelines.exact,
+        pipelines.past_refusal,
+        pipelines.past_unknown,
+    ];
+    assert!(rare.iter().all(|it| *it >= count / 10), "{pipelines}");
 }
 
 #[test]

@@ -107,6 +107,7 @@ fn print(totals: &Totals) {
     );
     println!("{:?}", totals.history);
     println!("{}", totals.judged);
+    println!("{}", totals.marks.pipelines());
     println!("\nfaults");
     for kind in FaultKind::ALL {
         println!(
@@ -146,6 +147,7 @@ fn write(file: &Path, campaign: &Campaign, totals: &Totals) -> anyhow::Result<()
         "events": totals.events,
         "history": totals.history,
         "judged": totals.judged,
+        "pipelines": totals.marks.pipelines(),
         "faults": faults.collect::<Map<String, Value>>(),
         "marks_in_seeds": marks.collect::<Map<String, Value>>(),
         "failures": failures.collect::<Vec<Value>>(),

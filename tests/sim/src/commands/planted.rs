@@ -12,12 +12,13 @@ use serde_json::json;
 
 use crate::copies::cases::CASES;
 use crate::copies::shortcuts::STORIES;
+use crate::nodes::pipelines::stories;
 use crate::planted::{Hunted, Hunts, expose};
 
 /// Count the seeds until each planted bug is found.
 #[derive(Debug, Args)]
 pub(super) struct Planted {
-    /// Hunt only for bugs whose name contains this text. `shortcuts` selects those of ranks.
+    /// Hunt only for bugs whose name contains this text. `shortcuts` selects those of ranks and pipelines.
     #[arg(default_value = "")]
     filter: String,
     /// Number of hunts for each bug.
@@ -81,10 +82,10 @@ impl Planted {
         Ok(())
     }
 
-    /// Each shortcut of ranks has a story instead of seeds.
+    /// Each shortcut has a story instead of seeds.
     fn expose_shortcuts(&self) -> anyhow::Result<()> {
         let mut missed = Vec::new();
-        for (shortcut, story) in STORIES {
+        for (shortcut, story) in STORIES.into_iter().chain(stories::STORIES) {
             let name = format!("{shortcut:?}");
             if name.contains(&self.filter) || self.filter == "shortcuts" {
                 match expose(shortcut, story) {

@@ -14,7 +14,7 @@ use super::host::Asked as Question;
 use super::marks::{Mark, Marks};
 use super::node_events::NodeState;
 use super::swarm::Load;
-use super::world::World;
+use super::world::{Connection, World};
 use crate::log_oracle::Found;
 use crate::log_script::{key_of, name_of, number_of};
 
@@ -59,7 +59,7 @@ enum What {
     Delete(WriteId),
     Get,
     Lookup(Id),
-    /// A request of the ledger or the workload.
+    /// A request of the ledger, the workload or a pipeline.
     Call,
 }
 
@@ -188,6 +188,21 @@ impl Clients {
         self.ask(world, node, Question::Key(request), What::Call, sent)
     }
 
+    /// The same over a connection.
+    pub(super) fn call_on(
+        &mut self,
+        world: &mut World,
+        history: &History,
+        connection: Connection,
+        request: Request<Vec<u8>>,
+    ) -> Option<Ticket> {
+        let (node, sent) = (connection.node, sight(world, history, 0));
+        let is_own = owns(world, node, &request);
+        let ticket = world.ask_on(connection, request)?;
+        self.note_asked(world, ticket, (node, is_own), What::Call, sent);
+        Some(ticket)
+    }
+
     pub(super) fn poll_heard(&mut self) -> Option<Heard> {
         self.heard.pop_front()
     }
@@ -202,15 +217,20 @@ impl Clients {
     ) -> Option<Ticket> {
         let core = self.dice.index(usize::from(world.setup().cores));
         let core = u8::try_from(core).expect("few cores");
-        let ring = world.core(node, 0).and_then(|core| core.ring());
-        let is_own = match &request {
-            Question::Key(request) => {
-                let position = request.key.position();
-                ring.is_some_and(|ring| ring.view().owner_of(&position).is_some())
-            }
-            Question::Lookup(..) => false,
-        };
+        let is_own = matches!(&request, Question::Key(request) if owns(world, node, request));
         let ticket = world.ask(node, core, request)?;
+        self.note_asked(world, ticket, (node, is_own), what, sent);
+        Some(ticket)
+    }
+
+    fn note_asked(
+        &mut self,
+        world: &World,
+        ticket: Ticket,
+        (node, is_own): (usize, bool),
+        what: What,
+        sent: Sight,
+    ) {
         let excused = self.excused.get(&node).copied().unwrap_or_default();
         let by = world.now().max(excused) + world.setup().request_deadline + ANSWER_SLACK;
         let asked = Asked {
@@ -221,7 +241,6 @@ impl Clients {
             is_own,
         };
         self.asked.insert(ticket, asked);
-        Some(ticket)
     }
 
     /// Takes all new answers and has them judged.
@@ -394,6 +413,12 @@ impl Asked {
             What::Get | What::Lookup(_) | What::Call => {}
         }
     }
+}
+
+/// Whether a node considers itself the owner of a request's key.
+fn owns(world: &World, node: usize, request: &Request<Vec<u8>>) -> bool {
+    let ring = world.core(node, 0).and_then(|core| core.ring());
+    ring.is_some_and(|ring| ring.view().owner_of(&request.key.position()).is_some())
 }
 
 /// Checks that the position lies in the arc of the owner that was found.

@@ -8,7 +8,7 @@ use proto::message::{Action, Answer, Message, Request, RequestId, Role, Route, V
 use proto::time::Now;
 
 use super::host::{Asked, Place};
-use super::world::World;
+use super::world::{Connection, World};
 
 impl World {
     pub(super) fn hand_request(&mut self, to: Place, ticket: Ticket, asked: Asked, now: Now) {
@@ -22,7 +22,10 @@ impl World {
             Asked::Key(request) => request,
         };
         let request = request.borrowed();
-        match if request.is_call() { 0 } else { entry } {
+        // A pipeline is no native client, and its reads do not take the fast path past its writes.
+        let is_ordered = Connection::number_of(ticket) > 0;
+        let is_task = request.is_call() || is_ordered && (entry == 1 || !request.is_write());
+        match if is_task { 0 } else { entry } {
             // HTTP, and the tasks of Redis clients.
             0 => {
                 core.handle_request(ticket, request, now);

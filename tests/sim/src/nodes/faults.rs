@@ -36,6 +36,10 @@ impl Run {
         let mean = self.swarm.faults[fault].1;
         let pause = self.around(mean);
         self.plan(after + pause, Todo::Fault(fault));
+        // The fault meets a pipeline whose first requests are in flight.
+        let lead = self.pipelines.time_below(Duration::from_millis(8));
+        let begin = (after + pause).saturating_sub(lead);
+        self.plan(begin, Todo::Pipeline { is_steady: false });
     }
 
     /// Injects a fault, if it may happen now, and plans when it happens next.

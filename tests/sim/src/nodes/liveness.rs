@@ -15,6 +15,7 @@ use super::clients::{Clients, name, sight};
 use super::history::History;
 use super::marks::Mark;
 use super::node_events::NodeState;
+use super::pipelines;
 use super::run::{Run, Todo};
 use super::scans;
 use super::swarm::Profile;
@@ -42,6 +43,7 @@ impl Run {
         self.check_survivors(&core)?;
         self.audit()?;
         self.read_objects()?;
+        pipelines::read_again(self)?;
         self.check_lookups(&core)?;
         self.check_records(&core)?;
         // With little memory, records come and go during a scan.

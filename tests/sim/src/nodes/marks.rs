@@ -3,6 +3,8 @@
 
 use std::ops::AddAssign;
 
+use super::pipelines;
+
 /// An event that must happen in some of the seeds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Mark {
@@ -189,19 +191,26 @@ impl Mark {
     ];
 }
 
-/// The number of seeds that hit each mark; 0 or 1 for a single seed.
+/// The number of seeds that hit each mark; 0 or 1 for a single seed. The rare cases of pipelines are
+/// counted one by one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Marks([u64; Mark::ALL.len()]);
+pub struct Marks {
+    seeds: [u64; Mark::ALL.len()],
+    pipelines: pipelines::Tally,
+}
 
 impl Default for Marks {
     fn default() -> Self {
-        Self([0; Mark::ALL.len()])
+        Self {
+            seeds: [0; Mark::ALL.len()],
+            pipelines: pipelines::Tally::default(),
+        }
     }
 }
 
 impl Marks {
     pub const fn hit(&mut self, mark: Mark) {
-        self.0[mark as usize] = 1;
+        self.seeds[mark as usize] = 1;
     }
 
     pub const fn hit_if(&mut self, mark: Mark, is_so: bool) {
@@ -213,15 +222,25 @@ impl Marks {
     /// The number of seeds that hit `mark`.
     #[must_use]
     pub const fn of(&self, mark: Mark) -> u64 {
-        self.0[mark as usize]
+        self.seeds[mark as usize]
+    }
+
+    pub(super) fn count_pipelines(&mut self, more: pipelines::Tally) {
+        self.pipelines += more;
+    }
+
+    #[must_use]
+    pub const fn pipelines(&self) -> pipelines::Tally {
+        self.pipelines
     }
 }
 
 impl AddAssign for Marks {
     fn add_assign(&mut self, other: Self) {
-        for (sum, more) in self.0.iter_mut().zip(other.0) {
+        for (sum, more) in self.seeds.iter_mut().zip(other.seeds) {
             *sum += more;
         }
+        self.pipelines += other.pipelines;
     }
 }
 

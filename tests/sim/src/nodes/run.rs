@@ -30,6 +30,7 @@ use super::marks::{Mark, Marks};
 use super::net::nanos;
 use super::node_events::{NodeEvent, NodeState};
 use super::order::check_order;
+use super::pipelines::{self, Pipelines};
 use super::promises::{Marking, Promises};
 use super::scans;
 use super::setup::Setup;
@@ -84,6 +85,7 @@ pub(super) struct Run {
     pub(super) is_liveness: bool,
     pub(super) ledger: Ledger,
     pub(super) workload: Workload,
+    pub(super) pipelines: Pipelines,
     pub(super) promises: Promises,
     pub(super) listings: BTreeMap<Ticket, Result<Listing, ScanError>>,
     /// The run stops at this time, even when it is not done.
@@ -138,6 +140,10 @@ pub(super) enum Todo {
     Call,
     /// Clients use an object of the workload.
     Use,
+    /// A client opens a connection for a pipeline. One that is steady plans the next one.
+    Pipeline { is_steady: bool },
+    /// The client of a pipeline sends its next requests.
+    SendMore(usize),
     /// End a node as a part of a restart of the ring.
     End(Act, usize),
     /// A client lists keys amid the faults.
@@ -196,6 +202,7 @@ impl Run {
             is_liveness: false,
             ledger: Ledger::new(keys),
             workload: Workload::new(&swarm),
+            pipelines: Pipelines::new(seed),
             promises: Promises::default(),
             listings: BTreeMap::new(),
             until: Duration::MAX,
@@ -224,6 +231,7 @@ impl Run {
         self.plan(START_OF_CLIENTS, Todo::Call);
         self.plan(START_OF_CLIENTS, Todo::Ask);
         self.plan(START_OF_CLIENTS, Todo::Use);
+        self.plan(START_OF_CLIENTS, Todo::Pipeline { is_steady: true });
     }
 
     fn run(&mut self) -> Result<(), String> {
@@ -231,6 +239,7 @@ impl Run {
         self.run_to(self.swarm.safety)?;
         self.count_promises()?;
         self.live()?;
+        pipelines::finish(self)?;
         self.judge_objects()
     }
 
@@ -290,7 +299,7 @@ impl Run {
     fn carry_out(&mut self, todo: Todo) -> Result<(), String> {
         match todo {
             Todo::Ask => self.ask(),
-            Todo::Call | Todo::End(..) if self.is_liveness => {}
+            Todo::Call | Todo::End(..) | Todo::Pipeline { .. } if self.is_liveness => {}
             Todo::Call => {
                 self.call_any();
                 let pause = self.around(CALL_PAUSE);
@@ -302,6 +311,14 @@ impl Run {
                 let pause = self.around(use_pause(self.swarm.profile));
                 self.plan(pause, Todo::Use);
             }
+            Todo::Pipeline { is_steady } => {
+                pipelines::open(self);
+                if is_steady {
+                    let pause = self.pipelines.time_below(PIPELINE_PAUSE_MAX);
+                    self.plan(pause, todo);
+                }
+            }
+            Todo::SendMore(client) => pipelines::send_more(self, client),
             Todo::End(act, node) => self.act(act, node),
             Todo::List(node) => {
                 self.world
@@ -401,6 +418,7 @@ impl Run {
         while let Some(heard) = self.clients.poll_heard() {
             self.judge_call(&heard)?;
             self.hear_object(&heard);
+            pipelines::hear(self, &heard)?;
         }
         if ring_changed && self.swarm.is_calm {
             self.look_at_calm_ring()?;
@@ -482,7 +500,7 @@ impl Run {
         };
         let is_hidden = |key: &Key, version| {
             let is_lock = number_of(key).is_some_and(|key| self.ledger.deletes(key));
-            if is_lock || self.workload.deletes(key) {
+            if is_lock || self.workload.deletes(key) || self.pipelines.has(key) {
                 return true;
             }
             let key = number_of(key).filter(|key| *key < self.swarm.load.keys);
@@ -576,7 +594,7 @@ impl Run {
         for account in &self.ledger.accounts {
             records.remove(&name(account.key));
         }
-        records.retain(|key, _| !self.workload.has(key));
+        records.retain(|key, _| !self.workload.has(key) && !self.pipelines.has(key));
         let (at, walls) = (self.world.now(), walls(&self.world));
         self.history.scan(node, &records, at, &walls)
     }
@@ -650,6 +668,9 @@ const START_OF_FAULTS: Duration = Duration::from_millis(1_000);
 
 /// Mean time between two requests on counters and locks.
 const CALL_PAUSE: Duration = Duration::from_millis(120);
+
+/// The longest time between two steady pipelines.
+const PIPELINE_PAUSE_MAX: Duration = Duration::from_millis(1_500);
 
 /// Time between two checks of all nodes.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);

@@ -104,7 +104,8 @@ fn served(run: &Run, healed: &[usize]) -> Result<BTreeSet<(Key, bool)>, String> 
         let ring = run.world.core(node, 0).and_then(Core::ring);
         let owns = |key: &Key| ring.is_some_and(|it| it.view().owner_of(&key.position()).is_some());
         let values = held.iter().filter(|(_, it)| it.value.is_some());
-        let objects = values.filter(|(key, _)| run.workload.has(key) && owns(key));
+        let is_object = |key: &Key| run.workload.has(key) || run.pipelines.has(key);
+        let objects = values.filter(|(key, _)| is_object(key) && owns(key));
         found.extend(objects.map(|(key, _)| (*key, true)));
     }
     Ok(found)

@@ -17,7 +17,7 @@ use engine::wal::recovery::RecoveryConfig;
 use harness::random::Dice;
 use proto::chord::Phase;
 use proto::chord::invariant::MemberState;
-use proto::message::Answer;
+use proto::message::{Answer, Request};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
@@ -59,6 +59,22 @@ pub struct World {
     watcher: Option<Watcher>,
     tickets: u64,
     steps: u64,
+}
+
+/// A client's connection to a core. Its requests on a slot keep their order.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Connection {
+    pub(super) node: usize,
+    pub(super) core: u8,
+    /// The number in its tickets. The tickets of [`World::ask`] have 0.
+    pub(super) number: u32,
+}
+
+impl Connection {
+    /// The number of the connection that a ticket belongs to.
+    pub(super) const fn number_of(ticket: Ticket) -> u32 {
+        (ticket.0 >> 32) as u32
+    }
 }
 
 /// A planned event.
@@ -249,14 +265,27 @@ impl World {
 
     /// Sends a client's request to a core. Returns `None` unless the node serves clients.
     pub fn ask(&mut self, node: usize, core: u8, request: Asked) -> Option<Ticket> {
-        let process = self.hosts[node].process.as_ref()?;
-        if process.stage != Stage::Serving {
-            return None;
-        }
-        let place = Place::new(node, core, process.boot);
+        let place = self.serving_place(node, core)?;
         let ticket = self.ticket();
         self.deliver(place, Input::Ask(ticket, request));
         Some(ticket)
+    }
+
+    /// The same over a connection. The core reads all requests of this moment in one turn.
+    pub(super) fn ask_on(
+        &mut self,
+        connection: Connection,
+        request: Request<Vec<u8>>,
+    ) -> Option<Ticket> {
+        let place = self.serving_place(connection.node, connection.core)?;
+        let ticket = Ticket(u64::from(connection.number) << 32 | self.ticket().0);
+        self.deliver_later(place, Input::Ask(ticket, Asked::Key(request)));
+        Some(ticket)
+    }
+
+    fn serving_place(&self, node: usize, core: u8) -> Option<Place> {
+        let process = self.hosts[node].process.as_ref()?;
+        (process.stage == Stage::Serving).then(|| Place::new(node, core, process.boot))
     }
 
     /// Sends an operator's request to a node. The answer comes as [`NodeEvent::Admin`]. Returns

@@ -1,12 +1,11 @@
 //! One register, counter, lock or set of accounts: its keys, its next call and its history.
 
-use std::collections::BTreeMap;
-use std::sync::LazyLock;
-
 use harness::random::Dice;
 use loadgen::history::{Call, Entry, KEYS, Outcome};
 use proto::key::Key;
 use proto::slot::Slot;
+
+use crate::nodes::tags::tag_of;
 
 pub(super) struct Object {
     pub(super) kind: Kind,
@@ -31,7 +30,7 @@ pub(super) enum Kind {
 
 impl Object {
     pub(super) fn new(kind: Kind, number: usize, slot: Slot) -> Self {
-        let (name, tag) = (format!("{kind:?}-{number}").to_lowercase(), TAGS[&slot]);
+        let (name, tag) = (format!("{kind:?}-{number}").to_lowercase(), tag_of(slot));
         Self {
             kind,
             key_names: std::array::from_fn(|key| format!("{{{tag}}}{name}.{key}")),
@@ -82,18 +81,6 @@ impl Object {
         self.entries.push(entry);
     }
 }
-
-/// A hash tag for each slot.
-static TAGS: LazyLock<BTreeMap<Slot, u32>> = LazyLock::new(|| {
-    let (mut tags, slots) = (BTreeMap::new(), Slot::all().count());
-    for tag in 0u32.. {
-        tags.insert(Slot::of_name(tag.to_string().as_bytes()), tag);
-        if tags.len() == slots {
-            break;
-        }
-    }
-    tags
-});
 
 /// The checker's work can double with each write that is open or unknown.
 const UNKNOWN_MAX: usize = 3;

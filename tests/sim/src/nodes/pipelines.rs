@@ -1,0 +1,228 @@
+//! The clients that do not wait for answers. Each opens a connection to a random core, and sends a
+//! few requests on two new keys of one slot, which must take effect in their order.
+//!
+//! They run in every seed: at a steady rate, and just before each fault. `judge` has the promises.
+
+mod judge;
+mod pipeline;
+pub mod stories;
+mod tally;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use engine::request::Ticket;
+use harness::random::Dice;
+use proto::key::Key;
+use proto::message::Answer;
+
+use self::judge::{End, Promise, judge};
+use self::pipeline::{Pipeline, any_step};
+pub use self::tally::Tally;
+use super::clients::Heard;
+use super::net::nanos;
+use super::node_events::NodeState;
+use super::run::{Run, Todo};
+use super::tally::FaultKind;
+use super::world::Connection;
+
+pub(super) struct Pipelines {
+    clients: Vec<Client>,
+    keys: BTreeSet<Key>,
+    /// The client of each open request of a pipeline.
+    requests: BTreeMap<Ticket, usize>,
+    /// The client of each open final read.
+    reads: BTreeMap<Ticket, usize>,
+    dice: Dice,
+}
+
+struct Client {
+    pipeline: Pipeline,
+    connection: Connection,
+    /// The connection ends with this process of its node.
+    boot: u32,
+    /// The number of requests that the client has sent.
+    sent: usize,
+    /// Whether a final read has succeeded, and no write can follow it.
+    is_settled: bool,
+    is_counted: bool,
+}
+
+impl Pipelines {
+    pub(super) const fn new(seed: u64) -> Self {
+        Self {
+            clients: Vec::new(),
+            keys: BTreeSet::new(),
+            requests: BTreeMap::new(),
+            reads: BTreeMap::new(),
+            dice: Dice::new(seed ^ 0x919e_11e5),
+        }
+    }
+
+    /// Whether a key belongs to a pipeline.
+    pub(super) fn has(&self, key: &Key) -> bool {
+        self.keys.contains(key)
+    }
+
+    /// A random time below `end`.
+    pub(super) fn time_below(&mut self, end: Duration) -> Duration {
+        Duration::from_nanos(self.dice.below(nanos(end)))
+    }
+}
+
+/// Opens a connection, and sends its first requests.
+pub(super) fn open(run: &mut Run) {
+    let Some(node) = any_serving(run) else { return };
+    let (pipelines, setup) = (&mut run.pipelines, &run.swarm.setup);
+    let (client, dice) = (pipelines.clients.len(), &mut pipelines.dice);
+    let connection = Connection {
+        node,
+        core: u8::try_from(dice.below(setup.cores.into())).expect("few cores"),
+        number: u32::try_from(client + 1).expect("few clients"),
+    };
+    let slot = setup.slots[dice.index(setup.slots.len())];
+    let steps = (0..2 + dice.index(STEPS_MAX - 1)).map(|_| any_step(dice));
+    let pipeline = Pipeline::new(connection.number, slot, steps.collect());
+    pipelines.keys.extend(pipeline.keys());
+    pipelines.clients.push(Client {
+        pipeline,
+        connection,
+        boot: run.world.hosts[node].boots,
+        sent: 0,
+        is_settled: false,
+        is_counted: false,
+    });
+    send_more(run, client);
+}
+
+/// Sends the next requests of a client, and plans the rest.
+pub(super) fn send_more(run: &mut Run, client: usize) {
+    let pipelines = &mut run.pipelines;
+    if !pipelines.clients[client].pipeline.has_more() {
+        return;
+    }
+    pipelines.clients[client].sent += 1 + pipelines.dice.index(PORTION_MAX);
+    let pause = PAUSES_MAX[pipelines.dice.index(PAUSES_MAX.len())];
+    let pause = pipelines.time_below(pause);
+    run.plan(pause, Todo::SendMore(client));
+    advance(run, client);
+}
+
+/// Takes the end of a request, and judges a pipeline after its final read.
+pub(super) fn hear(run: &mut Run, heard: &Heard) -> Result<(), String> {
+    let answer = heard.answer.as_ref();
+    if let Some(client) = run.pipelines.requests.remove(&heard.ticket) {
+        let pipeline = &mut run.pipelines.clients[client].pipeline;
+        pipeline.hear(heard.ticket, answer)?;
+        advance(run, client);
+    } else if let Some(client) = run.pipelines.reads.remove(&heard.ticket) {
+        check(run, client, answer)?;
+    }
+    Ok(())
+}
+
+/// Reads the keys of unsettled pipelines in the healed ring, where all late writes have arrived.
+pub(super) fn read_again(run: &mut Run) -> Result<(), String> {
+    for client in 0..run.pipelines.clients.len() {
+        let it = &run.pipelines.clients[client];
+        if !it.is_settled && it.pipeline.has_ended() {
+            read(run, client);
+        }
+        // One at a time, because some nodes take only a few requests at once.
+        while !run.pipelines.reads.is_empty() {
+            run.run_to(run.world.now() + POLL)?;
+        }
+    }
+    Ok(())
+}
+
+/// Judges the replies of all pipelines, also of those without a final read, and counts them.
+pub(super) fn finish(run: &mut Run) -> Result<(), String> {
+    for client in 0..run.pipelines.clients.len() {
+        if !run.pipelines.clients[client].is_settled {
+            check(run, client, None)?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives the core the requests that need not wait, or reads the keys if all requests have ended.
+fn advance(run: &mut Run, client: usize) {
+    let it = &mut run.pipelines.clients[client];
+    let is_open = !run.is_liveness && run.world.hosts[it.connection.node].boots == it.boot;
+    it.pipeline.give(it.sent, |request| {
+        let (world, history) = (&mut run.world, &run.history);
+        let ask = || run.clients.call_on(world, history, it.connection, request);
+        let ticket = is_open.then(ask)??;
+        run.pipelines.requests.insert(ticket, client);
+        Some(ticket)
+    });
+    if it.pipeline.has_ended() {
+        read(run, client);
+    }
+}
+
+/// Reads the final values of a pipeline through a random node.
+fn read(run: &mut Run, client: usize) {
+    let Some(node) = any_serving(run) else { return };
+    let request = run.pipelines.clients[client].pipeline.final_read();
+    let (world, history) = (&mut run.world, &run.history);
+    let ticket = run.clients.call(world, history, node, request);
+    run.pipelines.reads.extend(ticket.map(|it| (it, client)));
+}
+
+/// Judges a pipeline, with this answer to its final read.
+fn check(run: &mut Run, client: usize, answer: Option<&Answer<Vec<u8>>>) -> Result<(), String> {
+    let clock_faults = CLOCK_FAULTS.map(|kind| run.world.tally().of(kind));
+    let it = &mut run.pipelines.clients[client];
+    let (history, given) = (it.pipeline.history(answer)?, &it.pipeline.given);
+    let is_certain = !given
+        .iter()
+        .any(|it| it.0.is_write() && it.1 == End::Unknown);
+    let promise = if !is_certain && clock_faults != [0; 3] {
+        Promise::Acknowledged
+    } else if run.swarm.setup.doubt.needs_majority && run.workload.is_active() {
+        Promise::Exact
+    } else {
+        Promise::Ordered
+    };
+    if !std::mem::replace(&mut it.is_counted, true) {
+        run.marks.count_pipelines(Tally::of(given, promise));
+    }
+    it.is_settled = is_certain && matches!(history.last(), Some((_, End::Done(_))));
+    judge(&history, promise).map_err(|why| {
+        let (connection, [first, second]) = (it.connection, it.pipeline.keys());
+        format!(
+            "the order of {connection:?} is broken ({promise:?}): {why}  Its keys are {first} and \
+             {second}, in {:?}.",
+            first.slot()
+        )
+    })
+}
+
+/// A random node that takes requests. It may be paused or cut off.
+fn any_serving(run: &mut Run) -> Option<usize> {
+    let nodes = 0..run.nodes.len();
+    let nodes = Vec::from_iter(nodes.filter(|it| run.world.state(*it) == NodeState::Serving));
+    nodes.get(run.pipelines.dice.index(nodes.len())).copied()
+}
+
+/// The most requests of a pipeline, and the most that its client sends at once.
+const STEPS_MAX: usize = 16;
+const PORTION_MAX: usize = 6;
+
+/// The longest pauses of a client. Its next requests then meet earlier ones that are in flight,
+/// that are being repeated, or that wait for a failover.
+const PAUSES_MAX: [Duration; 3] = [
+    Duration::from_millis(3),
+    Duration::from_millis(60),
+    Duration::from_millis(1_200),
+];
+
+const CLOCK_FAULTS: [FaultKind; 3] = [
+    FaultKind::SkewWithin,
+    FaultKind::SkewBeyond,
+    FaultKind::ClockBack,
+];
+
+const POLL: Duration = Duration::from_millis(2);

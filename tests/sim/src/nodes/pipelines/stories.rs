@@ -1,0 +1,260 @@
+//! Long pipelines in a ring of three, with one event each. The tests run the stories as they are,
+//! and `sim planted` runs them with the shortcuts that break the order.
+//!
+//! A story is played with both settings of `minority`, and through both cores of its gateways.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use engine::shard::Phase;
+use harness::random::Dice;
+use proto::key::Key;
+use proto::planted::Shortcut;
+
+use super::judge::{End, Promise, Step, judge};
+use super::pipeline::{Pipeline, any_step};
+use crate::nodes::host::{Asked, Input};
+use crate::nodes::node_events::NodeState;
+use crate::nodes::setup::Setup;
+use crate::nodes::world::{Connection, World};
+
+pub const STORIES: [(Shortcut, fn() -> Outcome); 2] = [
+    (Shortcut::FollowerRuns, no_write_passes_a_refused_program),
+    (Shortcut::OrderByKey, no_write_passes_a_refused_program),
+];
+
+type Outcome = Result<(), String>;
+
+/// The owner refuses programs that have had their share of time. It could run the appends between
+/// them, whose key is not the one that the programs name.
+fn no_write_passes_a_refused_program() -> Outcome {
+    play(&[Via::Other, Via::Owner], |story| {
+        let slow_down = || Input::Engine(|core, _| core.set_stopwatch(slow_stopwatch));
+        story.world.tell_all(story.owner, slow_down);
+        let began = story.world.now();
+        let history = story.send([Step::Run, Step::Append(1)].repeat(40), 80, |_, _| {})?;
+        if story.world.now() < began + 10 * PROGRAM_TIME {
+            return Err("the owner has refused no program".into());
+        }
+        all_succeed(&history)
+    })
+}
+
+/// Dependent requests of all kinds share the batches of the logs, each of which is one sync.
+pub fn a_pipeline_shares_syncs() -> Outcome {
+    play(&[Via::Other, Via::Owner], |story| {
+        // The server waits for a plain read.
+        let is_plain = |step: &Step| matches!(step, Step::Get(_));
+        let steps = story
+            .any_steps()
+            .filter(|it| !is_plain(it))
+            .take(500)
+            .collect();
+        let before = story.batches();
+        all_succeed(&story.send(steps, 500, |_, _| {})?)?;
+        let after = story.batches();
+        if before.iter().zip(&after).any(|(old, new)| new - old > 50) {
+            return Err(format!("the syncs grow from {before:?} to {after:?}"));
+        }
+        Ok(())
+    })
+}
+
+/// The owner stops in order amid a pipeline, and no request fails.
+pub fn a_pipeline_keeps_its_order_at_a_hand_over() -> Outcome {
+    play(&[Via::Other], |story| {
+        all_succeed(&story.send_across(World::leave)?)
+    })
+}
+
+/// The owner is killed amid a pipeline, and the heir serves the rest.
+pub fn a_pipeline_keeps_its_order_at_a_kill() -> Outcome {
+    play(&[Via::Other], |story| {
+        let history = story.send_across(World::kill)?;
+        if !history.iter().any(|(_, end)| *end == End::Unknown) {
+            return Err("the kill has met no write".into());
+        }
+        all_succeed(&history[history.len() - 20..])
+    })
+}
+
+struct Story {
+    world: World,
+    owner: usize,
+    connection: Connection,
+    dice: Dice,
+}
+
+/// The gateway of a story.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Via {
+    Owner,
+    Other,
+}
+
+fn play(gateways: &[Via], story: fn(&mut Story) -> Outcome) -> Outcome {
+    for via in gateways {
+        for (seed, (core, refuses)) in (0..).zip([(0, true), (1, true), (0, false), (1, false)]) {
+            Story::new(seed, *via, core, refuses)
+                .and_then(|mut it| story(&mut it))
+                .map_err(|why| format!("via {via:?}, core {core}, refuse = {refuses}: {why}"))?;
+        }
+    }
+    Ok(())
+}
+
+impl Story {
+    /// A ring with one slot, whose gateway knows the owner.
+    fn new(seed: u64, via: Via, core: u8, needs_majority: bool) -> Result<Self, String> {
+        let (mut setup, key) = (Setup::new(seed, NODES), Key::from_name("story"));
+        (setup.slots, setup.doubt.needs_majority) = (vec![key.slot()], needs_majority);
+        let (home, mut world) = (key.slot().core(setup.cores), World::new(setup));
+        // All links of such a world have all features.
+        world.work.is_charged = true;
+        for node in 0..NODES {
+            world.start(node, if node == 0 { &[] } else { &[0] });
+        }
+        world.run_for(Duration::from_secs(10));
+        let serves = |node: &usize| world.core(*node, home).is_some_and(|it| it.serves(&key));
+        let owner = (0..NODES).find(serves).ok_or("no host serves the slot")?;
+        let mut story = Self {
+            world,
+            owner,
+            connection: Connection {
+                node: (owner + usize::from(via == Via::Other) * (1 + usize::from(core))) % NODES,
+                core,
+                number: 0,
+            },
+            dice: Dice::new(seed),
+        };
+        all_succeed(&story.send(vec![Step::Run], 1, |_, _| {})?)?;
+        Ok(story)
+    }
+
+    fn any_steps(&mut self) -> impl Iterator<Item = Step> {
+        std::iter::repeat_with(|| any_step(&mut self.dice))
+    }
+
+    /// Sends a pipeline that begins before an event at the owner, and lasts beyond the failover.
+    fn send_across(
+        &mut self,
+        event: fn(&mut World, usize) -> bool,
+    ) -> Result<Vec<(Step, End)>, String> {
+        let mut steps = Vec::from_iter(self.any_steps().take(400));
+        steps[88..104].fill(Step::Run);
+        let owner = self.owner;
+        let history = self.send(steps, 4, |world, sent| {
+            if sent == 104 {
+                await_write(world, owner);
+                event(world, owner);
+            }
+            world.run_for(Duration::from_millis(if sent < 300 { 2 } else { 100 }));
+        })?;
+        if self.world.state(owner) == NodeState::Serving {
+            return Err("the owner still serves".into());
+        }
+        Ok(history)
+    }
+
+    /// Sends the steps on a new connection, reads the final values and judges all answers. After
+    /// each `portion` of steps, `between` gets the number that were sent.
+    fn send(
+        &mut self,
+        steps: Vec<Step>,
+        portion: usize,
+        between: impl Fn(&mut World, usize),
+    ) -> Result<Vec<(Step, End)>, String> {
+        self.connection.number += 1;
+        let (world, connection, count) = (&mut self.world, self.connection, steps.len());
+        let mut pipeline = Pipeline::new(connection.number, world.setup().slots[0], steps);
+        let (mut sent, limit) = (0, world.now() + PATIENCE);
+        while !pipeline.has_ended() {
+            let is_sending = sent < count;
+            sent += portion;
+            pipeline.give(sent, |request| world.ask_on(connection, request));
+            if is_sending {
+                between(world, sent);
+            } else if world.step().is_none() || world.now() > limit {
+                return Err("a request has no answer".into());
+            }
+            while let Some((_, ticket, answer)) = world.poll_answer() {
+                pipeline.hear(ticket, Some(&answer))?;
+            }
+        }
+        world.ask(connection.node, 0, Asked::Key(pipeline.final_read()));
+        while world.answers.is_empty() && world.now() < limit {
+            world.step();
+        }
+        let answer = world.poll_answer().map(|(_, _, answer)| answer);
+        let history = pipeline.history(answer.as_ref())?;
+        judge(&history, Promise::Exact)?;
+        Ok(history)
+    }
+
+    /// The number of batches that each node has written.
+    fn batches(&self) -> [u64; NODES] {
+        std::array::from_fn(|node| {
+            let cores = (0..self.world.setup().cores).filter_map(|it| self.world.core(node, it));
+            let batches = cores.map(|core| match core.shard().phase() {
+                Phase::Open(log) => log.batches,
+                _ => 0,
+            });
+            batches.sum()
+        })
+    }
+}
+
+/// Runs until a node has a write in flight, or for a second.
+fn await_write(world: &mut World, node: usize) {
+    let limit = world.now() + Duration::from_secs(1);
+    let is_writing = |world: &World| {
+        let mut cores = (0..world.setup().cores).filter_map(|it| world.core(node, it));
+        cores.any(|core| core.shard().writes_in_flight() > 0)
+    };
+    while !is_writing(world) && world.now() < limit {
+        world.step();
+    }
+}
+
+fn all_succeed(history: &[(Step, End)]) -> Outcome {
+    let mut requests = history.iter().enumerate();
+    match requests.find(|(_, (_, end))| !matches!(end, End::Done(_))) {
+        Some((position, (step, end))) => Err(format!("request {position}, {step:?}, is {end:?}")),
+        None => Ok(()),
+    }
+}
+
+/// A stopwatch by which each program takes at least [`PROGRAM_TIME`].
+fn slow_stopwatch() -> Duration {
+    thread_local! {
+        static TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    }
+    TIME.replace(TIME.get() + PROGRAM_TIME)
+}
+
+const NODES: usize = 3;
+const PROGRAM_TIME: Duration = Duration::from_millis(10);
+const PATIENCE: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_pipeline_shares_syncs() {
+        assert_eq!(super::a_pipeline_shares_syncs(), Ok(()));
+    }
+
+    #[test]
+    fn no_write_passes_a_refused_program() {
+        assert_eq!(super::no_write_passes_a_refused_program(), Ok(()));
+    }
+
+    #[test]
+    fn a_pipeline_keeps_its_order_at_a_hand_over() {
+        assert_eq!(super::a_pipeline_keeps_its_order_at_a_hand_over(), Ok(()));
+    }
+
+    #[test]
+    fn a_pipeline_keeps_its_order_at_a_kill() {
+        assert_eq!(super::a_pipeline_keeps_its_order_at_a_kill(), Ok(()));
+    }
+}
