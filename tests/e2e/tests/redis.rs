@@ -7,6 +7,7 @@ mod differential;
 mod flush;
 pub(crate) mod libraries;
 pub(crate) mod node_clients;
+mod one_connection;
 mod patterns;
 mod pipeline;
 mod redis_cluster;
