@@ -562,10 +562,8 @@ impl Gateway {
     /// Removes an operation. The next requests of its line may begin then.
     pub(crate) fn remove(&mut self, number: RequestId) {
         if let Some(line) = self.operations.remove(number) {
-            let begin = |next| {
-                self.outputs
-                    .push_back(Step::Begin(self.operations.number_of(next)))
-            };
+            let (operations, outputs) = (&self.operations, &mut self.outputs);
+            let begin = |next| outputs.push_back(Step::Begin(operations.number_of(next)));
             self.order.leave(line, number.instance(), begin);
         }
     }

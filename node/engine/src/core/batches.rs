@@ -28,7 +28,7 @@ pub(super) fn take_requests(
         } = frame?;
         match codec::decode(&core.config.params, header.kind, part)? {
             Message::Request(request) if index < batch::REQUESTS_MAX => {
-                requests.push((header, request))
+                requests.push((header, request));
             }
             _ => return Err(batch::malformed(body).into()),
         }

@@ -497,7 +497,6 @@ impl Operations {
     }
 
     /// Removes the operation with this number. Returns its line.
-
     pub(super) fn remove(&mut self, number: RequestId) -> Option<Line> {
         let slot = self.slots.get_mut(slot_index(number))?;
         if slot.generation != number.sequence() {

@@ -605,7 +605,7 @@ pub const KEYS: &[Key] = &[
         "requests_max",
         Some("800"),
         count(64, super::REQUESTS_MAX as u64, |c, v| {
-            c.requests_max = narrow(v)
+            c.requests_max = narrow(v);
         }),
         "Client requests that may wait for other nodes, other cores and the disk at a time; the \
          node reads further ones later. Raise it where nodes are far from each other. The default \

@@ -20,6 +20,7 @@ use self::judge::{End, Promise, judge};
 use self::pipeline::{Pipeline, any_step};
 pub use self::tally::Tally;
 use super::clients::Heard;
+use super::marks::Mark;
 use super::net::nanos;
 use super::node_events::NodeState;
 use super::run::{Run, Todo};
@@ -179,9 +180,11 @@ fn check(run: &mut Run, client: usize, answer: Option<&Answer<Vec<u8>>>) -> Resu
     let is_certain = !given
         .iter()
         .any(|it| it.0.is_write() && it.1 == End::Unknown);
+    // A write that a full disk has dropped may be there after a restart, although reads have missed it.
+    let may_return = !is_certain && run.marks.of(Mark::WritesDropped) > 0;
     let promise = if !is_certain && clock_faults != [0; 3] {
         Promise::Acknowledged
-    } else if run.swarm.setup.doubt.needs_majority && run.workload.is_active() {
+    } else if run.swarm.setup.doubt.needs_majority && run.workload.is_active() && !may_return {
         Promise::Exact
     } else {
         Promise::Ordered

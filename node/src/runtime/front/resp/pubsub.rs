@@ -138,7 +138,7 @@ pub(super) fn publish(turn: &mut Turn<'_>) -> Done {
     turn.take_room(1, bytes, load(bytes))?;
     let message = message(turn);
     turn.spawn(None, bytes, async move |task, out| {
-        task.answer_publish(&message, true, out).await
+        task.answer_publish(&message, true, out).await;
     });
     Ok(())
 }
