@@ -1,11 +1,13 @@
-//! Builds Lua 5.1 from the sources of `lua-src`, with the changes of `src/redis/lua/meter.h`.
+//! Builds Lua 5.1 from the sources of `lua-src`, with the changes of `src/redis/lua/changes.h`.
 
 use std::env;
 use std::error::Error;
 use std::process::Command;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo::rerun-if-changed={FOLDER}/meter.h");
+    for header in ["changes", "meter", "numbers", "tables"] {
+        println!("cargo::rerun-if-changed={FOLDER}/{header}.h");
+    }
     let flags = env::var("CFLAGS").unwrap_or_default();
     if !flags.contains(HEADER) {
         // `lua-src` takes flags only from the environment, which safe code can set only for a child.
@@ -19,10 +21,10 @@ fn main() -> Result<(), Box<dyn Error>> {
         "cargo::rustc-link-search=native={}",
         lua.lib_dir().display()
     );
-    // The linker reads this archive before it learns which functions mlua needs.
+    // The linker reads this archive before it learns which functions the engine needs.
     println!("cargo::rustc-link-lib=static:+whole-archive=lua5.1");
     Ok(())
 }
 
 const FOLDER: &str = "src/redis/lua";
-const HEADER: &str = "-DLUA_USER_H=<meter.h>";
+const HEADER: &str = "-DLUA_USER_H=<changes.h>";

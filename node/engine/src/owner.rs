@@ -32,7 +32,7 @@ use std::time::Duration;
 
 use self::absences::Absences;
 use self::calls::Programs;
-use self::confirmations::{Confirmations, Unwritten};
+use self::confirmations::Confirmations;
 use self::eviction::Evictor;
 use crate::broker::Broker;
 use crate::store::Eviction;
@@ -462,7 +462,7 @@ impl Owner {
         {
             return true;
         }
-        self.watched[usize::from(probe.hash() as u8)] = now.mono + WATCH_TIME;
+        self.watch(probe, now);
         self.shard.read_newest(probe, key, now).is_some()
     }
 
@@ -653,6 +653,12 @@ impl Owner {
                 .must_wait(request.held_bytes() + kept(), self.shard.store(), now.mono)
     }
 
+    /// Keeps the pending values of a key's puts from now on, because a change has met one of its writes.
+    #[inline(always)]
+    fn watch(&mut self, probe: Probe, now: Now) {
+        self.watched[usize::from(probe.hash() as u8)] = now.mono + WATCH_TIME;
+    }
+
     #[inline(always)]
     fn note_write(&mut self, record: &Record<'_>, now: Now) {
         self.counters.count_write(record.value.is_some());
@@ -733,33 +739,8 @@ impl Owner {
                 Err(failed) => return Some(self.fail(terms, true, failed, now)),
             },
         };
-        let (until, slot) = (txn.until(), || {
-            request.slot.unwrap_or_else(|| request.key.slot())
-        });
-        let ticket = if txn.has_written() {
-            None
-        } else {
-            self.confirm(true, slot, now)
-        };
-        let Some(until) = until else {
-            if let Some(ticket) = ticket {
-                self.hold(ticket, terms, Unwritten::Write, reply);
-                return None;
-            }
-            self.counters.count_answer(terms, true, false, now);
-            return Some(terms.settle(self.seen.insert(reply).as_deref()));
-        };
-        let returned_bytes = match &reply {
-            Answer::Changed(changed) => changed.value.as_ref().map_or(0, ShortValue::len),
-            _ => 0,
-        };
-        self.wait(
-            (until, ticket),
-            terms,
-            || Wanted::Written(reply),
-            request.held_bytes() + returned_bytes,
-        );
-        None
+        let trace = txn.trace();
+        self.conclude((terms, request, true), reply, trace, now)
     }
 
     /// Whether the lack of a record means that the key is absent.

@@ -2,6 +2,7 @@
 
 mod changes;
 mod log;
+mod programs;
 mod serving;
 mod waits;
 
@@ -156,21 +157,26 @@ impl Rig {
         self.ask(Request::delete(key(tag)))
     }
 
-    fn ask(&mut self, request: Request<&[u8]>) -> Ticket {
+    /// The terms of the next request, whose ticket is `asked`.
+    fn terms(&mut self) -> Terms {
         self.asked += 1;
         let ticket = Ticket(self.asked);
-        let terms = Terms {
+        Terms {
             asker: Asker::Front { core: 0, ticket },
             since: self.now.mono,
             deadline: self.now.mono + REQUEST_DEADLINE,
             is_doubtful: self.is_doubtful,
-        };
+        }
+    }
+
+    fn ask(&mut self, request: Request<&[u8]>) -> Ticket {
+        let terms = self.terms();
         let answer = self.owner.handle_request(&terms, &request, None, self.now);
         if let Some(answer) = answer.map(Answer::into_owned) {
             self.note(terms.asker, answer);
         }
         self.collect();
-        ticket
+        Ticket(self.asked)
     }
 
     fn collect(&mut self) {

@@ -1,19 +1,25 @@
-//! A command's view of its key: the newest record, committed or pending, so that many changes of
-//! one key share a batch. A write gets its version here, and goes to the log and to the holders.
+//! The one way in which commands and programs write. They see the newest record of a key, committed
+//! or pending, so that many changes of one key share a batch. A write gets its version here, and
+//! goes to the log and to the holders.
 
+use proto::key::Key;
 use proto::label::Kind;
 use proto::message::{Action, Failed, FailureCode, Request};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{Version, WriteId};
+use smallvec::SmallVec;
 
 use super::Owner;
 use super::answers::refusal;
 use super::replies::Until;
+use crate::redis::change::Target;
+use crate::redis::view::Used;
 use crate::request::failure;
-use crate::shard::Applied;
+use crate::shard::{Applied, WriteError};
 use crate::store::record::{Record, RecordRef};
 use crate::store::{Newest, Probe};
+use crate::values::ShortValue;
 
 pub(super) struct Txn<'a> {
     owner: &'a mut Owner,
@@ -22,6 +28,14 @@ pub(super) struct Txn<'a> {
     now: Now,
     /// If the command has written: the event that its record waits for, if any.
     written: Option<Option<Until>>,
+}
+
+/// The facts about a command or a program that decide when its reply may leave.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Trace {
+    /// The event that makes all that it has read or written durable.
+    pub(super) until: Option<Until>,
+    pub(super) has_written: bool,
 }
 
 impl<'a> Txn<'a> {
@@ -48,16 +62,6 @@ impl<'a> Txn<'a> {
         self.owner.config.value_max as usize
     }
 
-    /// The value after all pending writes. See [`Owner::can_change`] for the error.
-    #[inline]
-    pub(super) fn get(&self) -> Result<Option<RecordRef<'_>>, Failed> {
-        let found = self
-            .owner
-            .shard
-            .read_newest(self.probe, &self.request.key, self.now);
-        found.ok_or_else(|| failure(FailureCode::Overloaded))
-    }
-
     /// Counts a hit or a miss, for a write that returns the old value.
     #[cold]
     pub(super) fn count_get(&mut self) -> Result<(), Failed> {
@@ -74,39 +78,11 @@ impl<'a> Txn<'a> {
         )
     }
 
-    #[inline(always)]
-    pub(super) fn put(
-        &mut self,
-        kind: Kind,
-        value: &[u8],
-        expiry_ms: u64,
-    ) -> Result<Version, Failed> {
-        let Request { key, mut name, .. } = *self.request;
-        // A client that sends only the hash must not remove the name.
-        let kept;
-        if key.is_hashed() && name.is_none() {
-            kept = self
-                .owner
-                .shard
-                .store()
-                .record(&key)
-                .and_then(|old| old.name)
-                .map(<[u8]>::to_vec);
-            name = kept.as_deref();
-        }
-        let version = self.next_version();
-        self.write(&mut Record {
-            name,
-            kind,
-            ..Record::new(key, version, expiry_ms, value)
-        })?;
-        Ok(version)
-    }
-
     /// The shard computes how long the tombstone is needed, which depends on the record before it.
     pub(super) fn delete(&mut self) -> Result<Version, Failed> {
-        let version = self.next_version();
-        self.write(&mut Record::tombstone(self.request.key, version, 0))?;
+        let key = &self.request.key;
+        let version = self.next_version(self.probe, key);
+        self.commit(&mut [(self.probe, Record::tombstone(*key, version, 0))])?;
         Ok(version)
     }
 
@@ -131,68 +107,133 @@ impl<'a> Txn<'a> {
             .request
             .write_id()
             .filter(|it| it.0 != 0 && !self.owner.is_alone)?;
-        Some(self.newest()?.version).filter(|it| write.has_version(it))
+        Some(self.newest(self.probe, &self.request.key)?.version).filter(|it| write.has_version(it))
     }
 
-    pub(super) const fn has_written(&self) -> bool {
-        self.written.is_some()
+    #[inline(always)]
+    pub(super) fn trace(&self) -> Trace {
+        Trace {
+            until: self.until(),
+            has_written: self.written.is_some(),
+        }
+    }
+
+    /// Commits the writes of a program that has `used` these keys.
+    pub(super) fn commit_program(mut self, used: &[Used]) -> Result<Trace, Failed> {
+        let mut writes = SmallVec::<[_; 2]>::new();
+        for Used { key, probe, write } in used {
+            self.owner.evictor.recency.touch(*probe, self.now);
+            if self.owner.shard.last_write(*probe, key).is_some() {
+                self.owner.watch(*probe, self.now);
+            }
+            let Some(write) = write else { continue };
+            let version = self.next_version(*probe, key);
+            let record = match &write.value {
+                Some((kind, value)) => Record {
+                    kind: *kind,
+                    name: write.name.as_deref(),
+                    ..Record::new(*key, version, write.expiry_ms, value)
+                },
+                None => Record::tombstone(*key, version, 0),
+            };
+            writes.push((*probe, record));
+        }
+        if !writes.is_empty() {
+            self.commit(&mut writes)?;
+        }
+        let last_read = || {
+            let pending = |it: &Used| self.owner.pending(it.probe, &it.key);
+            used.iter().filter_map(pending).max_by_key(|it| it.lsn())
+        };
+        Ok(Trace {
+            until: self.written.flatten().or_else(last_read),
+            has_written: self.written.is_some(),
+        })
     }
 
     /// The event that the reply has to wait for, because of what the command has read or written.
     #[inline(always)]
-    pub(super) fn until(&self) -> Option<Until> {
+    fn until(&self) -> Option<Until> {
         self.written
             .unwrap_or_else(|| self.owner.pending(self.probe, &self.request.key))
     }
 
+    /// Writes records of different keys: all of them, or none.
     #[inline(always)]
-    pub(super) fn write(&mut self, record: &mut Record<'_>) -> Result<(), Failed> {
+    fn commit(&mut self, writes: &mut [(Probe, Record<'_>)]) -> Result<(), Failed> {
         let replica = &self.owner.replica;
         if !replica.may_write(|| self.slot()) {
             return Err(failure(FailureCode::TooFewHosts));
         }
-        self.make_lasting(record);
-        let owner = &mut *self.owner;
-        let applied = owner
-            .shard
-            .apply_prepared(
-                self.probe,
-                record,
-                self.request.slot,
-                self.now,
-                &mut owner.counters.expired,
-            )
-            .map_err(|error| refusal(&error))?;
-        owner.note_write(record, self.now);
-        if record.value.is_some() {
-            owner.evictor.recency.touch(self.probe, self.now);
+        if replica.needs_majority() || replica.is_in_doubt(|| self.slot()) {
+            for (probe, record) in &mut *writes {
+                *record = self.lasting(*probe, record);
+            }
         }
+        let until = match writes {
+            [(probe, record)] => self.apply(*probe, record),
+            _ => self.apply_group(writes),
+        };
+        self.written = Some(until.map_err(|error| refusal(&error))?);
+        for (probe, record) in writes {
+            self.owner.note_write(record, self.now);
+            if record.value.is_some() {
+                self.owner.evictor.recency.touch(*probe, self.now);
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives a record to the shard and to the holders.
+    #[inline(always)]
+    fn apply(
+        &mut self,
+        probe: Probe,
+        record: &mut Record<'_>,
+    ) -> Result<Option<Until>, WriteError> {
+        let owner = &mut *self.owner;
+        let applied = owner.shard.apply_prepared(
+            probe,
+            record,
+            self.request.slot,
+            self.now,
+            &mut owner.counters.expired,
+        )?;
         let mut until = None;
         if let Applied::At(lsn) = applied {
             if matches!(self.request.action, Action::Change(_))
-                || self.now.mono < owner.watched[usize::from(self.probe.hash() as u8)]
+                || self.now.mono < owner.watched[usize::from(probe.hash() as u8)]
             {
                 owner.shard.keep_value(record);
             }
             until = Some(Until::Committed(lsn));
         }
         if !owner.is_alone && applied != Applied::Stale {
-            until = self.replicate(record).or(until);
+            until = self.replicate(probe, record).or(until);
         }
-        self.written = Some(until);
-        Ok(())
+        Ok(until)
     }
 
-    #[inline(always)]
-    pub(super) fn make_lasting(&self, record: &mut Record<'_>) {
-        let replica = &self.owner.replica;
-        if replica.needs_majority() || replica.is_in_doubt(|| self.slot()) {
-            *record = self.lasting(record);
+    /// The same for several records, which become one entry of the log and of each stream.
+    fn apply_group(&mut self, writes: &[(Probe, Record<'_>)]) -> Result<Option<Until>, WriteError> {
+        let (slot, now, owner) = (self.slot(), self.now, &mut *self.owner);
+        let mut records = Vec::from_iter(writes.iter().map(|(_, record)| *record));
+        let has_expired = |it: &&Record<'_>| owner.shard.has_expired(&it.key, now);
+        let expired = records.iter().filter(has_expired).count();
+        let lsns = owner.shard.apply_group(&mut records, slot, now)?;
+        owner.counters.expired += expired as u64;
+        let last = lsns.last().copied();
+        if owner.is_alone || !owner.replica.is_replicated(slot) {
+            return Ok(last.filter(|_| owner.shard.has_log()).map(Until::Committed));
         }
+        owner
+            .replica
+            .write_group(slot, &records, &lsns, &owner.shard, now);
+        Ok(last.map(Until::Confirmed))
     }
 
     /// Sends a record that was just applied to the hosts that should have a copy, if there are any.
-    fn replicate(&mut self, record: &mut Record<'_>) -> Option<Until> {
+    fn replicate(&mut self, probe: Probe, record: &mut Record<'_>) -> Option<Until> {
         let slot = self.slot();
         if !self.owner.replica.is_replicated(slot) {
             return None;
@@ -200,7 +241,7 @@ impl<'a> Txn<'a> {
         // The shard has computed how long the record is needed.
         let age_ms = self.owner.config.shard.tombstone_age_ms;
         record.end_ms = self
-            .newest()
+            .newest(probe, &record.key)
             .map_or_else(|| record.replacing(0, age_ms).end_ms, |it| it.end_ms);
         let Owner { replica, shard, .. } = &mut *self.owner;
         replica.write(slot, record, shard.appended(), shard, self.now);
@@ -209,7 +250,7 @@ impl<'a> Txn<'a> {
 
     /// A version above all versions that this core has seen.
     #[inline(always)]
-    pub(super) fn next_version(&mut self) -> Version {
+    fn next_version(&mut self, probe: Probe, key: &Key) -> Version {
         let Owner {
             clock,
             shard,
@@ -222,7 +263,7 @@ impl<'a> Txn<'a> {
             self.request.write_id().unwrap_or(WriteId(0)),
         );
         if replica.needs_majority() {
-            self.bounded(version)
+            self.bounded(probe, key, version)
         } else {
             version
         }
@@ -230,10 +271,10 @@ impl<'a> Txn<'a> {
 
     /// The version with a stamp that a majority has allowed: see `replica::stream`.
     #[cold]
-    fn bounded(&mut self, version: Version) -> Version {
+    fn bounded(&mut self, probe: Probe, key: &Key, version: Version) -> Version {
         let (slot, least) = (
             self.slot(),
-            self.newest()
+            self.newest(probe, key)
                 .map_or(0, |it| it.version.stamp.saturating_add(1)),
         );
         let stamp = self
@@ -249,9 +290,9 @@ impl<'a> Txn<'a> {
     /// The record with an end that hides the older ones for `tombstone_age` from now. In doubt these
     /// are not known, and a bounded stamp may be old.
     #[cold]
-    fn lasting<'r>(&self, record: &Record<'r>) -> Record<'r> {
+    fn lasting<'r>(&self, probe: Probe, record: &Record<'r>) -> Record<'r> {
         let old_end_ms = match self.owner.replica.needs_majority() {
-            true => self.newest().map(|it| it.end_ms),
+            true => self.newest(probe, &record.key).map(|it| it.end_ms),
             false => Some(0),
         };
         let behind_ms = self.now.wall_ms.saturating_sub(record.version.wall_ms());
@@ -264,13 +305,60 @@ impl<'a> Txn<'a> {
         old_end_ms.map_or(*record, |end_ms| record.replacing(end_ms, age_ms))
     }
 
-    fn newest(&self) -> Option<Newest> {
-        self.owner
-            .shard
-            .newest(self.probe, &self.request.key, self.now)
+    fn newest(&self, probe: Probe, key: &Key) -> Option<Newest> {
+        self.owner.shard.newest(probe, key, self.now)
     }
 
     fn slot(&self) -> Slot {
         self.request.slot.unwrap_or_else(|| self.request.key.slot())
+    }
+}
+
+/// The key of the request.
+impl Target for Txn<'_> {
+    /// See [`Owner::can_change`] for the error.
+    #[inline]
+    fn get(&self) -> Result<Option<RecordRef<'_>>, Failed> {
+        let found = self
+            .owner
+            .shard
+            .read_newest(self.probe, &self.request.key, self.now);
+        found.ok_or_else(|| failure(FailureCode::Overloaded))
+    }
+
+    #[inline(always)]
+    fn put(&mut self, kind: Kind, value: &[u8], expiry_ms: u64) -> Result<Version, Failed> {
+        let Request { key, mut name, .. } = *self.request;
+        // A client that sends only the hash must not remove the name.
+        let kept;
+        if key.is_hashed() && name.is_none() {
+            kept = self
+                .owner
+                .shard
+                .store()
+                .record(&key)
+                .and_then(|old| old.name)
+                .map(<[u8]>::to_vec);
+            name = kept.as_deref();
+        }
+        let version = self.next_version(self.probe, &self.request.key);
+        let record = Record {
+            name,
+            kind,
+            ..Record::new(key, version, expiry_ms, value)
+        };
+        self.commit(&mut [(self.probe, record)])?;
+        Ok(version)
+    }
+
+    /// The log takes the whole value again.
+    fn expire(&mut self, expiry_ms: u64) -> Result<Version, Failed> {
+        let found = self.get()?.expect("the key has a value");
+        let (kind, value) = (found.kind, ShortValue::from_slice(found.value));
+        self.put(kind, &value, expiry_ms)
+    }
+
+    fn delete(&mut self) -> Result<Version, Failed> {
+        Txn::delete(self)
     }
 }

@@ -2,13 +2,14 @@
 //! answer that has written nothing (`confirmations`).
 
 use proto::key::Key;
-use proto::message::{Answer, Changed, Failed, FailureCode, Stored};
+use proto::message::{Answer, Changed, Failed, FailureCode, Request, Stored};
 use proto::slot::Slot;
 use proto::time::Now;
 
 use super::answers::{self, given_up};
 use super::confirmations::{Held, Unwritten};
 use super::replies::{Until, Wanted};
+use super::txn::Trace;
 use super::{Owner, doubt};
 use crate::request::{Asker, Terms};
 use crate::store::Probe;
@@ -55,6 +56,46 @@ impl Owner {
         }
     }
 
+    /// Ends a command or a program. Its reply waits for all that it has read or written, and for a
+    /// confirmation if it has written nothing. Returns the reply if it need not wait.
+    #[inline(always)]
+    pub(super) fn conclude(
+        &mut self,
+        (terms, request, is_write): (&Terms, &Request<&[u8]>, bool),
+        reply: Answer<ShortValue>,
+        trace: Trace,
+        now: Now,
+    ) -> Option<Answer<&[u8]>> {
+        let slot = || request.slot.unwrap_or_else(|| request.key.slot());
+        let ticket = match trace.has_written {
+            true => None,
+            false => self.confirm(is_write, slot, now),
+        };
+        let Some(until) = trace.until else {
+            if let Some(ticket) = ticket {
+                let kind = match is_write {
+                    true => Unwritten::Write,
+                    false => Unwritten::Query,
+                };
+                self.hold(ticket, terms, kind, reply);
+                return None;
+            }
+            self.counters.count_answer(terms, is_write, false, now);
+            return Some(terms.settle(self.seen.insert(reply).as_deref()));
+        };
+        let returned_bytes = match &reply {
+            Answer::Changed(changed) => changed.value.as_ref().map_or(0, ShortValue::len),
+            _ => 0,
+        };
+        let wanted = || match is_write {
+            true => Wanted::Written(reply),
+            false => Wanted::Queried(Box::new(reply)),
+        };
+        let held_bytes = request.held_bytes() + returned_bytes;
+        self.wait((until, ticket), terms, wanted, held_bytes);
+        None
+    }
+
     /// Asks the copies to confirm a request on a slot, if it needs that. Returns its ticket.
     #[inline(always)]
     pub(super) fn confirm(
@@ -93,13 +134,7 @@ impl Owner {
 
     /// Lets an answer wait for the verdict on its ticket.
     #[inline]
-    pub(super) fn hold(
-        &mut self,
-        ticket: u32,
-        terms: &Terms,
-        request: Unwritten,
-        answer: Answer<ShortValue>,
-    ) {
+    fn hold(&mut self, ticket: u32, terms: &Terms, request: Unwritten, answer: Answer<ShortValue>) {
         let bytes = match &answer {
             Answer::Value(found) => found.value.len(),
             Answer::Changed(changed) => changed.value.as_ref().map_or(0, ShortValue::len),

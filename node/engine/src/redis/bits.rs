@@ -2,12 +2,13 @@
 
 use std::ops::Range;
 
+use super::abort::Abort;
 use super::args::{Args, SYNTAX};
 use super::call::{Call, Done, Fault};
 use super::outcome::whole_number;
 use super::reply;
 use super::strings::{is_reversed, range};
-use super::view::{Abort, Data};
+use super::view::Data;
 
 pub(super) fn getbit(call: &mut Call<'_, '_>) -> Done {
     let at = offset(call.args.word(2), 1)?;
@@ -92,7 +93,7 @@ pub(super) fn bitop(call: &mut Call<'_, '_>) -> Done {
     }
     call.count(result.len())?;
     if result.is_empty() {
-        call.item(2)?.delete();
+        call.item(2)?.remove();
     } else {
         call.item(2)?.set(Data::String(result.into()), 0);
     }

@@ -2,19 +2,18 @@
 
 use std::borrow::Cow;
 
-use proto::label::Kind;
 use proto::limits::PROGRAM_BYTES_MAX;
-use proto::message::{Answer, Change, Changed, Edit, Returned, Route};
-use proto::version::Version;
+use proto::message::{Change, Returned};
 
+use super::abort::Abort;
 use super::args::{Args, wrong_count};
+use super::budget::BYTES_PER_STEP;
+use super::change;
 use super::fields::Fields;
-use super::outcome::{Effect, outcome};
 use super::reply::{self, Reply, Shape, WRONG_TYPE};
 use super::simple::{Simple, increment};
-use super::table::{KEY_COMMANDS, Run, takes};
-use super::view::{Abort, Data, Item, View};
-use crate::store::record::RecordRef;
+use super::table::{self, Run, takes};
+use super::view::{Data, Item, View};
 
 pub(super) struct Call<'c, 's> {
     pub(super) args: Args<'c>,
@@ -59,31 +58,61 @@ impl From<Abort> for Fault {
     }
 }
 
-/// Runs a command on keys, and returns its reply.
-pub(super) fn run(words: &[&[u8]], mode: Mode, view: &mut View<'_>) -> Result<Vec<u8>, Fault> {
+/// Runs a command on keys. Its reply replaces the content of `out`.
+pub(super) fn run(words: &[&[u8]], mode: Mode, view: &mut View<'_>, out: &mut Vec<u8>) -> Done {
     let args = Args {
         words,
         wall_ms: view.now.wall_ms,
     };
-    let command = KEY_COMMANDS.iter().find(|it| args.is(0, it.name)).ok_or_else(|| format!("ERR Unknown Redis command called from script: '{:.64}'; scripts have only the commands on strings and hashes", String::from_utf8_lossy(args.word(0))))?;
+    let command = table::find(args.word(0)).ok_or_else(|| unknown(args.word(0)))?;
     if !takes(command.arity, words.len()) {
         return Err(wrong_count(command.name).into());
     }
     if command.is_write && !mode.may_write {
         return Err(READ_ONLY.into());
     }
+    out.clear();
     let mut call = Call {
         args,
         view,
         mode,
-        out: Vec::new(),
+        out: std::mem::take(out),
     };
     let done = match command.run {
         Run::Simple(parse) => call.simple(parse(args)?),
         Run::AtOwner(run) => run(&mut call),
     };
-    call.view.settle(!command.is_write)?;
-    done.map(|()| call.out)
+    *out = call.out;
+    view.settle(!command.is_write)?;
+    done
+}
+
+/// Ends a command: its error becomes its reply, and its words and reply count as work.
+pub(super) fn finish(
+    done: Done,
+    words: &[&[u8]],
+    view: &mut View<'_>,
+    out: &mut Vec<u8>,
+) -> Result<(), Abort> {
+    match done {
+        Ok(()) => {}
+        Err(Fault::Abort(abort)) => return Err(abort),
+        Err(Fault::Error(text)) => {
+            out.clear();
+            reply::error(out, &text);
+        }
+    }
+    let bytes = out.len() + words.iter().map(|it| it.len()).sum::<usize>();
+    view.budget
+        .spend(COMMAND_STEPS + words.len() * WORD_STEPS + bytes / BYTES_PER_STEP)
+}
+
+#[cold]
+fn unknown(name: &[u8]) -> String {
+    format!(
+        "ERR Unknown Redis command called from script: '{:.64}'; scripts have only the commands on strings and hashes",
+        String::from_utf8_lossy(name)
+    )
 }
 
 pub(super) fn check_reply(bytes: usize) -> Result<(), Abort> {
@@ -175,62 +204,21 @@ impl<'s> Call<'_, 's> {
             Simple::Read(shape) => self.read(1, shape),
             Simple::Change(change, shape) => self.change(&change, shape),
             Simple::Add(number) => {
-                self.change(&increment(number.to_string().as_bytes()), Shape::Integer)
+                let mut digits = itoa::Buffer::new();
+                self.change(&increment(digits.format(number).as_bytes()), Shape::Integer)
             }
         }
     }
 
     fn change(&mut self, change: &Change<&[u8]>, shape: Shape) -> Done {
-        let (value_max, wall_ms, version) =
-            (self.view.value_max, self.args.wall_ms, Version::default());
-        let item = self.view.item(self.mode.database, self.args.word(1))?;
-        let found = item.data.as_ref().map(|data| {
-            let (kind, value) = match data {
-                Data::String(value) => (Kind::String, &value[..]),
-                Data::Hash(_) => (Kind::Hash, &[][..]),
-            };
-            RecordRef {
-                value,
-                version,
-                expiry_ms: item.expiry_ms,
-                kind,
-            }
-        });
-        let is_hit = found.is_some();
-        let outcome =
-            outcome(change, found, value_max, wall_ms).map_err(|failed| reply::reason(&failed))?;
-        let new = match &outcome.effect {
-            Effect::Put(value, _) => value.as_deref().unwrap_or(change.operand),
-            Effect::Nothing | Effect::Delete => &[],
-        };
-        let value = match change.returned {
-            Returned::Nothing => None,
-            Returned::Old => found.map(|it| it.value),
-            Returned::New => Some(new),
-        };
-        let changed = Changed {
-            is_applied: outcome.is_applied,
-            version,
-            expiry_ms: 0,
-            value_bytes: new.len() as u32,
-            hosts: 1,
-            route: Route::default(),
-            value,
-        };
-        Reply {
-            shape,
-            is_resp3: self.mode.is_resp3,
-        }
-        .write(&Answer::Changed(changed), wall_ms, &mut self.out);
-        match outcome.effect {
-            Effect::Nothing => {}
-            Effect::Delete => drop(item.delete()),
-            Effect::Put(_, expiry_ms) if change.edit == Edit::Keep => {
-                (item.expiry_ms, item.is_written) = (expiry_ms, true);
-            }
-            Effect::Put(_, expiry_ms) => item.set(Data::String(new.to_vec().into()), expiry_ms),
-        }
+        let (value_max, wall_ms) = (self.view.value_max, self.args.wall_ms);
+        let item = self.item(1)?;
+        let is_hit = item.data.is_some();
+        let answer = change::apply(change, item, value_max, wall_ms);
         self.view.reads[usize::from(is_hit)] += u64::from(change.returned == Returned::Old);
+        let answer = answer.map_err(|failed| reply::reason(&failed))?;
+        let is_resp3 = self.mode.is_resp3;
+        Reply { shape, is_resp3 }.write(&answer.as_deref(), wall_ms, &mut self.out);
         Ok(())
     }
 }
@@ -238,3 +226,5 @@ impl<'s> Call<'_, 's> {
 pub(super) const READ_ONLY: &str =
     "ERR Write commands are not allowed from read-only scripts, or for the role read";
 const REPLY_BYTES_MAX: usize = PROGRAM_BYTES_MAX - 1024;
+const COMMAND_STEPS: usize = 64;
+const WORD_STEPS: usize = 16;

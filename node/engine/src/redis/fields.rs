@@ -15,6 +15,8 @@ pub(crate) struct Fields<'a> {
     searches: usize,
     len: usize,
     bytes: usize,
+    /// Bytes of the removed fields, which still have their places in `pairs` and `index`.
+    removed_bytes: usize,
 }
 
 impl<'a> Fields<'a> {
@@ -57,6 +59,11 @@ impl<'a> Fields<'a> {
         self.bytes
     }
 
+    /// The bytes that a command may have to go through.
+    pub(super) const fn held_bytes(&self) -> usize {
+        self.bytes + self.removed_bytes
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = [&[u8]; 2]> {
         self.pairs
             .iter()
@@ -92,6 +99,7 @@ impl<'a> Fields<'a> {
             return false;
         };
         self.len -= 1;
+        self.removed_bytes += bulks::size(&field);
         self.bytes -= bulks::size(&field) + bulks::size(&value);
         true
     }

@@ -1,10 +1,10 @@
 //! Commands on hashes.
 
+use super::abort::Abort;
 use super::args::SYNTAX;
 use super::call::{Call, Done, check_reply};
 use super::fields::Fields;
 use super::outcome::{fraction, fraction_sum, whole_number};
-use super::view::Abort;
 use super::{bulks, reply};
 use crate::scan::glob;
 
@@ -53,7 +53,7 @@ pub(super) fn hincrby(call: &mut Call<'_, '_>) -> Done {
     let sum = present
         .checked_add(added)
         .ok_or("ERR increment or decrement would overflow")?;
-    store(call, sum.to_string().as_bytes())?;
+    store(call, itoa::Buffer::new().format(sum).as_bytes())?;
     call.count(sum)
 }
 
@@ -205,17 +205,13 @@ pub(super) fn hscan(call: &mut Call<'_, '_>) -> Done {
             _ => return Err(SYNTAX.into()),
         }
     }
+    let names = call.hash()?.iter().map(|it| it[0].len());
+    let comparisons = names.sum::<usize>() * pattern.len();
+    if comparisons > COMPARISONS_MAX {
+        return Err(Abort::limit("the pattern is too long for a hash of this size").into());
+    }
+    call.view.budget.spend(comparisons)?;
     show(call, |fields, out| {
-        if fields
-            .iter()
-            .map(|it| it[0].len() * pattern.len())
-            .sum::<usize>()
-            > COMPARISONS_MAX
-        {
-            return Err(Abort::limit(
-                "the pattern is too long for a hash of this size",
-            ));
-        }
         let found = Vec::from_iter(
             fields
                 .iter()

@@ -6,7 +6,7 @@ use super::call::{Call, Done, Fault};
 pub(super) fn del(call: &mut Call<'_, '_>) -> Done {
     let mut count = 0;
     for index in 1..call.args.words.len() {
-        count += usize::from(call.item(index)?.delete());
+        count += usize::from(call.item(index)?.remove());
     }
     call.count(count)
 }
@@ -50,7 +50,7 @@ pub(super) fn copy(call: &mut Call<'_, '_>) -> Done {
 
 pub(super) fn move_to(call: &mut Call<'_, '_>) -> Done {
     let is_done =
-        copy_to(call, call.args.database(2)?, call.args.word(1), false)? && call.item(1)?.delete();
+        copy_to(call, call.args.database(2)?, call.args.word(1), false)? && call.item(1)?.remove();
     call.count(is_done)
 }
 
@@ -59,7 +59,7 @@ fn give_name(call: &mut Call<'_, '_>, replaces: bool) -> Result<bool, Fault> {
     let name = call.args.word(2);
     Ok(name != call.args.word(1)
         && copy_to(call, call.mode.database, name, replaces)?
-        && call.item(1)?.delete())
+        && call.item(1)?.remove())
 }
 
 fn copy_to(

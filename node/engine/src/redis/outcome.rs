@@ -24,6 +24,8 @@ pub(crate) enum Effect {
     Nothing,
     /// The key gets this value, or without one the operand, and this expiry.
     Put(Option<ShortValue>, u64),
+    /// The value stays, and gets this expiry.
+    Expire(u64),
     /// The value is deleted.
     Delete,
 }
@@ -58,18 +60,19 @@ pub(crate) fn outcome(
     }
     let present = found.map_or(&[][..], |found| found.value);
     let value = match change.edit {
-        Edit::Delete | Edit::Put => None,
+        Edit::Delete | Edit::Put | Edit::Keep => None,
         Edit::PutHash if Fields::is_packed(change.operand) => None,
         Edit::PutHash | Edit::Run | Edit::Query | Edit::Broker => {
             return Err(invalid("the value is no packed hash".into()));
         }
-        Edit::Keep => Some(ShortValue::from_slice(present)),
-
         Edit::Append => Some([present, change.operand].concat().into()),
         Edit::Add => Some(sum(found, change.operand)?),
         Edit::AddFraction => Some(fraction_sum(found.map(|it| it.value), change.operand)?.into()),
     };
-    let bytes = value.as_deref().unwrap_or(change.operand).len();
+    let bytes = match change.edit {
+        Edit::Keep => present.len(),
+        _ => value.as_deref().unwrap_or(change.operand).len(),
+    };
     let effect = match change.edit {
         Edit::Delete => Effect::Delete,
         _ if bytes > value_max => {
@@ -77,6 +80,7 @@ pub(crate) fn outcome(
                 "a value has at most {value_max} bytes (value_max), this one would have {bytes}"
             )));
         }
+        Edit::Keep if !is_expired(expiry_ms, wall_ms) => Effect::Expire(expiry_ms),
         _ if !is_expired(expiry_ms, wall_ms) => Effect::Put(value, expiry_ms),
         _ if found.is_some() => Effect::Delete,
         _ => Effect::Nothing,
@@ -214,6 +218,9 @@ mod tests {
                 String::from_utf8_lossy(value.as_deref().unwrap_or(change.operand)).into_owned(),
                 expiry_ms,
             )),
+            Effect::Expire(expiry_ms) => {
+                Some((String::from_utf8_lossy(present?.value).into(), expiry_ms))
+            }
             Effect::Nothing | Effect::Delete => None,
         }
     }

@@ -15,11 +15,8 @@ use proto::message::{Answer, Edit, Request};
 
 use super::bulks::{self, Bulks};
 pub use super::call::Mode;
-use super::call::{self, Fault, check_reply};
-use super::lua::{Budget, Interpreter};
 use super::reply;
 pub use super::view::CROSS_SLOT;
-use super::view::{Abort, View};
 
 /// A program, as a gateway builds it.
 #[derive(Clone, Debug, Default)]
@@ -130,9 +127,16 @@ impl Outcome {
         bulks::pack([b"failed", CROSS_SLOT.as_bytes(), key.as_bytes()])
     }
 
+    pub(super) fn encode_done(replies: &[u8], messages: &[u8]) -> Vec<u8> {
+        // `reply::bulk` reserves room for the longest head.
+        let mut out = Vec::with_capacity(replies.len() + messages.len() + 64);
+        bulks::extend(&mut out, [&b"done"[..], messages, replies]);
+        out
+    }
+
     pub(crate) fn encode(&self) -> Vec<u8> {
         match self {
-            Self::Done { replies, messages } => bulks::pack([&b"done"[..], messages, replies]),
+            Self::Done { replies, messages } => Self::encode_done(replies, messages),
             Self::Conflict => bulks::pack([&b"conflict"[..]]),
             Self::Failed(text) => bulks::pack([b"failed", text.as_bytes()]),
         }
@@ -149,87 +153,6 @@ impl Outcome {
             _ => Self::Failed(MALFORMED.into()),
         }
     }
-}
-
-/// The means with which an owner runs a program.
-pub(crate) struct Runner<'r, 's> {
-    pub(crate) view: View<'s>,
-    pub(crate) interpreter: &'r mut Interpreter,
-    pub(crate) budget: Budget,
-    pub(crate) may_write: bool,
-}
-
-impl Runner<'_, '_> {
-    /// `token` stands for the time since which an absent key has not been written.
-    pub(crate) fn run(
-        &mut self,
-        program: &[u8],
-        mut token: impl FnMut(Key) -> String,
-    ) -> Result<Outcome, Abort> {
-        let (mut program, mut replies, mut messages) = (Bulks(program), Vec::new(), Vec::new());
-        let [watches, scripts] = program.array();
-        for [key, seen] in Bulks(watches).groups() {
-            let key = Key::from_bytes(
-                key.try_into()
-                    .map_err(|_| Abort::limit("a watched key is malformed"))?,
-            );
-            let present = self
-                .view
-                .version(key)?
-                .map_or_else(|| token(key), |version| version.to_string());
-            if seen.is_empty() {
-                bulks::extend(&mut replies, [key.as_bytes(), present.as_bytes()]);
-            } else if seen != present.as_bytes() {
-                return Ok(Outcome::Conflict);
-            }
-            check_reply(replies.len())?;
-        }
-        for (turn, [mode, words]) in program.groups().enumerate() {
-            if turn % 8 == 7 {
-                self.budget.check()?;
-            }
-            let [database, is_resp3, may_write] = mode.try_into().unwrap_or_default();
-            let mode = Mode {
-                database: database % proto::key::DATABASES,
-                is_resp3: is_resp3 != 0,
-                may_write: may_write != 0 && self.may_write,
-            };
-            let words = Vec::from_iter(Bulks(words));
-            let mut published = Vec::new();
-            let done = match words[..] {
-                [b"evalsha", hash, ..] => {
-                    let source = Bulks(scripts)
-                        .groups()
-                        .find(|[name, _]| *name == hash)
-                        .unwrap_or_default()[1];
-                    self.interpreter.run(
-                        source,
-                        &words,
-                        mode,
-                        (&mut self.view, &mut published),
-                        self.budget,
-                    )
-                }
-                _ => call::run(&words, mode, &mut self.view),
-            };
-            reply::bulk(&mut replies, &with_error(done)?);
-            reply::bulk(&mut messages, &published);
-            check_reply(replies.len() + messages.len())?;
-        }
-        Ok(Outcome::Done { replies, messages })
-    }
-}
-
-/// The reply of a command, which may be an error.
-pub(super) fn with_error(done: Result<Vec<u8>, Fault>) -> Result<Vec<u8>, Abort> {
-    done.or_else(|fault| match fault {
-        Fault::Abort(abort) => Err(abort),
-        Fault::Error(text) => {
-            let mut out = Vec::new();
-            reply::error(&mut out, &text);
-            Ok(out)
-        }
-    })
 }
 
 const MALFORMED: &str = "TIMEOUT the answer of the owner is malformed";

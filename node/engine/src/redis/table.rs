@@ -48,6 +48,19 @@ pub const fn takes(arity: i32, words: usize) -> bool {
     words == least || arity < 0 && words > least
 }
 
+/// The command with this name, in letters of any case.
+#[inline]
+pub(super) fn find(name: &[u8]) -> Option<&'static KeyCommand> {
+    let mut place = first_place(name);
+    loop {
+        let command = KEY_COMMANDS.get(usize::from(PLACES[usize::from(place)]))?;
+        if name.eq_ignore_ascii_case(command.name.as_bytes()) {
+            return Some(command);
+        }
+        place = place.wrapping_add(1);
+    }
+}
+
 /// All commands on keys.
 pub const KEY_COMMANDS: &[KeyCommand] = &[
     simple("get", 2, READS, |_| Ok(Simple::Read(Shape::Value))),
@@ -165,9 +178,49 @@ const fn at_owner(
     }
 }
 
+const fn first_place(name: &[u8]) -> u8 {
+    let [first, second, .., last] = *name else {
+        return 0;
+    };
+    let letters = u32::from_le_bytes([first, second, last, 0]) | 0x20_20_20;
+    ((letters ^ (name.len() as u32) << 24).wrapping_mul(0x9e37_79b1) >> 24) as u8
+}
+
+/// A hash table with the index of each command. `u8::MAX` marks a free place.
+static PLACES: [u8; 256] = {
+    assert!(KEY_COMMANDS.len() < 192, "a search ends at a free place");
+    let (mut places, mut index) = ([u8::MAX; 256], 0);
+    while index < KEY_COMMANDS.len() {
+        let mut place = first_place(KEY_COMMANDS[index].name.as_bytes());
+        while places[place as usize] != u8::MAX {
+            place = place.wrapping_add(1);
+        }
+        places[place as usize] = index as u8;
+        index += 1;
+    }
+    places
+};
+
 const READS: bool = false;
 const WRITES: bool = true;
 const ONE: (i32, i32, i32) = (1, 1, 1);
 const TWO: (i32, i32, i32) = (1, 2, 1);
 const ALL: (i32, i32, i32) = (1, -1, 1);
 const PAIRS: (i32, i32, i32) = (1, -1, 2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_command_is_found_by_its_name_alone() {
+        let found = |name: &str| find(name.as_bytes()).map(|it| it.name);
+        for command in KEY_COMMANDS {
+            assert_eq!(found(command.name), Some(command.name));
+            assert_eq!(found(&command.name.to_uppercase()), Some(command.name));
+        }
+        for name in ["", "g", "ge", "gett", "hxxget", "bitfield\x7fro"] {
+            assert_eq!(found(name), None, "{name}");
+        }
+    }
+}

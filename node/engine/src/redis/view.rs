@@ -2,38 +2,50 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 
 use proto::key::Key;
 use proto::label::Kind;
 use proto::limits::{NAME_BYTES_MAX, VALUE_BYTES_MAX};
+use proto::message::Failed;
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::Version;
+use smallvec::SmallVec;
 
+use super::abort::Abort;
+use super::budget::{BYTES_PER_STEP, Budget};
+use super::change::Target;
 use super::fields::Fields;
 use crate::shard::Shard;
+use crate::store::Probe;
+use crate::store::record::RecordRef;
 
 pub(crate) struct View<'s> {
     shard: &'s Shard,
     slot: Slot,
     pub(super) now: Now,
     pub(super) value_max: usize,
-    items: BTreeMap<Key, Item<'s>>,
-    /// The keys of the present command.
-    touched: Vec<Key>,
+    pub(crate) budget: Budget,
+    /// In the order of their first use.
+    items: Vec<Item<'s>>,
+    /// The places of the items after the first [`UNINDEXED_ITEMS`].
+    index: BTreeMap<Key, usize>,
+    /// The places of the items of the present command.
+    touched: SmallVec<[usize; 4]>,
     written_bytes: usize,
     /// Reads of absent and of present keys.
     pub(crate) reads: [u64; 2],
 }
 
-#[derive(Default)]
 pub(super) struct Item<'s> {
+    key: Key,
+    probe: Probe,
     pub(super) data: Option<Data<'s>>,
     pub(super) expiry_ms: u64,
     pub(super) is_written: bool,
     /// That of the value before the program.
     version: Option<Version>,
+    /// The name, if the key is its hash.
     name: Option<Vec<u8>>,
     counted_bytes: usize,
 }
@@ -44,55 +56,58 @@ pub(super) enum Data<'s> {
     Hash(Fields<'s>),
 }
 
+/// A key that a program has used.
+pub(crate) struct Used {
+    pub(crate) key: Key,
+    pub(crate) probe: Probe,
+    pub(crate) write: Option<Write>,
+}
+
 /// A write of a program; a delete if it has no value.
 pub(crate) struct Write {
-    pub(crate) key: Key,
     pub(crate) name: Option<Vec<u8>>,
     pub(crate) value: Option<(Kind, Vec<u8>)>,
     pub(crate) expiry_ms: u64,
 }
 
-/// The end of a program without any effect.
-#[derive(Clone, Debug)]
-pub(crate) enum Abort {
-    /// The client gets this error.
-    Refused(String),
-    /// This key has another slot.
-    Elsewhere(Key),
-    /// Only the disk has the newest value of a key now.
-    Pending,
-}
-
-impl Abort {
-    pub(super) fn limit(what: impl std::fmt::Display) -> Self {
-        Self::Refused(format!("ERR {what}; nothing was changed"))
-    }
-}
-
 impl<'s> View<'s> {
-    pub(crate) const fn new(shard: &'s Shard, slot: Slot, value_max: usize, now: Now) -> Self {
+    pub(crate) fn new(
+        shard: &'s Shard,
+        slot: Slot,
+        value_max: usize,
+        budget: Budget,
+        now: Now,
+    ) -> Self {
         Self {
             shard,
             slot,
             now,
             value_max,
-            items: BTreeMap::new(),
-            touched: Vec::new(),
+            budget,
+            items: Vec::new(),
+            index: BTreeMap::new(),
+            touched: SmallVec::new(),
             written_bytes: 0,
             reads: [0; 2],
         }
     }
 
-    pub(crate) fn version(&mut self, key: Key) -> Result<Option<Version>, Abort> {
-        Ok(self.load(key)?.version)
+    pub(super) fn version(&mut self, key: Key) -> Result<Option<Version>, Abort> {
+        let place = self.place(key)?;
+        Ok(self.items[place].version)
     }
 
     pub(super) fn item(&mut self, database: u8, name: &[u8]) -> Result<&mut Item<'s>, Abort> {
-        let key = Key::in_database(database, name);
-        self.load(key)?;
-        self.touched.push(key);
-        let item = self.load(key)?;
-        if key.is_hashed() && (1..=NAME_BYTES_MAX).contains(&name.len()) {
+        // Comparing a long name costs less than hashing it again.
+        let is_named =
+            |it: &Item<'_>| it.name.as_deref() == Some(name) && it.key.database() == database;
+        let place = match self.items.iter().take(UNINDEXED_ITEMS).position(is_named) {
+            Some(place) => place,
+            None => self.place(Key::in_database(database, name))?,
+        };
+        self.touched.push(place);
+        let item = &mut self.items[place];
+        if item.key.is_hashed() && (1..=NAME_BYTES_MAX).contains(&name.len()) {
             item.name.get_or_insert_with(|| name.to_vec());
         }
         Ok(item)
@@ -100,8 +115,14 @@ impl<'s> View<'s> {
 
     /// Ends a command: removes empty hashes, and checks the limits.
     pub(super) fn settle(&mut self, is_read: bool) -> Result<(), Abort> {
-        for key in self.touched.drain(..) {
-            let item = self.items.entry(key).or_default();
+        for &place in &self.touched {
+            let item = &mut self.items[place];
+            let (bytes, held_bytes) = match &item.data {
+                None => (0, 0),
+                Some(Data::String(value)) => (value.len(), value.len()),
+                Some(Data::Hash(fields)) => (fields.packed_bytes(), fields.held_bytes()),
+            };
+            self.budget.spend(held_bytes / BYTES_PER_STEP)?;
             if item
                 .data
                 .take_if(|it| matches!(it, Data::Hash(fields) if fields.packed_bytes() == 0))
@@ -113,11 +134,6 @@ impl<'s> View<'s> {
             if !item.is_written {
                 continue;
             }
-            let bytes = match &item.data {
-                None => 0,
-                Some(Data::String(value)) => value.len(),
-                Some(Data::Hash(fields)) => fields.packed_bytes(),
-            };
             if bytes > self.value_max {
                 return Err(Abort::limit(format_args!(
                     "a value has at most {} bytes (value_max), this one would have {bytes}",
@@ -133,26 +149,25 @@ impl<'s> View<'s> {
                 )));
             }
         }
+        self.touched.clear();
         Ok(())
     }
 
-    /// All keys that the program has used, and its writes.
-    pub(crate) fn finish(self) -> (Vec<Key>, Vec<Write>) {
-        let keys = self.items.keys().copied().collect();
-        let writes = self
-            .items
-            .into_iter()
-            .filter(|(_, item)| item.is_written)
-            .map(|(key, item)| Write {
-                key,
+    /// All keys that the program has used, with its writes.
+    pub(crate) fn finish(self) -> Vec<Used> {
+        let used = self.items.into_iter().map(|item| Used {
+            key: item.key,
+            probe: item.probe,
+            write: item.is_written.then(|| Write {
                 name: item.name,
                 expiry_ms: item.expiry_ms,
                 value: item.data.map(|data| match data {
                     Data::String(value) => (Kind::String, value.into_owned()),
                     Data::Hash(fields) => (Kind::Hash, fields.pack()),
                 }),
-            });
-        (keys, writes.collect())
+            }),
+        });
+        used.collect()
     }
 
     /// A number that differs from one read to the next.
@@ -160,27 +175,38 @@ impl<'s> View<'s> {
         self.now.mono.as_nanos() as u64 ^ self.reads[1] << 40
     }
 
-    fn load(&mut self, key: Key) -> Result<&mut Item<'s>, Abort> {
-        let place = match self.items.entry(key) {
-            Entry::Occupied(item) => return Ok(item.into_mut()),
-            Entry::Vacant(place) => place,
-        };
+    fn place(&mut self, key: Key) -> Result<usize, Abort> {
+        let mut first = self.items.iter().take(UNINDEXED_ITEMS);
+        let known = first.position(|it| it.key == key);
+        known
+            .or_else(|| self.index.get(&key).copied())
+            .map_or_else(|| self.load(key), Ok)
+    }
+
+    fn load(&mut self, key: Key) -> Result<usize, Abort> {
         if key.slot() != self.slot {
             return Err(Abort::Elsewhere(key));
         }
-        let found = self
-            .shard
-            .read_newest(self.shard.prepare(&key), &key, self.now)
-            .ok_or(Abort::Pending)?;
-        Ok(place.insert(found.map_or_else(Item::default, |found| Item {
-            data: Some(match found.kind {
+        let (probe, place) = (self.shard.prepare(&key), self.items.len());
+        let found = self.shard.read_newest(probe, &key, self.now);
+        let found = found.ok_or(Abort::Pending)?;
+        if place >= UNINDEXED_ITEMS {
+            self.index.insert(key, place);
+        }
+        self.items.push(Item {
+            key,
+            probe,
+            data: found.map(|found| match found.kind {
                 Kind::String => Data::String(found.value.into()),
                 Kind::Hash => Data::Hash(Fields::new(found.value)),
             }),
-            expiry_ms: found.expiry_ms,
-            version: Some(found.version),
-            ..Item::default()
-        })))
+            expiry_ms: found.map_or(0, |it| it.expiry_ms),
+            is_written: false,
+            version: found.map(|it| it.version),
+            name: None,
+            counted_bytes: 0,
+        });
+        Ok(place)
     }
 }
 
@@ -190,11 +216,46 @@ impl<'s> Item<'s> {
     }
 
     /// Returns whether there was a value.
-    pub(super) fn delete(&mut self) -> bool {
+    pub(super) fn remove(&mut self) -> bool {
         let was_there = self.data.take().is_some();
         self.expiry_ms = 0;
         self.is_written |= was_there;
         was_there
+    }
+}
+
+/// A write gets its version only when the program has ended, and no command of Redis shows one.
+impl Target for Item<'_> {
+    /// A change does not read the fields of a hash.
+    fn get(&self) -> Result<Option<RecordRef<'_>>, Failed> {
+        Ok(self.data.as_ref().map(|data| {
+            let (kind, value) = match data {
+                Data::String(value) => (Kind::String, &value[..]),
+                Data::Hash(_) => (Kind::Hash, &[][..]),
+            };
+            RecordRef {
+                value,
+                version: Version::default(),
+                expiry_ms: self.expiry_ms,
+                kind,
+            }
+        }))
+    }
+
+    fn put(&mut self, kind: Kind, value: &[u8], expiry_ms: u64) -> Result<Version, Failed> {
+        assert_eq!(kind, Kind::String, "no command puts a packed hash");
+        self.set(Data::String(value.to_vec().into()), expiry_ms);
+        Ok(Version::default())
+    }
+
+    fn expire(&mut self, expiry_ms: u64) -> Result<Version, Failed> {
+        (self.expiry_ms, self.is_written) = (expiry_ms, true);
+        Ok(Version::default())
+    }
+
+    fn delete(&mut self) -> Result<Version, Failed> {
+        self.remove();
+        Ok(Version::default())
     }
 }
 
@@ -204,3 +265,5 @@ pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same s
 const WRITTEN_BYTES_MAX: usize = VALUE_BYTES_MAX + NAME_BYTES_MAX;
 /// More than a record takes in either, besides its name and value.
 const RECORD_BYTES: usize = 128;
+/// Most programs have a few keys, for which a linear search is fastest.
+const UNINDEXED_ITEMS: usize = 8;

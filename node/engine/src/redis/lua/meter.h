@@ -1,30 +1,21 @@
 /*
- * Meters the work inside Lua's C code, so that the time limit of a script holds there too.
+ * Meters the work of a script, so that its time limit holds without a clock read for each call.
  *
- * Lua calls its hook only between instructions, but one instruction or library function can take
- * minutes. So the loops that a script can prolong count steps of a few nanoseconds. After
- * STEPS_PER_HOOK steps the hook runs at the next place where Lua may raise an error. The pattern
- * matcher has no such place, and patterns.rs bounds it instead.
- *
- * Every file of Lua includes this one as LUA_USER_H, after it has defined its own name (ltable_c).
+ * Each instruction is a step of a few nanoseconds. One instruction or library function can take
+ * minutes, so the loops in C that a script can prolong count steps too. After STEPS_PER_HOOK steps
+ * the hook runs at the next place where Lua may raise an error. The pattern matcher has no such
+ * place, and patterns.rs bounds it instead.
  */
-
-#include <stdint.h>
-#include <stdlib.h>
-#include <string.h>
-
-/* The internal headers need these types, which lua.h defines only after this file. */
-typedef LUA_NUMBER lua_Number;
-struct lua_Debug;
-typedef void (*lua_Hook)(lua_State *, struct lua_Debug *);
 
 #define STEPS_PER_HOOK (1 << 15)
 #define COMPILER_STEPS_MAX (1 << 24)
+/* LUA_HOOKCOUNT, which lua.h defines only later. */
+#define COUNT_EVENT 3
 
-/* The steps since the meter last called the hook, or since the compiler began. */
+/* The steps since the last meter_take, or since the compiler began. */
 extern _Thread_local size_t meter_steps __attribute__((tls_model("initial-exec")));
 
-/* Calls the hook, which raises an error if the time is up. */
+/* Calls the hook, which takes the steps and raises an error if the time is up. */
 void meter_hook(lua_State *L);
 
 static inline void meter_add(size_t steps) { meter_steps += steps; }
@@ -44,11 +35,20 @@ static inline uint64_t meter_mix(uint64_t bits) {
 
 _Thread_local size_t meter_steps;
 
-void meter_hook(lua_State *L) {
-  const int count_event = 3; /* LUA_HOOKCOUNT */
+size_t meter_take(void) {
+  const size_t steps = meter_steps;
   meter_steps = 0;
-  luaD_callhook(L, count_event, -1);
+  return steps;
 }
+
+void meter_hook(lua_State *L) {
+  L->hookmask = 0;
+  luaD_callhook(L, COUNT_EVENT, -1);
+}
+
+/* Calls and returns move each of their values. */
+#undef setobjs2s
+#define setobjs2s(L, to, from) { meter_add(1); setobj(L, to, from); }
 
 /* This call precedes each compilation. */
 #define luaZ_lookahead(source) (meter_steps = 0, luaZ_lookahead(source))
@@ -65,31 +65,74 @@ void meter_hook(lua_State *L) {
 #if defined(lauxlib_c) || defined(lstrlib_c)
 #define lua_gettable(L, table) (meter_check(L), lua_gettable(L, table))
 #define lua_pushlstring(L, text, bytes) (meter_check(L), lua_pushlstring(L, text, bytes))
-#define lua_tointeger(L, at) (meter_check(L), lua_tointeger(L, at))
 #define lua_tonumber(L, at) (meter_check(L), lua_tonumber(L, at))
 #endif
 
-/* Instructions, and the conversions and comparisons of strings. */
-
-#ifdef lobject_c
-#undef lua_str2number
-#define lua_str2number(text, end) (meter_add(strlen(text)), strtod(text, end))
+#ifdef lauxlib_c
+#define lua_tointeger(L, at) (meter_check(L), lua_tointeger(L, at))
 #endif
 
-#ifdef lvm_c
-#include "lopcodes.h"
+#ifdef lbaselib_c
+#undef strtoul
+#define strtoul(text, end, base) (meter_add(strlen(text)), strtoul(text, end, base))
+#endif
+
+#ifdef lmathlib_c
+#define fmod(one, other) (meter_add(128), fmod(one, other))
+#endif
+
+#ifdef lstrlib_c
+#define lua_pushinteger(L, number) (meter_add(1), lua_pushinteger(L, number))
+#undef sprintf
+#define sprintf(...) (meter_add(64), sprintf(__VA_ARGS__))
+
+/*
+ * The iterator of `gmatch` would repeat its last, vain search at each further call, but patterns.rs
+ * counts that search once. So reading the position moves it past the end, until a match sets it.
+ */
+#define lua_tointeger(L, at) \
+  ({ \
+    const lua_Integer position = lua_tointeger(L, at); \
+    lua_pushinteger(L, ls + 1); \
+    lua_replace(L, at); \
+    position; \
+  })
+#endif
+
+/* A new closure searches the open upvalues for each of its own. */
+
+#ifdef lfunc_c
 #include "lstate.h"
 
-/* After costly instructions, the hook runs before the next one. */
+#undef ngcotouv
+#define ngcotouv(object) (meter_add(1), &(object)->uv)
+#endif
+
+/* Instructions, and the comparisons of strings. numbers.h counts their conversions. */
+
+#ifdef lvm_c
+#include "ldo.h"
+#include "lopcodes.h"
+
+/* Lua's own count of instructions is off, except to run the hook before the next one. */
 static inline OpCode meter_opcode(lua_State *L, Instruction instruction) {
-  if (meter_steps > STEPS_PER_HOOK) {
-    meter_steps = 0;
+  if (__builtin_expect(++meter_steps > STEPS_PER_HOOK, 0)) {
+    L->hookmask = 1 << COUNT_EVENT;
     L->hookcount = 1;
   }
   return GET_OPCODE(instruction);
 }
 #undef GET_OPCODE
 #define GET_OPCODE(instruction) meter_opcode(L, instruction)
+#define luaD_callhook(L, event, line) meter_hook(L)
+
+/* `...` copies any number of values. */
+static inline void meter_reserve(lua_State *L, int values) {
+  meter_add(values);
+  luaD_checkstack(L, values);
+}
+#undef luaD_checkstack
+#define luaD_checkstack meter_reserve
 
 /* strcoll in the C locale, which a node never leaves. */
 static inline int meter_compare(const char *one, const char *other) {

@@ -1,14 +1,15 @@
 //! Counts the steps of a search with a Lua pattern before Lua does it. Lua's own matcher cannot be
 //! interrupted, may take exponential time, and has no limit on its stack.
 
-/// Whether the function `how` of the string library ends soon. `start` is its third argument.
-pub(super) fn is_cheap(
+/// The steps of the function `how` of the string library, unless they are too many. `start` is its
+/// third argument.
+pub(super) fn steps(
     text: &[u8],
     pattern: &[u8],
     start: isize,
     how: &str,
     replacement_bytes: usize,
-) -> bool {
+) -> Option<usize> {
     let finds_all = how.starts_with('g');
     let mut at = match start {
         _ if finds_all => 0,
@@ -17,7 +18,8 @@ pub(super) fn is_cheap(
     };
     let parsed = pattern.split(|byte| *byte == 0).next().unwrap_or_default();
     if how == "plain" || how == "find" && !parsed.iter().any(|it| b"^$*+?.([%-".contains(it)) {
-        return (text.len() - at).saturating_sub(pattern.len()) * pattern.len() / 128 < STEPS_MAX;
+        let steps = (text.len() - at).saturating_sub(pattern.len()) * pattern.len() / 128;
+        return (steps < STEPS_MAX).then_some(steps);
     }
     let anchored = parsed.strip_prefix(b"^").filter(|_| how != "gmatch");
     let mut search = Search {
@@ -34,7 +36,7 @@ pub(super) fn is_cheap(
         > DEPTH_MAX
         || parsed.len() > BYTES_MAX
     {
-        return false;
+        return None;
     }
     while at <= text.len() && search.steps < STEPS_MAX {
         let end = search.end_of(0, at);
@@ -44,7 +46,7 @@ pub(super) fn is_cheap(
         }
         at = end.unwrap_or(0).max(at + 1);
     }
-    search.steps < STEPS_MAX
+    (search.steps < STEPS_MAX).then_some(search.steps)
 }
 
 #[derive(Clone, Copy)]

@@ -1,105 +1,120 @@
 //! Reads JSON as cjson does. Unlike strict parsers, it takes any bytes in strings, and the numbers
 //! of `tonumber`, such as `NaN`, `-Infinity`, `1e999` and `0x1f`.
 
-use mlua::{Error, Lua, Result, Table, Value};
-
+use super::VALUE_STEPS;
+use crate::redis::call::{Done, Fault};
 use crate::redis::lua::DEPTH_MAX;
+use crate::redis::lua::run::Run;
+use crate::redis::lua::stack::Stack;
 
-pub(super) fn parse(lua: &Lua, text: &[u8]) -> Result<Value> {
+/// Pushes the value of a text.
+pub(super) fn parse(stack: &mut Stack<'_>, run: &mut Run<'_, '_>, text: &[u8]) -> Done {
     // For cjson, a zero byte ends the text.
     let rest = text.split(|byte| *byte == 0).next().unwrap_or_default();
     let mut parser = Parser {
-        lua,
+        stack,
         rest,
         bytes: rest.len(),
+        unescaped: Vec::new(),
     };
-    let value = parser.value(0)?;
+    parser.value(run, 0)?;
     match parser.peek() {
-        None => Ok(value),
+        None => Ok(()),
         Some(_) => Err(parser.expected("the end")),
     }
 }
 
-struct Parser<'a> {
-    lua: &'a Lua,
+struct Parser<'a, 'v> {
+    stack: &'a mut Stack<'v>,
     rest: &'a [u8],
     bytes: usize,
+    /// The present string.
+    unescaped: Vec<u8>,
 }
 
-impl Parser<'_> {
-    fn value(&mut self, depth: usize) -> Result<Value> {
+impl Parser<'_, '_> {
+    fn value(&mut self, run: &mut Run<'_, '_>, depth: usize) -> Done {
+        self.stack.spend(run, VALUE_STEPS)?;
         match self.peek() {
             Some(b'[' | b'{') if depth == DEPTH_MAX => {
                 Err(self.expected(&format!("at most {DEPTH_MAX} levels")))
             }
-            Some(b'[') => self.table(b']', depth + 1).map(Value::Table),
-            Some(b'{') => self.table(b'}', depth + 1).map(Value::Table),
+            Some(b'[') => self.table(run, b']', depth + 1),
+            Some(b'{') => self.table(run, b'}', depth + 1),
             Some(b'"') => self.string(),
             _ => self.word(),
         }
     }
 
-    fn table(&mut self, close: u8, depth: usize) -> Result<Table> {
+    fn table(&mut self, run: &mut Run<'_, '_>, close: u8, depth: usize) -> Done {
         self.rest.split_off_first();
-        let (table, mut count) = (self.lua.create_table()?, 0);
+        let (table, mut count) = (self.stack.push_table(0, 0), 0);
         while self.peek() != Some(close) {
             if count > 0 {
                 self.skip(b',', "comma or closing bracket")?;
             }
             count += 1;
-            let mut key = Value::Integer(count);
             if close == b'}' {
-                key = self.string()?;
+                self.string()?;
                 self.skip(b':', "colon")?;
+                self.value(run, depth)?;
+                self.stack.set_field(table);
+            } else {
+                self.value(run, depth)?;
+                self.stack.set_item(table, count);
             }
-            table.raw_set(key, self.value(depth)?)?;
         }
         self.rest.split_off_first();
-        Ok(table)
+        Ok(())
     }
 
-    fn word(&mut self) -> Result<Value> {
+    fn word(&mut self) -> Done {
         let is_inside = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+-.()".contains(byte);
         let (word, rest) = self
             .rest
             .split_at(self.rest.iter().take_while(is_inside).count());
-        let value = match word {
-            b"null" => Some(Value::NULL),
-            b"true" | b"false" => Some(Value::Boolean(word == b"true")),
-            [b'.', ..] => None,
-            _ => self.number(word)?.map(Value::Number),
-        };
-        let value = value.ok_or_else(|| self.expected("value"))?;
+        match word {
+            b"null" => self.stack.push_null(),
+            b"true" | b"false" => self.stack.push_boolean(word == b"true"),
+            [b'.', ..] => return Err(self.expected("value")),
+            _ => {
+                let number = self.number(word).ok_or_else(|| self.expected("value"))?;
+                self.stack.push_number(number);
+            }
+        }
         self.rest = rest;
-        Ok(value)
+        Ok(())
     }
 
     /// Rust and Lua round alike. Rust is faster, but lacks the hexadecimal forms.
-    fn number(&self, word: &[u8]) -> Result<Option<f64>> {
-        match String::from_utf8_lossy(word).parse() {
-            Ok(number) => Ok(Some(number)),
-            Err(_) => self
-                .lua
-                .coerce_number(Value::String(self.lua.create_string(word)?)),
-        }
+    fn number(&mut self, word: &[u8]) -> Option<f64> {
+        String::from_utf8_lossy(word).parse().ok().or_else(|| {
+            let top = self.stack.top();
+            self.stack.push_string(word);
+            let number = self.stack.number(top + 1);
+            self.stack.resize(top);
+            number
+        })
     }
 
-    fn string(&mut self) -> Result<Value> {
+    fn string(&mut self) -> Done {
         self.skip(b'"', "object key string")?;
-        let mut bytes = Vec::new();
+        self.unescaped.clear();
         loop {
             match self.rest.split_off_first() {
                 None => return Err(self.expected("the end of the string")),
-                Some(b'"') => return self.lua.create_string(bytes).map(Value::String),
+                Some(b'"') => break,
                 Some(b'\\') => {
                     let sign = self
                         .escape()
                         .ok_or_else(|| self.expected("a valid escape code"))?;
-                    bytes.extend(sign.encode_utf8(&mut [0; 4]).bytes());
+                    self.unescaped.extend(sign.encode_utf8(&mut [0; 4]).bytes());
                 }
-                Some(byte) => bytes.push(*byte),
+                Some(byte) => self.unescaped.push(*byte),
             }
         }
+        self.stack.push_string(&self.unescaped);
+        Ok(())
     }
 
     fn escape(&mut self) -> Option<char> {
@@ -129,7 +144,7 @@ impl Parser<'_> {
         self.rest.first().copied()
     }
 
-    fn skip(&mut self, byte: u8, name: &str) -> Result<()> {
+    fn skip(&mut self, byte: u8, name: &str) -> Done {
         if self.peek() != Some(byte) {
             return Err(self.expected(name));
         }
@@ -137,8 +152,8 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn expected(&self, what: &str) -> Error {
+    fn expected(&self, what: &str) -> Fault {
         let place = self.bytes - self.rest.len() + 1;
-        Error::runtime(format!("Expected {what} at character {place}"))
+        format!("Expected {what} at character {place}").into()
     }
 }
