@@ -728,7 +728,7 @@ impl Owner {
     ) -> Option<Answer<&[u8]>> {
         let must_confirm = self.must_confirm(true);
         let mut txn = Txn::new(self, request, probe, now);
-        let reply = match txn.in_progress() {
+        let mut reply = match txn.in_progress() {
             Some(version) => commands::stored(version),
             None => match command(&mut txn) {
                 Ok(reply) => reply,
@@ -740,7 +740,7 @@ impl Owner {
             },
         };
         let trace = txn.trace();
-        self.conclude((terms, request, true), reply, trace, now)
+        self.conclude((terms, request, true), &mut reply, trace, now)
     }
 
     /// Whether the lack of a record means that the key is absent.

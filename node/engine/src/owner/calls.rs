@@ -65,7 +65,8 @@ pub(crate) fn handle_call<'a>(
     } else {
         match run(owner, request, call.operand, now) {
             Ok((bytes, trace)) => {
-                return Ok(owner.conclude((terms, request, is_write), answer(bytes), trace, now));
+                let reply = &mut answer(bytes);
+                return Ok(owner.conclude((terms, request, is_write), reply, trace, now));
             }
             Err(failed) => failed,
         }

@@ -24,6 +24,7 @@ use crate::values::ShortValue;
 pub(super) struct Txn<'a> {
     owner: &'a mut Owner,
     request: &'a Request<&'a [u8]>,
+    /// That of the request's key, or of the last key that a program has written.
     probe: Probe,
     now: Now,
     /// If the command has written: the event that its record waits for, if any.
@@ -81,8 +82,8 @@ impl<'a> Txn<'a> {
     /// The shard computes how long the tombstone is needed, which depends on the record before it.
     pub(super) fn delete(&mut self) -> Result<Version, Failed> {
         let key = &self.request.key;
-        let version = self.next_version(self.probe, key);
-        self.commit(&mut [(self.probe, Record::tombstone(*key, version, 0))])?;
+        let version = self.next_version(key);
+        self.write(&mut Record::tombstone(*key, version, 0))?;
         Ok(version)
     }
 
@@ -107,7 +108,7 @@ impl<'a> Txn<'a> {
             .request
             .write_id()
             .filter(|it| it.0 != 0 && !self.owner.is_alone)?;
-        Some(self.newest(self.probe, &self.request.key)?.version).filter(|it| write.has_version(it))
+        Some(self.newest(&self.request.key)?.version).filter(|it| write.has_version(it))
     }
 
     #[inline(always)]
@@ -120,15 +121,16 @@ impl<'a> Txn<'a> {
 
     /// Commits the writes of a program that has `used` these keys.
     pub(super) fn commit_program(mut self, used: &[Used]) -> Result<Trace, Failed> {
-        let mut writes = SmallVec::<[_; 2]>::new();
+        let mut records = SmallVec::<[_; 2]>::new();
         for Used { key, probe, write } in used {
             self.owner.evictor.recency.touch(*probe, self.now);
             if self.owner.shard.last_write(*probe, key).is_some() {
                 self.owner.watch(*probe, self.now);
             }
             let Some(write) = write else { continue };
-            let version = self.next_version(*probe, key);
-            let record = match &write.value {
+            self.probe = *probe;
+            let version = self.next_version(key);
+            let mut record = match &write.value {
                 Some((kind, value)) => Record {
                     kind: *kind,
                     name: write.name.as_deref(),
@@ -136,10 +138,11 @@ impl<'a> Txn<'a> {
                 },
                 None => Record::tombstone(*key, version, 0),
             };
-            writes.push((*probe, record));
+            self.make_lasting(&mut record);
+            records.push(record);
         }
-        if !writes.is_empty() {
-            self.commit(&mut writes)?;
+        if !records.is_empty() {
+            self.commit(&mut records)?;
         }
         let last_read = || {
             let pending = |it: &Used| self.owner.pending(it.probe, &it.key);
@@ -158,66 +161,61 @@ impl<'a> Txn<'a> {
             .unwrap_or_else(|| self.owner.pending(self.probe, &self.request.key))
     }
 
+    #[inline(always)]
+    fn write(&mut self, record: &mut Record<'_>) -> Result<(), Failed> {
+        self.make_lasting(record);
+        self.commit(std::slice::from_mut(record))
+    }
+
     /// Writes records of different keys: all of them, or none.
     #[inline(always)]
-    fn commit(&mut self, writes: &mut [(Probe, Record<'_>)]) -> Result<(), Failed> {
-        let replica = &self.owner.replica;
-        if !replica.may_write(|| self.slot()) {
+    fn commit(&mut self, records: &mut [Record<'_>]) -> Result<(), Failed> {
+        if !self.owner.replica.may_write(|| self.slot()) {
             return Err(failure(FailureCode::TooFewHosts));
         }
-        if replica.needs_majority() || replica.is_in_doubt(|| self.slot()) {
-            for (probe, record) in &mut *writes {
-                *record = self.lasting(*probe, record);
-            }
-        }
-        let until = match writes {
-            [(probe, record)] => self.apply(*probe, record),
-            _ => self.apply_group(writes),
+        let until = match records {
+            [record] => self.apply(record),
+            _ => self.apply_group(records.to_vec()),
         };
         self.written = Some(until.map_err(|error| refusal(&error))?);
-        for (probe, record) in writes {
+        for record in records {
             self.owner.note_write(record, self.now);
-            if record.value.is_some() {
-                self.owner.evictor.recency.touch(*probe, self.now);
-            }
         }
         Ok(())
     }
 
     /// Gives a record to the shard and to the holders.
     #[inline(always)]
-    fn apply(
-        &mut self,
-        probe: Probe,
-        record: &mut Record<'_>,
-    ) -> Result<Option<Until>, WriteError> {
+    fn apply(&mut self, record: &mut Record<'_>) -> Result<Option<Until>, WriteError> {
         let owner = &mut *self.owner;
         let applied = owner.shard.apply_prepared(
-            probe,
+            self.probe,
             record,
             self.request.slot,
             self.now,
             &mut owner.counters.expired,
         )?;
+        if record.value.is_some() {
+            owner.evictor.recency.touch(self.probe, self.now);
+        }
         let mut until = None;
         if let Applied::At(lsn) = applied {
             if matches!(self.request.action, Action::Change(_))
-                || self.now.mono < owner.watched[usize::from(probe.hash() as u8)]
+                || self.now.mono < owner.watched[usize::from(self.probe.hash() as u8)]
             {
                 owner.shard.keep_value(record);
             }
             until = Some(Until::Committed(lsn));
         }
         if !owner.is_alone && applied != Applied::Stale {
-            until = self.replicate(probe, record).or(until);
+            until = self.replicate(record).or(until);
         }
         Ok(until)
     }
 
     /// The same for several records, which become one entry of the log and of each stream.
-    fn apply_group(&mut self, writes: &[(Probe, Record<'_>)]) -> Result<Option<Until>, WriteError> {
+    fn apply_group(&mut self, mut records: Vec<Record<'_>>) -> Result<Option<Until>, WriteError> {
         let (slot, now, owner) = (self.slot(), self.now, &mut *self.owner);
-        let mut records = Vec::from_iter(writes.iter().map(|(_, record)| *record));
         let has_expired = |it: &&Record<'_>| owner.shard.has_expired(&it.key, now);
         let expired = records.iter().filter(has_expired).count();
         let lsns = owner.shard.apply_group(&mut records, slot, now)?;
@@ -233,7 +231,7 @@ impl<'a> Txn<'a> {
     }
 
     /// Sends a record that was just applied to the hosts that should have a copy, if there are any.
-    fn replicate(&mut self, probe: Probe, record: &mut Record<'_>) -> Option<Until> {
+    fn replicate(&mut self, record: &mut Record<'_>) -> Option<Until> {
         let slot = self.slot();
         if !self.owner.replica.is_replicated(slot) {
             return None;
@@ -241,7 +239,7 @@ impl<'a> Txn<'a> {
         // The shard has computed how long the record is needed.
         let age_ms = self.owner.config.shard.tombstone_age_ms;
         record.end_ms = self
-            .newest(probe, &record.key)
+            .newest(&record.key)
             .map_or_else(|| record.replacing(0, age_ms).end_ms, |it| it.end_ms);
         let Owner { replica, shard, .. } = &mut *self.owner;
         replica.write(slot, record, shard.appended(), shard, self.now);
@@ -250,7 +248,7 @@ impl<'a> Txn<'a> {
 
     /// A version above all versions that this core has seen.
     #[inline(always)]
-    fn next_version(&mut self, probe: Probe, key: &Key) -> Version {
+    fn next_version(&mut self, key: &Key) -> Version {
         let Owner {
             clock,
             shard,
@@ -263,7 +261,7 @@ impl<'a> Txn<'a> {
             self.request.write_id().unwrap_or(WriteId(0)),
         );
         if replica.needs_majority() {
-            self.bounded(probe, key, version)
+            self.bounded(key, version)
         } else {
             version
         }
@@ -271,10 +269,10 @@ impl<'a> Txn<'a> {
 
     /// The version with a stamp that a majority has allowed: see `replica::stream`.
     #[cold]
-    fn bounded(&mut self, probe: Probe, key: &Key, version: Version) -> Version {
+    fn bounded(&mut self, key: &Key, version: Version) -> Version {
         let (slot, least) = (
             self.slot(),
-            self.newest(probe, key)
+            self.newest(key)
                 .map_or(0, |it| it.version.stamp.saturating_add(1)),
         );
         let stamp = self
@@ -287,12 +285,20 @@ impl<'a> Txn<'a> {
         })
     }
 
+    #[inline(always)]
+    fn make_lasting(&self, record: &mut Record<'_>) {
+        let replica = &self.owner.replica;
+        if replica.needs_majority() || replica.is_in_doubt(|| self.slot()) {
+            *record = self.lasting(record);
+        }
+    }
+
     /// The record with an end that hides the older ones for `tombstone_age` from now. In doubt these
     /// are not known, and a bounded stamp may be old.
     #[cold]
-    fn lasting<'r>(&self, probe: Probe, record: &Record<'r>) -> Record<'r> {
+    fn lasting<'r>(&self, record: &Record<'r>) -> Record<'r> {
         let old_end_ms = match self.owner.replica.needs_majority() {
-            true => self.newest(probe, &record.key).map(|it| it.end_ms),
+            true => self.newest(&record.key).map(|it| it.end_ms),
             false => Some(0),
         };
         let behind_ms = self.now.wall_ms.saturating_sub(record.version.wall_ms());
@@ -305,8 +311,9 @@ impl<'a> Txn<'a> {
         old_end_ms.map_or(*record, |end_ms| record.replacing(end_ms, age_ms))
     }
 
-    fn newest(&self, probe: Probe, key: &Key) -> Option<Newest> {
-        self.owner.shard.newest(probe, key, self.now)
+    /// The key is that of `probe`.
+    fn newest(&self, key: &Key) -> Option<Newest> {
+        self.owner.shard.newest(self.probe, key, self.now)
     }
 
     fn slot(&self) -> Slot {
@@ -341,13 +348,12 @@ impl Target for Txn<'_> {
                 .map(<[u8]>::to_vec);
             name = kept.as_deref();
         }
-        let version = self.next_version(self.probe, &self.request.key);
-        let record = Record {
+        let version = self.next_version(&self.request.key);
+        self.write(&mut Record {
             name,
             kind,
             ..Record::new(key, version, expiry_ms, value)
-        };
-        self.commit(&mut [(self.probe, record)])?;
+        })?;
         Ok(version)
     }
 

@@ -2,7 +2,7 @@
 //! answer that has written nothing (`confirmations`).
 
 use proto::key::Key;
-use proto::message::{Answer, Changed, Failed, FailureCode, Request, Stored};
+use proto::message::{Answer, Changed, Failed, FailureCode, Request, Route, Stored};
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -58,11 +58,13 @@ impl Owner {
 
     /// Ends a command or a program. Its reply waits for all that it has read or written, and for a
     /// confirmation if it has written nothing. Returns the reply if it need not wait.
+    ///
+    /// It takes the reply out of its place, which saves several copies.
     #[inline(always)]
     pub(super) fn conclude(
         &mut self,
         (terms, request, is_write): (&Terms, &Request<&[u8]>, bool),
-        reply: Answer<ShortValue>,
+        reply: &mut Answer<ShortValue>,
         trace: Trace,
         now: Now,
     ) -> Option<Answer<&[u8]>> {
@@ -77,22 +79,23 @@ impl Owner {
                     true => Unwritten::Write,
                     false => Unwritten::Query,
                 };
-                self.hold(ticket, terms, kind, reply);
+                self.hold(ticket, terms, kind, take(reply));
                 return None;
             }
             self.counters.count_answer(terms, is_write, false, now);
-            return Some(terms.settle(self.seen.insert(reply).as_deref()));
+            return Some(terms.settle(self.seen.insert(take(reply)).as_deref()));
         };
-        let returned_bytes = match &reply {
+        let returned_bytes = match &*reply {
             Answer::Changed(changed) => changed.value.as_ref().map_or(0, ShortValue::len),
             _ => 0,
         };
-        let wanted = || match is_write {
-            true => Wanted::Written(reply),
-            false => Wanted::Queried(Box::new(reply)),
-        };
-        let held_bytes = request.held_bytes() + returned_bytes;
-        self.wait((until, ticket), terms, wanted, held_bytes);
+        let (event, held_bytes) = ((until, ticket), request.held_bytes() + returned_bytes);
+        if is_write {
+            self.wait(event, terms, || Wanted::Written(take(reply)), held_bytes);
+        } else {
+            let wanted = || Wanted::Queried(Box::new(take(reply)));
+            self.wait(event, terms, wanted, held_bytes);
+        }
         None
     }
 
@@ -293,4 +296,9 @@ impl Owner {
             self.sweep.expect(due.saturating_sub(self.margin));
         }
     }
+}
+
+#[inline(always)]
+fn take(reply: &mut Answer<ShortValue>) -> Answer<ShortValue> {
+    std::mem::replace(reply, Answer::Absent(Route::default()))
 }
