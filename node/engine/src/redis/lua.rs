@@ -138,16 +138,9 @@ impl State {
         let is_client_resp3 = std::mem::take(&mut run.mode.is_resp3);
         run.mode.may_write &= script.may_write;
         let stack = &mut self.vm.stack();
-        for (name, list) in [b"KEYS", b"ARGV"].into_iter().zip(lists) {
-            stack.push_string(name);
-            let table = stack.push_table(list.len(), 0);
-            for (index, word) in (1..).zip(list) {
-                stack.push_string(word);
-                stack.set_item(table, index);
-            }
-            stack.set_global();
-        }
         stack.push_kept(script.number);
+        library::push_environment(stack, lists);
+        stack.set_environment(1);
         let has_returned = stack.call(1, Some(run));
         stack.spend(run, 0)?;
         if !has_returned {

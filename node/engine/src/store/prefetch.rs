@@ -1,6 +1,6 @@
 //! Loads memory into the processor's cache ahead of its use, without waiting for it.
 //!
-//! This is the engine's only unsafe code, because it pays. A read among a million records, in
+//! This code is unsafe because it pays. A read among a million records, in
 //! batches of 16, takes 44 ns with prefetching. It takes 98 ns with ordinary loads instead, which
 //! hold up the instructions after them, and 96 ns without either. Among eight million records these
 //! are 69, 147 and 164 ns.

@@ -442,6 +442,7 @@ fn internal(manifest: &str, section: &str) -> Vec<&'static str> {
 
 /// Files that exist for the sake of an operation the compiler cannot check, and say what it gains.
 const UNSAFE_FILES: &[&str] = &[
+    "node/engine/src/redis/lua/stack.rs",
     "node/engine/src/store/prefetch.rs",
     "node/src/runtime/return_memory.rs",
     "node/src/runtime/socket.rs",

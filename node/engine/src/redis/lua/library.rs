@@ -25,6 +25,7 @@ pub(super) fn install(stack: &mut Stack<'_>) {
     }
     stack.push_null();
     assert!(stack.call(1, None), "the sandbox runs");
+    stack.keep(ENVIRONMENT);
     let frozen = stack.for_each(1, |stack, key| {
         if stack.get(key + 1) == Value::Table {
             stack.freeze(key + 1);
@@ -34,6 +35,25 @@ pub(super) fn install(stack: &mut Stack<'_>) {
     let Ok(()) = frozen;
     stack.freeze(1);
     stack.set_globals();
+}
+
+/// Pushes the globals of one run, with the lists `KEYS` and `ARGV`.
+pub(super) fn push_environment(stack: &mut Stack<'_>, lists: [&[&[u8]]; 2]) {
+    let own = stack.push_table(0, 3);
+    for (name, list) in [b"KEYS", b"ARGV"].into_iter().zip(lists) {
+        stack.push_string(name);
+        let table = stack.push_table(list.len(), 0);
+        for (index, word) in (1..).zip(list) {
+            stack.push_string(word);
+            stack.set_item(table, index);
+        }
+        stack.set_field(own);
+    }
+    stack.push_string(b"_G");
+    stack.push_copy(own);
+    stack.set_field(own);
+    stack.push_kept(ENVIRONMENT);
+    stack.set_metatable(own);
 }
 
 /// Pushes the message of the error on top: the field `err` of a table, or else the error itself.
@@ -212,3 +232,6 @@ const STRING_GUARDS: &[(&str, Native)] = &[
 
 /// To name the variable in an error, Lua goes through all code of its function.
 pub(super) const ERROR_STEPS: usize = 2048;
+
+/// The number under which the state keeps the metatable of each run's globals.
+const ENVIRONMENT: i32 = -1;

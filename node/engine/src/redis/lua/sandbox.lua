@@ -50,10 +50,22 @@ for _, value in pairs(globals) do
   end
 end
 
-globals._G = globals
-return setmetatable(globals, {
+setmetatable(globals, {
   __metatable = false,
   __index = function(_, name)
     error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
   end,
 })
+
+-- Each run has a table of its own with KEYS, ARGV and _G, and with this metatable. A script may replace
+-- a global for its run, as in `unpack = table.unpack or unpack`, but it may neither add nor remove one.
+return globals, {
+  __metatable = false,
+  __index = globals,
+  __newindex = function(own, name, value)
+    if value == nil or rawget(globals, name) == nil then
+      error("Attempt to modify a readonly table", 2)
+    end
+    rawset(own, name, value)
+  end,
+}

@@ -374,12 +374,25 @@ impl Stack<'_> {
 
     /// Moves the two top values into a table: a string as the name, and its value.
     pub(super) fn set_field(&mut self, table: Place) {
-        self.set(self.table(table));
+        let table = self.table(table);
+        assert!(self.has_type(self.top - 1, ffi::LUA_TSTRING));
+        // SAFETY: the place has a table, and a string is a valid key.
+        unsafe { ffi::lua_rawset(self.shrink(2), table) };
     }
 
-    /// The same for a global variable. Only scripts are bound by [`Stack::freeze`].
-    pub(super) fn set_global(&mut self) {
-        self.set(ffi::LUA_GLOBALSINDEX);
+    /// Makes the top value, a table, the metatable of another one.
+    pub(super) fn set_metatable(&mut self, table: Place) {
+        let (table, _) = (self.table(table), self.table(self.top));
+        // SAFETY: both places have tables.
+        unsafe { ffi::lua_setmetatable(self.shrink(1), table) };
+    }
+
+    /// Makes the top value, a table, the globals of the function at a place.
+    pub(super) fn set_environment(&mut self, function: Place) {
+        assert!(self.has_type(function, ffi::LUA_TFUNCTION));
+        self.table(self.top);
+        // SAFETY: the places have a function and a table.
+        unsafe { ffi::lua_setfenv(self.shrink(1), function) };
     }
 
     /// Makes the top value, a table, the globals of the functions that are compiled from now on.
@@ -480,12 +493,6 @@ impl Stack<'_> {
     fn has_type(&self, at: Place, kind: c_int) -> bool {
         // SAFETY: the place has a value.
         (1..=self.top).contains(&at) && unsafe { ffi::lua_type(self.state, at) } == kind
-    }
-
-    fn set(&mut self, table: c_int) {
-        assert!(self.has_type(self.top - 1, ffi::LUA_TSTRING));
-        // SAFETY: the callers name a table, and a string is a valid key.
-        unsafe { ffi::lua_rawset(self.shrink(2), table) };
     }
 
     /// Turns the error of a native or of the hook into one of Lua.

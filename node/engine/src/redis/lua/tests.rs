@@ -153,11 +153,12 @@ fn errors_are_caught_and_reported() {
 #[test]
 fn a_script_leaves_nothing_behind() {
     let mut rig = Rig::default();
+    let replaces = "ARGV = {1, 2} unpack = unpack or 0 string = 3 rawset(_G, 'x', 4) return {#ARGV, string, x}";
+    assert_eq!(rig.eval(replaces, &[]), "*3 :2 :3 :4");
     for source in [
         "x = 1",
         "redis = nil",
         "string.len = nil",
-        "rawset(_G, 'x', 1)",
         "rawset(string, 'len', 0)",
         "table.insert(math, 1)",
         "setmetatable({}, {__newindex = cjson}).x = 1",
