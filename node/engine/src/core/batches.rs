@@ -60,8 +60,7 @@ fn serve(
             let follows =
                 header.flags & batch::FOLLOWS != 0 && !planted::takes(Shortcut::FollowerRuns);
             if follows && refused.contains(&request.slot()) {
-                let answer = Answer::Failed(failure(FailureCode::Overloaded));
-                core.outbox.answer(Asker::Gateway(reply), answer);
+                refuse_one(core, reply);
             } else if core.take_sent(
                 &Sender { reply, ..*sender },
                 header,
@@ -74,6 +73,26 @@ fn serve(
             Ok::<_, Infallible>(())
         },
     );
+}
+
+/// Refuses all requests of a batch that has not reached their core.
+#[cold]
+pub(super) fn refuse(core: &mut Core, reply: ReplyTo, body: &[u8]) {
+    for frame in batch::frames(body).map_while(Result::ok) {
+        refuse_one(
+            core,
+            ReplyTo {
+                request: frame.header.request,
+                ..reply
+            },
+        );
+    }
+}
+
+#[cold]
+fn refuse_one(core: &mut Core, reply: ReplyTo) {
+    let answer = Answer::Failed(failure(FailureCode::Overloaded));
+    core.outbox.answer(Asker::Gateway(reply), answer);
 }
 
 /// Handles the answers of an owner.
@@ -108,10 +127,13 @@ pub(super) fn keep_wanted(core: &mut Core, frame: &Frame<'_>, peer: &NodeName, o
     let is_taken = core.gateway.takes_batches(peer);
     let start = is_taken.then(|| batch::begin(out, frame.header.request));
     for part in batch::frames(frame.body).map_while(Result::ok) {
-        if (is_taken || part.header.flags & batch::FOLLOWS == 0)
-            && core.is_wanted(&part.header, peer)
-        {
+        if !core.is_wanted(&part.header, peer) {
+            continue;
+        }
+        if is_taken || part.header.flags & batch::FOLLOWS == 0 {
             out.extend_from_slice(part.bytes);
+        } else {
+            core.gateway.back_off(part.header.request, core.now);
         }
     }
     start.into_iter().for_each(|start| batch::close(out, start));

@@ -22,6 +22,7 @@ use proto::peer::{NodeName, Peer};
 
 use proto::time::Now;
 
+use super::batches;
 use super::copies;
 use super::formats;
 use super::frames::Sender;
@@ -190,6 +191,9 @@ impl Core {
                 body,
                 ..
             } => {
+                if header.kind == kind::BATCH {
+                    batches::refuse(self, *reply, body);
+                }
                 // The sender must not believe that this node has the record.
                 if kind::is_on_copies(header.kind) && header.kind != kind::PROBES {
                     // The refusal of a stream keeps its place among the acknowledgements.
@@ -210,7 +214,7 @@ impl Core {
             }
             Mail::Reply { frames, .. } => codec::frames(frames)
                 .flatten()
-                .any(|it| matches!(it.header.kind, kind::ACK | kind::CONFIRMED)),
+                .any(|it| matches!(it.header.kind, kind::ACK | kind::CONFIRMED | kind::BATCH)),
             Mail::Scan(..) | Mail::Page(..) | Mail::Push(_) => false,
             Mail::Answer { .. }
             | Mail::Ward(_)

@@ -6,6 +6,7 @@
 //! The buffer of the batch has its bytes for that.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::mem;
 
 use proto::codec::{self, batch};
 use proto::frame::Frame;
@@ -237,14 +238,14 @@ impl Batches {
         self.members -= 1;
         self.flip_mark(member.expect("the member was found").line);
         if has_ended {
-            self.free_ended();
+            self.free_ended(id.sequence());
         }
     }
 
     /// Closes the next batch that has not left, and returns its host and its frame.
     pub(super) fn poll_unsent(&mut self) -> Option<(&NodeName, &[u8])> {
-        self.free_ended();
         let number = self.unsent;
+        self.free_ended(number.wrapping_sub(1));
         let batch = self
             .batches
             .get_mut(number.wrapping_sub(self.first) as usize)?;
@@ -257,21 +258,34 @@ impl Batches {
         Some((&batch.host, &batch.frame))
     }
 
-    /// Frees the oldest batches, as far as they have left and have no members.
-    fn free_ended(&mut self) {
-        while self.first != self.unsent && self.batches.front().is_some_and(|it| it.members == 0) {
-            let Batch {
-                mut frame,
-                mut requests,
-                ..
-            } = self.batches.pop_front().expect("it has left");
+    /// Frees the buffers of a batch if it has left and has no members. Its entry stays as long as an
+    /// earlier batch does.
+    fn free_ended(&mut self, number: u32) {
+        let (index, sent) = (
+            number.wrapping_sub(self.first) as usize,
+            self.unsent.wrapping_sub(self.first) as usize,
+        );
+        let Some(batch) = self
+            .batches
+            .get_mut(index)
+            .filter(|it| index < sent && it.members == 0)
+        else {
+            return;
+        };
+        let (mut frame, mut requests) =
+            (mem::take(&mut batch.frame), mem::take(&mut batch.requests));
+        self.held_bytes -= frame.len();
+        if self.spare.len() < SPARE_MAX && (1..=SPARE_BYTES_MAX).contains(&frame.capacity()) {
+            frame.clear();
+            requests.clear();
+            self.spare.push((frame, requests));
+        }
+        while self
+            .batches
+            .pop_front_if(|it| it.frame.is_empty())
+            .is_some()
+        {
             self.first = self.first.wrapping_add(1);
-            self.held_bytes -= frame.len();
-            if self.spare.len() < SPARE_MAX && frame.capacity() <= SPARE_BYTES_MAX {
-                frame.clear();
-                requests.clear();
-                self.spare.push((frame, requests));
-            }
         }
     }
 

@@ -51,7 +51,7 @@ impl Task {
 /// The event that an operation waits for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Stage {
-    /// An earlier request of the same client on the key has to end first.
+    /// An earlier request of its line has to end first.
     Queue,
     /// The router looks for the owner.
     Lookup,

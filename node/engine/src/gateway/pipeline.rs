@@ -3,7 +3,8 @@
 //! Requests of one line that travel in one batch form a *chain*. The owner carries them out in their
 //! order, and refuses all behind one that it does not carry out. If an attempt fails, its request waits
 //! until the whole chain has settled, and the rest is sent again in order. A request is not sent again
-//! once a later one may have taken effect: it is *overtaken*, and fails.
+//! once a later one may have taken effect: it is *overtaken*, and fails. Only plain writes with
+//! `minority = serve` are all repeated.
 
 use proto::chord::Router;
 use proto::codec::{self, batch};

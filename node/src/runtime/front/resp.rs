@@ -638,7 +638,7 @@ impl<'a> Turn<'a> {
         if is_query
             && !self.is_last
             && self.queue.is_writing(|| slot.unwrap_or_else(|| key.slot()))
-            && self.core.levels().own().refuses_old()
+            && self.may_query()
         {
             return keys::run_at_owner(self, key, false);
         }
@@ -649,6 +649,13 @@ impl<'a> Turn<'a> {
             },
             shape,
         )
+    }
+
+    /// Whether a program can read wherever a plain read can. Without ranks, a slot in doubt takes only
+    /// plain reads.
+    fn may_query(&self) -> bool {
+        self.core.has_ranks()
+            || self.core.levels().own().writes_format_3() && !self.core.replica().has_partners()
     }
 
     /// Goes on to the next key of a command, unless others have their turn first.

@@ -57,6 +57,26 @@ fn dependent_writes_travel_together_and_keep_their_order() {
 }
 
 #[test]
+fn a_batch_that_finds_a_full_mailbox_is_refused_and_repeated() {
+    for nth_key in 0..4 {
+        let (mut net, key) = ring(true, nth_key);
+        net.are_mailboxes_full = true;
+        let tickets = net.begin_all(
+            GATEWAY,
+            &[append(key, b"a"), append(key, b"b"), append(key, b"c")],
+        );
+        net.run(20);
+        net.are_mailboxes_full = false;
+        assert!(
+            tickets
+                .into_iter()
+                .all(|it| !outcome(&mut net, it).is_failed())
+        );
+        assert_eq!(value(&mut net, key).as_deref(), Some(&b"abc"[..]));
+    }
+}
+
+#[test]
 fn a_write_does_not_travel_behind_a_plain_read() {
     let (mut net, key) = ring(true, 0);
     let tickets = lose_answers(

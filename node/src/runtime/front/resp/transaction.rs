@@ -21,6 +21,7 @@ use crate::engine::redis::program::{CROSS_SLOT, Outcome, Program};
 use crate::engine::redis::reply;
 use crate::runtime::count::bump;
 use crate::runtime::front::ordered::load;
+use crate::runtime::limits::{API_IN_FLIGHT_BYTES_MAX, API_IN_FLIGHT_MAX};
 
 pub(super) struct Transaction {
     /// A question about the ring, such as KEYS, ends a phase. There are none after a refused command.
@@ -329,15 +330,19 @@ pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
             .find(|it| it.is_write())
             .map(|it| it.key.slot());
         let answers = Vec::from_iter(requests.iter().map(|it| (it.key.slot(), turn.start(it))));
-        turn.spawn(written, queued_bytes, async move |task, out| {
-            let mut outcomes = Vec::with_capacity(answers.len());
-            for (slot, answer) in answers {
-                outcomes.push((slot, Outcome::of(&answer.await.borrowed())));
-            }
-            if form.begin(&outcomes, out) {
-                answer(task, steps, outcomes, out).await;
-            }
-        });
+        turn.spawn(
+            written,
+            held_bytes(queued_bytes, answers.len()),
+            async move |task, out| {
+                let mut outcomes = Vec::with_capacity(answers.len());
+                for (slot, answer) in answers {
+                    outcomes.push((slot, Outcome::of(&answer.await.borrowed())));
+                }
+                if form.begin(&outcomes, out) {
+                    answer(task, steps, outcomes, out).await;
+                }
+            },
+        );
         return Ok(());
     }
     turn.connection.kept_bytes.set(queued_bytes);
@@ -374,8 +379,14 @@ fn admit(turn: &mut Turn<'_>, queued_bytes: usize) -> Result<bool, Stop> {
         turn.await_reads(|| slot)?;
         programs += 1;
     }
-    turn.take_room(programs, queued_bytes, load(queued_bytes))
-        .map(|()| true)
+    let load = load(held_bytes(queued_bytes, programs));
+    turn.take_room(programs, queued_bytes, load).map(|()| true)
+}
+
+/// The bytes that a pipelined transaction counts for. Each program may get a long answer, so a
+/// connection must not have more of them in progress than single requests.
+const fn held_bytes(queued_bytes: usize, programs: usize) -> usize {
+    queued_bytes + programs.saturating_sub(1) * (API_IN_FLIGHT_BYTES_MAX / API_IN_FLIGHT_MAX)
 }
 
 /// The form of the reply to EXEC.
