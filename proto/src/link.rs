@@ -23,6 +23,7 @@ mod error;
 mod hello;
 mod inbox;
 mod intake;
+mod pieces;
 
 use std::fmt;
 use std::io::Write;
@@ -194,7 +195,7 @@ impl Link {
         }
         while self.tls.wants_write() {
             // Writing to memory cannot fail.
-            if self.tls.write_tls(out).is_err() {
+            if self.tls.write_tls(&mut pieces::Appender(out)).is_err() {
                 break;
             }
         }
@@ -330,7 +331,7 @@ impl Link {
         let _ = if self.is_protocol_1 {
             writer.write_all(&protocol_1::downgrade(&self.config.hello.params, frames))
         } else {
-            writer.write_all(frames)
+            pieces::write_all(&mut writer, frames)
         };
     }
 
