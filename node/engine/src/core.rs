@@ -759,13 +759,23 @@ impl Core {
         &mut self,
         requests: &mut [T],
         key: impl Fn(&T) -> &Key,
+        serve: impl FnMut(&mut Self, &mut T, &Located) -> Result<(), E>,
+    ) -> Result<(), E> {
+        self.locate_and_serve(requests, |owner, it| owner.locate(key(it)), serve)
+    }
+
+    #[inline(always)]
+    fn locate_and_serve<T, E>(
+        &mut self,
+        requests: &mut [T],
+        locate: impl Fn(&Owner, &T) -> Located,
         mut serve: impl FnMut(&mut Self, &mut T, &Located) -> Result<(), E>,
     ) -> Result<(), E> {
         let mut places = smallvec::SmallVec::<[_; AHEAD_MAX]>::new();
         for requests in requests.chunks_mut(AHEAD_MAX) {
             places.clear();
             places.extend(requests.iter().map(|it| {
-                let located = self.owner.locate(key(it));
+                let located = locate(&self.owner, it);
                 if let Prepared::Elsewhere(slot) = located.prepared {
                     self.gateway.prefetch(slot);
                 }

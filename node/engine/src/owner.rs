@@ -390,7 +390,15 @@ impl Owner {
 
     #[inline(always)]
     pub(super) fn locate(&self, key: &Key) -> Located {
-        let slot = (!self.is_alone || self.config.cores > 1).then(|| key.slot());
+        self.locate_in(
+            (!self.is_alone || self.config.cores > 1).then(|| key.slot()),
+            key,
+        )
+    }
+
+    /// The same with the slot of the key, which only a node that is alone and has one core may leave out.
+    #[inline(always)]
+    pub(super) fn locate_in(&self, slot: Option<Slot>, key: &Key) -> Located {
         let prepared = match slot {
             Some(slot) if !self.is_named(slot) => Prepared::Elsewhere(slot),
             Some(slot) if slot.core(self.config.cores) != self.config.core => Prepared::Near(slot),
@@ -450,7 +458,9 @@ impl Owner {
         let key = &request.key;
         if self.replica.needs_majority()
             && request.is_write()
-            && self.replica.lacks_stamps(key.slot())
+            && self
+                .replica
+                .lacks_stamps(request.slot.unwrap_or_else(|| key.slot()))
         {
             return false;
         }

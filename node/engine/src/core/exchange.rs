@@ -55,9 +55,9 @@ impl Core {
             }
         }
         self.serve_all_mailed(&mut requests);
-        let Ok(()) = self.handle_batch(
+        let Ok(()) = self.locate_and_serve(
             &mut parcel.reads,
-            |(_, key, _)| key,
+            |owner, (_, key, slot)| owner.locate_in(Some(*slot), key),
             |core, &mut (ticket, key, _), located| {
                 let asker = Asker::Front {
                     core: parcel.from,
@@ -102,9 +102,11 @@ impl Core {
     }
 
     fn serve_all_mailed(&mut self, requests: &mut Vec<(Terms, Request<&[u8]>)>) {
-        let Ok(()) = self.handle_batch(
+        let Ok(()) = self.locate_and_serve(
             requests,
-            |(_, it)| &it.key,
+            |owner, (_, it)| {
+                owner.locate_in(Some(it.slot.unwrap_or_else(|| it.key.slot())), &it.key)
+            },
             |core, (terms, request), located| core.serve_mailed(terms, request, located),
         );
         requests.clear();

@@ -280,11 +280,8 @@ impl Batches {
             requests.clear();
             self.spare.push((frame, requests));
         }
-        while self
-            .batches
-            .pop_front_if(|it| it.frame.is_empty())
-            .is_some()
-        {
+        while self.batches.front().is_some_and(|it| it.frame.is_empty()) {
+            self.batches.pop_front();
             self.first = self.first.wrapping_add(1);
         }
     }

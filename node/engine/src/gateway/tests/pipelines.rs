@@ -26,7 +26,7 @@ fn lose_answers(net: &mut TestNet, requests: &[Request<&[u8]>]) -> Vec<Ticket> {
     net.run(1);
     net.are_answers_lost = false;
     net.on(GATEWAY, |core, now| {
-        core.handle_unreachable(&name(OWNER.0), true, now)
+        core.handle_unreachable(&name(OWNER.0), true, now);
     });
     tickets
 }
