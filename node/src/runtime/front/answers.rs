@@ -10,7 +10,9 @@ use super::connection::ApiConnection;
 use super::connections::ApiConnections;
 use super::dht::write_value;
 use super::ordered::{Form, Number};
+use super::resp::programs;
 use super::ticket::ApiTicket;
+use crate::engine::redis::program::Outcome;
 use crate::engine::redis::reply;
 use crate::runtime::count::bump;
 use crate::runtime::limits::BYTES_PER_WORK;
@@ -25,7 +27,7 @@ impl ApiConnections {
     /// [`ApiConnections::end_answers`].
     #[inline(always)]
     pub(crate) fn answer(
-        &self,
+        self: &Rc<Self>,
         ticket: ApiTicket,
         answer: &Answer<&[u8]>,
         answered: &mut Answered,
@@ -50,6 +52,12 @@ impl ApiConnections {
         };
         match ticket.number {
             Number::Asked(number) => {
+                if let Answer::Changed(_) = answer {
+                    let form = connection.queue.borrow().form(number);
+                    if let Some(Form::Program(replies)) = form {
+                        return programs::answer((self, connection), number, replies, answer);
+                    }
+                }
                 bump(
                     &self.counts.hits,
                     u64::from(matches!(answer, Answer::Value(_))),
@@ -61,6 +69,9 @@ impl ApiConnections {
                 }
                 let encode = |key: &Key, form, out: &mut Vec<u8>| match (form, answer) {
                     (Form::Resp(reply), _) => reply.write(answer, self.shell.now().wall_ms, out),
+                    (Form::Program(replies), _) => {
+                        programs::write(&Outcome::of(answer), replies, out);
+                    }
                     (Form::Dht, Answer::Value(found)) => write_value(out, key, found.value),
                     (Form::Dht, _) => dht_api::encode_failure(out, key),
                 };

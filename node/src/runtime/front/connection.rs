@@ -232,9 +232,10 @@ impl ApiConnection {
         self.received_bytes.get() + self.kept_bytes.get() + tls_bytes + self.sending_bytes.get()
     }
 
-    /// Wakes the reader if it has paused.
+    /// Wakes the reader if it has paused, and has room for many requests.
     pub(crate) fn resume(&self) {
-        if self.is_paused.replace(false) {
+        if self.is_paused.get() && !self.queue.borrow().is_half_full() {
+            self.is_paused.set(false);
             self.reader.notify();
         }
     }

@@ -99,13 +99,24 @@ pub(crate) enum Form {
     Dht,
     /// As a reply of RESP.
     Resp(Reply),
+    /// As the reply to a script or to EXEC.
+    Program(Replies),
+}
+
+/// The replies in the outcome of a program that the client gets.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Replies {
+    /// That of its only command.
+    One,
+    /// An array of all.
+    All { is_resp3: bool },
 }
 
 impl Form {
     /// Whether the answer may contain a long value.
     const fn has_value(self) -> bool {
         match self {
-            Self::Dht => true,
+            Self::Dht | Self::Program(_) => true,
             Self::Resp(reply) => reply.has_value(),
         }
     }
@@ -154,11 +165,25 @@ impl ApiQueue {
     /// Whether the node should stop reading requests of this connection for now.
     #[inline(always)]
     pub(crate) fn is_full(&self) -> bool {
-        let under_way = self.asked.len() + self.writes.len() + self.shard_writes.len();
-        let under_way = under_way + self.known.len() + self.groups.parts_waiting();
-        under_way >= API_IN_FLIGHT_MAX
+        self.under_way() >= API_IN_FLIGHT_MAX
             || self.output.len() >= API_OUTPUT_BYTES_PAUSE
             || self.bytes_under_way() >= API_IN_FLIGHT_BYTES_MAX
+    }
+
+    /// Whether a connection that has paused should wait for more answers. If it went on after each of
+    /// them, its requests would leave one by one, and share no syncs.
+    #[inline]
+    pub(crate) fn is_half_full(&self) -> bool {
+        self.under_way() > API_IN_FLIGHT_MAX / 2
+    }
+
+    #[inline(always)]
+    fn under_way(&self) -> usize {
+        let writes = self.writes.len() + self.shard_writes.len();
+        self.asked.len()
+            + writes
+            + self.known.len() / KNOWN_PER_REQUEST
+            + self.groups.parts_waiting()
     }
 
     /// The memory of the queue in bytes, including the expected answers to requests in progress.
@@ -321,6 +346,16 @@ impl ApiQueue {
             known: Run::default(),
         });
         number
+    }
+
+    /// The form of the answer to a request in progress.
+    #[inline]
+    pub(crate) fn form(&self, number: u32) -> Option<Form> {
+        Some(
+            self.asked
+                .get(number.wrapping_sub(self.first_asked) as usize)?
+                .form,
+        )
     }
 
     /// The number of the next request whose answer is sent in order.
@@ -667,6 +702,10 @@ fn mark(key: &Key) -> u32 {
     };
     (words.iter().fold(0, mix) >> 32) as u32
 }
+
+/// So many answers that were known at once count as one request in progress. Each command of a
+/// transaction has one.
+const KNOWN_PER_REQUEST: usize = 8;
 
 /// The key of a group.
 const NO_KEY: Key = Key::from_bytes([0; 32]);

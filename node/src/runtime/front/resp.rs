@@ -9,6 +9,7 @@ mod describe;
 pub(crate) mod dismissal;
 mod keys;
 mod oversize;
+pub(super) mod programs;
 mod pubsub;
 pub(crate) mod question;
 pub(super) mod script_cache;

@@ -267,13 +267,14 @@ fn a_second_end_of_the_same_request_is_ignored() {
 fn answers_behind_a_slow_request_fill_the_queue() {
     let mut queue = ApiQueue::default();
     let slow = start_read(&mut queue, 1);
-    for _ in 1..API_IN_FLIGHT_MAX {
+    let known = (API_IN_FLIGHT_MAX - 1) * KNOWN_PER_REQUEST;
+    for _ in 0..known {
         assert!(!queue.is_full());
         queue.answer_now(|out| out.push(b'a'));
     }
     assert!(queue.is_full());
     queue.end(slow, text(b"a"));
-    assert_eq!(written(&mut queue), [b'a'; API_IN_FLIGHT_MAX]);
+    assert_eq!(written(&mut queue), vec![b'a'; known + 1]);
     start_read(&mut queue, 2);
     assert!(!queue.is_full());
 }

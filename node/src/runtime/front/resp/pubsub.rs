@@ -61,10 +61,11 @@ impl Subscriptions {
 
 pub(crate) fn unsubscribe_all(connections: &Rc<ApiConnections>, connection: &Rc<ApiConnection>) {
     if connection.is_subscriber() {
+        // This task never runs, so its number does not matter.
         connection
             .session()
             .subscriptions
-            .clear(&Task::after_end(connections, connection));
+            .clear(&Task::new(connections, connection, 0));
     }
 }
 

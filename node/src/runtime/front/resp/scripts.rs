@@ -1,6 +1,7 @@
 //! EVAL and SCRIPT. A node keeps the scripts of its own clients, and sends the source along with each call.
 
 use super::keys::common_key;
+use super::programs;
 use super::script_cache::{self as cache, Origin, Script};
 use super::server::unknown_part;
 use super::task::Task;
@@ -9,6 +10,7 @@ use super::{Done, Turn, error};
 use crate::engine::redis::lua::sha1;
 use crate::engine::redis::program::{Outcome, Program};
 use crate::engine::redis::reply;
+use crate::runtime::front::ordered::Replies;
 use crate::runtime::front::users::Role;
 use proto::message::{Answer, Request};
 
@@ -51,14 +53,7 @@ pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
         });
     }
     turn.admit(&request.borrowed())?;
-    let (answer, written) = (turn.start(&request), request.is_write().then(|| key.slot()));
-    turn.spawn(
-        written,
-        request.borrowed().held_bytes(),
-        async |task, out| {
-            task.conclude(answer.await).await.write(out);
-        },
-    );
+    programs::start(turn, &request, Replies::One);
     Ok(())
 }
 

@@ -65,19 +65,46 @@ impl Turn<'_> {
     pub(super) fn spawn(&mut self, written: Option<Slot>, held_bytes: usize, job: impl Job) {
         let (task, form) = (self.task(), self.form(Shape::Raw));
         let access = written.map_or(Access::Other, |_| Access::Write);
-        let number = self
-            .queue
+        self.queue
             .start((*self.first_key, written), form, access, held_bytes);
-        self.connections.shell.spawn(async move {
+        task.spawn(job);
+    }
+
+    /// A task for the next answer of the connection.
+    pub(super) fn task(&self) -> Task {
+        let places = self.connections.places.borrow();
+        let connection = places
+            .get_place(self.connection.place)
+            .expect("the connection is served");
+        Task::new(self.connections, connection, self.queue.next_asked())
+    }
+}
+
+impl Task {
+    pub(super) fn new(
+        connections: &Rc<ApiConnections>,
+        connection: &Rc<ApiConnection>,
+        number: u32,
+    ) -> Self {
+        Self {
+            connections: Rc::clone(connections),
+            connection: Rc::clone(connection),
+            number,
+        }
+    }
+
+    /// Runs a job, and ends the request with its reply.
+    pub(super) fn spawn(self, job: impl Job) {
+        Rc::clone(&self.connections.shell).spawn(async move {
             let (
                 mut reply,
-                Task {
+                Self {
                     connections,
                     connection,
-                    ..
+                    number,
                 },
-            ) = (Vec::new(), &task);
-            job(&task, &mut reply).await;
+            ) = (Vec::new(), &self);
+            job(&self, &mut reply).await;
             connection.session().awaits_task = false;
             connections.figures.set_time(Now {
                 wall_ms: connections.shell.now().wall_ms,
@@ -86,38 +113,10 @@ impl Turn<'_> {
             connection
                 .queue
                 .borrow_mut()
-                .end(number, |_, _, out| out.append(&mut reply));
+                .end(*number, |_, _, out| out.append(&mut reply));
             connections.go_on(connection);
             connections.shell.ready.note_room();
         });
-    }
-
-    pub(super) fn task(&self) -> Task {
-        Task {
-            connections: Rc::clone(self.connections),
-            connection: self
-                .connections
-                .places
-                .borrow()
-                .get_place(self.connection.place)
-                .map(Rc::clone)
-                .expect("the connection is served"),
-            number: self.queue.next_asked(),
-        }
-    }
-}
-
-impl Task {
-    /// A task of a connection that has ended. It has no answer, and must not publish.
-    pub(super) fn after_end(
-        connections: &Rc<ApiConnections>,
-        connection: &Rc<ApiConnection>,
-    ) -> Self {
-        Self {
-            connections: Rc::clone(connections),
-            connection: Rc::clone(connection),
-            number: 0,
-        }
     }
 
     pub(super) async fn run(&self, program: Request<Vec<u8>>) -> Outcome {

@@ -12,6 +12,7 @@ use proto::slot::Slot;
 
 use super::commands::Command;
 use super::keys::common_key;
+use super::programs;
 use super::script_cache::Script;
 use super::scripts;
 use super::task::Task;
@@ -20,7 +21,7 @@ use crate::engine::redis::bulks::Bulks;
 use crate::engine::redis::program::{CROSS_SLOT, Outcome, Program};
 use crate::engine::redis::reply;
 use crate::runtime::count::bump;
-use crate::runtime::front::ordered::load;
+use crate::runtime::front::ordered::{Replies, load};
 use crate::runtime::limits::{API_IN_FLIGHT_BYTES_MAX, API_IN_FLIGHT_MAX};
 
 pub(super) struct Transaction {
@@ -114,6 +115,7 @@ pub(super) fn multi(turn: &mut Turn<'_>) -> Done {
         return refuse(turn, "ERR MULTI calls can not be nested");
     }
     turn.answer(reply::ok)?;
+    count_as_exec(turn);
     turn.session.transaction = Some(Box::new(Transaction {
         phases: vec![Phase::default()],
         database: turn.session.database,
@@ -286,9 +288,18 @@ pub(super) fn queue(
         let step = step(phase);
         phase.steps.push(step);
         turn.connection.kept_bytes.set(bytes);
+        if phase.steps.len() <= SHORT_STEPS_MAX {
+            count_as_exec(turn);
+        }
     }
     turn.queue.answer_now(|out| reply::simple(out, "QUEUED"));
     Ok(())
+}
+
+/// The command is part of the work of its EXEC. So a slice of a turn has as many short transactions as
+/// single writes, and they share as many syncs.
+const fn count_as_exec(turn: &mut Turn<'_>) {
+    *turn.work = turn.work.saturating_sub(1);
 }
 
 /// Refuses a command now, and with it its transaction.
@@ -314,7 +325,9 @@ pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
     let form = Form {
         is_whole: phases.iter().map(|it| it.requests.len()).sum::<usize>() <= 1,
         commands,
-        is_resp3: turn.session.is_resp3,
+        replies: Replies::All {
+            is_resp3: turn.session.is_resp3,
+        },
     };
     if !form.is_whole {
         static TOLD: Once = Once::new();
@@ -325,6 +338,13 @@ pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
         requests, steps, ..
     }) = phases.pop_if(|_| is_pipelined)
     {
+        if let ([request], true) = (
+            &requests[..],
+            steps.iter().all(|it| matches!(it, Step::Slot(_))),
+        ) {
+            programs::start(turn, request, form.replies);
+            return Ok(());
+        }
         let written = requests
             .iter()
             .find(|it| it.is_write())
@@ -393,7 +413,7 @@ const fn held_bytes(queued_bytes: usize, programs: usize) -> usize {
 #[derive(Clone, Copy)]
 struct Form {
     commands: usize,
-    is_resp3: bool,
+    replies: Replies,
     /// Whether the transaction has at most one program, so that it fails as a whole.
     is_whole: bool,
 }
@@ -402,21 +422,14 @@ impl Form {
     /// Begins the reply with the outcomes of the first phase. Returns false if it is complete, because the
     /// transaction has not run.
     fn begin(self, outcomes: &[(Slot, Outcome)], out: &mut Vec<u8>) -> bool {
-        match outcomes {
-            [(_, Outcome::Conflict)] if self.is_whole => {
-                out.extend(if self.is_resp3 {
-                    &b"_\r\n"[..]
-                } else {
-                    b"*-1\r\n"
-                });
-            }
-            [(_, failed @ Outcome::Failed(_))] if self.is_whole => failed.write(out),
-            _ => {
-                reply::array(out, self.commands);
-                return true;
-            }
+        if let (true, [(_, outcome @ (Outcome::Conflict | Outcome::Failed(_)))]) =
+            (self.is_whole, outcomes)
+        {
+            programs::write(outcome, self.replies, out);
+            return false;
         }
-        false
+        reply::array(out, self.commands);
+        true
     }
 }
 
@@ -586,6 +599,9 @@ const STEP_BYTES: usize = 64;
 /// About the memory of a map of programs or of scripts with one entry.
 const MAP_BYTES: usize = 1024;
 const SLOTS_AT_ONCE: usize = 128;
+
+/// The most commands of a transaction that count as one piece of work.
+const SHORT_STEPS_MAX: usize = 4;
 
 /// A transaction with more slots runs alone, because its replies may need much memory.
 const PIPELINED_SLOTS_MAX: usize = 16;
