@@ -35,6 +35,15 @@ impl Config {
             if self.is_auto(key.name) && new.is_auto(key.name) {
                 continue;
             }
+            // These defaults follow the number of shards, which changes only at a restart.
+            let is_default = |config: &Self| config.settings[key.name].is_default();
+            if matches!(key.name, "requests_max" | "buffers_max")
+                && new.shards != self.shards
+                && is_default(self)
+                && is_default(new)
+            {
+                continue;
+            }
             let mut config = renewal.config.clone();
             // Cannot fail: the same text was parsed for `new`.
             if key.apply(&mut config, setting).is_err() || config == renewal.config {
@@ -71,6 +80,14 @@ mod tests {
         let all = files.iter().chain(settings);
         let flags: Vec<Flag> = all.map(|text| Flag::set(text).unwrap()).collect();
         Config::load(None, [], &flags).unwrap()
+    }
+
+    #[test]
+    fn the_default_of_requests_max_grows_with_the_shards() {
+        let requests_max = |settings: &[&str]| config(settings).requests_max;
+        assert_eq!(requests_max(&["shards=1"]), 800);
+        assert_eq!(requests_max(&["shards=16"]), 12_800);
+        assert_eq!(requests_max(&["shards=16", "requests_max=800"]), 800);
     }
 
     #[test]
