@@ -14,7 +14,7 @@ import sys
 
 # They describe the server, need a cluster, or close the connection.
 INCOMPARABLE = """asking cluster command config host: info post quit readonly
-    readwrite slowlog""".split()
+    readwrite role sentinel slowlog""".split()
 
 # In a template, `a|b` is a choice, a comma separates its words, `?` and `+`
 # repeat it, and a lowercase word names an entry of WORDS or of Run.words.
