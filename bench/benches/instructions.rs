@@ -59,27 +59,27 @@ const PATHS: [Path; 8] = [
     },
     Path {
         name: "put with a log",
-        bound: 1410,
+        bound: 1480,
         run: put_logged,
     },
     Path {
         name: "get across cores",
-        bound: 2_000,
+        bound: 1_650,
         run: |rounds| across_cores(rounds, Request::get),
     },
     Path {
         name: "put across cores",
-        bound: 3_000,
+        bound: 2_480,
         run: |rounds| across_cores(rounds, put_request),
     },
     Path {
         name: "replicated put",
-        bound: 10_000,
+        bound: 11_000,
         run: |rounds| put_in_ring(rounds, true),
     },
     Path {
         name: "forwarded put",
-        bound: 14_500,
+        bound: 15_200,
         run: |rounds| put_in_ring(rounds, false),
     },
 ];

@@ -9,6 +9,7 @@ use node::engine::request::Ticket;
 use node::engine::shard::ShardConfig;
 use proto::chord::{ChordConfig, Pace, RouterConfig};
 use proto::codec;
+use proto::codec::batch::FEATURE_BATCHES;
 use proto::copy_rules::Zone;
 use proto::key::Key;
 use proto::message::level::FEATURE_FORMAT_3;
@@ -50,7 +51,7 @@ impl Ring {
                 ring.cores[own]
                     .handle_hello(
                         &ring.names[other],
-                        FEATURE_FORMAT_3 | feature_streams(1),
+                        FEATURE_FORMAT_3 | FEATURE_BATCHES | feature_streams(1),
                         true,
                     )
                     .expect("the same version");
