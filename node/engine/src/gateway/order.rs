@@ -40,7 +40,7 @@ struct Place {
     state: State,
 }
 
-/// What a request does with its slot.
+/// The way in which a request reads or writes its slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Access {
     /// A read that the owner may answer with a later value, or pass on. No write travels behind it.

@@ -122,7 +122,7 @@ impl Form {
     }
 }
 
-/// What a request in progress means for the later ones on its slot.
+/// The effect of a request in progress on the later requests of its slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Access {
     /// A plain read. It may see a later write, so that has to wait for its answer.
