@@ -10,6 +10,7 @@ mod batches;
 mod config;
 mod copies;
 mod exchange;
+mod fences;
 mod formats;
 mod frames;
 mod lazy;
@@ -886,9 +887,7 @@ impl Core {
             self.outbox.answer(terms.asker, Answer::Failed(failed));
             return Taker::Elsewhere;
         }
-        let machines = (&self.gateway, &*self.owner);
-        let mail = (self.config.core, self.handed_over.1 > 0);
-        if dispatch::goes_to_shard(machines, mail, &terms.asker, request, self.now) {
+        if dispatch::goes_to_shard(&mut self.gateway, &self.owner, terms, request, self.now) {
             return self.serve(terms, request, probe, at_once);
         }
         self.gateway

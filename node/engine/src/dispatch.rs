@@ -11,7 +11,7 @@ use proto::time::Now;
 
 use super::gateway::Gateway;
 use super::owner::{Owner, Serving};
-use super::request::{Asker, failure};
+use super::request::{Asker, Terms, failure};
 use super::store::Probe;
 
 /// The way of a request that the core with its slot cannot serve now.
@@ -23,25 +23,15 @@ pub(super) enum Detour {
 }
 
 /// Whether a new request goes straight to a shard of this node. Otherwise the gateway takes it.
-/// `core` is this core, and `has_mail` is true while other cores hold requests from it.
 #[inline(always)]
 pub(super) fn goes_to_shard(
-    (gateway, owner): (&Gateway, &Owner),
-    (core, has_mail): (u8, bool),
-    asker: &Asker,
+    gateway: &mut Gateway,
+    owner: &Owner,
+    terms: &Terms,
     request: &mut Request<&[u8]>,
     now: Now,
 ) -> bool {
-    let is_local = match owner.serving(request) {
-        Serving::Here => true,
-        // The core that has the slot may still have earlier requests of this client, although the
-        // ring names another node by now.
-        Serving::Elsewhere => {
-            asker.is_client() && has_mail && gateway.may_own(now) && owner.core_of(request) != core
-        }
-        Serving::NotYet => false,
-    };
-    is_local && !gateway.must_wait(asker, &request.key, now)
+    owner.serving(request) == Serving::Here && !gateway.must_wait(terms, &request.key, now)
 }
 
 /// The way of a request that has reached the core with its slot; `None` if the owner serves it.

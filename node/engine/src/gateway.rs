@@ -10,6 +10,7 @@
 
 mod batches;
 mod clocks;
+pub(crate) mod fences;
 mod operation;
 mod order;
 mod outcome;
@@ -41,6 +42,7 @@ use proto::version::WriteId;
 
 use self::batches::Batches;
 use self::clocks::Clocks;
+use self::fences::Fences;
 pub use self::operation::OPERATIONS_MAX;
 pub(crate) use self::operation::PASSED_TAGS;
 use self::operation::{Operation, Operations, Stage, Task};
@@ -81,6 +83,7 @@ pub(super) struct Gateway {
     /// Whether requests keep their names in this ring, so that they can be encoded when they arrive.
     may_batch: bool,
     order: Order,
+    pub(crate) fences: Fences,
     slot_map: SlotMap,
     /// Until when there may be operations on keys that this node serves.
     own_until: Duration,
@@ -109,6 +112,7 @@ impl Gateway {
             batches: Batches::new(core),
             may_batch: false,
             order: Order::new(config.hash_seed),
+            fences: Fences::new(),
             own_until: Duration::ZERO,
             slot_map: SlotMap::default(),
             outputs: VecDeque::new(),
@@ -196,27 +200,27 @@ impl Gateway {
         self.slot_map.prefetch(slot);
     }
 
-    /// Whether an earlier request of the same connection on this slot may be in progress here, so that the
-    /// next one has to wait for it.
+    /// Whether a request on a key of this node has to wait here, because an earlier one of its connection
+    /// and slot may be in progress. If so, the later ones are checked for as long as it may wait.
     #[inline(always)]
-    pub(super) fn must_wait(&self, asker: &Asker, key: &Key, now: Now) -> bool {
-        let line = || self.order.line_of(asker, key, key.slot());
-        self.may_hold_own(now) && line().is_some_and(|line| pipeline::holds(self, line))
-    }
-
-    /// Whether this node has lately gained or lost keys, or could not serve one of its keys.
-    pub(super) fn may_own(&self, now: Now) -> bool {
-        now.mono < self.own_until
+    pub(super) fn must_wait(&mut self, terms: &Terms, key: &Key, now: Now) -> bool {
+        let line = || self.order.line_of(&terms.asker, key, key.slot());
+        let must_wait =
+            self.may_hold_own(now) && line().is_some_and(|line| pipeline::holds(self, line));
+        if must_wait {
+            self.own_until = self.own_until.max(terms.deadline);
+        }
+        must_wait
     }
 
     /// Whether this gateway may have operations on keys that this node serves.
     pub(super) fn may_hold_own(&self, now: Now) -> bool {
-        self.may_own(now) && self.len() > 0
+        now.mono < self.own_until && self.len() > 0
     }
 
     /// The keys that this node serves may be others from now on.
     pub(super) fn handle_view(&mut self, now: Now) {
-        self.own_until = now.mono + self.config.request_deadline;
+        self.own_until = self.own_until.max(now.mono + self.config.request_deadline);
         self.wake(|_| true);
     }
 
@@ -440,6 +444,7 @@ impl Gateway {
             return Some(match step {
                 Step::Lookup(wanted) => GatewayOutput::Lookup(wanted),
                 Step::Serve(number) => GatewayOutput::Serve(number),
+                Step::Fence(fence) => GatewayOutput::Fence(fence),
                 Step::Begin(number) => GatewayOutput::Begin(number),
                 Step::Wake(number) => match self.operations.get_mut(number) {
                     Some(it) if it.stage == Stage::WOKEN => {
@@ -630,6 +635,9 @@ impl Gateway {
         if self.avoided.contains(name) {
             // A write that is not sent cannot end as unknown.
             return self.back_off(number, now);
+        }
+        if fences::hold_back(self, number) {
+            return self.pause_briefly(number, now);
         }
         let Some((number, operation)) = self.operations.next_attempt(number) else {
             return;

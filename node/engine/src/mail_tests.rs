@@ -270,3 +270,33 @@ fn the_taker_of_a_request_is_named() {
     let taker = joiner.handle_request(Ticket(1), put(key(1)), net.now());
     assert_eq!(taker, Taker::Elsewhere);
 }
+
+/// The first write is still on its way to the other core when the ring names another node.
+#[test]
+fn a_request_for_another_node_waits_for_those_that_were_mailed() {
+    let mut net = TestNet::new(2, 2);
+    net.run(5_000);
+    let is_moved = |key: &Key| net.core((1, 1)).expect("it lives").serves(key);
+    let key = keys_of(1, 2, 100)
+        .into_iter()
+        .find(is_moved)
+        .expect("node 1 has keys");
+    net.kill(1);
+    net.run(20_000);
+    net.hold_mail();
+    let first = net.begin((0, 0), Request::put(key, 0, b"first"));
+    net.start(1);
+    net.run(6_000);
+    let second = net.begin((0, 0), Request::put(key, 0, b"second"));
+    net.run(500);
+    assert_eq!((net.answer(first), net.answer(second)), (None, None));
+    net.free_mail();
+    net.run(2_000);
+    assert!(net.answer(first).is_some());
+    let second = net.answer(second);
+    assert!(matches!(second, Some(Answer::Stored(_))), "{second:?}");
+    let Answer::Value(found) = net.ask((0, 0), Request::get(key), 1_000) else {
+        panic!("the key has a value")
+    };
+    assert_eq!(found.value, b"second");
+}

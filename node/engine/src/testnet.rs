@@ -77,6 +77,8 @@ pub(super) struct TestNet {
     /// Jobs that wait until the disks are free.
     held_jobs: Vec<Event>,
     pub(super) are_disks_stuck: bool,
+    /// The mail of node 0 that waits while its cores hear nothing from each other.
+    held_mail: Option<Vec<Event>>,
     /// No mail finds room in any mailbox.
     pub(super) are_mailboxes_full: bool,
     /// No node receives the answers of its peers.
@@ -107,6 +109,7 @@ impl TestNet {
             disks: BTreeMap::new(),
             held_jobs: Vec::new(),
             are_disks_stuck: false,
+            held_mail: None,
             are_mailboxes_full: false,
             are_answers_lost: false,
         };
@@ -149,6 +152,17 @@ impl TestNet {
         self.are_disks_stuck = false;
         self.events.extend(std::mem::take(&mut self.held_jobs));
         self.deliver();
+    }
+
+    /// Holds back the mail between the cores of node 0.
+    pub(super) fn hold_mail(&mut self) {
+        self.held_mail = Some(Vec::new());
+    }
+
+    /// Lets that mail go on, in its order.
+    pub(super) fn free_mail(&mut self) {
+        self.events
+            .extend(self.held_mail.take().into_iter().flatten());
     }
 
     /// Lets everything arrive and `ms` milliseconds pass.
@@ -363,6 +377,9 @@ impl TestNet {
                                 .expect("peers keep the rules");
                         });
                     }
+                }
+                Event::Mail { from: (0, _), .. } if self.held_mail.is_some() => {
+                    self.held_mail.get_or_insert_default().push(event);
                 }
                 Event::Mail { from, to, parcel } if self.are_mailboxes_full => {
                     let mut kept = None;

@@ -24,6 +24,7 @@ use proto::time::Now;
 
 use super::batches;
 use super::copies;
+use super::fences;
 use super::formats;
 use super::frames::Sender;
 use super::{Core, NO_LINK, TAG_COPIES, TAG_HEALTH, TAG_ROSTER, TAG_SCAN};
@@ -86,6 +87,9 @@ impl Core {
             return self.take_detour(Detour::Refuse(FailureCode::Overloaded), terms, request);
         }
         self.counters.mailbox_hops += 1;
+        if terms.asker.is_client() {
+            self.gateway.fences.note_mailed(request.slot());
+        }
         self.handed_over.0 += usize::from(terms.asker.is_client());
         // The answer to a request of a batch does not come back as an answer.
         self.handed_over.1 += usize::from(!terms.asker.is_batched());
@@ -120,7 +124,7 @@ impl Core {
         located: &Located,
     ) -> Result<(), Infallible> {
         request.slot = located.slot;
-        if self.gateway.must_wait(&terms.asker, &request.key, self.now) {
+        if self.gateway.must_wait(terms, &request.key, self.now) {
             self.turn_away(*terms, *request);
         } else {
             self.serve(terms, request, located.probe(), None);
@@ -130,6 +134,9 @@ impl Core {
 
     fn take_mail(&mut self, mail: Mail, values: &Values) {
         match mail {
+            Mail::Frame { reply, header, .. } if fences::is_fence(&reply, &header) => {
+                fences::take(self, header.request);
+            }
             Mail::Frame {
                 reply,
                 from,
@@ -580,6 +587,7 @@ impl Core {
                 GatewayOutput::EndIfStuck { peer, silence } => {
                     self.outbox.push(Output::EndIfStuck { peer, silence });
                 }
+                GatewayOutput::Fence(fence) => fences::send(self, fence),
                 GatewayOutput::Begin(number) => {
                     self.gateway.begin(number, &mut self.router, self.now);
                 }

@@ -144,6 +144,11 @@ impl Operation {
         }
     }
 
+    /// The slot of the request, if a client of this node has sent it.
+    pub(super) fn slot_of_client(&self) -> Option<proto::slot::Slot> {
+        self.line.and(self.task.request()?.slot)
+    }
+
     /// The request that a peer gets.
     pub(super) fn message(&self) -> Message<'_> {
         match &self.task {

@@ -6,6 +6,7 @@ use proto::id::Id;
 use proto::message::{Answer, LookupMode, Message, RequestId};
 use proto::peer::NodeName;
 
+use super::fences::Fence;
 use crate::request::Asker;
 
 /// An effect of the gateway.
@@ -26,6 +27,8 @@ pub(crate) enum GatewayOutput<'a> {
     /// Serve the request on this node, which owns the key after all: see
     /// [`super::Gateway::hand_over`].
     Serve(RequestId),
+    /// Mail a fence to the core of its slot.
+    Fence(Fence),
     /// Begin a request that has waited for an earlier one: see [`super::Gateway::begin`].
     Begin(RequestId),
     /// Answer a request that ended without an answer of the owner.
@@ -54,6 +57,7 @@ pub(super) enum Step {
         is_relayed: bool,
     },
     Serve(RequestId),
+    Fence(Fence),
     Begin(RequestId),
     /// Begin an operation, unless something else has ended its pause meanwhile.
     Wake(RequestId),

@@ -36,7 +36,8 @@ pub(super) fn add_member(
         return false;
     };
     let is_for_broker = matches!(request.action, Action::Change(it) if it.edit == Edit::Broker);
-    if is_for_broker || !gateway.may_batch || holds(gateway, line) || !gateway.has_room(bytes) {
+    let must_wait = holds(gateway, line) || gateway.fences.is_needed(slot);
+    if is_for_broker || !gateway.may_batch || must_wait || !gateway.has_room(bytes) {
         return false;
     }
     // These are the time limits that an operation gives its first attempt.
@@ -198,10 +199,14 @@ pub(super) fn add_operation(
 pub(super) fn add_followers(gateway: &mut Gateway, line: Line, router: &Router, now: Now) {
     while let Some((index, batch)) = gateway.order.follower(line) {
         let number = gateway.operations.number_of(index);
+        let is_fenced = |it: &Operation| {
+            it.slot_of_client()
+                .is_some_and(|it| gateway.fences.is_needed(it))
+        };
         let operation = gateway
             .operations
             .get_mut(number)
-            .filter(|it| !it.is_overtaken);
+            .filter(|it| !it.is_overtaken && !is_fenced(it));
         let room = operation.and_then(|it| gateway.batches.with_room(batch, it.held_bytes()));
         let Some(host) = room.map(|it| it.host.clone()) else {
             return;

@@ -8,6 +8,7 @@ use proto::message::{Answer, FailureCode, Message, RequestId, Route};
 use proto::time::Now;
 use proto::version::WriteId;
 
+use super::fences;
 use super::operation::Stage;
 use super::{End, Gateway, Step, elapsed_us};
 use crate::request::{Asker, Terms};
@@ -46,10 +47,14 @@ impl Gateway {
 
     /// Relays an operation to a third node, if the router knows one that may reach the owner.
     pub(super) fn relay(&mut self, number: RequestId, router: &mut Router, now: Now) {
-        let patience = self.relay_patience();
+        let (patience, is_held_back) = (self.relay_patience(), fences::hold_back(self, number));
         let Some(operation) = self.operations.get_mut(number) else {
             return;
         };
+        if is_held_back {
+            operation.relay_at = now.mono + patience / 10;
+            return;
+        }
         operation.relay_at = Duration::MAX;
         if matches!(operation.stage, Stage::Owner { .. }) && !operation.is_repeatable() {
             // The owner may still apply it.

@@ -189,6 +189,13 @@ impl Gateway {
             self.seek(number, is_own, router, now);
         } else {
             // A hand-over at another host ends soon, and no event here tells when.
+            self.pause_briefly(number, now);
+        }
+    }
+
+    /// Waits for a small part of the time that the request has waited so far.
+    pub(super) fn pause_briefly(&mut self, number: RequestId, now: Now) {
+        if let Some(operation) = self.operations.get_mut(number) {
             let waited = now.mono.saturating_sub(operation.terms.since);
             let pause = (waited / 8).clamp(PAUSE_MIN, PAUSE_MIN * (1 << PAUSE_DOUBLINGS));
             self.pause_until(number, now.mono + pause);

@@ -1,0 +1,91 @@
+//! Keeps a request for another node behind the requests that were mailed to the core of its slot.
+//!
+//! That core may hold such requests in its own gateway, for example until it has claimed the slot. So
+//! if the ring names another node for the slot later, this core first mails a *fence*. The other core
+//! returns the fence if it holds no request of this core on the slot. A fence that does not return
+//! is mailed again.
+
+use std::collections::BTreeMap;
+
+use proto::message::RequestId;
+
+use proto::slot::{Slot, SlotSet};
+
+use super::Gateway;
+use super::operation::Operation;
+use super::output::Step;
+
+pub(crate) struct Fences {
+    /// The slots on which clients' requests were mailed since the last fence that has returned.
+    mailed: SlotSet,
+    /// The number of the fence behind all mailed requests of a slot.
+    open: BTreeMap<Slot, u32>,
+    count: u32,
+}
+
+/// A fence of a core. `number` tells it from earlier ones of its slot.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Fence {
+    pub(crate) slot: Slot,
+    pub(crate) number: u32,
+}
+
+impl Fences {
+    pub(super) fn new() -> Self {
+        Self {
+            mailed: SlotSet::from_iter([]),
+            open: BTreeMap::new(),
+            count: 0,
+        }
+    }
+
+    /// A client's request on a slot is mailed to another core.
+    #[inline]
+    pub(crate) fn note_mailed(&mut self, slot: Slot) {
+        self.mailed.set(slot, true);
+        if !self.open.is_empty() {
+            self.open.remove(&slot);
+        }
+    }
+
+    /// Whether the requests on a slot have to wait for a fence before they leave the node.
+    #[inline]
+    pub(super) fn is_needed(&self, slot: Slot) -> bool {
+        self.mailed.contains(slot)
+    }
+}
+
+/// Mails a fence if an operation must not leave the node yet. Returns whether it does.
+pub(super) fn hold_back(gateway: &mut Gateway, operation: RequestId) -> bool {
+    let operation = gateway.operations.get_mut(operation);
+    let slot = operation.and_then(|it| it.slot_of_client());
+    let fences = &mut gateway.fences;
+    let Some(slot) = slot.filter(|it| fences.is_needed(*it)) else {
+        return false;
+    };
+    fences.count = fences.count.wrapping_add(1);
+    let number = *fences.open.entry(slot).or_insert(fences.count);
+    gateway
+        .outputs
+        .push_back(Step::Fence(Fence { slot, number }));
+    true
+}
+
+/// Whether the fence of another core may return.
+pub(crate) fn may_return(gateway: &Gateway, from: u8, fence: Fence) -> bool {
+    let is_before = |it: &Operation| {
+        let connection = it.terms.asker.connection();
+        connection.is_some_and(|it| it.0 == from) && it.slot_of_client() == Some(fence.slot)
+    };
+    !gateway.operations.iter().any(is_before)
+}
+
+/// A fence of this core has returned.
+pub(crate) fn handle_returned(gateway: &mut Gateway, Fence { slot, number }: Fence) {
+    let fences = &mut gateway.fences;
+    if fences.open.get(&slot) == Some(&number) {
+        fences.open.remove(&slot);
+        fences.mailed.set(slot, false);
+        gateway.wake(|it| it.slot_of_client() == Some(slot));
+    }
+}
