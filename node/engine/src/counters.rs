@@ -1,6 +1,8 @@
 //! The counts of a core. Each of the core's state machines has counts of its own, and a report adds
 //! them up. Counts are never reset.
 
+use std::time::Duration;
+
 use proto::chord::LookupResult;
 use proto::message::copies::{Ask, Reply};
 use proto::time::Now;
@@ -122,12 +124,18 @@ impl Counters {
         if !terms.asker.is_client() {
             return;
         }
+        self.count_latency(is_write, now.mono.saturating_sub(terms.since));
+    }
+
+    /// Counts the time that a client has waited for an answer.
+    #[inline]
+    pub(super) fn count_latency(&mut self, is_write: bool, latency: Duration) {
         let histogram = if is_write {
             &mut self.latencies.writes
         } else {
             &mut self.latencies.reads
         };
-        histogram.record(now.mono.saturating_sub(terms.since));
+        histogram.record(latency);
     }
 
     /// The same for the answer to a lookup.

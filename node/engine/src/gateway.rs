@@ -298,18 +298,18 @@ impl Gateway {
         &mut self,
         id: RequestId,
         from: &NodeName,
-        message: &Message<'a>,
+        mut message: Message<'a>,
         router: &mut Router,
         now: Now,
     ) -> Option<End<'a>> {
-        if let (TAG_MEMBER, Message::Answer(answer)) = (id.tag(), message) {
-            let mut answer = answer.clone();
-            if let Some(asker) = pipeline::end_member(self, id, from, &mut answer, now) {
-                return Some((asker, answer));
-            }
+        if let (TAG_MEMBER, Message::Answer(answer)) = (id.tag(), &mut message)
+            && let Some(asker) = pipeline::end_member(self, id, from, answer, now)
+            && let Message::Answer(answer) = message
+        {
+            return Some((asker, answer));
         }
         let number = pipeline::operation_of(self, id, router)?;
-        self.take_answer(number, from, message, router, now)
+        self.take_answer(number, from, &message, router, now)
     }
 
     #[inline(never)]

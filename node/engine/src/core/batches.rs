@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use proto::codec::{self, batch};
 use proto::frame::{Frame, Header};
-use proto::message::{Answer, FailureCode, Message, ReplyTo, Request};
+use proto::message::{Answer, FailureCode, Message, ReplyTo, Request, RequestId};
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::slot::Slot;
@@ -105,14 +105,18 @@ pub(super) fn take_answers(
     for frame in batch::frames(body) {
         let Frame { header, body, .. } = frame?;
         let message = codec::decode(&core.config.params, header.kind, body)?;
-        let (gateway, router) = (&mut core.gateway, &mut core.router);
-        if let Some((asker, answer)) =
-            gateway.handle_answer(header.request, from, &message, router, core.now)
-        {
-            core.outbox.answer(asker, answer);
-        }
+        take_answer(core, header.request, from, message);
     }
     Ok(())
+}
+
+/// Handles one answer for the gateway.
+#[inline(always)]
+pub(super) fn take_answer(core: &mut Core, id: RequestId, from: &NodeName, message: Message<'_>) {
+    let (gateway, router) = (&mut core.gateway, &mut core.router);
+    if let Some((asker, answer)) = gateway.handle_answer(id, from, message, router, core.now) {
+        core.outbox.answer(asker, answer);
+    }
 }
 
 /// Appends a frame to `out`, without the requests that the gateway has given up meanwhile.

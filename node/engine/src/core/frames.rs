@@ -270,17 +270,13 @@ impl Core {
         frame: &Frame<'_>,
         is_path: bool,
     ) -> Result<(), BrokenRule> {
-        let (request, now) = (frame.header.request, self.now);
+        let request = frame.header.request;
         let taken = match codec::decode(&self.config.params, frame.header.kind, frame.body) {
-            Ok(ref message)
+            Ok(message)
                 if matches!(request.tag(), TAG_OPERATION | TAG_MEMBER | TAG_BATCHED)
                     || PASSED_TAGS.contains(&request.tag()) =>
             {
-                let (gateway, router) = (&mut self.gateway, &mut self.router);
-                let ended = gateway.handle_answer(request, from, message, router, now);
-                if let Some((asker, answer)) = ended {
-                    self.outbox.answer(asker, answer);
-                }
+                batches::take_answer(self, request, from, message);
                 return Ok(());
             }
             // The copies count on the order of the answers, which two paths do not keep.

@@ -86,10 +86,8 @@ pub(super) fn end_member(
     if answer.is_failed() || batch.host != *from {
         return None;
     }
-    let (terms, _) = gateway.terms(member.asker, None, batch.since);
-    gateway
-        .counters
-        .count_answer(&terms, member.is_write, false, now);
+    let latency = now.mono.saturating_sub(batch.since.mono);
+    gateway.counters.count_latency(member.is_write, latency);
     gateway.batches.remove(id);
     if let Some(route) = answer.route_mut() {
         // The peer may have passed the request on.

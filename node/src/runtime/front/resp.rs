@@ -744,7 +744,7 @@ impl<'a> Turn<'a> {
         }
         let bytes = request.held_bytes();
         if request.is_write() {
-            self.await_reads(|| request.key.slot())?;
+            self.await_reads(|| request.slot.unwrap_or_else(|| request.key.slot()))?;
             return self.take_room(1, bytes, load(bytes));
         }
         self.take_room(
