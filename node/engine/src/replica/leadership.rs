@@ -235,8 +235,14 @@ impl Leadership {
     }
 
     /// The next claim begins with a catch-up.
+    pub(super) const fn catch_up_first(&mut self) {
+        (self.has_rival, self.is_caught_up) = (true, false);
+    }
+
+    /// The same, and earlier refusals no longer lengthen its pauses.
     pub(super) const fn expect_rival(&mut self) {
-        (self.has_rival, self.is_caught_up, self.refused) = (true, false, 0);
+        self.catch_up_first();
+        self.refused = 0;
     }
 
     pub(super) const fn has_rival(&self) -> bool {

@@ -516,6 +516,10 @@ impl SlotState {
     fn retreat(&mut self, cx: &mut Context<'_>) {
         self.stop(cx.host);
         self.leadership.postpone(false, cx.now.mono);
+        if cx.host.room.is_lacking() {
+            // A claim needs room too. The catch-up asks a host with room to serve instead.
+            self.leadership.catch_up_first();
+        }
     }
 
     /// Leaves the slot to another host.
