@@ -31,11 +31,14 @@ use proto::codec::batch::FEATURE_BATCHES;
 use proto::copy_rules::{CopyRules, Zone};
 use proto::kademlia::{FEATURE_KADEMLIA, KademliaConfig};
 use proto::lifetimes::Lifetimes;
-use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_MAJORITY};
+use proto::message::level::{
+    FEATURE_CONFIRMED_READS, FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_MAJORITY,
+};
 use proto::message::peers::FEATURE_PEERS;
 use proto::message::report::FEATURE_REPORTS;
 use proto::message::stream::feature_streams;
 use proto::peer::{NodeName, RingParams};
+use proto::proximity::FEATURE_PROXIMITY;
 
 use crate::engine::replica::DoubtRules;
 use crate::engine::wal::cipher::MasterKey;
@@ -273,10 +276,34 @@ impl Config {
         self.minority == Minority::Serve || self.has_word("reads", "local")
     }
 
+    /// The word that the setting `reads` stands for.
+    pub(crate) fn reads(&self) -> &'static str {
+        if self.has_local_reads() {
+            "local"
+        } else {
+            "confirmed"
+        }
+    }
+
+    /// Whether fingers or contacts are chosen by their round trips. In an open ring, a stranger could
+    /// attract lookups by being near.
+    #[must_use]
+    pub fn has_proximity(&self) -> bool {
+        self.work().is_none() && !self.has_word("proximity", "off")
+    }
+
+    /// The features in this node's Hello, with those that only describe its settings.
+    pub(crate) fn all_features(&self) -> u64 {
+        let bit = |is_set: bool, bit: u64| if is_set { bit } else { 0 };
+        self.features()
+            | bit(self.has_proximity(), FEATURE_PROXIMITY)
+            | bit(!self.has_local_reads(), FEATURE_CONFIRMED_READS)
+    }
+
     /// Whether a setting that has no field here is this word.
     fn has_word(&self, key: &str, word: &str) -> bool {
         let setting = self.settings.get(key);
-        setting.is_some_and(|it| it.text.eq_ignore_ascii_case(word))
+        setting.is_some_and(|it| value::usual_word(&it.text) == word)
     }
 
     /// When the node founds a ring if it has no data.

@@ -114,7 +114,7 @@ impl Identity {
             name: config.advertise.clone(),
             params: config.ring_params(),
             copies: config.copy_rules(),
-            features: config.features(),
+            features: config.all_features(),
         };
         let stamps = Stamps::of(config);
         let files = IdentityFiles::of_node(config);

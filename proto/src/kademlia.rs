@@ -17,6 +17,7 @@ use crate::chord::{RttBounds, RttTable};
 use crate::id::Id;
 use crate::message::{Message, RequestId, RequestIds};
 use crate::peer::{NodeName, Peer};
+use crate::proximity::{Proximity, ProximityOutput};
 
 /// The bit of `Hello::features` of a node with `routing = kademlia`.
 pub const FEATURE_KADEMLIA: u64 = 4;
@@ -82,6 +83,8 @@ pub struct Kademlia {
     upkeep: Option<RequestId>,
     /// All contacts count as one peer, because most are asked only once.
     rtt: RttTable,
+    /// The surveys, by their buckets; `None` without proximity.
+    proximity: Option<Box<Proximity<usize>>>,
     ids: RequestIds,
     dice: Dice,
     counts: Counts,
@@ -112,11 +115,25 @@ impl Kademlia {
             joins: (JOINS, Duration::ZERO),
             upkeep: None,
             rtt: RttTable::new(RTT_BOUNDS),
+            proximity: None,
             ids,
             dice: Dice::new(seed),
             counts: Counts::default(),
             outputs: VecDeque::new(),
         }
+    }
+
+    /// Lets full buckets replace their furthest contacts by nearer nodes.
+    pub fn use_proximity(&mut self) {
+        let own = self.ids.issue();
+        let ids = RequestIds::new(own.core(), own.tag(), own.instance() + 1);
+        self.proximity = Some(Box::new(Proximity::new(ids, 1)));
+    }
+
+    /// The number of nodes whose round trips were measured for the buckets, with repetitions.
+    #[must_use]
+    pub fn probes(&self) -> u64 {
+        self.proximity.as_ref().map_or(0, |it| it.probes())
     }
 
     /// Sets the nodes to join through. Without any, the node does no upkeep.
@@ -166,7 +183,7 @@ impl Kademlia {
             .get(&id)
             .is_none_or(|request| request.to.name() != from)
         {
-            return false;
+            return self.steer_probes(|it| it.handle_answer(id, from, now)) == Some(true);
         }
         let named = match message {
             Message::Nodes(nodes) => Some(&nodes[..]),
@@ -179,7 +196,8 @@ impl Kademlia {
 
     /// A node could not be dialled, or the link to it broke.
     pub fn handle_unreachable(&mut self, node: &Peer, now: Duration) {
-        self.table.remove(node);
+        self.table.fail(node);
+        self.steer_probes(|it| it.handle_unreachable(node.name(), now));
         let open = self
             .requests
             .iter()
@@ -192,6 +210,7 @@ impl Kademlia {
 
     /// Call this at the time of [`Kademlia::poll_timeout`].
     pub fn handle_timeout(&mut self, now: Duration) {
+        self.steer_probes(|it| it.handle_timeout(now));
         while let Some(&(due, id)) = self.timers.first()
             && due <= now
         {
@@ -229,6 +248,7 @@ impl Kademlia {
             .map(|it| it.0)
             .into_iter()
             .chain(self.next_upkeep().map(|it| it.0))
+            .chain(self.proximity.as_ref().and_then(|it| it.poll_timeout()))
             .min()
     }
 
@@ -270,8 +290,13 @@ impl Kademlia {
             self.table.closest(&target).take(2 * self.config.k),
             &self.me,
         );
-        if goal == Goal::Closest || self.table.contacts().next().is_none() {
+        let is_cut_off = self.table.fresh().next().is_none();
+        if goal == Goal::Closest || is_cut_off {
             lookup.add(&self.seeds, &self.me);
+        }
+        // Stale contacts become fresh again if they answer. Other lookups would only wait for them.
+        if self.upkeep == Some(number) || is_cut_off {
+            lookup.add(self.table.stale(), &self.me);
         }
         self.table
             .put_off_refresh(&target, now + self.dice.around(self.config.refresh));
@@ -336,7 +361,7 @@ impl Kademlia {
             self.hear(request.to.clone(), now);
             self.tell_lookup(&request, State::Answered, named, now);
         } else {
-            self.table.remove(&request.to);
+            self.table.fail(&request.to);
             self.tell_lookup(&request, State::Failed, &[], now);
         }
     }
@@ -352,9 +377,31 @@ impl Kademlia {
     }
 
     fn hear(&mut self, peer: Peer, now: Duration) {
-        if let Some(oldest) = self.table.hear(peer, now) {
+        if let Some(oldest) = self.table.hear(peer.clone(), now) {
             self.ask(oldest, None, Message::Ping, now);
         }
+        if self.proximity.as_ref().is_some_and(|it| !it.is_flat(now))
+            && let Some((bucket, nodes)) = self.table.begin_survey(&peer, self.config.refresh, now)
+        {
+            self.steer_probes(|it| it.survey(bucket, nodes, now));
+        }
+    }
+
+    /// Passes an input to the surveys, and passes on their outputs.
+    fn steer_probes<T>(&mut self, input: impl FnOnce(&mut Proximity<usize>) -> T) -> Option<T> {
+        let proximity = self.proximity.as_mut()?;
+        let result = input(proximity);
+        while let Some(output) = proximity.poll_output() {
+            match output {
+                ProximityOutput::Ping(to, id) => {
+                    self.counts.requests += 1;
+                    self.outputs
+                        .push_back(KademliaOutput::Ask(to, id, Message::Ping));
+                }
+                ProximityOutput::Done(bucket, results) => self.table.end_survey(bucket, results),
+            }
+        }
+        Some(result)
     }
 }
 

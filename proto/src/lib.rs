@@ -25,6 +25,7 @@ pub mod mark;
 pub mod message;
 pub mod peer;
 pub mod planted;
+pub mod proximity;
 pub mod rank;
 pub mod resp;
 pub mod server_tls;

@@ -183,6 +183,15 @@ impl Core {
         }
     }
 
+    /// Chooses fingers or contacts by their round trips. Call this before any input, and after
+    /// [`Core::use_kademlia`].
+    pub fn use_proximity(&mut self) {
+        self.router.use_proximity();
+        if let Some(ring) = &mut self.ring {
+            ring.use_proximity();
+        }
+    }
+
     /// Makes the core a cache. Call this before any input.
     pub fn set_eviction(&mut self, policy: Eviction) {
         self.owner.set_eviction(policy);

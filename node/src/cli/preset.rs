@@ -6,7 +6,7 @@ use node::config::Flag;
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(crate) enum Preset {
     /// The routing of the Chord papers: finger_bits=1, successors=2, lookup_shortcuts=off,
-    /// virtual_nodes=1
+    /// proximity=off, virtual_nodes=1
     Paper,
 }
 
@@ -19,6 +19,7 @@ impl Preset {
                 "finger_bits=1",
                 "successors=2",
                 "lookup_shortcuts=off",
+                "proximity=off",
                 "virtual_nodes=1",
             ],
         };
@@ -48,6 +49,7 @@ mod tests {
                 "successors=20",
                 "finger_bits=1",
                 "lookup_shortcuts=off",
+                "proximity=off",
                 "virtual_nodes=1"
             ]
         );

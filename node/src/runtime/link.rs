@@ -2,7 +2,7 @@
 //! Besides, the core has one link of its own to each peer, dialled when there is something to send.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::{SocketAddr, TcpStream};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use proto::peer::NodeName;
 
 use self::delay::Delays;
 use self::session::{PeerLink, Side};
+use self::spare::Spare;
 use super::count::bump;
 use super::deadlines::Watchdog;
 use super::descriptors::accepts_per_turn;
@@ -28,7 +29,7 @@ use super::ready_queue::Want;
 use super::shell::Shell;
 use super::slots::Slots;
 use super::socket::{self, Purpose};
-use crate::config::{Config, Routing};
+use crate::config::Config;
 
 mod delay;
 mod dial;
@@ -38,6 +39,7 @@ mod partitions;
 mod send_queue;
 mod sent_bytes;
 mod session;
+mod spare;
 
 /// All links of a core.
 pub(crate) struct Links {
@@ -56,8 +58,8 @@ pub(crate) struct Links {
     /// Notified when an accepted link has ended.
     gone: Notify,
     delays: Delays,
-    /// With Kademlia, which dials ever new nodes: the links beyond which idle ones are closed.
-    kept_max: Option<usize>,
+    /// `None` if no link is closed for being idle.
+    spare: Option<Spare>,
     unreachable: RefCell<Vec<NodeName>>,
     /// Whether a dialled link may be congested.
     is_congested: Cell<bool>,
@@ -97,11 +99,7 @@ impl Links {
         Self {
             lifetimes: Cell::new(settings.lifetimes()),
             delays: Delays::of(settings),
-            kept_max: (settings.routing == Routing::Kademlia).then(|| {
-                settings
-                    .kademlia_links
-                    .min(shell.connections_max.dialled / 2)
-            }),
+            spare: Spare::of(settings, shell.connections_max.dialled),
             shell,
             config: RefCell::new(config),
             accepted: RefCell::default(),
@@ -118,15 +116,11 @@ impl Links {
 
     /// Keeps the number of links down, until the node stops.
     pub(crate) async fn run_closer(self: Rc<Self>) {
-        while let Some(kept_max) = self.kept_max
+        while let Some(spare) = self.spare
             && let First::Left(()) =
                 race(time::sleep(Duration::from_secs(1)), self.closing.opened()).await
         {
-            close_idle(
-                &mut self.dialled.borrow_mut(),
-                kept_max,
-                self.shell.read_clock(),
-            );
+            spare.close_idle(&mut self.dialled.borrow_mut(), self.shell.read_clock());
         }
     }
 
@@ -393,22 +387,5 @@ impl Acceptor for Links {
             reader,
             writer,
         ));
-    }
-}
-
-/// Closes links beyond `kept_max`, as far as they are idle, the oldest first.
-fn close_idle(dialled: &mut HashMap<NodeName, Rc<PeerLink>>, kept_max: usize, now: Duration) {
-    if dialled.len() <= kept_max {
-        return;
-    }
-    let idle = dialled.iter();
-    let idle = idle.filter_map(|(name, it)| Some((it.idle_since(now)?, name.clone())));
-    for (_, name) in BTreeSet::from_iter(idle) {
-        if dialled.len() > kept_max
-            && let Some(link) = dialled.remove(&name)
-        {
-            link.set_end(end::LinkEnd::Idle);
-            link.end();
-        }
     }
 }

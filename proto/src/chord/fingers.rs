@@ -3,13 +3,16 @@
 //!
 //! One lookup refreshes all fingers with the same owner. Fingers within the successor list are not
 //! kept, nor those beyond the next member of the same host, whose own pointers lead further. While
-//! the table does not change, it is refreshed less and less often, down to a bound.
+//! the table does not change, it is refreshed less and less often, down to a bound. With proximity, a
+//! nearer member may replace the owner of a finger: see `choices`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::choices::{Choices, Wish};
 use crate::id::{ID_BITS, Id};
 use crate::peer::{NodeName, Peer};
+use crate::proximity::LIFETIME;
 
 use super::bounds::FINGER_INTERVALS_MAX;
 use super::member::{Chord, Reason};
@@ -22,6 +25,8 @@ pub struct FingerTable {
     owners: BTreeMap<u16, Peer>,
     refresh: Refresh,
     is_off: bool,
+    /// `None` without proximity.
+    choices: Option<Box<Choices>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -56,6 +61,7 @@ impl FingerTable {
             owners: BTreeMap::new(),
             refresh,
             is_off: false,
+            choices: None,
         }
     }
 
@@ -87,7 +93,7 @@ impl FingerTable {
     #[must_use]
     pub fn up_to(mut self, me: &Peer, sibling: Option<&Peer>) -> Self {
         let end = self.end(me, sibling);
-        self.retain(|index, _| index < end);
+        self.retain(|index| index < end);
         self
     }
 
@@ -97,6 +103,19 @@ impl FingerTable {
             is_off: true,
             ..Self::default()
         }
+    }
+
+    /// Lets nearer members replace the owners from now on.
+    pub(super) fn use_proximity(&mut self) {
+        self.choices.get_or_insert_default();
+    }
+
+    /// The measurements that the host has to begin.
+    pub(super) fn take_wishes(&mut self) -> Vec<Wish> {
+        let choices = self.choices.as_mut();
+        choices
+            .map(|it| std::mem::take(&mut it.wishes))
+            .unwrap_or_default()
     }
 
     /// The distinct owners, nearest first.
@@ -149,17 +168,41 @@ impl FingerTable {
         let end = self.first_beyond(reach);
         let mut changed = false;
         for index in index..end {
+            let owner = self.chosen(index).unwrap_or(owner).clone();
             let old = self.owners.insert(index, owner.clone());
-            changed |= old.as_ref() != Some(owner);
+            changed |= old != Some(owner);
         }
         self.refresh.cursor = end;
         changed
     }
 
-    fn retain(&mut self, keep: impl Fn(u16, &Peer) -> bool) -> bool {
+    fn chosen(&self, index: u16) -> Option<&Peer> {
+        self.choices.as_ref()?.chosen(index)
+    }
+
+    /// Keeps only the fingers with these indices. Returns whether it has removed any.
+    fn retain(&mut self, keep: impl Fn(u16) -> bool) -> bool {
         let before = self.owners.len();
-        self.owners.retain(|index, owner| keep(*index, owner));
+        self.owners.retain(|index, _| keep(*index));
+        if let Some(choices) = &mut self.choices {
+            choices.retain(&keep);
+        }
         self.owners.len() != before
+    }
+
+    /// Replaces the fingers to a host by the next nearest members, or removes them. Returns whether
+    /// there were any.
+    fn remove(&mut self, host: &NodeName) -> bool {
+        if let Some(choices) = &mut self.choices {
+            choices.remove(host);
+        }
+        let lost = self.owners.extract_if(.., |_, it| it.name() == host);
+        let lost = Vec::from_iter(lost.map(|(index, _)| index));
+        for index in &lost {
+            let next = self.chosen(*index).cloned();
+            self.owners.extend(next.map(|it| (*index, it)));
+        }
+        !lost.is_empty()
     }
 }
 
@@ -192,7 +235,7 @@ impl Chord {
         let Some(last) = self.successors.last().filter(|_| self.successors.is_full()) else {
             // The successor list is not full, so it names the whole ring and fingers are not
             // needed.
-            if self.fingers.retain(|_, _| false) {
+            if self.fingers.retain(|_| false) {
                 self.changed();
             }
             self.fingers.refresh.next = now + self.dice.around(4 * interval);
@@ -207,6 +250,16 @@ impl Chord {
         if index < first || index >= self.fingers.end(&self.me, self.sibling.as_ref()) {
             return self.end_cycle(first, now);
         }
+        if self
+            .fingers
+            .choices
+            .as_mut()
+            .is_some_and(|it| it.check(index, now))
+        {
+            self.fingers.refresh.cursor = index + 1;
+            self.fingers.refresh.next = now + self.dice.around(self.fingers.refresh.pause);
+            return;
+        }
         self.fingers.refresh.cursor = index;
         self.fingers.refresh.next = Duration::MAX;
         let start = self.me.id().plus(&self.fingers.distance(index));
@@ -220,9 +273,17 @@ impl Chord {
             let came_round = reach < self.fingers.distance(index);
             let changed = if came_round {
                 self.fingers.refresh.cursor = self.fingers.len();
-                self.fingers.retain(|at, _| at < index)
+                self.fingers.retain(|at| at < index)
             } else {
-                self.fingers.fill(index, &found.owner, &reach)
+                let changed = self.fingers.fill(index, &found.owner, &reach);
+                // The owner lies in the interval of the last finger that it owns.
+                let last = self.fingers.refresh.cursor - 1;
+                if self.may_be_finger(last, &found.owner)
+                    && let Some(choices) = &mut self.fingers.choices
+                {
+                    choices.handle_owner(last, &found.owner, now);
+                }
+                changed
             };
             if changed {
                 self.fingers.refresh.changed = true;
@@ -244,9 +305,34 @@ impl Chord {
         self.fingers.refresh.next = now + pause;
     }
 
+    /// Whether a member of another host lies between the start of a finger and that of the next one.
+    pub(super) fn may_be_finger(&self, index: u16, peer: &Peer) -> bool {
+        let reach = self.me.id().distance_to(&peer.id());
+        peer.name() != self.me.name() && self.fingers.first_beyond(&reach) == index + 1
+    }
+
+    /// Takes the round trips to the candidates of a finger.
+    pub(super) fn finger_surveyed(
+        &mut self,
+        index: u16,
+        results: Vec<(Peer, Option<Duration>)>,
+        now: Duration,
+    ) {
+        let (until, choices) = (
+            now + self.dice.around(LIFETIME),
+            self.fingers.choices.as_mut(),
+        );
+        if let Some(finger) = choices.and_then(|it| it.handle_survey(index, results, until))
+            && self.fingers.owners.insert(index, finger.clone()) != Some(finger)
+        {
+            self.fingers.refresh.changed = true;
+            self.changed();
+        }
+    }
+
     /// Removes the fingers to a node that is gone.
     pub(super) fn drop_fingers(&mut self, node: &NodeName, now: Duration) {
-        if self.fingers.retain(|_, owner| owner.name() != node) {
+        if self.fingers.remove(node) {
             self.changed();
             if self.config.pace == Pace::Papers {
                 return;
@@ -271,11 +357,16 @@ impl Chord {
 
     fn end_cycle(&mut self, first: u16, now: Duration) {
         let end = self.fingers.end(&self.me, self.sibling.as_ref());
-        if self
-            .fingers
-            .retain(|index, _| (first..end).contains(&index))
-        {
+        if self.fingers.retain(|index| (first..end).contains(&index)) {
             self.changed();
+        }
+        if let Some(choices) = &mut self.fingers.choices {
+            let others = self
+                .successors
+                .peers()
+                .iter()
+                .filter(|it| it.name() != self.me.name());
+            choices.check_successors(others);
         }
         let interval = self.config.stabilize_interval;
         let refresh = &mut self.fingers.refresh;

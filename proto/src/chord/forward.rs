@@ -28,7 +28,12 @@ pub(super) struct Hop {
     /// The origin has named this hop, so no other one is tried.
     forced: bool,
     pub(super) sent: Duration,
+    /// The time of its timer.
     due: Duration,
+    /// Its timeout, while the timer is that of a hedge.
+    timeout: Option<Duration>,
+    /// Whether a copy of the lookup has taken another way, and so needs no further one from this hop.
+    is_hedged: bool,
 }
 
 impl Router {
@@ -79,6 +84,62 @@ impl Router {
         arrived: bool,
         now: Duration,
     ) {
+        match self.next_hop(&find, &tried, arrived, now) {
+            Some(next) => self.send_hop(
+                find,
+                next.name().clone(),
+                Some(next),
+                tried,
+                arrived,
+                false,
+                now,
+            ),
+            None => self.give_up(&find, LookupFailure::NoRoute, now),
+        }
+    }
+
+    /// Handles the timer of a hop that is only late. Returns false if it is not such a timer.
+    pub(super) fn hedge_hop(&mut self, request: RequestId, now: Duration) -> bool {
+        let Some(hop) = self.hops.get_mut(&request) else {
+            return false;
+        };
+        let Some(timeout) = hop.timeout.take() else {
+            return false;
+        };
+        hop.due = timeout;
+        self.timers.insert((timeout, request));
+        let (mut find, arrived) = (hop.find.clone(), hop.arrived);
+        let tried = [&hop.tried[..], std::slice::from_ref(&hop.to)].concat();
+        let has_ended = self.is_mine(&find) && !self.searches.contains_key(&find.lookup);
+        if let Some(next) = self
+            .next_hop(&find, &tried, arrived, now)
+            .filter(|_| !has_ended)
+            && self.hedges.take()
+        {
+            self.hops
+                .entry(request)
+                .and_modify(|it| it.is_hedged = true);
+            find.timeouts += 1;
+            self.send_hop(
+                find,
+                next.name().clone(),
+                Some(next),
+                tried,
+                arrived,
+                false,
+                now,
+            );
+        }
+        true
+    }
+
+    fn next_hop(
+        &self,
+        find: &FindSuccessor,
+        tried: &[NodeName],
+        arrived: bool,
+        now: Duration,
+    ) -> Option<Peer> {
         let rule = self.rule(arrived);
         let untried = |hop: &Peer| !tried.contains(hop.name());
         // If every node suspects a live owner, lookups for it circle. After half of the hop limit,
@@ -93,19 +154,10 @@ impl Router {
                 .overlay
                 .next_step(&self.view, &find.target, rule, untried);
         }
-        let Step::Hop(next) = step else {
-            return self.give_up(&find, LookupFailure::NoRoute, now);
-        };
-        let next = next.clone();
-        self.send_hop(
-            find,
-            next.name().clone(),
-            Some(next),
-            tried,
-            arrived,
-            false,
-            now,
-        );
+        match step {
+            Step::Hop(next) => Some(next.clone()),
+            Step::Unconfirmed | Step::Nobody => None,
+        }
     }
 
     pub(super) fn hop_answered(
@@ -150,7 +202,7 @@ impl Router {
 
     /// The next hop is dead: the same lookup goes on over another one.
     pub(super) fn hop_dead(&mut self, request: RequestId, now: Duration) {
-        let Some(hop) = self.take_hop(request) else {
+        let Some(hop) = self.take_hop(request).filter(|it| !it.is_hedged) else {
             return;
         };
         if hop.forced {
@@ -163,7 +215,7 @@ impl Router {
 
     /// The next hop is alive but refuses the lookup: it is not in the ring, or overloaded.
     fn hop_refused(&mut self, request: RequestId, now: Duration) {
-        let Some(hop) = self.take_hop(request) else {
+        let Some(hop) = self.take_hop(request).filter(|it| !it.is_hedged) else {
             return;
         };
         if hop.forced {
@@ -217,7 +269,10 @@ impl Router {
         if let Some(path) = &mut sent.path {
             path.extend(member);
         }
-        let due = now + self.rtt.timeout(&to);
+        let timeout = now + self.rtt.timeout(&to);
+        let late_at = self.hedges.late_at(self.rtt.expected(&to), timeout, now);
+        let late_at = late_at.filter(|_| !forced && find.timeouts < HEDGED_TIMEOUTS_MAX);
+        let due = late_at.unwrap_or(timeout);
         self.timers.insert((due, request));
         self.owed.insert((to.clone(), request));
         let message = Message::FindSuccessor(sent);
@@ -234,6 +289,8 @@ impl Router {
             forced,
             sent: now,
             due,
+            timeout: late_at.and(Some(timeout)),
+            is_hedged: false,
         };
         self.hops.insert(request, hop);
     }
@@ -289,3 +346,5 @@ impl Router {
 
 /// Number of failed hops after which a node gives up a lookup.
 const TRIED_MAX: usize = 32;
+/// A lookup that has met so many late or dead hops gets no further hedge, which bounds its copies.
+const HEDGED_TIMEOUTS_MAX: u16 = 2;

@@ -26,8 +26,10 @@ pub(super) struct Trail {
     frontier: Vec<Peer>,
     /// Length of `dead` when `frontier` was last filled anew.
     dead_before: usize,
-    /// Steps that have no answer yet: at most one for each attempt.
+    /// Steps that have no answer yet: one, and its hedges.
     steps: Vec<RequestId>,
+    /// Steps that have timed out. A new link may only be slow, so the answer of an owner still counts.
+    overdue: Vec<RequestId>,
 }
 
 impl Trail {
@@ -42,7 +44,13 @@ pub(super) struct Walk {
     pub(super) to: Peer,
     lookup: RequestId,
     pub(super) sent: Duration,
+    /// The time of its timer.
     due: Duration,
+    /// Its timeout, while the timer is that of a hedge.
+    timeout: Option<Duration>,
+    /// The length of the trail's path when it was sent.
+    depth: usize,
+    is_overdue: bool,
 }
 
 impl Router {
@@ -126,13 +134,44 @@ impl Router {
 
     pub(super) fn step_dead(&mut self, request: RequestId, now: Duration) {
         if let Some(walk) = self.take_walk(request) {
+            if let Some(search) = self.searches.get_mut(&walk.lookup) {
+                search.trail.overdue.push(request);
+                self.walks.insert(
+                    request,
+                    Walk {
+                        is_overdue: true,
+                        ..walk.clone()
+                    },
+                );
+            }
             self.step_lost(&walk, now);
         }
     }
 
+    /// Handles the timer of a step that is only late. Returns false if it is not such a timer.
+    pub(super) fn hedge_step(&mut self, request: RequestId, now: Duration) -> bool {
+        let Some(walk) = self.walks.get_mut(&request) else {
+            return false;
+        };
+        let Some(timeout) = walk.timeout.take() else {
+            return false;
+        };
+        walk.due = timeout;
+        self.timers.insert((timeout, request));
+        let (lookup, depth) = (walk.lookup, walk.depth);
+        let is_last = self
+            .searches
+            .get(&lookup)
+            .is_some_and(|it| it.trail.path.len() == depth);
+        if is_last && self.next_member(lookup).is_some() && self.hedges.take() {
+            self.next_step(lookup, now);
+        }
+        true
+    }
+
     /// Forgets the steps of a lookup that has ended.
     pub(super) fn drop_steps(&mut self, trail: &Trail) {
-        for request in &trail.steps {
+        for request in trail.steps.iter().chain(&trail.overdue) {
             self.take_walk(*request);
         }
     }
@@ -149,6 +188,7 @@ impl Router {
                 speaks_for(from, "NextHopAnswer", owner)?;
                 self.owner_said(&walk, owner, predecessor.as_ref(), from, now)
             }
+            NextHopAnswer::Closer(_) if walk.is_overdue || self.is_overtaken(&walk) => Ok(()),
             NextHopAnswer::Closer(closer) => {
                 if let Some(search) = self.searches.get_mut(&walk.lookup) {
                     let trail = &mut search.trail;
@@ -158,6 +198,12 @@ impl Router {
                     let fresh: Vec<_> = closer.iter().filter(|peer| !known(peer)).collect();
                     let next = fresh.into_iter().take(CLOSER_MAX).rev().cloned();
                     trail.frontier.extend(next);
+                    // The answer to a hedge may name the member that is late.
+                    let is_asked =
+                        |it: &RequestId| Some(&self.walks[it].to) == trail.frontier.last();
+                    if trail.steps.iter().any(is_asked) {
+                        return Ok(());
+                    }
                 }
                 self.next_step(walk.lookup, now);
                 Ok(())
@@ -196,14 +242,40 @@ impl Router {
     }
 
     fn step_lost(&mut self, walk: &Walk, now: Duration) {
-        if let Some(search) = self.searches.get_mut(&walk.lookup) {
+        if let Some(search) = self
+            .searches
+            .get_mut(&walk.lookup)
+            .filter(|_| !walk.is_overdue)
+        {
             search.trail.dead.push(walk.to.clone());
-            self.next_step(walk.lookup, now);
+            if !search.trail.is_waiting() {
+                self.next_step(walk.lookup, now);
+            }
         }
     }
 
+    /// Whether the lookup has gone on with the answer to another step since this one was sent.
+    fn is_overtaken(&self, walk: &Walk) -> bool {
+        let trail = self.searches.get(&walk.lookup).map(|it| &it.trail);
+        trail.is_some_and(|it| it.is_waiting() && it.path.len() > walk.depth)
+    }
+
+    /// The next member to ask, which is the last one in the frontier from now on.
+    fn next_member(&mut self, lookup: RequestId) -> Option<Peer> {
+        let trail = &mut self.searches.get_mut(&lookup)?.trail;
+        while let Some(peer) = trail.frontier.last() {
+            let is_asked = trail.steps.iter().any(|it| self.walks[it].to == *peer);
+            let is_used = is_asked || trail.path.contains(peer) || trail.dead.contains(peer);
+            if !is_used && *peer.name() != self.config.name {
+                return Some(peer.clone());
+            }
+            trail.frontier.pop();
+        }
+        None
+    }
+
     fn next_step(&mut self, lookup: RequestId, now: Duration) {
-        let (limit, origin) = (usize::from(self.hop_limit), self.config.name.clone());
+        let (limit, next) = (usize::from(self.hop_limit), self.next_member(lookup));
         let Some(search) = self.searches.get_mut(&lookup) else {
             return;
         };
@@ -213,16 +285,13 @@ impl Router {
             trail.dead.clear();
             return self.search_failed(lookup, LookupFailure::HopLimit, now);
         }
-        let next = loop {
-            match trail.frontier.pop() {
-                Some(peer) if *peer.name() == origin => {}
-                Some(peer) if trail.path.contains(&peer) || trail.dead.contains(&peer) => {}
-                next => break next,
-            }
-        };
         let Some(to) = next else {
-            return self.look_back(lookup, now);
+            if !trail.is_waiting() {
+                self.look_back(lookup, now);
+            }
+            return;
         };
+        trail.frontier.pop();
         let avoid: Vec<_> = trail.dead.iter().rev().take(AVOIDED_MAX).cloned().collect();
         let ask = NextHop {
             target: search.target,
@@ -264,7 +333,11 @@ impl Router {
 
     fn send_step(&mut self, lookup: RequestId, to: Peer, ask: NextHop, now: Duration) {
         let request = self.ids.issue();
-        let due = now + self.rtt.timeout(to.name());
+        let timeout = now + self.rtt.timeout(to.name());
+        let late_at = self
+            .hedges
+            .late_at(self.rtt.expected(to.name()), timeout, now);
+        let (due, mut depth) = (late_at.unwrap_or(timeout), 0);
         self.timers.insert((due, request));
         self.push(RouterOutput::Ask {
             to: to.name().clone(),
@@ -274,12 +347,16 @@ impl Router {
         self.owed.insert((to.name().clone(), request));
         if let Some(search) = self.searches.get_mut(&lookup) {
             search.trail.steps.push(request);
+            depth = search.trail.path.len();
         }
         let walk = Walk {
             to,
             lookup,
             sent: now,
             due,
+            timeout: late_at.and(Some(timeout)),
+            depth,
+            is_overdue: false,
         };
         self.walks.insert(request, walk);
     }

@@ -157,7 +157,7 @@ impl Overlay {
         }
         let contacts = machine
             .table()
-            .contacts()
+            .fresh()
             .filter(|it| it.id() != *target && usable(it));
         contacts
             .chain([hop])

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::surveyor::Surveyor;
 use crate::message::level::FEATURE_FORMAT_3;
 use crate::message::{Hello, Join, Message, Notify, ReplyTo, RequestId, RequestIds};
 use crate::peer::{NodeName, Peer};
@@ -35,6 +36,8 @@ pub struct Ring {
     /// The number of members that know their siblings.
     introduced: usize,
     founding: Founding,
+    /// `None` without proximity.
+    surveyor: Option<Box<Surveyor>>,
     /// The hosts that read only plain successor lists, each with its `replication`.
     old_hosts: BTreeMap<NodeName, u8>,
     local: VecDeque<Local>,
@@ -90,6 +93,7 @@ impl Ring {
             name: first.me().name().clone(),
             founding: Founding::new(first.me().name().clone(), first.asks.next_id()),
             members,
+            surveyor: None,
             is_view_behind: false,
             introduced: 0,
             old_hosts: BTreeMap::new(),
@@ -146,6 +150,28 @@ impl Ring {
         for member in &mut self.members {
             member.fingers = super::FingerTable::off();
         }
+    }
+
+    /// Chooses each finger by its round trip, among up to 16 members in its interval.
+    pub fn use_proximity(&mut self) {
+        self.surveyor = Some(Box::new(Surveyor::new(
+            self.members[0].asks.next_id(),
+            self.members.len(),
+        )));
+        for member in &mut self.members {
+            member.fingers.use_proximity();
+        }
+    }
+
+    /// The number of hosts whose round trips were measured for the fingers, with repetitions.
+    #[must_use]
+    pub fn probes(&self) -> u64 {
+        self.surveyor.as_ref().map_or(0, |it| it.proximity.probes())
+    }
+
+    /// The next round trip that was measured to a finger, for [`super::Router::note_round_trip`].
+    pub fn poll_round_trip(&mut self) -> Option<(NodeName, Duration)> {
+        self.surveyor.as_mut()?.round_trips.pop_back()
     }
 
     /// Notes the hosts of the ring that this one was in. It joins them if one is a member. Call this
@@ -291,6 +317,10 @@ impl Ring {
             self.settle(now);
         }
         let Some(member) = self.members.get_mut(usize::from(request.instance())) else {
+            if let Some(surveyor) = &mut self.surveyor {
+                surveyor.handle_answer(&self.members, (request, from), message, now.mono);
+                self.settle(now);
+            }
             return Ok(());
         };
         let verdict = member.handle_answer(request, from, message, now);
@@ -300,7 +330,7 @@ impl Ring {
 
     /// `node` could not be dialled, or the link to it broke.
     pub fn handle_unreachable(&mut self, node: &NodeName, now: Now) {
-        self.founding.handle_unreachable(node);
+        self.lose(node, now.mono);
         for member in &mut self.members {
             member.handle_unreachable(node, now);
         }
@@ -309,7 +339,7 @@ impl Ring {
 
     /// `node` is down, as the caller has found out. All members drop it at once.
     pub fn handle_down(&mut self, node: &NodeName, now: Now) {
-        self.founding.handle_unreachable(node);
+        self.lose(node, now.mono);
         for member in &mut self.members {
             member.handle_down(node, now.mono);
         }
@@ -350,6 +380,9 @@ impl Ring {
         if self.poll_timeout().is_none_or(|due| due > now.mono) {
             return;
         }
+        if let Some(surveyor) = &mut self.surveyor {
+            surveyor.proximity.handle_timeout(now.mono);
+        }
         self.settle(now);
         let mut rounds = self.members.iter().filter_map(Chord::round_due);
         let is_round_due = rounds.any(|due| due <= now.mono);
@@ -372,6 +405,11 @@ impl Ring {
             .iter()
             .filter_map(Chord::poll_timeout)
             .chain(poll)
+            .chain(
+                self.surveyor
+                    .as_ref()
+                    .and_then(|it| it.proximity.poll_timeout()),
+            )
             .min()
     }
 
@@ -476,6 +514,9 @@ impl Ring {
         }
         loop {
             self.mind_siblings(now.mono);
+            if let Some(surveyor) = &mut self.surveyor {
+                surveyor.settle(&mut self.members, &mut self.outputs, now.mono);
+            }
             for vnode in 0..self.members.len() {
                 while let Some(output) = self.members[vnode].poll_output() {
                     self.sort_output(vnode, output);
@@ -487,6 +528,14 @@ impl Ring {
             while let Some(local) = self.local.pop_front() {
                 self.deliver(&local, now);
             }
+        }
+    }
+
+    /// The requests of the founding and of the surveys get no answers from `node`.
+    fn lose(&mut self, node: &NodeName, now: Duration) {
+        self.founding.handle_unreachable(node);
+        if let Some(surveyor) = &mut self.surveyor {
+            surveyor.proximity.handle_unreachable(node, now);
         }
     }
 

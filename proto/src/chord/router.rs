@@ -2,12 +2,13 @@
 //!
 //! A lookup is a *search* at its origin (`search`, `iterative`) and a chain of *hops* (`forward`).
 //! A node that takes a lookup over acknowledges it. If the acknowledgement does not arrive in time,
-//! the sender tries another hop. Only the owner itself confirms that it owns a position.
+//! the sender tries another hop, often before the timeout (`hedges`). Only the owner itself confirms that it owns a position.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::hedges::Hedges;
 use crate::id::Id;
 use crate::kademlia::{Converged, Kademlia, KademliaConfig};
 use crate::message::{
@@ -108,6 +109,7 @@ pub struct Router {
     pub(super) ids: RequestIds,
     pub(super) arcs: ArcCache,
     pub(super) rtt: RttTable,
+    pub(super) hedges: Hedges,
     pub(super) suspects: BTreeMap<NodeName, Duration>,
     pub(super) searches: BTreeMap<RequestId, Search>,
     pub(super) hops: BTreeMap<RequestId, Hop>,
@@ -136,6 +138,7 @@ impl Router {
             ids,
             arcs: ArcCache::new(config.arcs_max, seed),
             rtt: RttTable::new(RTT_BOUNDS),
+            hedges: Hedges::new(config.direct && config.retry),
             suspects: BTreeMap::new(),
             searches: BTreeMap::new(),
             hops: BTreeMap::new(),
@@ -153,6 +156,30 @@ impl Router {
         let own = self.ids.issue();
         let ids = RequestIds::new(own.core(), own.tag(), own.instance() + 1);
         self.overlay = Overlay::of(Kademlia::new(config, self.origin.clone(), ids, seed));
+    }
+
+    /// Lets the buckets prefer near contacts. Call this after [`Router::use_kademlia`].
+    pub fn use_proximity(&mut self) {
+        if let Some(kademlia) = self.overlay.kademlia_mut() {
+            kademlia.use_proximity();
+        }
+    }
+
+    /// Sets whether a lookup with a late hop also takes the next best way. By default it does, unless
+    /// `direct` or `retry` is off, as in the papers.
+    pub const fn set_hedging(&mut self, is_on: bool) {
+        self.hedges.is_on = is_on;
+    }
+
+    /// The number of messages that lookups have sent because a hop was late.
+    #[must_use]
+    pub const fn hedges(&self) -> u64 {
+        self.hedges.taken
+    }
+
+    /// Takes a round trip that the caller has measured.
+    pub fn note_round_trip(&mut self, node: &NodeName, round_trip: Duration, now: Now) {
+        self.rtt.measured(node, round_trip, now.mono);
     }
 
     /// The buckets, unless the routing is Chord's.
@@ -371,6 +398,9 @@ impl Router {
                 return;
             }
             self.timers.pop_first();
+            if self.hedge_hop(request, now.mono) || self.hedge_step(request, now.mono) {
+                continue;
+            }
             if let Some(hop) = self.hops.get(&request) {
                 let to = hop.to.clone();
                 self.missed(&to, now.mono);

@@ -63,6 +63,12 @@ impl RttTable {
         self.backed_off(rtt, base.unwrap_or(self.bounds.initial))
     }
 
+    /// The usual round trip of `peer` over an open link, if it was measured.
+    pub(super) fn expected(&self, peer: &NodeName) -> Option<Duration> {
+        let rtt = self.peers.get(peer).filter(|it| it.samples > 0);
+        rtt.map(|it| it.expected)
+    }
+
     /// A request that was sent once was answered after `sample`.
     pub fn measured(&mut self, peer: &NodeName, sample: Duration, now: Duration) {
         self.entry(peer).measured(sample, now);
@@ -101,6 +107,8 @@ impl RttTable {
 struct Rtt {
     smoothed: Duration,
     deviation: Duration,
+    /// It follows shorter samples at once, so the handshake of a new link does not count for long.
+    expected: Duration,
     samples: u32,
     backoff: u8,
     at: Duration,
@@ -110,6 +118,7 @@ impl Rtt {
     const NONE: Self = Self {
         smoothed: Duration::ZERO,
         deviation: Duration::ZERO,
+        expected: Duration::ZERO,
         samples: 0,
         backoff: 0,
         at: Duration::ZERO,
@@ -123,11 +132,13 @@ impl Rtt {
         if self.samples == 0 {
             self.smoothed = sample;
             self.deviation = sample / 2;
+            self.expected = sample;
         } else {
             // RFC 6298, section 2.3: alpha 1/8, beta 1/4.
             let error = self.smoothed.abs_diff(sample);
             self.deviation = self.deviation * 3 / 4 + error / 4;
             self.smoothed = self.smoothed * 7 / 8 + sample / 8;
+            self.expected = sample.min(self.expected * 7 / 8 + sample / 8);
         }
         self.samples = self.samples.saturating_add(1);
         self.backoff = 0;

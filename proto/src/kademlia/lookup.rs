@@ -55,7 +55,8 @@ pub(super) struct Lookup {
     goal: Goal,
     /// By their distances.
     candidates: BTreeMap<Id, Candidate>,
-    has_advanced: bool,
+    /// The requests in a row that have ended without a closer node.
+    fruitless: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -81,7 +82,7 @@ impl Lookup {
             target,
             goal,
             candidates: [(parent, own)].into(),
-            has_advanced: true,
+            fruitless: 0,
         }
     }
 
@@ -92,8 +93,8 @@ impl Lookup {
             .get(&parent)
             .map_or(ROUNDS_MAX, |it| it.round)
             + 1;
-        let before = self.candidates.len();
-        if round <= ROUNDS_MAX && before < CANDIDATES_MAX {
+        let before = self.closest_seen();
+        if round <= ROUNDS_MAX && self.candidates.len() < CANDIDATES_MAX {
             for peer in named {
                 self.candidates
                     .entry(peer.id().xor(&self.target))
@@ -105,7 +106,16 @@ impl Lookup {
                     });
             }
         }
-        self.has_advanced = round == 1 || self.candidates.len() > before;
+        let has_advanced = round == 1 || self.closest_seen() != before;
+        self.fruitless = if has_advanced { 0 } else { self.fruitless + 1 };
+    }
+
+    /// The distance of the closest other node that has not failed.
+    fn closest_seen(&self) -> Option<Id> {
+        let mut others = self.candidates.iter().filter(|(_, it)| it.round > 0);
+        others
+            .find(|(_, it)| it.state != State::Failed)
+            .map(|(distance, _)| *distance)
     }
 
     pub(super) fn set_state(&mut self, peer: &Peer, state: State) {
@@ -126,10 +136,11 @@ impl Lookup {
         }
     }
 
-    /// When an answer brings no new node, the rest of the k closest are asked at once.
+    /// When a round of α requests brings no closer node, the rest of the k closest are asked at once
+    /// (section 2.3 of the paper).
     pub(super) fn next_to_ask(&mut self) -> Option<Peer> {
         let KademliaConfig { k, alpha, .. } = self.config;
-        let most = if self.has_advanced || self.goal == Goal::Nearest {
+        let most = if self.fruitless < alpha || self.goal == Goal::Nearest {
             alpha
         } else {
             k

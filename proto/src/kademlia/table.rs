@@ -1,9 +1,11 @@
 //! The buckets of a node. Bucket i has contacts whose ids share exactly i leading bits with its own.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::id::Id;
 use crate::peer::Peer;
+use crate::proximity::{CANDIDATES_MAX, is_nearer};
 
 /// The buckets up to that of the closest contact so far.
 #[derive(Clone, Debug)]
@@ -19,8 +21,15 @@ struct Bucket {
     contacts: Vec<Peer>,
     /// Nodes that were heard while the bucket was full, in the same order.
     replacements: Vec<Peer>,
+    /// The contacts that have failed while there was no replacement (section 4.1 of the paper).
+    stale: Vec<Id>,
+    /// The measured round trips of contacts and replacements.
+    round_trips: BTreeMap<Id, Duration>,
     next_ping: Duration,
     next_refresh: Duration,
+    /// When the next replacements may be measured, and the pause before that.
+    next_survey: Duration,
+    survey_pause: Duration,
 }
 
 /// The bucket of `me` for `id`. The last one, 64, takes all ids that share even more bits.
@@ -45,17 +54,32 @@ impl Table {
             .map(|it| (&it.contacts[..], &it.replacements[..]))
     }
 
-    /// The contacts of all buckets.
+    /// The contacts of all buckets, also the stale ones.
     pub fn contacts(&self) -> impl Iterator<Item = &Peer> {
         self.buckets.iter().flat_map(|it| &it.contacts)
     }
 
-    /// All contacts, the closest first. The distances of two buckets do not overlap.
+    /// The contacts that have failed, and stay because they have no replacement.
+    pub fn stale(&self) -> impl Iterator<Item = &Peer> {
+        let buckets = self.buckets.iter();
+        buckets.flat_map(|bucket| bucket.contacts.iter().filter(|it| bucket.is_stale(it)))
+    }
+
+    /// The other contacts.
+    pub(crate) fn fresh(&self) -> impl Iterator<Item = &Peer> {
+        self.buckets.iter().flat_map(Bucket::fresh)
+    }
+
+    /// All contacts that are not stale, the closest first. The distances of two buckets do not overlap.
     pub(super) fn closest(&self, target: &Id) -> impl Iterator<Item = &Peer> {
-        let mut buckets = Vec::from_iter(self.buckets.iter().map(|it| &it.contacts));
-        buckets.sort_by_key(|it| it.first().map(|peer| peer.id().high() ^ target.high()));
-        buckets.into_iter().flat_map(|contacts| {
-            let mut sorted = Vec::from_iter(contacts);
+        let mut buckets = Vec::from_iter(&self.buckets);
+        buckets.sort_by_key(|it| {
+            it.contacts
+                .first()
+                .map(|peer| peer.id().high() ^ target.high())
+        });
+        buckets.into_iter().flat_map(|bucket| {
+            let mut sorted = Vec::from_iter(bucket.fresh());
             sorted.sort_by_key(|peer| peer.id().xor(target));
             sorted
         })
@@ -64,7 +88,10 @@ impl Table {
     /// Notes a message of `peer`. If its bucket is full, returns the contact to ping.
     pub(super) fn hear(&mut self, peer: Peer, now: Duration) -> Option<Peer> {
         let (k, bucket) = (self.k, self.bucket(&peer)?);
-        bucket.forget(&peer);
+        bucket.forget(&peer.id());
+        if let Some(&stale) = bucket.stale.first().filter(|_| bucket.contacts.len() >= k) {
+            bucket.forget(&stale);
+        }
         if bucket.contacts.len() < k {
             bucket.contacts.push(peer);
             return None;
@@ -90,14 +117,88 @@ impl Table {
         }
     }
 
-    /// Drops a node that has failed. The newest replacement takes its place.
-    pub(super) fn remove(&mut self, peer: &Peer) {
-        if let Some(bucket) = self.buckets.get_mut(bucket_of(&self.me, &peer.id())) {
-            bucket.forget(peer);
-            if bucket.contacts.len() < self.k {
-                bucket.contacts.extend(bucket.replacements.pop());
+    /// A node has failed. A contact gives way to a replacement, or else stays as stale: the failure may be
+    /// that of this node's own network.
+    pub(super) fn fail(&mut self, peer: &Peer) {
+        let Some(bucket) = self.buckets.get_mut(bucket_of(&self.me, &peer.id())) else {
+            return;
+        };
+        if !bucket.contacts.contains(peer) {
+            return bucket.forget(&peer.id());
+        }
+        match bucket.best_replacement() {
+            Some(at) => {
+                let next = bucket.replacements.remove(at);
+                bucket.forget(&peer.id());
+                bucket.contacts.push(next);
+            }
+            None if bucket.is_stale(peer) => {}
+            None => bucket.stale.push(peer.id()),
+        }
+    }
+
+    /// The nodes in the bucket of `peer` whose round trips are to be measured now: the new contacts and
+    /// the newest replacements. The pauses between the surveys of a bucket grow up to `pause_max`.
+    pub(super) fn begin_survey(
+        &mut self,
+        peer: &Peer,
+        pause_max: Duration,
+        now: Duration,
+    ) -> Option<(usize, Vec<Peer>)> {
+        let index = bucket_of(&self.me, &peer.id());
+        let bucket = self.buckets.get_mut(index)?;
+        if now < bucket.next_survey
+            || bucket.replacements.len() < self.k.min(CANDIDATES_MAX).div_ceil(2)
+        {
+            return None;
+        }
+        bucket.survey_pause = (bucket.survey_pause * 4)
+            .max(SURVEY_PAUSE_MIN)
+            .min(pause_max);
+        bucket.next_survey = now + bucket.survey_pause;
+        let is_new = |it: &&Peer| !bucket.round_trips.contains_key(&it.id());
+        let replacements = bucket
+            .replacements
+            .iter()
+            .rev()
+            .filter(is_new)
+            .take(CANDIDATES_MAX);
+        Some((
+            index,
+            bucket
+                .fresh()
+                .filter(is_new)
+                .chain(replacements)
+                .cloned()
+                .collect(),
+        ))
+    }
+
+    /// Takes the round trips of a survey. Clearly nearer nodes replace the furthest contacts.
+    pub(super) fn end_survey(&mut self, index: usize, results: Vec<(Peer, Option<Duration>)>) {
+        for (peer, round_trip) in results {
+            let (k, bucket) = (self.k, &mut self.buckets[index]);
+            let Some(round_trip) = round_trip else {
+                self.fail(&peer);
+                continue;
+            };
+            bucket.round_trips.insert(peer.id(), round_trip);
+            if !bucket.contacts.contains(&peer) {
+                bucket.promote(peer, round_trip, k);
             }
         }
+        let Bucket {
+            contacts,
+            replacements,
+            round_trips,
+            ..
+        } = &mut self.buckets[index];
+        round_trips.retain(|id, _| {
+            contacts
+                .iter()
+                .chain(&*replacements)
+                .any(|it| it.id() == *id)
+        });
     }
 
     pub(super) fn next_refresh(&self) -> Option<(Duration, usize)> {
@@ -137,11 +238,52 @@ impl Table {
 }
 
 impl Bucket {
-    fn forget(&mut self, peer: &Peer) {
-        self.contacts.retain(|it| it.id() != peer.id());
-        self.replacements.retain(|it| it.id() != peer.id());
+    fn forget(&mut self, id: &Id) {
+        self.contacts.retain(|it| it.id() != *id);
+        self.replacements.retain(|it| it.id() != *id);
+        self.stale.retain(|it| it != id);
+    }
+
+    fn is_stale(&self, peer: &Peer) -> bool {
+        self.stale.contains(&peer.id())
+    }
+
+    fn fresh(&self) -> impl Iterator<Item = &Peer> {
+        self.contacts.iter().filter(|it| !self.is_stale(it))
+    }
+
+    fn round_trip(&self, peer: &Peer) -> Option<Duration> {
+        self.round_trips.get(&peer.id()).copied()
+    }
+
+    /// The place of the nearest replacement. Of those that were not measured, the newest one counts.
+    fn best_replacement(&self) -> Option<usize> {
+        let places = (0..self.replacements.len()).rev();
+        places.min_by_key(|at| {
+            self.round_trip(&self.replacements[*at])
+                .unwrap_or(Duration::MAX)
+        })
+    }
+
+    /// Lets a node change places with the furthest contact, if it is clearly nearer.
+    fn promote(&mut self, peer: Peer, round_trip: Duration, k: usize) {
+        let contacts = self.contacts.iter().enumerate();
+        let furthest = contacts
+            .filter_map(|(at, it)| Some((self.round_trip(it)?, at)))
+            .max();
+        if let Some((_, at)) = furthest.filter(|it| is_nearer(round_trip, it.0)) {
+            let former = self.contacts[at].clone();
+            let has_failed = self.is_stale(&former);
+            self.forget(&peer.id());
+            self.forget(&former.id());
+            self.contacts.push(peer);
+            if !has_failed && self.replacements.len() < k {
+                self.replacements.insert(0, former);
+            }
+        }
     }
 }
 
 /// In a large network most messages come from strangers, and each would cause a ping.
 const PING_PAUSE: Duration = Duration::from_secs(5);
+const SURVEY_PAUSE_MIN: Duration = Duration::from_secs(30);

@@ -108,3 +108,70 @@ fn a_node_looks_up_its_own_id_and_then_refreshes_its_idle_bucket() {
         "{looked_up:?}"
     );
 }
+
+#[test]
+fn contacts_without_a_replacement_stay_as_stale_and_return_with_an_answer() {
+    let (mut node, peers) = node(2);
+    for peer in &peers[..2] {
+        node.handle_find(peer.clone(), &Id::ZERO, NOW);
+    }
+    peers[..2]
+        .iter()
+        .for_each(|it| node.handle_unreachable(it, NOW));
+    assert!(node.table().stale().eq(&peers[..2]));
+    assert_eq!(
+        node.table().closest(&Id::ZERO).count(),
+        0,
+        "no other node is told of them"
+    );
+
+    node.find(peers[0].id(), Goal::Nearest, NOW);
+    let (to, id, _) = asks(&mut node).remove(0);
+    node.handle_answer(id, &to, &Message::Nodes(Vec::new()), NOW);
+    assert!(node.table().stale().eq(&peers[1..2]));
+
+    node.handle_find(peers[2].clone(), &Id::ZERO, NOW);
+    assert!(node.table().contacts().eq([&peers[0], &peers[2]]));
+    assert_eq!(node.table().stale().count(), 0);
+}
+
+#[test]
+fn a_round_that_brings_only_further_nodes_makes_no_progress() {
+    let (mut node, mut peers) = node(8);
+    let target = peers[0].id();
+    peers.sort_by_key(|it| it.id().xor(&target));
+    for peer in &peers[..3] {
+        node.handle_find(peer.clone(), &Id::ZERO, NOW);
+    }
+    node.find(target, Goal::Closest, NOW);
+    let mut asked = Vec::new();
+    for ((to, id, _), known) in asks(&mut node).into_iter().zip([4, 5, 8]) {
+        node.handle_answer(id, &to, &Message::Nodes(peers[..known].to_vec()), NOW);
+        asked.push(asks(&mut node).len());
+    }
+    assert_eq!(asked, [1, 1, 3], "the third answer ends the round");
+}
+
+#[test]
+fn a_nearer_node_replaces_the_furthest_contact() {
+    let (mut node, peers) = node(2);
+    node.use_proximity();
+    for peer in &peers[..3] {
+        node.handle_find(peer.clone(), &Id::ZERO, NOW);
+    }
+    let mut now = NOW;
+    while let Some(due) = node.poll_timeout() {
+        let asked = asks(&mut node);
+        if asked.is_empty() {
+            now = due;
+            node.handle_timeout(now);
+        }
+        for (to, id, _) in asked {
+            let at = peers.iter().position(|it| *it.name() == to).unwrap();
+            now += Duration::from_millis([10, 30, 3][at]);
+            node.handle_answer(id, &to, &Message::Pong, now);
+        }
+    }
+    assert!(node.table().contacts().eq([&peers[0], &peers[2]]));
+    assert_eq!(node.probes(), 3);
+}

@@ -18,6 +18,9 @@ pub const FEATURE_MAJORITY: u64 = 2;
 /// The bit of `Hello::features` of a node that knows format 4 and its messages.
 pub const FEATURE_FORMAT_4: u64 = 1 << 18;
 
+/// The bit of a node that confirms its reads with a majority in format 4. It is only for reports.
+pub const FEATURE_CONFIRMED_READS: u64 = 1 << 21;
+
 /// The level of its ring, as a node knows it. It only ever rises.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub enum Level {

@@ -428,6 +428,9 @@ impl Core {
                 }
             }
         }
+        while let Some((host, round_trip)) = ring.poll_round_trip() {
+            self.router.note_round_trip(&host, round_trip, self.now);
+        }
         let view = ring.poll_view();
         ring.note_drained(Ring::poll_timeout);
         if let Some(view) = view {

@@ -469,8 +469,18 @@ pub const KEYS: &[Key] = &[
             words: &["off", "on"],
             set: |c, i| c.lookup_shortcuts = i == 1,
         },
-        "Cache the owners of arcs, and ask an owner in the successor list directly. The Chord \
-         papers do neither",
+        "Cache the owners of arcs, ask an owner in the successor list directly, and take a second way \
+         when a hop is late. The Chord papers do none of this",
+    ),
+    dht(
+        "proximity",
+        Some("on"),
+        Kind::Word {
+            words: &["off", "on"],
+            set: |_, _| {},
+        },
+        "Choose fingers, or the contacts in buckets, by their measured round trips. An open ring never \
+         does, because a near stranger could attract lookups",
     ),
     dht(
         "stabilize_interval",

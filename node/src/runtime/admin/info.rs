@@ -190,6 +190,13 @@ fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Sectio
                 ("redis_version", REDIS_VERSION.into()),
                 ("redis_mode", mode.into()),
                 ("chordite_version", env!("CARGO_PKG_VERSION").into()),
+                ("chordite_routing", config.routing.to_string()),
+                (
+                    "chordite_proximity",
+                    u8::from(config.has_proximity()).to_string(),
+                ),
+                ("chordite_minority", config.minority.to_string()),
+                ("chordite_reads", config.reads().into()),
                 ("arch_bits", usize::BITS.to_string()),
                 ("multiplexing_api", node.choice.driver.name().into()),
                 ("process_id", std::process::id().to_string()),

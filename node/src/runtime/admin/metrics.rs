@@ -436,7 +436,7 @@ fn counters_of_copies() -> [Row; 7] {
 }
 
 #[rustfmt::skip]
-fn counters() -> [Row; 60] {
+fn counters() -> [Row; 62] {
     [
         ("api_connections", "Connections of clients accepted", None, |c| c.api.connections),
         ("resp_commands", "Commands of Redis clients", None, |c| c.api.commands),
@@ -472,6 +472,8 @@ fn counters() -> [Row; 60] {
         ("lookup_rpcs", "RPCs of lookups that succeeded", None, |c| c.counters.lookup_rpcs),
         ("lookup_timeouts", "Dead nodes that lookups met", None, |c| c.counters.lookup_timeouts),
         ("lookups_relayed", "Lookups served for other nodes", None, |c| c.counters.lookups_relayed),
+        ("lookup_hedges", "Extra messages of lookups with a late hop", None, |c| c.hedges),
+        ("proximity_probes", "Round trips measured for routing", None, |c| c.probes),
         ("kademlia_lookups", "Lookups that converged by XOR", None, |c| c.kademlia.lookups),
         ("kademlia_rounds", "Rounds of lookups by XOR", None, |c| c.kademlia.rounds),
         ("kademlia_requests", "FindNode and Ping sent", None, |c| c.kademlia.requests),
@@ -514,7 +516,7 @@ fn counters() -> [Row; 60] {
 }
 
 #[rustfmt::skip]
-fn gauges() -> [Row; 29] {
+fn gauges() -> [Row; 30] {
     [
         ("store_records", "Records held", None, |c| c.memory.records),
         ("store_tombstones", "Tombstones held", None, |c| c.memory.tombstones),
@@ -537,6 +539,7 @@ fn gauges() -> [Row; 29] {
         ("operations", "Requests in progress", None, |c| c.operations as u64),
         ("members_known", "Other members in the view", None, |c| c.members_known as u64),
         ("kademlia_buckets", "Buckets with contacts", None, |c| c.buckets.iter().filter(|it| it.0 > 0).count() as u64),
+        ("kademlia_stale_contacts", "Contacts that failed and have no replacement", None, |c| c.stale_contacts as u64),
         ("kademlia_contacts", "Contacts in all buckets", None, |c| c.buckets.iter().map(|it| it.0 as u64).sum()),
         ("wal_segments", "Segments of the log", None, |c| log(c, |l| l.segments)),
         ("wal_used", "Bytes of the segments", bytes(), |c| log(c, |l| l.bytes)),

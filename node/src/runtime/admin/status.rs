@@ -31,6 +31,10 @@ pub(super) struct NodeStatus {
     delay: Option<DelayStatus>,
     finger_bits: u8,
     lookup_shortcuts: bool,
+    proximity: bool,
+    minority: String,
+    /// `confirmed` or `local`.
+    reads: &'static str,
     /// The format of new records: 2 until the ring is upgraded, and 4 if its copies have ranks.
     format: u8,
     /// The way to format 4, while a ring with `minority = refuse` lacks it.
@@ -160,6 +164,9 @@ impl NodeStatus {
             delay: DelayStatus::of(config),
             finger_bits: config.finger_bits,
             lookup_shortcuts: config.lookup_shortcuts,
+            proximity: config.has_proximity(),
+            minority: config.minority.to_string(),
+            reads: config.reads(),
             format: 2
                 + u8::from(reports.iter().all(|core| core.level.writes_format_3()))
                 + u8::from(reports.iter().all(|core| core.has_ranks)),

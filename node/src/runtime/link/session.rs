@@ -73,8 +73,8 @@ pub(crate) struct PeerLink {
     progress: Cell<Duration>,
     /// When frames of the peer were last handled.
     heard_at: Cell<Duration>,
-    /// Whether it has carried copies or a tunnel. These must learn of its end, so it is never idle.
-    has_copies: Cell<bool>,
+    /// Whether it is never closed for being idle. Copies and tunnels would have to learn of its end.
+    is_pinned: Cell<bool>,
 }
 
 /// The side that has dialled.
@@ -113,7 +113,7 @@ impl PeerLink {
             sent: RefCell::default(),
             progress: Cell::default(),
             heard_at: Cell::default(),
-            has_copies: Cell::default(),
+            is_pinned: Cell::default(),
         }
     }
 

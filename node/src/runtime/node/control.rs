@@ -208,7 +208,11 @@ pub(crate) struct CoreReport {
     pub(crate) peers_given_up: u64,
     /// By how much the core's timers were late in the last seconds.
     pub(crate) lateness: Duration,
+    /// The extra messages of lookups with a late hop, and the round trips measured for proximity.
+    pub(crate) hedges: u64,
+    pub(crate) probes: u64,
     pub(crate) kademlia: kademlia::Counts,
+    pub(crate) stale_contacts: usize,
     /// The numbers of contacts and of replacements in each bucket.
     pub(crate) buckets: Vec<(usize, usize)>,
     /// DHT API connections open.
@@ -291,7 +295,10 @@ impl CoreReport {
                 peers: Vec::from_iter(core.peers().states().map(|(it, state)| (it.clone(), state))),
                 peers_given_up: core.peers().given_up(),
                 lateness: core.peers().lateness(shell.last_turn()),
+                hedges: core.router().hedges(),
+                probes: core.ring().map_or(0, Ring::probes) + kademlia.map_or(0, Kademlia::probes),
                 kademlia: kademlia.map(Kademlia::counts).unwrap_or_default(),
+                stale_contacts: kademlia.map_or(0, |it| it.table().stale().count()),
                 buckets: kademlia
                     .iter()
                     .flat_map(|it| it.table().buckets())

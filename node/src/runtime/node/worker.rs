@@ -229,6 +229,9 @@ fn configure(core: &mut Core, config: &Config) {
     if config.routing == Routing::Kademlia {
         core.use_kademlia(config.kademlia);
     }
+    if config.has_proximity() {
+        core.use_proximity();
+    }
     core.set_eviction(config.eviction);
     core.set_stopwatch(crate::runtime::clock::thread_time);
     core.set_open(config.work().is_some());

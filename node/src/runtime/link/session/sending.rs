@@ -5,7 +5,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use proto::codec;
-use proto::codec::kind::{SLOTS, TUNNEL, is_on_copies};
 
 use super::{FRAME_LOAD, PeerLink, Side};
 use crate::engine::broker::BACKLOG_BYTES_MAX;
@@ -23,13 +22,10 @@ impl PeerLink {
     /// not up yet drops the frames instead.
     pub(crate) fn send(self: &Rc<Self>, links: &Links, frames: Vec<u8>, limit: usize) {
         let (now, queued) = (links.shell.now().mono, self.queue.borrow().bytes());
-        if links.kept_max.is_some() && !self.has_copies.get() {
-            self.has_copies.set(
-                codec::frames(&frames)
-                    .flatten()
-                    .map(|it| it.header.kind)
-                    .any(|it| is_on_copies(it) || matches!(it, SLOTS | TUNNEL)),
-            );
+        if let Some(spare) = links.spare.filter(|_| !self.is_pinned()) {
+            let mut frames = codec::frames(&frames).flatten();
+            self.is_pinned
+                .set(frames.any(|it| spare.pins(it.header.kind)));
         }
         if queued == 0 {
             self.progress.set(now);
@@ -49,10 +45,14 @@ impl PeerLink {
         Some(self.queue.borrow().push_bytes()).filter(|it| *it > BACKLOG_BYTES_MAX)
     }
 
+    /// Whether the link stays open however long it is idle.
+    pub(crate) fn is_pinned(&self) -> bool {
+        self.is_pinned.get()
+    }
+
     /// The time of the last send, if all requests have been answered or given up since.
     pub(crate) fn idle_since(&self, now: Duration) -> Option<Duration> {
-        let is_idle =
-            self.is_up() && !self.is_ending() && self.is_flushed() && !self.has_copies.get();
+        let is_idle = self.is_up() && !self.is_ending() && self.is_flushed() && !self.is_pinned();
         Some(self.progress.get()).filter(|last| is_idle && *last + IDLE_AFTER <= now)
     }
 
