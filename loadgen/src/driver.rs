@@ -6,6 +6,7 @@ pub(crate) mod cpu;
 pub(crate) mod digest;
 pub(crate) mod dispatch;
 pub(crate) mod lane;
+mod mode;
 pub(crate) mod outages;
 pub(crate) mod progress;
 pub(crate) mod recorder;

@@ -12,7 +12,6 @@ use loadgen::commands::find_max::{Found, find};
 use loadgen::commands::merge::merge;
 use loadgen::driver::run::{Outcome, RunError, run};
 use loadgen::report::folder::renew_page;
-use loadgen::report::{Churn, Summary};
 use loadgen::{compare, table};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -99,8 +98,11 @@ fn compare(arguments: &CompareArgs) -> ExitCode {
             print!("{comparison}");
             match comparison.is_worse() {
                 Some(false) => ExitCode::SUCCESS,
-                Some(true) => ExitCode::from(EXIT_FINDINGS),
-                None => ExitCode::from(EXIT_USAGE),
+                Some(true) => fail(
+                    EXIT_FINDINGS,
+                    "a build is slower than A, or has more errors",
+                ),
+                None => fail(EXIT_USAGE, "the runs are too short for a verdict"),
             }
         }
         Err(error) => fail(EXIT_USAGE, &error.to_string()),
@@ -138,19 +140,16 @@ fn show(arguments: &LoadArgs, outcome: &Outcome) -> ExitCode {
     if !arguments.quiet {
         print!("{}", table::render(&outcome.summary, &outcome.latency));
     }
-    let Summary { counts, churn, .. } = &outcome.summary;
-    // While nodes are away, values may be missing for a moment. The lost ones are those that are
-    // missing when all nodes are back.
-    let lost = churn.as_ref().map_or(counts.lost, Churn::faults);
-    let failed = counts.wrong + lost > 0;
-    let strictly = arguments.strict && outcome.summary.errors_total() + counts.unsent > 0;
-    if let Some(why) = &outcome.summary.failure {
-        return fail(if failed { EXIT_FINDINGS } else { EXIT_NETWORK }, why);
-    }
-    if failed || strictly {
-        ExitCode::from(EXIT_FINDINGS)
-    } else {
-        ExitCode::SUCCESS
+    let summary = &outcome.summary;
+    let code = match summary.failure.is_some() && summary.findings(false).is_empty() {
+        true => EXIT_NETWORK,
+        false => EXIT_FINDINGS,
+    };
+    let findings = summary.findings(arguments.strict);
+    let reasons = Vec::from_iter(summary.failure.iter().cloned().chain(findings));
+    match reasons.is_empty() {
+        true => ExitCode::SUCCESS,
+        false => fail(code, &format!("the run failed: {}", reasons.join("; "))),
     }
 }
 
@@ -189,6 +188,7 @@ fn watch_signals(interrupt: Arc<AtomicBool>) -> std::io::Result<()> {
                     _ = term.recv() => {}
                 }
                 if interrupt.swap(true, Ordering::Relaxed) {
+                    eprintln!("loadgen: ended by a second signal, without a result");
                     std::process::exit(EXIT_FINDINGS.into());
                 }
             }

@@ -27,6 +27,8 @@ pub struct Plan {
     /// With TLS: the file with the authorities that sign the certificates of the targets.
     pub tls_ca: Option<PathBuf>,
     pub(crate) credentials: Option<Credentials>,
+    /// The admin port of a node, which tells the routing and the mode of the ring.
+    pub(crate) admin: Option<SocketAddr>,
     /// Connections are spread over the targets round-robin.
     pub targets: Vec<Target>,
     /// Whether each request goes to the host that serves its key. The targets then tell all hosts.

@@ -13,6 +13,7 @@ pub(crate) mod histogram;
 pub mod hlog;
 pub mod html;
 mod judged;
+mod mode;
 pub mod plot;
 pub mod stats;
 pub mod table;
@@ -25,6 +26,7 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
 pub use self::judged::Judged;
+pub use self::mode::RingMode;
 
 /// The version of the schema that this build writes.
 pub const SCHEMA: u32 = 1;
@@ -579,6 +581,46 @@ impl Summary {
     #[must_use]
     pub fn errors_total(&self) -> u64 {
         self.errors.iter().map(|e| e.count).sum()
+    }
+
+    /// The findings that fail the run, each in words. `is_strict` counts errors too.
+    #[must_use]
+    pub fn findings(&self, is_strict: bool) -> Vec<String> {
+        let (counts, churn) = (&self.counts, self.churn.as_ref());
+        let kept = churn.map(|it| it.kept).unwrap_or_default();
+        let judged = churn.and_then(|it| it.judged.clone()).unwrap_or_default();
+        let only_if = |is_counted: bool, count: u64| if is_counted { count } else { 0 };
+        let all = [
+            (counts.wrong, "answers with a value that was never written"),
+            // While nodes are away, values may be missing for a moment. The lost ones are those that are
+            // missing when all nodes are back.
+            (
+                only_if(churn.is_none(), counts.lost),
+                "reads that missed a confirmed write",
+            ),
+            (kept.lost, "values lost after the run"),
+            (kept.wrong, "values wrong after the run"),
+            (kept.old, "values old after the run"),
+            (kept.unread, "values that could not be read after the run"),
+            (judged.broken, "answers that broke the promise"),
+            (
+                judged.unanswered,
+                "counters and locks without an answer at the end",
+            ),
+            (judged.slots_in_doubt, "slots in doubt at the end"),
+            (
+                only_if(is_strict, self.errors_total()),
+                "errors, with --strict",
+            ),
+            (
+                only_if(is_strict, counts.unsent),
+                "requests not sent, with --strict",
+            ),
+        ];
+        let found = all.into_iter().filter(|(count, _)| *count > 0);
+        found
+            .map(|(count, what)| format!("{what}: {count}"))
+            .collect()
     }
 
     /// Reads a summary. Any schema other than [`SCHEMA`] is an error.

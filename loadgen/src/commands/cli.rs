@@ -192,6 +192,10 @@ pub struct RunArgs {
     /// number, so generators that run at the same time each need their own --data-seed
     #[arg(long, conflicts_with_all = ["puts", "mix", "preload", "ttl", "value_size"])]
     incr: bool,
+    /// The admin port of a node. The report gets the ring's routing and mode from it, which the DHT
+    /// API does not tell
+    #[arg(long, value_name = "HOST:PORT")]
+    admin: Option<String>,
     /// Size of a frame, for --protocol echo
     #[arg(long, default_value_t = 64, value_name = "BYTES")]
     frame_bytes: u32,
@@ -388,6 +392,14 @@ impl RunArgs {
         let password = http_client::password::from_environment();
         plan.credentials = Credentials::new(&plan.protocol, self.user.clone(), password)?;
         plan.is_direct = self.direct;
+        let admin = self
+            .admin
+            .as_ref()
+            .map(|it| Target::parse(it, false))
+            .transpose();
+        plan.admin = admin
+            .map_err(|why| SetupError(format!("--admin: {why}")))?
+            .map(|it| it.address);
         if self.incr {
             use_counters(&mut plan)?;
         }
@@ -471,6 +483,7 @@ impl LoadArgs {
             protocol,
             tls_ca: None,
             credentials: None,
+            admin: None,
             load,
             connections,
             depth,

@@ -6,10 +6,12 @@ mod samples;
 mod verdict;
 
 use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
+use crate::report::RingMode;
 use crate::report::Summary;
 use crate::report::conditions::differences;
 use crate::report::folder::{Folder, FolderError};
@@ -30,6 +32,8 @@ pub struct Comparison {
 #[derive(Debug)]
 struct Build {
     folders: Vec<PathBuf>,
+    /// The routing and mode of the runs, as far as they are known.
+    modes: BTreeSet<String>,
     /// Mean of the runs.
     rate_per_s: f64,
     /// Sum of the runs.
@@ -173,6 +177,10 @@ impl Build {
         let requests: u64 = runs.iter().map(|run| run.summary.counts.intended).sum();
         Self {
             folders: runs.iter().map(|run| run.path.clone()).collect(),
+            modes: runs
+                .iter()
+                .filter_map(|run| Some(RingMode::of(&run.summary)?.to_string()))
+                .collect(),
             rate_per_s: rates.sum::<f64>() / runs.len() as f64,
             errors,
             error_share: errors as f64 / requests.max(1) as f64,

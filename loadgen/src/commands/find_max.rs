@@ -11,6 +11,7 @@ use std::time::Duration;
 use crate::driver::run::{Outcome, RunError, run};
 use crate::plan::{Load, Plan};
 use crate::quantity::duration;
+use crate::report::RingMode;
 use crate::report::plot::{Axis, Plot, Series};
 
 /// A limit of the latency, such as `p99<2ms`.
@@ -104,7 +105,7 @@ pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Fo
         unreachable!("the command line sets a rate");
     };
     let (mut search, mut points, mut next) = (Search::default(), Vec::new(), Some(first));
-    let (mut doubt, mut was_bad) = (None, None);
+    let (mut doubt, mut was_bad, mut mode) = (None, None, None);
     println!(
         "{:>10} {:>10} {:>10} {:>11}",
         "rate", "answered", "latency", "failed"
@@ -123,6 +124,7 @@ pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Fo
             doubt = Some("the search was interrupted");
             break;
         }
+        mode = mode.or(RingMode::of(&outcome.summary));
         let step = limit.judge(&outcome);
         let (answered, latency, is_good) = (step.answered, step.latency, step.is_good);
         let (percent, verdict) = (step.failed * 100.0, if is_good { "good" } else { "bad" });
@@ -146,6 +148,9 @@ pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Fo
     if let Some(out) = plan.out.as_ref().filter(|_| !points.is_empty()) {
         let path = out.join(CURVE_FILE);
         write_curve(&path, limit, points).map_err(|error| RunError::Output { path, error })?;
+    }
+    if let Some(mode) = mode {
+        println!("ring: {mode}");
     }
     let rate = search.good;
     Ok(Found { rate, doubt })

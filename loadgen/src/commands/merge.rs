@@ -17,8 +17,8 @@ use crate::protocol::error_kind::ErrorKind;
 use crate::report::conditions::differences;
 use crate::report::folder::{Folder, FolderError};
 use crate::report::{
-    Bottleneck, Generator, HLOG_FILE, IntervalStats, Outage, Percentiles, SCHEMA, SUMMARY_FILE,
-    Summary, Workload,
+    Bottleneck, Generator, HLOG_FILE, IntervalStats, Outage, Percentiles, RingMode, SCHEMA,
+    SUMMARY_FILE, Summary, Workload,
 };
 
 /// Why runs cannot be merged.
@@ -111,6 +111,10 @@ pub fn merge(out: &Path, runs: &[PathBuf], command: Vec<String>) -> Result<Outco
         outages: outages::join(parts.iter().flat_map(Part::outages)),
     };
     summary.metrics = digest::metrics(&summary);
+    let mode = summaries.iter().find_map(|it| RingMode::of(it));
+    summary
+        .metrics
+        .extend(mode.into_iter().flat_map(RingMode::metrics));
     let outcome = Outcome { summary, latency };
     outcome.write(Some(out))?;
     Ok(outcome)

@@ -13,6 +13,7 @@ use hdrhistogram::Histogram;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
+use super::mode;
 use crate::driver::digest::Digest;
 use crate::driver::lane::Clock;
 use crate::driver::progress::Progress;
@@ -29,6 +30,7 @@ use crate::protocol::memcached::Memcached;
 use crate::protocol::native::Native;
 use crate::protocol::resp::Resp;
 use crate::protocol::tls::Tls;
+use crate::report::RingMode;
 use crate::report::folder::write_page;
 use crate::report::hgrm;
 use crate::report::hlog::HistogramLog;
@@ -120,6 +122,7 @@ fn run_with<D: Dialect>(
         .as_deref()
         .map(|dir| make_dir(dir).map(|()| dir))
         .transpose()?;
+    let mode = mode::ask::<D>(plan, &setup)?;
     let tracker = Tracker::start::<D>(plan, &setup).map_err(RunError::Runtime)?;
     let clock = Clock::start();
     let mut progress = Progress::new(plan);
@@ -170,7 +173,7 @@ fn run_with<D: Dialect>(
         return Err(error);
     }
     let findings: Vec<Finding> = findings.into_iter().flatten().collect();
-    conclude(plan, timeline?, &findings, started, out)
+    conclude((plan, mode), timeline?, &findings, started, out)
 }
 
 fn spawn<S: Send + 'static>(
@@ -236,7 +239,7 @@ fn follow(
 }
 
 fn conclude(
-    plan: &Plan,
+    (plan, mode): (&Plan, Option<RingMode>),
     timeline: Timeline,
     findings: &[Finding],
     started: SystemTime,
@@ -259,7 +262,10 @@ fn conclude(
         findings,
         started,
     };
-    let summary = digest.summary();
+    let mut summary = digest.summary();
+    summary
+        .metrics
+        .extend(mode.into_iter().flat_map(RingMode::metrics));
     let outcome = Outcome { summary, latency };
     outcome.write(out)?;
     Ok(outcome)

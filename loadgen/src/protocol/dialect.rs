@@ -12,6 +12,7 @@ use thiserror::Error;
 use crate::plan::{Plan, Target};
 use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::homes::{Call, HostOfSlots};
+use crate::report::RingMode;
 use crate::workload::Request;
 use crate::workload::dataset::Dataset;
 
@@ -33,6 +34,18 @@ pub(crate) trait Dialect: Sized + 'static {
         Err(Fault::violation(
             "this protocol does not tell which host serves a key",
         ))
+    }
+
+    /// Whether [`Dialect::mode`] can give an answer.
+    const TELLS_MODE: bool = false;
+
+    /// Asks `target` for the routing and the mode of its ring.
+    fn mode(
+        _setup: &Self::Setup,
+        _target: &Target,
+        _call: Call,
+    ) -> Result<Option<RingMode>, Fault> {
+        Ok(None)
     }
 
     /// Creates the protocol state for a new connection to `target`.

@@ -30,7 +30,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    fn dial(target: &Target) -> Result<Self, Fault> {
+    pub(crate) fn dial(target: &Target) -> Result<Self, Fault> {
         let stream = TcpStream::connect_timeout(&target.address, ANSWER_MAX).and_then(|stream| {
             stream.set_read_timeout(Some(ANSWER_MAX))?;
             Ok(stream)

@@ -16,6 +16,7 @@ use crate::plan::{Plan, Protocol, Target};
 use crate::protocol::dialect::{Answer, Body, Dialect, Fault, SetupError};
 use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::homes::{Call, HostOfSlots};
+use crate::report::RingMode;
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
 
@@ -59,10 +60,7 @@ impl Dialect for Native {
         target: &Target,
         mut call: Call,
     ) -> Result<Vec<HostOfSlots>, Fault> {
-        let mut node = Self::open(setup, target)?;
-        while !node.is_ready() {
-            node.exchange(&mut call, |_| Ok(()))?;
-        }
+        let mut node = Self::greet(setup, target, &mut call)?;
         let mut hosts = BTreeMap::<String, Vec<Slot>>::new();
         let mut slots = Slot::all().peekable();
         while let Some(first) = slots.peek().map(|slot| slot.position()) {
@@ -91,6 +89,26 @@ impl Dialect for Native {
             }
         }
         Ok(hosts.into_iter().collect())
+    }
+
+    const TELLS_MODE: bool = true;
+
+    fn mode(
+        setup: &NativeSetup,
+        target: &Target,
+        mut call: Call,
+    ) -> Result<Option<RingMode>, Fault> {
+        let mut node = Self::greet(setup, target, &mut call)?;
+        let mode = node
+            .link
+            .peer_hello()
+            .map(|it| RingMode::from_features(it.features));
+        let mut out = Vec::new();
+        node.close();
+        node.flush(&mut out);
+        // The node answers the goodbye by closing the connection.
+        let _ = call.exchange(&out);
+        Ok(mode)
     }
 
     fn open(setup: &NativeSetup, target: &Target) -> Result<Self, Fault> {
@@ -162,6 +180,15 @@ impl Dialect for Native {
 }
 
 impl Native {
+    /// Sets up a link over `call`.
+    fn greet(setup: &NativeSetup, target: &Target, call: &mut Call) -> Result<Self, Fault> {
+        let mut node = Self::open(setup, target)?;
+        while !node.is_ready() {
+            node.exchange(call, |_| Ok(()))?;
+        }
+        Ok(node)
+    }
+
     /// Sends what is queued, waits for an answer, and passes on what has arrived.
     fn exchange(
         &mut self,

@@ -13,6 +13,7 @@ use crate::protocol::dialect::{Answer, Body, Dialect, Fault, SetupError};
 use crate::protocol::error_kind::ErrorKind;
 use crate::protocol::homes::{self, Call, HostOfSlots};
 use crate::protocol::login::Login;
+use crate::report::RingMode;
 use crate::workload::dataset::Dataset;
 use crate::workload::{Kind, Request};
 
@@ -45,29 +46,21 @@ impl Dialect for Resp {
         })
     }
 
-    fn hosts(
-        setup: &RespSetup,
-        _target: &Target,
-        mut call: Call,
-    ) -> Result<Vec<HostOfSlots>, Fault> {
-        let (mut login, mut out) = (setup.login.clone(), Vec::new());
-        login.flush(&mut out);
-        out.extend_from_slice(b"*2\r\n$7\r\nCLUSTER\r\n$5\r\nNODES\r\n");
-        let mut answer = call.exchange(&out)?;
-        loop {
-            match parse(&answer)? {
-                None => answer.extend(call.exchange(b"")?),
-                Some((body, used)) if !login.is_done() => {
-                    login.handle_answer(&body)?;
-                    answer.drain(..used);
-                }
-                Some((Body::Value { value, .. }, _)) => {
-                    return homes::parse_nodes(&String::from_utf8_lossy(value));
-                }
-                Some((Body::Failed(_, why), _)) => return Err(Fault::Link(why.to_owned())),
-                Some(_) => return Err(Fault::violation("an answer that does not fit CLUSTER")),
-            }
-        }
+    fn hosts(setup: &RespSetup, _target: &Target, call: Call) -> Result<Vec<HostOfSlots>, Fault> {
+        homes::parse_nodes(&ask_text(setup, call, ["CLUSTER", "NODES"])?)
+    }
+
+    const TELLS_MODE: bool = true;
+
+    fn mode(setup: &RespSetup, _target: &Target, call: Call) -> Result<Option<RingMode>, Fault> {
+        let info = ask_text(setup, call, ["INFO", "server"])?;
+        let fields = || {
+            info.lines()
+                .filter_map(|it| it.strip_prefix("chordite_")?.split_once(':'))
+        };
+        Ok(RingMode::from_settings(|name| {
+            Some(fields().find(|it| it.0 == name)?.1.to_owned())
+        }))
     }
 
     fn open(setup: &RespSetup, _target: &Target) -> Result<Self, Fault> {
@@ -134,6 +127,36 @@ impl Dialect for Resp {
             }
         }
         Ok(used)
+    }
+}
+
+/// Logs in, and sends a command whose answer is a text.
+fn ask_text(setup: &RespSetup, mut call: Call, words: [&str; 2]) -> Result<String, Fault> {
+    let (mut login, mut out) = (setup.login.clone(), Vec::new());
+    login.flush(&mut out);
+    out.extend_from_slice(b"*2\r\n");
+    words
+        .iter()
+        .for_each(|word| bulk(&mut out, word.as_bytes()));
+    let mut answer = call.exchange(&out)?;
+    loop {
+        match parse(&answer)? {
+            None => answer.extend(call.exchange(b"")?),
+            Some((body, used)) if !login.is_done() => {
+                login.handle_answer(&body)?;
+                answer.drain(..used);
+            }
+            Some((Body::Value { value, .. }, _)) => {
+                return Ok(String::from_utf8_lossy(value).into());
+            }
+            Some((Body::Failed(_, why), _)) => return Err(Fault::Link(why.to_owned())),
+            Some(_) => {
+                return Err(Fault::Violation(format!(
+                    "an answer that does not fit {}",
+                    words[0]
+                )));
+            }
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore};
 use crate::plan::{Plan, Target};
 use crate::protocol::dialect::{Answer, Dialect, Fault, SetupError};
 use crate::protocol::homes::{Call, HostOfSlots};
+use crate::report::RingMode;
 use crate::workload::Request;
 use crate::workload::dataset::Dataset;
 
@@ -55,6 +56,17 @@ impl<D: Dialect> Dialect for Tls<D> {
     ) -> Result<Vec<HostOfSlots>, Fault> {
         call.encrypt(link(&setup.config, target)?);
         D::hosts(&setup.inner, target, call)
+    }
+
+    const TELLS_MODE: bool = D::TELLS_MODE;
+
+    fn mode(
+        setup: &Self::Setup,
+        target: &Target,
+        mut call: Call,
+    ) -> Result<Option<RingMode>, Fault> {
+        call.encrypt(link(&setup.config, target)?);
+        D::mode(&setup.inner, target, call)
     }
 
     fn open(setup: &Self::Setup, target: &Target) -> Result<Self, Fault> {

@@ -37,7 +37,8 @@ pub fn nodes_mean(summary: &Summary) -> f64 {
 }
 
 /// ½·log2 N, if it applies to this ring. Long successor lists shorten the path.
-pub(crate) fn path(summary: &Summary, churn: &Churn) -> Option<f64> {
+#[must_use]
+pub fn path(summary: &Summary, churn: &Churn) -> Option<f64> {
     let ring = plain_ring(churn)?;
     (ring.successors <= SHORT_LIST_MAX).then(|| path_expected(nodes_mean(summary)))
 }

@@ -1,9 +1,11 @@
 //! Renders the result of a run as text: figures, a latency histogram, hop counts and errors.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use hdrhistogram::Histogram;
 
+use super::RingMode;
 use crate::report::chord_paper;
 use crate::report::{Churn, Hops, Kept, Percentiles, Summary};
 
@@ -72,6 +74,9 @@ impl Page {
                 load.lookup_ratio * 100.0,
                 if load.preload { " · preloaded" } else { "" },
             );
+        }
+        if !matches!(&*summary.protocol, "echo" | "memcached") {
+            line!(self, "{}", RingMode::line(summary));
         }
         line!(self);
     }
@@ -155,6 +160,40 @@ impl Page {
                 percent(below, total),
                 "#".repeat(width),
             );
+        }
+        line!(self);
+    }
+
+    /// Several histograms side by side, on the same steps.
+    pub fn histograms(&mut self, title: &str, columns: &[(&str, &Histogram<u64>)]) {
+        let all = Vec::from_iter(columns.iter().map(|(_, latency)| bars(latency)));
+        let steps = all.iter().flatten().map(|bar| (bar.from_ns, bar.to_ns));
+        let mut head = format!("{title:<21}");
+        for (name, _) in columns {
+            let _ = write!(head, "{name:>8}{:COLUMN_BAR_WIDTH$}  ", "");
+        }
+        line!(self, "{}", head.trim_end());
+        for (from_ns, to_ns) in BTreeSet::from_iter(steps) {
+            let mut row = format!("{:>8} .. {:<9}", time(from_ns), time(to_ns));
+            for (bars, (_, latency)) in all.iter().zip(columns) {
+                let count = bars
+                    .iter()
+                    .find(|bar| bar.to_ns == to_ns)
+                    .map_or(0, |bar| bar.count);
+                let most = bars.iter().map(|bar| bar.count).max().unwrap_or(1);
+                let width = (count * COLUMN_BAR_WIDTH as u64 / most) as usize;
+                let bar = if count > 0 && width == 0 {
+                    ".".to_owned()
+                } else {
+                    "#".repeat(width)
+                };
+                let _ = write!(
+                    row,
+                    "{:>6.2} % |{bar:COLUMN_BAR_WIDTH$}",
+                    percent(count, latency.len())
+                );
+            }
+            line!(self, "{}", row.trim_end());
         }
         line!(self);
     }
@@ -389,6 +428,7 @@ pub(crate) fn round(number: f64) -> String {
 }
 
 const BAR_WIDTH: f64 = 40.0;
+const COLUMN_BAR_WIDTH: usize = 10;
 
 #[cfg(test)]
 mod tests {

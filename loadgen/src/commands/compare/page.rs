@@ -12,6 +12,9 @@ impl fmt::Display for Comparison {
         for (build, letter) in self.builds.iter().zip(LETTERS) {
             let folders = build.folders.iter().map(|path| path.display().to_string());
             writeln!(f, "{letter}: {}", folders.collect::<Vec<_>>().join(", "))?;
+            for mode in &build.modes {
+                writeln!(f, "   ring: {mode}")?;
+            }
         }
         for kind in &self.kinds {
             kind.table(f)?;

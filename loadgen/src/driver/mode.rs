@@ -1,0 +1,52 @@
+//! Asks the ring for its routing and mode before a run.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
+
+use crate::commands::churn::json;
+use crate::plan::Plan;
+use crate::protocol::dialect::{Dialect, SetupError};
+use crate::protocol::homes::Call;
+use crate::report::RingMode;
+
+/// The mode that the admin port of the plan tells, or else the first target that answers. It is
+/// `None` if no target tells it.
+pub(super) fn ask<D: Dialect>(
+    plan: &Plan,
+    setup: &D::Setup,
+) -> Result<Option<RingMode>, SetupError> {
+    if let Some(admin) = plan.admin {
+        return of_admin(admin).map_err(|error| SetupError(format!("--admin {admin}: {error}")));
+    }
+    let (tell, told) = mpsc::channel();
+    let targets = Vec::from_iter(plan.targets.iter().take(TARGETS_MAX).cloned());
+    let setup = setup.clone();
+    let ask = move || {
+        let ask = |target| D::mode(&setup, target, Call::dial(target).ok()?).ok();
+        tell.send(targets.iter().find_map(ask).flatten())
+    };
+    // A silent target must not hold up the run, which reports such targets itself.
+    let is_asked = D::TELLS_MODE && thread::Builder::new().spawn(ask).is_ok();
+    Ok(is_asked
+        .then(|| told.recv_timeout(PATIENCE).ok()?)
+        .flatten())
+}
+
+fn of_admin(admin: SocketAddr) -> io::Result<Option<RingMode>> {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let status: serde_json::Value = runtime.block_on(json(admin, "/status"))?;
+    let text = |value: &serde_json::Value| {
+        value
+            .as_str()
+            .map_or_else(|| value.to_string(), str::to_owned)
+    };
+    Ok(RingMode::from_settings(|name| status.get(name).map(text)))
+}
+
+const TARGETS_MAX: usize = 3;
+const PATIENCE: Duration = Duration::from_secs(2);
