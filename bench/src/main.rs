@@ -39,7 +39,7 @@ enum Command {
     /// Run a scenario in alternating rounds and write a result
     Run {
         /// Name of a built-in scenario, `etcd`, `failover`, `overlays`, or path of a .toml file
-        #[arg(default_value = "default")]
+        #[arg(default_value = DEFAULT_SCENARIO)]
         scenario: String,
         /// Folder in which the result folder is created [default: results, or target/bench if the
         /// sources have uncommitted changes; bench-results if bench is installed]
@@ -258,10 +258,14 @@ fn carry_out(command: Command) -> Result<()> {
                 // The page of all results names the latest run of each scenario.
                 story::write(&results)?;
             }
-            print!("{}", report::full_page(&result, &folder)?);
             let (missed, judged) = (result.misses(), result.judged());
-            if judged > 0 {
-                println!("\n{missed} of {judged} goals missed");
+            if scenario == DEFAULT_SCENARIO {
+                print!("{}", report::terminal::render(&result, &folder)?);
+            } else {
+                print!("{}", report::full_page(&result, &folder)?);
+                if judged > 0 {
+                    println!("\n{missed} of {judged} goals missed");
+                }
             }
             println!("\nwritten to {}", folder.display());
             println!("page with plots: {}", folder.join(HTML_FILE).display());
@@ -406,3 +410,6 @@ fn own_command() -> String {
         .collect::<Vec<_>>()
         .join(" ")
 }
+
+/// The first thing that people run, so the terminal gets only a summary of its result.
+const DEFAULT_SCENARIO: &str = "default";

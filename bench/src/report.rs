@@ -5,9 +5,11 @@ pub(crate) mod costs;
 pub mod goal_bars;
 pub(crate) mod histograms;
 pub mod html;
+mod paper;
 pub mod result;
 pub mod story;
 pub mod table;
+pub mod terminal;
 
 use std::fmt::Write;
 use std::fs;
@@ -19,6 +21,7 @@ use loadgen::report::html::percentile_rows;
 use loadgen::report::stats::Spread;
 use loadgen::report::table::Page;
 
+use self::paper::Expected;
 use crate::measure::Measure;
 use crate::report::costs::Costs;
 use crate::report::histograms::Latency;
@@ -32,14 +35,14 @@ use crate::report::table::{Table, figure};
 pub fn write(result: &ResultFile, turns: &Path, folder: &Path) -> Result<()> {
     result.write(folder)?;
     let latencies = histograms::read(result, folder)?;
-    let costs = Costs::read(folder)?;
+    let (costs, expected) = (Costs::read(folder)?, Expected::read(folder)?);
     fs::write(
         folder.join("README.md"),
-        page_with(result, &costs) + &bars(result, &latencies),
+        page_with(result, &costs) + &bars(result, &latencies, &expected),
     )?;
     fs::write(
         folder.join(HTML_FILE),
-        html::page(result, &costs, &latencies, turns)?,
+        html::page(result, (&costs, &expected), &latencies, turns)?,
     )?;
     Ok(())
 }
@@ -51,11 +54,16 @@ pub fn write(result: &ResultFile, turns: &Path, folder: &Path) -> Result<()> {
 /// If a histogram log is damaged.
 pub fn full_page(result: &ResultFile, folder: &Path) -> Result<String> {
     let page = page_with(result, &Costs::read(folder)?);
-    Ok(page + &bars(result, &histograms::read(result, folder)?))
+    Ok(page
+        + &bars(
+            result,
+            &histograms::read(result, folder)?,
+            &Expected::read(folder)?,
+        ))
 }
 
 /// The histograms of latency and hops as the load generator prints them, and their percentiles.
-fn bars(result: &ResultFile, latencies: &[Latency]) -> String {
+fn bars(result: &ResultFile, latencies: &[Latency], expected: &Expected) -> String {
     if latencies.is_empty() {
         return String::new();
     }
@@ -70,6 +78,9 @@ fn bars(result: &ResultFile, latencies: &[Latency]) -> String {
     }
     for it in &result.hops {
         let _ = writeln!(page.text, "{}", String::from(it.cell.clone()));
+        if let Some(beside) = expected.beside(it) {
+            let _ = writeln!(page.text, "{beside}");
+        }
         page.hops(&it.hops);
     }
     let rows = percentile_rows(latencies.iter().map(Latency::percentiles));

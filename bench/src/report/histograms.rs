@@ -16,6 +16,7 @@ use hdrhistogram::Histogram;
 use loadgen::report::hlog::{self, HistogramLog};
 use loadgen::report::{HLOG_FILE, Hops, Percentiles, SUMMARY_FILE, Summary, hgrm};
 
+use super::paper::Expected;
 use crate::measure::{self, Figures, Measure};
 use crate::report::result::{CellHops, ResultFile};
 use crate::scenario::Cell;
@@ -44,6 +45,7 @@ pub(crate) fn keep(
     turns: impl Fn(&Cell) -> Vec<PathBuf>,
     folder: &Path,
 ) -> Result<()> {
+    let mut expected = Expected::default();
     for cell in cells(result) {
         let mut turns = turns(&cell);
         turns.retain(|turn| turn.join(SUMMARY_FILE).exists());
@@ -65,8 +67,9 @@ pub(crate) fn keep(
             hops,
         };
         result.hops.extend(hops(&summaries, &sums).map(of_cell));
+        expected.add(&cell, &summaries);
     }
-    Ok(())
+    expected.write(folder)
 }
 
 /// Reads the histograms of the result in `folder`. Results of earlier builds have none.

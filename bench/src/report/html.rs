@@ -8,6 +8,7 @@ use loadgen::report::html::{self, Document};
 use loadgen::report::plot::Series;
 use loadgen::report::{SUMMARY_FILE, Summary};
 
+use super::paper::Expected;
 use crate::report;
 use crate::report::costs::Costs;
 use crate::report::histograms::{self, Latency};
@@ -22,7 +23,7 @@ use crate::report::result::ResultFile;
 pub fn render(result: &ResultFile, turns: &Path) -> Result<String> {
     page(
         result,
-        &Costs::read(turns)?,
+        (&Costs::read(turns)?, &Expected::read(turns)?),
         &histograms::read(result, turns)?,
         turns,
     )
@@ -30,7 +31,7 @@ pub fn render(result: &ResultFile, turns: &Path) -> Result<String> {
 
 pub(super) fn page(
     result: &ResultFile,
-    costs: &Costs,
+    (costs, expected): (&Costs, &Expected),
     latencies: &[Latency],
     turns: &Path,
 ) -> Result<String> {
@@ -55,6 +56,9 @@ pub(super) fn page(
     }
     for it in &result.hops {
         let cell = String::from(it.cell.clone());
+        if let Some(beside) = expected.beside(it) {
+            page.element("p", &format!("{cell}: {beside}."));
+        }
         page.hops(&format!("{cell}, {}", it.hops.way), &it.hops);
     }
     page.element("h2", "Figures");

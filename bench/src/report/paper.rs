@@ -1,0 +1,60 @@
+//! The path length that the Chord paper expects, for the cells whose rings route as in that paper.
+//! A result keeps it in `paper.json`.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use loadgen::report::{Summary, chord_paper};
+
+use super::result::CellHops;
+use crate::scenario::Cell;
+
+/// ½·log2 N by the name of the cell, as the mean of its rounds.
+#[derive(Default)]
+pub(crate) struct Expected(BTreeMap<String, f64>);
+
+impl Expected {
+    /// Notes the expected path of a cell, if the paper applies to all its rounds.
+    pub(super) fn add(&mut self, cell: &Cell, rounds: &[Summary]) {
+        let path = |it: &Summary| chord_paper::path(it, it.churn.as_ref()?);
+        if let Some(sum) = rounds.iter().map(path).sum::<Option<f64>>() {
+            self.0
+                .insert(cell.clone().into(), sum / rounds.len() as f64);
+        }
+    }
+
+    /// A sentence that sets these hops beside the paper's, if that applies.
+    pub(super) fn beside(&self, measured: &CellHops) -> Option<String> {
+        let expected = self.0.get(&String::from(measured.cell.clone()))?;
+        Some(format!(
+            "{:.2} forwards before the owner; ½·log2 N is {expected:.2} for the {:.1} nodes that were up",
+            measured.hops.forwards_mean,
+            (2.0 * expected).exp2(),
+        ))
+    }
+
+    pub(super) fn write(&self, folder: &Path) -> Result<()> {
+        if !self.0.is_empty() {
+            fs::write(
+                folder.join(FILE),
+                serde_json::to_string_pretty(&self.0)? + "\n",
+            )?;
+        }
+        Ok(())
+    }
+
+    /// Reads the file of the result in `folder`. Most results have none.
+    pub(super) fn read(folder: &Path) -> Result<Self> {
+        let path = folder.join(FILE);
+        if !path.exists() {
+            return Ok(Self::default());
+        }
+        let name = || path.display().to_string();
+        let text = input::stored(&path).with_context(name)?;
+        Ok(Self(serde_json::from_slice(&text).with_context(name)?))
+    }
+}
+
+const FILE: &str = "paper.json";
