@@ -5,6 +5,7 @@ mod kademlia;
 pub(crate) mod known;
 mod linearizable;
 mod papers;
+mod proximity;
 mod ring_copies;
 mod ring_detours;
 mod ring_faults;

@@ -4,6 +4,7 @@
 pub mod closest;
 mod live;
 mod page;
+mod simulated;
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,13 +14,11 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use hdrhistogram::Histogram;
 use loadgen::report::{HTML_FILE, Hops};
-use proto::kademlia::KademliaConfig;
 use proto::message::LookupMode;
 
-use crate::churn::{self, Figures, Law, Sessions, Setting};
+use crate::churn::Figures;
 use crate::papers::chapter::Chapter;
 use crate::papers::report::Report;
-use crate::ring_net::{Notice, Plan};
 
 #[derive(Debug, Args)]
 pub struct Overlays {
@@ -29,78 +28,66 @@ pub struct Overlays {
     /// Simulated nodes
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(100..=100_000))]
     simulated: u32,
-    /// Seconds of lookups for each way
+    /// Seconds of lookups for each way on live nodes. Simulated ones make 333 lookups for each second
     #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u32).range(5..=3_600))]
     seconds: u32,
+    /// Leave out the live nodes
+    #[arg(long)]
+    no_live: bool,
     /// Folder in which the folder of the result is made
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 }
 
-/// A way to look up owners.
-#[derive(Clone, Copy)]
-struct Way {
-    name: &'static str,
-    routing: &'static str,
-    mode: LookupMode,
+/// A routing, and whether it goes by proximity.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Overlay {
+    is_kademlia: bool,
+    has_proximity: bool,
 }
 
-const WAYS: [Way; 4] = [
-    Way {
-        name: "Chord, recursive",
-        routing: "chord",
-        mode: LookupMode::Recursive,
-    },
-    Way {
-        name: "Chord, iterative",
-        routing: "chord",
-        mode: LookupMode::Iterative,
-    },
-    Way {
-        name: "Chord, cached",
-        routing: "chord",
-        mode: LookupMode::Cached,
-    },
-    Way {
-        name: "Kademlia",
-        routing: "kademlia",
-        mode: LookupMode::Recursive,
-    },
+const OVERLAYS: [Overlay; 4] = [
+    Overlay::chord(false),
+    Overlay::chord(true),
+    Overlay::kademlia(false),
+    Overlay::kademlia(true),
 ];
 
 /// The lookups of one way.
 struct Measured {
-    name: &'static str,
+    name: String,
     latency_ns: Histogram<u64>,
     hops: Hops,
     right_percent: f64,
+    /// The median round trip between two nodes.
+    round_trip: Duration,
     /// Bytes a second that a node sends apart from these lookups.
     upkeep: f64,
     /// For live nodes: the simulator's figures for the same nodes, delays and churn.
     replayed: Option<Figures>,
+    /// For simulated nodes: the hedges, in percent of all hops that were sent.
+    hedges_percent: Option<f64>,
 }
 
 impl Overlays {
     pub fn run(self) -> Result<()> {
         let report = Report::begin(
             "overlays",
-            "Chord and Kademlia under the same delays and the same churn.",
+            "Chord and Kademlia under the same delays and the same churn, with and without proximity.",
         );
-        let (live, about) = live::measure(self.nodes, self.seconds)?;
-        let simulated = WAYS
-            .into_iter()
-            .map(|way| self.simulate(way))
-            .collect::<Result<Vec<_>>>()?;
-        let chapters = [
-            page::chapter("live", self.nodes.into(), &about, &live),
-            page::chapter("simulated", self.simulated, SIMULATED, &simulated),
-            closest::chapter(self.simulated),
-        ];
+        let mut parts = Vec::new();
+        if !self.no_live {
+            let (live, about) = live::measure(self.nodes, self.seconds)?;
+            parts.push((page::live(self.nodes, &about, &live), live));
+        }
+        parts.extend(simulated::chapters(
+            self.simulated,
+            1_000 * u64::from(self.seconds) / 3,
+        )?);
+        parts.push((closest::chapter(self.simulated), Vec::new()));
+        let (chapters, measured): (Vec<_>, Vec<_>) = parts.into_iter().unzip();
         let folder = report.write(self.out.as_deref(), &chapters)?;
-        fs::write(
-            folder.join(HTML_FILE),
-            page::html(&chapters, &[&live, &simulated, &[]])?,
-        )?;
+        fs::write(folder.join(HTML_FILE), page::html(&chapters, &measured)?)?;
         println!(
             "{}\npage with histograms: {}",
             report.page(&chapters),
@@ -110,46 +97,62 @@ impl Overlays {
         ensure!(misses == 0, "{misses} goals were missed");
         Ok(())
     }
+}
 
-    fn simulate(&self, way: Way) -> Result<Measured> {
-        eprintln!("{} simulated nodes: {}", self.simulated, way.name);
-        let sessions = Sessions {
-            median: Duration::from_secs(600),
-            law: Law::Exponential,
-        };
-        let setting = Setting {
-            sessions,
-            notice: Notice::AtOnce,
-            nodes: self.simulated,
-            lookups: 100 * u64::from(self.seconds),
-            seed: 1,
-            model: false,
-        };
-        let plan = Plan {
-            kademlia: (way.routing == "kademlia").then(KademliaConfig::default),
-            handshakes: 0,
-            ..Plan::production(1)
-        };
-        let ([figures, _], costs) =
-            churn::ring::run(&setting, plan, way.mode, closest::SETTLE, &mut |_| {});
-        let (mut latency_ns, mut counts) = (Histogram::new(3)?, [0; 256]);
-        for (ms, hops) in figures.took.iter().zip(&figures.hops) {
-            latency_ns.record(u64::from(*ms).max(1) * 1_000_000)?;
-            counts[usize::from(*hops)] += 1;
+impl Overlay {
+    const fn chord(has_proximity: bool) -> Self {
+        Self {
+            is_kademlia: false,
+            has_proximity,
         }
-        Ok(Measured {
-            name: way.name,
-            latency_ns,
-            hops: Hops::of(way.name, &counts, 0, 0).unwrap_or_default(),
-            right_percent: figures.correct_percent(),
-            upkeep: costs.bytes,
-            replayed: None,
-        })
+    }
+
+    const fn kademlia(has_proximity: bool) -> Self {
+        Self {
+            is_kademlia: true,
+            has_proximity,
+        }
+    }
+
+    /// The modes of lookups that are measured. Only the default routing gets all of them.
+    fn modes(self) -> &'static [LookupMode] {
+        match self == Self::chord(true) {
+            true => &[
+                LookupMode::Recursive,
+                LookupMode::Iterative,
+                LookupMode::Cached,
+            ],
+            false => &[LookupMode::Recursive],
+        }
+    }
+
+    fn name(self, mode: LookupMode) -> String {
+        let routing = if self.is_kademlia {
+            "Kademlia"
+        } else {
+            "Chord"
+        };
+        let proximity = if self.has_proximity {
+            "by proximity"
+        } else {
+            "plain"
+        };
+        match mode {
+            LookupMode::Iterative => format!("{routing} {proximity}, iterative"),
+            LookupMode::Cached => format!("{routing} {proximity}, cached"),
+            LookupMode::Recursive | LookupMode::Traced => format!("{routing} {proximity}"),
+        }
     }
 }
 
-const SIMULATED: &str = "Default settings with one virtual node: 16 successors, fingers of base 16, k = 20, α = 3. \
-    One-way delays are exponential over the pairs, with a mean of 50 ms. New links cost no time, which favours \
-    iterative lookups and Kademlia. Nodes are killed and replaced after a median of ten minutes, and their \
-    links end at once. The tables are fresh when the churn begins. Few nodes ask twice, so \
-    caches stay cold. A right lookup names the true owner within 5 s. Upkeep counts frames, with those of joins.";
+impl Measured {
+    /// A percentile of the latency in milliseconds.
+    fn ms(&self, percent: f64) -> f64 {
+        self.latency_ns.value_at_percentile(percent) as f64 / 1e6
+    }
+
+    /// The median latency over the median direct round trip.
+    fn stretch(&self) -> f64 {
+        self.ms(50.0) / (self.round_trip.as_secs_f64() * 1e3)
+    }
+}

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::random::Dice;
+use loadgen::report::RingMode;
 use loadgen::report::{ChurnEvent, Delays, Hops, RingSettings, Summary};
 use proto::kademlia::KademliaConfig;
 use proto::message::LookupMode;
 use proto::peer::NodeName;
 
 use crate::churn::{self, Figures};
+use crate::ring_net::Variant;
 use crate::ring_net::{Delay, Ended, Notice, Plan, RingNet, exponential};
 
 /// The hops of each way of requests that the summary has.
@@ -96,7 +98,11 @@ impl Replay {
             (plan.direct, plan.arcs_max) = (false, 0);
         }
         let count = u32::try_from(summary.targets.len()).unwrap_or(u32::MAX);
-        let mut net = RingNet::named(plan, &ring.name, nodes);
+        let variant = Variant {
+            has_proximity: RingMode::of(summary).is_some_and(|it| it.has_proximity),
+            ..Variant::default()
+        };
+        let mut net = RingNet::named(plan, &ring.name, nodes).with(variant);
         let age_ms = summary.started_unix_ms.saturating_sub(ring.started_unix_ms);
         let age = Duration::from_millis(age_ms).clamp(AGE_MIN, AGE_MAX);
         let begin = net.now() + age;

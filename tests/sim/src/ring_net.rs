@@ -11,6 +11,7 @@ mod chance;
 mod host;
 mod idle;
 mod life;
+mod links;
 mod queue;
 mod traffic;
 
@@ -111,6 +112,28 @@ impl Plan {
     }
 }
 
+/// The settings that a [`Plan`] does not have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Variant {
+    /// Hosts choose their fingers or contacts by round trips.
+    pub has_proximity: bool,
+    /// Lookups wait for the timeout of a late hop.
+    pub lacks_hedges: bool,
+    /// Hosts lie at random points of a square, and the delay is their distance instead of the plan's.
+    /// Its mean is [`MEAN_DELAY`].
+    pub is_plane: bool,
+}
+
+impl Variant {
+    /// The default settings of a node.
+    pub const PRODUCTION: Self = Self {
+        has_proximity: true,
+        lacks_hedges: false,
+        is_plane: false,
+    };
+}
+
 /// The result of a lookup whose host was still up when it ended.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ended {
@@ -129,6 +152,7 @@ pub struct Ended {
 #[derive(Debug)]
 pub struct RingNet {
     plan: Plan,
+    variant: Variant,
     params: RingParams,
     names: Names,
     hosts: Vec<Slot>,
@@ -279,6 +303,27 @@ impl RingNet {
         &self.traffic
     }
 
+    /// Sets the round trips that a new link takes from now on.
+    pub(crate) const fn set_handshakes(&mut self, handshakes: u32) {
+        self.plan.handshakes = handshakes;
+    }
+
+    /// The median round trip between two random members.
+    pub(crate) fn median_round_trip(&mut self) -> Duration {
+        let mut trips = Vec::new();
+        for _ in 0..10_000 {
+            if let Some((one, other)) = self
+                .any_member()
+                .zip(self.any_member())
+                .filter(|it| it.0 != it.1)
+            {
+                trips.push(self.delay(one, other) + self.delay(other, one));
+            }
+        }
+        trips.sort_unstable();
+        trips.get(trips.len() / 2).copied().unwrap_or_default()
+    }
+
     /// Restarts the counters of `traffic` at zero.
     pub fn count_anew(&mut self) {
         self.traffic.clear();
@@ -299,6 +344,16 @@ impl RingNet {
     /// Checks the invariant of the ring after every change from now on, and panics if it is broken.
     pub const fn be_strict(&mut self) {
         self.is_strict = true;
+    }
+
+    /// The delay of one message.
+    fn delay(&mut self, from: u32, to: u32) -> Duration {
+        if self.variant.is_plane {
+            return chance::on_plane(from, to, MEAN_DELAY, &mut self.dice);
+        }
+        let row = self.plan.distances.get(from as usize);
+        let distance = row.and_then(|row| row.get(to as usize)).copied();
+        self.plan.delay.draw(from, to, &mut self.dice) + distance.unwrap_or_default()
     }
 
     fn check_invariant(&self) {

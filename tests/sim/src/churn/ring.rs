@@ -8,6 +8,7 @@ use harness::random::Dice;
 use proto::message::LookupMode;
 
 use super::{Costs, Figures, LOOKUPS_PER_SECOND, PATIENCE, Setting};
+use crate::ring_net::Variant;
 use crate::ring_net::{Ended, Plan, Queue, RingNet, Traffic, exponential};
 
 /// Runs a ring under `setting`. Returns the figures with retry, those without, and the traffic of a
@@ -19,45 +20,31 @@ pub(crate) fn run(
     warm_up: Duration,
     progress: &mut dyn FnMut(u64),
 ) -> ([Figures; 2], Costs) {
-    let cores = plan.retries.len() as u8;
-    let net = RingNet::placed(plan, setting.nodes);
-    let mut churned = Churned::new(setting, net, (cores, mode));
+    let mut churned = Churned::new(setting, plan, Variant::PRODUCTION);
     churned.run(warm_up);
-    churned.net.count_anew();
     let began = churned.net.now();
-    let mut figures = [Figures::default(), Figures::default()];
-    churned.next_lookup = churned.net.now();
-    while churned.next_lookup != Duration::MAX {
-        // The last tick only lets lookups end, so that the slow ones count too.
-        if figures[0].lookups >= setting.lookups {
-            churned.next_lookup = Duration::MAX;
-        }
-        churned.run(TICK);
-        let mut ended = 0;
-        while let Some(lookup) = churned.net.poll_ended() {
-            ended += 1;
-            count(&mut figures[usize::from(lookup.core)], &lookup);
-        }
-        progress(ended);
-    }
+    let figures = churned.measure(mode, LOOKUPS_PER_SECOND, progress);
     let span = churned.net.now() - began;
     let costs = churned.costs(setting, span, figures[0].lookups + figures[1].lookups);
     (figures, costs)
 }
 
 /// A ring whose members crash and are replaced.
-struct Churned {
-    net: RingNet,
+pub(crate) struct Churned {
+    pub(crate) net: RingNet,
     setting: Setting,
     cores: u8,
-    mode: LookupMode,
+    /// The mode of the lookups, and their number in a second on each core.
+    load: (LookupMode, f64),
     dice: Dice,
     ends: Queue<u32>,
     next_lookup: Duration,
 }
 
 impl Churned {
-    fn new(setting: &Setting, net: RingNet, (cores, mode): (u8, LookupMode)) -> Self {
+    pub(crate) fn new(setting: &Setting, plan: Plan, variant: Variant) -> Self {
+        let cores = plan.retries.len() as u8;
+        let net = RingNet::placed_with(plan, variant, setting.nodes);
         let mut dice = Dice::new(!setting.seed);
         let mut ends = Queue::new();
         for host in 0..setting.nodes {
@@ -67,14 +54,42 @@ impl Churned {
             net,
             setting: *setting,
             cores,
-            mode,
+            load: (LookupMode::Recursive, 0.0),
             dice,
             ends,
             next_lookup: Duration::MAX,
         }
     }
 
-    fn run(&mut self, span: Duration) {
+    /// Makes the lookups of the setting, and counts the traffic anew. Returns the figures of each core.
+    pub(crate) fn measure(
+        &mut self,
+        mode: LookupMode,
+        per_second: f64,
+        progress: &mut dyn FnMut(u64),
+    ) -> [Figures; 2] {
+        self.net.count_anew();
+        let mut figures = [Figures::default(), Figures::default()];
+        (self.load, self.next_lookup) = ((mode, per_second), self.net.now());
+        while self.next_lookup != Duration::MAX {
+            let mut span = TICK;
+            // The last span only lets lookups end, so that the slow ones count too.
+            if figures[0].lookups >= self.setting.lookups {
+                (self.next_lookup, span) = (Duration::MAX, PATIENCE);
+            }
+            self.run(span);
+            let mut ended = 0;
+            while let Some(lookup) = self.net.poll_ended() {
+                ended += 1;
+                count(&mut figures[usize::from(lookup.core)], &lookup);
+            }
+            progress(ended);
+        }
+        figures
+    }
+
+    /// Lets time pass, in which members are replaced.
+    pub(crate) fn run(&mut self, span: Duration) {
         let until = self.net.now() + span;
         loop {
             let end = self.ends.due().unwrap_or(Duration::MAX);
@@ -101,12 +116,12 @@ impl Churned {
     }
 
     fn look(&mut self) {
-        let pause = exponential(&mut self.dice) / LOOKUPS_PER_SECOND;
+        let pause = exponential(&mut self.dice) / self.load.1;
         self.next_lookup += Duration::from_secs_f64(pause);
         for core in 0..self.cores {
             let target = self.net.any_position();
             if let Some(asker) = self.net.any_member() {
-                self.net.look_by(self.mode, asker, core, target, PATIENCE);
+                self.net.look_by(self.load.0, asker, core, target, PATIENCE);
             }
         }
     }
@@ -136,4 +151,4 @@ pub(crate) fn count(figures: &mut Figures, ended: &Ended) {
 }
 
 /// How often ended lookups are collected.
-const TICK: Duration = Duration::from_secs(10);
+const TICK: Duration = Duration::from_secs(1);

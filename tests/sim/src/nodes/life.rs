@@ -50,6 +50,9 @@ impl World {
             if let Some(config) = self.setup.kademlia {
                 core.use_kademlia(config);
             }
+            if !self.setup.seed.is_multiple_of(4) {
+                core.use_proximity();
+            }
             core.set_eviction(self.setup.eviction);
             core.set_doubt_rules(self.setup.doubt);
             if self.hosts[node].is_founder {

@@ -8,65 +8,128 @@ use super::Measured;
 use crate::papers::chapter::{Chapter, Gate};
 use crate::papers::table::{Cell, Table};
 
-pub(super) fn chapter(kind: &str, nodes: u32, about: &str, ways: &[Measured]) -> Chapter {
-    let mut chapter = Chapter::new(&format!("{nodes} {kind} nodes"));
-    let columns = [
+/// A table of the ways, and a plot of their latencies.
+pub(super) fn chapter(kind: &str, title: &str, about: &str, ways: &[Measured]) -> Chapter {
+    let mut chapter = Chapter::new(title);
+    let mut plot = Plot::new(
+        kind,
+        &format!("Lookups on {title}, with delays and churn"),
+        Axis::linear("latency in ms"),
+        Axis::linear("percent of the lookups, up to 99"),
+    );
+    for way in ways {
+        let points = (0..=99).map(|percent| (way.ms(percent.into()), percent.into()));
+        plot = plot.with(Series::line(
+            &format!("{}: {:.0} ms", way.name, way.ms(50.0)),
+            points,
+        ));
+    }
+    chapter.tables.push(table(kind, about, ways));
+    chapter.plots.push(plot);
+    chapter
+}
+
+/// The chapter of the live nodes, whose gates compare them with the simulator.
+pub(super) fn live(nodes: u16, about: &str, ways: &[Measured]) -> Chapter {
+    let mut chapter = chapter("live", &format!("{nodes} live nodes"), about, ways);
+    for (way, replayed) in ways
+        .iter()
+        .filter_map(|it| Some((it, it.replayed.as_ref()?)))
+    {
+        let ratios = [
+            ("mean hops", way.hops.rpcs_mean / replayed.hops()),
+            (
+                "median",
+                way.ms(50.0) / replayed.took(0.5).as_millis() as f64,
+            ),
+        ];
+        chapter.gates.extend(ratios.map(|(what, ratio)| {
+            Gate::within(
+                format!("{}: {what}, live over simulated", way.name),
+                ratio,
+                1.0,
+                0.2,
+            )
+        }));
+    }
+    chapter.note(
+        "Hops are the nodes that led to the owner: for Kademlia one for each round, then the last steps. Waiting for dead \
+         nodes shows only in the latency. Stretch is the median latency over the median round trip between two nodes. \
+         Chord's lookups are recursive and uncached, unless their name says otherwise.",
+    );
+    chapter
+}
+
+pub(super) fn table(name: &str, about: &str, ways: &[Measured]) -> Table {
+    let mut columns = vec![
         ("way", ""),
         ("lookups", ""),
         ("right", "%"),
         ("mean hops", ""),
         ("median", "ms"),
         ("p99", "ms"),
+        ("stretch", ""),
         ("upkeep of a node", "B/s"),
     ];
-    let mut table = Table::new(kind, about, &columns);
-    let mut plot = Plot::new(
-        kind,
-        &format!("Lookups on {}, with delays and churn", chapter.title),
-        Axis::linear("latency in ms"),
-        Axis::linear("percent of the lookups, up to 99"),
+    columns.extend(
+        ways.iter()
+            .find_map(|it| it.hedges_percent)
+            .map(|_| ("hedges", "% of hops")),
     );
+    let mut table = Table::new(name, about, &columns);
     for way in ways {
-        let (ms, hops) = (
-            |percent| way.latency_ns.value_at_percentile(percent) as f64 / 1e6,
-            way.hops.rpcs_mean,
-        );
-        table.row([
-            way.name.into(),
+        let cells = [
+            way.name.as_str().into(),
             way.hops.count().into(),
             Cell::Figure(way.right_percent, 2),
-            Cell::Figure(hops, 2),
-            Cell::Figure(ms(50.0), 0),
-            Cell::Figure(ms(99.0), 0),
+            Cell::Figure(way.hops.rpcs_mean, 2),
+            Cell::Figure(way.ms(50.0), 0),
+            Cell::Figure(way.ms(99.0), 0),
+            Cell::Figure(way.stretch(), 2),
             Cell::Figure(way.upkeep, 0),
-        ]);
-        plot = plot.with(Series::line(
-            &format!("{}: {hops:.1} hops", way.name),
-            (0..=99).map(|percent| (ms(percent.into()), percent.into())),
-        ));
-        if let Some(replayed) = &way.replayed {
-            let ratios = [
-                ("mean hops", hops / replayed.hops()),
-                ("median", ms(50.0) / replayed.took(0.5).as_millis() as f64),
-            ];
-            chapter.gates.extend(ratios.map(|(what, ratio)| {
-                Gate::within(
-                    format!("{}: {what}, live over simulated", way.name),
-                    ratio,
-                    1.0,
-                    0.2,
-                )
-            }));
-        }
+        ];
+        table.row(
+            cells
+                .into_iter()
+                .chain(way.hedges_percent.map(|it| Cell::Figure(it, 2))),
+        );
     }
-    chapter.note("Hops are the nodes that led to the owner: for Kademlia one for each round, then the last steps. Waiting for dead nodes shows only in the latency.");
-    chapter.tables.push(table);
+    table
+}
+
+/// Latency against upkeep. `ways` has the same ways for each median session in `minutes`.
+pub(super) fn sessions(nodes: u32, minutes: &[f64], about: &str, ways: &[Measured]) -> Chapter {
+    let mut chapter = Chapter::new(&format!(
+        "{nodes} simulated nodes with short and long sessions"
+    ));
+    let count = ways.len() / minutes.len();
+    for (minutes, ways) in minutes.iter().zip(ways.chunks(count)) {
+        let about = format!("Sessions of {minutes} minutes.");
+        chapter
+            .tables
+            .push(table(&format!("sessions-{minutes}"), &about, ways));
+    }
+    let lengths = Vec::from_iter(minutes.iter().map(f64::to_string)).join(", ");
+    let mut plot = Plot::new(
+        "sessions",
+        &format!("Latency against upkeep, for sessions of {lengths} minutes"),
+        Axis::linear("upkeep of a node in bytes a second"),
+        Axis::linear("median latency in ms"),
+    );
+    for (at, way) in ways.iter().enumerate().take(count) {
+        let points = ways[at..]
+            .iter()
+            .step_by(count)
+            .map(|it| (it.upkeep, it.ms(50.0)));
+        plot = plot.with(Series::measured(&way.name, points));
+    }
+    chapter.note(about);
     chapter.plots.push(plot);
     chapter
 }
 
 /// `measured` has the ways of each chapter.
-pub(super) fn html(chapters: &[Chapter], measured: &[&[Measured]]) -> Result<String> {
+pub(super) fn html(chapters: &[Chapter], measured: &[Vec<Measured>]) -> Result<String> {
     let mut page = Document::new("Chord and Kademlia");
     let gates = Vec::from_iter(chapters.iter().flat_map(|it| &it.gates));
     let met = gates.iter().filter(|it| it.is_met()).count();
@@ -78,16 +141,16 @@ pub(super) fn html(chapters: &[Chapter], measured: &[&[Measured]]) -> Result<Str
         page.element("h2", &chapter.title);
         for table in &chapter.tables {
             page.table(&table.lines());
-            page.element(
-                "p",
-                &format!("{} {}", table.title(), chapter.notes.join(" ")),
-            );
+            page.element("p", table.title());
+        }
+        for note in &chapter.notes {
+            page.element("p", note);
         }
         for plot in &chapter.plots {
             page.drawing(&plot.svg()?);
         }
-        for way in *ways {
-            page.element("h3", way.name);
+        for way in ways {
+            page.element("h3", &way.name);
             page.histogram("latency", &way.latency_ns);
             page.hops("hops", &way.hops);
         }

@@ -74,6 +74,8 @@ impl RingNet {
                 self.check_invariant();
             } else if let Some(output) = host.ring.poll_output() {
                 self.do_ring(at, output);
+            } else if let Some((node, round_trip)) = host.ring.poll_round_trip() {
+                host.routers[0].note_round_trip(&node, round_trip, now);
             } else if let Some((ticket, converged)) = host.routers[0].poll_converged() {
                 self.converged.insert(ticket, converged);
             } else if let Some(output) = next_of_routers(host) {
@@ -171,7 +173,9 @@ impl RingNet {
         if host.due().is_some_and(|due| due <= now.mono) {
             host.ring.handle_timeout(now);
             for router in &mut host.routers {
+                let before = router.hedges();
                 router.handle_timeout(now);
+                self.traffic.hedges += router.hedges() - before;
             }
             self.pump(at);
             let host = self.hosts[at as usize].up();
@@ -284,19 +288,16 @@ impl RingNet {
             }
             _ => None,
         };
-        let distance = self
-            .plan
-            .distances
-            .get(from as usize)
-            .and_then(|row| row.get(to as usize))
-            .copied();
-        let delay = self.plan.delay.draw(from, to, &mut self.dice) + distance.unwrap_or_default();
+        let delay = self.delay(from, to);
         if self.is_cut(from, to) {
             if !is_reply {
                 let lost = Event::Lost { to: from, node: to };
                 self.queue.push(self.now + CUT_DEADLINE, lost);
             }
             return;
+        }
+        if !is_reply {
+            self.use_link((from, to), message, asked);
         }
         match &mut self.hosts[to as usize] {
             Slot::Up(host) => {
@@ -329,6 +330,24 @@ impl RingNet {
                 let lost = Event::Lost { to: from, node: to };
                 self.queue.push(self.now + after, lost);
             }
+        }
+    }
+
+    /// Counts the handshake if `from` needs a new link to `to`, and closes an idle link in exchange.
+    fn use_link(&mut self, (from, to): (u32, u32), message: &Message<'_>, asked: bool) {
+        let Some(receiver) = self.hosts[to as usize].up() else {
+            return;
+        };
+        let is_new = !receiver.linked_by.contains_key(&from);
+        self.traffic.handshakes[usize::from(asked)] += u64::from(is_new);
+        let is_kademlia = self.plan.kademlia.is_some();
+        if let Slot::Up(sender) = &mut self.hosts[from as usize]
+            && let Some(closed) =
+                sender
+                    .spare_links
+                    .note((to, is_new), message, is_kademlia, self.now)
+        {
+            self.hosts[closed as usize].linked_by().remove(&from);
         }
     }
 

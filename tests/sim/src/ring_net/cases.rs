@@ -3,6 +3,7 @@
 
 mod founding;
 mod places;
+mod proximity;
 mod refusals;
 
 use std::collections::BTreeSet;

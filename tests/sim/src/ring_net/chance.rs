@@ -36,6 +36,17 @@ impl Delay {
     }
 }
 
+/// The delay of one message between two nodes at random points of a square. Like [`Delay::Pairs`], it
+/// is at least a fiftieth of the `mean`, and each message takes up to a tenth longer.
+pub(super) fn on_plane(from: u32, to: u32, mean: Duration, dice: &mut Dice) -> Duration {
+    let [one, other] = [from, to].map(|node| {
+        let mut dice = Dice::new(!u64::from(node));
+        (unit(&mut dice), unit(&mut dice))
+    });
+    let distance = (one.0 - other.0).hypot(one.1 - other.1) / MEAN_DISTANCE;
+    mean.mul_f64(distance.max(0.02) * (1.0 + unit(dice) / 10.0))
+}
+
 /// A uniform value from 0 up to but not including 1.
 pub fn unit(dice: &mut Dice) -> f64 {
     (dice.roll() >> 11) as f64 / (1u64 << 53) as f64
@@ -45,6 +56,9 @@ pub fn unit(dice: &mut Dice) -> f64 {
 pub fn exponential(dice: &mut Dice) -> f64 {
     -(1.0 - unit(dice)).ln()
 }
+
+/// The mean distance between two random points of a square whose sides have the length 1.
+const MEAN_DISTANCE: f64 = 0.5214;
 
 #[cfg(test)]
 mod tests {

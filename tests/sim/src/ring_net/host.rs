@@ -10,6 +10,7 @@ use proto::message::RequestId;
 use proto::peer::NodeName;
 
 use super::life::Notice;
+use super::links::SpareLinks;
 
 /// A running host, or the remains of one that has ended.
 #[derive(Debug)]
@@ -42,6 +43,7 @@ pub(super) struct Host {
     pub(super) routers: Vec<Router>,
     /// Hosts with a link to this one, and the time at which the link is up.
     pub(super) linked_by: BTreeMap<u32, Duration>,
+    pub(super) spare_links: SpareLinks,
     /// Its index in `RingNet::members`, if it is a member.
     pub(super) place: Option<usize>,
     /// The earliest timer event in the queue.
@@ -62,6 +64,7 @@ impl Host {
             ring,
             routers,
             linked_by: BTreeMap::new(),
+            spare_links: SpareLinks::default(),
             place: None,
             armed: Duration::MAX,
             leaving: None,

@@ -9,6 +9,7 @@ use proto::chord::{Chord, ChordConfig, FingerTable, Phase, Pointers, Ring, Route
 use proto::message::RequestIds;
 use proto::peer::{NodeName, Peer, RingParams};
 
+use super::Variant;
 use super::carry::Event;
 use super::host::{Gone, Host, Names, Slot};
 use super::{Plan, Queue, RingNet, Traffic, unit};
@@ -40,6 +41,7 @@ impl RingNet {
             },
             dice: Dice::new(plan.seed),
             plan,
+            variant: Variant::default(),
             names: Names::default(),
             hosts: Vec::new(),
             members: Vec::new(),
@@ -68,10 +70,23 @@ impl RingNet {
         net
     }
 
+    /// Sets the variant of a network without hosts.
+    #[must_use]
+    pub const fn with(mut self, variant: Variant) -> Self {
+        self.variant = variant;
+        self
+    }
+
     /// A ring of `count` members whose pointers are ideal.
     #[must_use]
     pub fn placed(plan: Plan, count: u32) -> Self {
-        let mut net = Self::empty(plan);
+        Self::placed_with(plan, Variant::default(), count)
+    }
+
+    /// The same in a variant. The members have not measured any round trips yet.
+    #[must_use]
+    pub fn placed_with(plan: Plan, variant: Variant, count: u32) -> Self {
+        let mut net = Self::empty(plan).with(variant);
         let member = |index| {
             let peer = Peer::derive(&net.params, &net.names.of(index), 0);
             (peer.expect("a ring allows virtual node 0"), index)
@@ -197,7 +212,7 @@ impl RingNet {
         self.note_member(index, false);
         for peer in linked_by.keys() {
             let after = match notice {
-                Notice::AtOnce => self.plan.delay.draw(index, *peer, &mut self.dice),
+                Notice::AtOnce => self.delay(index, *peer),
                 Notice::Keepalive => LINK_DEAD + LINK_PROBE.mul_f64(unit(&mut self.dice)),
                 Notice::Never => continue,
             };
@@ -316,6 +331,9 @@ impl RingNet {
         if self.plan.kademlia.is_some() {
             ring.drop_fingers();
         }
+        if self.variant.has_proximity {
+            ring.use_proximity();
+        }
         let index = self.names.find(ring.members()[0].me().name());
         self.reserve(index);
         self.sides.remove(&index);
@@ -329,6 +347,12 @@ impl RingNet {
             let mut router = Router::new(config, ids, self.dice.roll());
             if let Some(config) = self.plan.kademlia {
                 router.use_kademlia(config, self.dice.roll());
+            }
+            if self.variant.has_proximity {
+                router.use_proximity();
+            }
+            if self.variant.lacks_hedges {
+                router.set_hedging(false);
             }
             routers.push(router);
         }

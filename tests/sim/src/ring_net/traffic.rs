@@ -18,6 +18,10 @@ pub struct Count {
 pub struct Traffic {
     upkeep: BTreeMap<&'static str, Count>,
     lookups: BTreeMap<&'static str, Count>,
+    /// The new links for upkeep, and those for the lookups of a test.
+    pub(crate) handshakes: [u64; 2],
+    /// The hops that were sent because others were late.
+    pub(crate) hedges: u64,
     frame: Vec<u8>,
 }
 
@@ -60,5 +64,6 @@ impl Traffic {
     pub fn clear(&mut self) {
         self.upkeep.clear();
         self.lookups.clear();
+        (self.handshakes, self.hedges) = ([0; 2], 0);
     }
 }
