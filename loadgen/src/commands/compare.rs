@@ -32,7 +32,7 @@ pub struct Comparison {
 #[derive(Debug)]
 struct Build {
     folders: Vec<PathBuf>,
-    /// The routing and mode of the runs, as far as they are known.
+    /// The routing and mode of the runs.
     modes: BTreeSet<String>,
     /// Mean of the runs.
     rate_per_s: f64,
@@ -179,7 +179,7 @@ impl Build {
             folders: runs.iter().map(|run| run.path.clone()).collect(),
             modes: runs
                 .iter()
-                .filter_map(|run| Some(RingMode::of(&run.summary)?.to_string()))
+                .filter_map(|run| RingMode::line(&run.summary))
                 .collect(),
             rate_per_s: rates.sum::<f64>() / runs.len() as f64,
             errors,

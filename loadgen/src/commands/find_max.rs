@@ -124,7 +124,7 @@ pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Fo
             doubt = Some("the search was interrupted");
             break;
         }
-        mode = mode.or(RingMode::of(&outcome.summary));
+        mode = mode.or_else(|| RingMode::line(&outcome.summary));
         let step = limit.judge(&outcome);
         let (answered, latency, is_good) = (step.answered, step.latency, step.is_good);
         let (percent, verdict) = (step.failed * 100.0, if is_good { "good" } else { "bad" });
@@ -150,7 +150,7 @@ pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Fo
         write_curve(&path, limit, points).map_err(|error| RunError::Output { path, error })?;
     }
     if let Some(mode) = mode {
-        println!("ring: {mode}");
+        println!("{mode}");
     }
     let rate = search.good;
     Ok(Found { rate, doubt })

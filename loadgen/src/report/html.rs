@@ -29,8 +29,8 @@ pub fn render(summary: &Summary, latency: &Histogram<u64>) -> Result<String> {
         page.element("p", &format!("Caution: {reason}"));
     }
     page.element("code", &summary.command.join(" "));
-    if let Some(mode) = super::RingMode::of(summary) {
-        page.element("p", &format!("The ring has {mode}."));
+    if let Some(mode) = super::RingMode::line(summary) {
+        page.element("p", &mode);
     }
     if !latency.is_empty() {
         page.element("h2", "Histograms");

@@ -27,14 +27,17 @@ impl RingMode {
         Self::from_flags(METRICS.map(|name| Some(summary.metric(name)? > 0.0)))
     }
 
-    /// A line for reports, also if the mode is unknown.
+    /// A line for reports, also if the mode is unknown; `None` for a protocol that no ring speaks.
     #[must_use]
-    pub fn line(summary: &Summary) -> String {
-        match (Self::of(summary), &*summary.protocol) {
+    pub fn line(summary: &Summary) -> Option<String> {
+        Some(match (Self::of(summary), &*summary.protocol) {
             (Some(mode), _) => format!("ring: {mode}"),
-            (None, "dht") => "ring: routing and mode unknown, because the DHT API does not tell them: add --admin".into(),
-            (None, _) => "ring: routing and mode unknown, because the targets have not told them".into(),
-        }
+            (None, "echo" | "memcached") => return None,
+            (None, "dht") => format!(
+                "{UNKNOWN}: the DHT API never does, but --admin asks a node of this version"
+            ),
+            (None, _) => UNKNOWN.to_owned(),
+        })
     }
 
     /// The mode in the Hello of a node.
@@ -99,3 +102,4 @@ const METRICS: [&str; 4] = [
     "ring_refuses_minority",
     "ring_confirms_reads",
 ];
+const UNKNOWN: &str = "ring: routing and mode unknown, because the targets have not told them";

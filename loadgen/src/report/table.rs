@@ -75,8 +75,8 @@ impl Page {
                 if load.preload { " · preloaded" } else { "" },
             );
         }
-        if !matches!(&*summary.protocol, "echo" | "memcached") {
-            line!(self, "{}", RingMode::line(summary));
+        if let Some(mode) = RingMode::line(summary) {
+            line!(self, "{mode}");
         }
         line!(self);
     }

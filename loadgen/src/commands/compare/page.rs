@@ -13,7 +13,7 @@ impl fmt::Display for Comparison {
             let folders = build.folders.iter().map(|path| path.display().to_string());
             writeln!(f, "{letter}: {}", folders.collect::<Vec<_>>().join(", "))?;
             for mode in &build.modes {
-                writeln!(f, "   ring: {mode}")?;
+                writeln!(f, "   {mode}")?;
             }
         }
         for kind in &self.kinds {
