@@ -559,7 +559,9 @@ mod tests {
     #[test]
     fn the_default_is_an_open_loop_on_durable_rings_at_rest_and_under_churn() {
         let scenario = Scenario::parse(built_in::text("default").unwrap()).unwrap();
-        for ring in &scenario.subject {
+        let (paper, rings) = scenario.subject.split_last().unwrap();
+        assert_eq!((paper.nodes, &*paper.settings["finger_bits"]), (32, "1"));
+        for ring in rings {
             assert_eq!(ring.settings["fsync"], "always");
             assert_eq!(ring.settings.len(), 1, "`chordite init` chooses the others");
         }

@@ -72,7 +72,7 @@ struct Probe {
 struct Measured {
     host: NodeName,
     at: Duration,
-    round_trip: Option<Duration>,
+    round_trip: Duration,
 }
 
 /// The first round trips of an hour, which tell whether the hosts differ in distance.
@@ -202,7 +202,7 @@ impl<K: PartialEq> Proximity<K> {
             let host = peer.name();
             let known = self.results.iter().find(|it| it.host == *host);
             let state = if let Some(known) = known.filter(|it| now < it.at + age_max) {
-                State::Done(known.round_trip)
+                State::Done(Some(known.round_trip))
             } else if self.probes.values().any(|it| it.host == *host) {
                 State::Probing
             } else if self.probes.len() < PROBES_MAX && self.next_probe <= now {
@@ -249,17 +249,19 @@ impl<K: PartialEq> Proximity<K> {
                 *state = State::Done(round_trip);
             }
         }
-        // The chosen hosts are all near, so they say nothing about the others.
-        if let Some(sample) = round_trip.filter(|_| !is_check) {
-            self.spread.add(sample, now);
-        }
         self.results.retain(|it| it.host != host);
-        self.results.truncate(self.results_max - 1);
-        self.results.push_front(Measured {
-            host,
-            at: now,
-            round_trip,
-        });
+        if let Some(round_trip) = round_trip {
+            // The chosen hosts are all near, so they say nothing about the others.
+            if !is_check {
+                self.spread.add(round_trip, now);
+            }
+            self.results.truncate(self.results_max - 1);
+            self.results.push_front(Measured {
+                host,
+                at: now,
+                round_trip,
+            });
+        }
         self.advance(now);
     }
 }

@@ -138,7 +138,7 @@ impl Counters {
         histogram.record(latency);
     }
 
-    /// The same for the answer to a lookup.
+    /// Counts the answer to a lookup, and its latency.
     pub(super) fn count_lookup_answer(&mut self, terms: &Terms, is_failed: bool, now: Now) {
         self.failed_requests += u64::from(is_failed);
         let latency = now.mono.saturating_sub(terms.since);

@@ -62,8 +62,10 @@ impl Config {
             renewal.waiting.push("advertise");
         }
         // The loop sees only settings that have a field.
-        if new.has_word("reads", "local") != self.has_word("reads", "local") {
-            renewal.waiting.push("reads");
+        for (key, word) in [("reads", "local"), ("proximity", "off")] {
+            if new.has_word(key, word) != self.has_word(key, word) {
+                renewal.waiting.push(key);
+            }
         }
         ConfigError::of_all(relations::errors(&renewal.config, &renewal.config.settings))?;
         Ok(renewal)
@@ -88,6 +90,14 @@ mod tests {
         assert_eq!(requests_max(&["shards=1"]), 800);
         assert_eq!(requests_max(&["shards=16"]), 12_800);
         assert_eq!(requests_max(&["shards=16", "requests_max=800"]), 800);
+    }
+
+    #[test]
+    fn a_change_of_proximity_waits_for_a_restart() {
+        let (old, new) = (config(&[]), config(&["proximity=no"]));
+        assert!(old.has_proximity() && !new.has_proximity());
+        assert_eq!(old.renewed(&new).unwrap().waiting, ["proximity"]);
+        assert!(!config(&["admission=work"]).has_proximity());
     }
 
     #[test]

@@ -265,6 +265,10 @@ const WRONG_LINES: &[(&str, &str)] = &[
         "replication = 0: too small; allowed: a whole number from 1 to 16",
     ),
     (
+        "proximity = near",
+        "proximity = near: not one of these; allowed: off | on",
+    ),
+    (
         "lookup_shortcuts = maybe ; or not",
         "lookup_shortcuts = maybe: not one of these; allowed: off | on",
     ),

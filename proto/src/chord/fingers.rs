@@ -166,6 +166,10 @@ impl FingerTable {
     /// has changed.
     fn fill(&mut self, index: u16, owner: &Peer, reach: &Id) -> bool {
         let end = self.first_beyond(reach);
+        // All of these intervals but the last one are empty.
+        if let Some(choices) = &mut self.choices {
+            choices.retain(|it| it < index || it + 1 >= end);
+        }
         let mut changed = false;
         for index in index..end {
             let owner = self.chosen(index).unwrap_or(owner).clone();

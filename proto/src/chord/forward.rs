@@ -32,8 +32,16 @@ pub(super) struct Hop {
     due: Duration,
     /// Its timeout, while the timer is that of a hedge.
     timeout: Option<Duration>,
-    /// Whether a copy of the lookup has taken another way, and so needs no further one from this hop.
-    is_hedged: bool,
+    twin: Twin,
+}
+
+/// The other hop of a late one and its hedge. The lookup takes a third way only if both fail.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Twin {
+    None,
+    Open(RequestId),
+    /// It was acknowledged.
+    Done,
 }
 
 impl Router {
@@ -85,15 +93,17 @@ impl Router {
         now: Duration,
     ) {
         match self.next_hop(&find, &tried, arrived, now) {
-            Some(next) => self.send_hop(
-                find,
-                next.name().clone(),
-                Some(next),
-                tried,
-                arrived,
-                false,
-                now,
-            ),
+            Some(next) => {
+                self.send_hop(
+                    find,
+                    next.name().clone(),
+                    Some(next),
+                    tried,
+                    arrived,
+                    false,
+                    now,
+                );
+            }
             None => self.give_up(&find, LookupFailure::NoRoute, now),
         }
     }
@@ -108,19 +118,15 @@ impl Router {
         };
         hop.due = timeout;
         self.timers.insert((timeout, request));
-        let (mut find, arrived) = (hop.find.clone(), hop.arrived);
+        let (find, arrived, is_single) = (hop.find.clone(), hop.arrived, hop.twin == Twin::None);
         let tried = [&hop.tried[..], std::slice::from_ref(&hop.to)].concat();
         let has_ended = self.is_mine(&find) && !self.searches.contains_key(&find.lookup);
         if let Some(next) = self
             .next_hop(&find, &tried, arrived, now)
-            .filter(|_| !has_ended)
+            .filter(|_| is_single && !has_ended)
             && self.hedges.take()
         {
-            self.hops
-                .entry(request)
-                .and_modify(|it| it.is_hedged = true);
-            find.timeouts += 1;
-            self.send_hop(
+            let hedge = self.send_hop(
                 find,
                 next.name().clone(),
                 Some(next),
@@ -129,6 +135,12 @@ impl Router {
                 false,
                 now,
             );
+            self.hops
+                .entry(request)
+                .and_modify(|it| it.twin = Twin::Open(hedge));
+            self.hops
+                .entry(hedge)
+                .and_modify(|it| it.twin = Twin::Open(request));
         }
         true
     }
@@ -182,6 +194,9 @@ impl Router {
                     let sample = now.saturating_sub(hop.sent);
                     self.rtt.measured(from, sample, now);
                     self.trust(from);
+                    if let Twin::Open(twin) = hop.twin {
+                        self.hops.entry(twin).and_modify(|it| it.twin = Twin::Done);
+                    }
                 }
                 Ok(())
             }
@@ -202,7 +217,7 @@ impl Router {
 
     /// The next hop is dead: the same lookup goes on over another one.
     pub(super) fn hop_dead(&mut self, request: RequestId, now: Duration) {
-        let Some(hop) = self.take_hop(request).filter(|it| !it.is_hedged) else {
+        let Some(hop) = self.take_failed_hop(request) else {
             return;
         };
         if hop.forced {
@@ -215,7 +230,7 @@ impl Router {
 
     /// The next hop is alive but refuses the lookup: it is not in the ring, or overloaded.
     fn hop_refused(&mut self, request: RequestId, now: Duration) {
-        let Some(hop) = self.take_hop(request).filter(|it| !it.is_hedged) else {
+        let Some(hop) = self.take_failed_hop(request) else {
             return;
         };
         if hop.forced {
@@ -242,6 +257,20 @@ impl Router {
         self.forward(find, tried, arrived, now);
     }
 
+    /// Removes a hop that has failed. Returns it unless its twin carries the lookup.
+    fn take_failed_hop(&mut self, request: RequestId) -> Option<Hop> {
+        let hop = self.take_hop(request)?;
+        if let Twin::Open(twin) = hop.twin
+            && let Some(twin) = self.hops.get_mut(&twin)
+        {
+            twin.twin = Twin::None;
+            if !twin.tried.contains(&hop.to) {
+                twin.tried.push(hop.to.clone());
+            }
+        }
+        Some(hop).filter(|it| it.twin == Twin::None)
+    }
+
     fn take_hop(&mut self, request: RequestId) -> Option<Hop> {
         let hop = self.hops.remove(&request)?;
         self.timers.remove(&(hop.due, request));
@@ -262,7 +291,7 @@ impl Router {
         arrived: bool,
         forced: bool,
         now: Duration,
-    ) {
+    ) -> RequestId {
         let request = self.ids.issue();
         let mut sent = find.clone();
         sent.hops = sent.hops.saturating_add(1);
@@ -271,7 +300,7 @@ impl Router {
         }
         let timeout = now + self.rtt.timeout(&to);
         let late_at = self.hedges.late_at(self.rtt.expected(&to), timeout, now);
-        let late_at = late_at.filter(|_| !forced && find.timeouts < HEDGED_TIMEOUTS_MAX);
+        let late_at = late_at.filter(|_| !forced);
         let due = late_at.unwrap_or(timeout);
         self.timers.insert((due, request));
         self.owed.insert((to.clone(), request));
@@ -290,9 +319,10 @@ impl Router {
             sent: now,
             due,
             timeout: late_at.and(Some(timeout)),
-            is_hedged: false,
+            twin: Twin::None,
         };
         self.hops.insert(request, hop);
+        request
     }
 
     fn send_found(&mut self, find: FindSuccessor, owner: Peer, predecessor: Option<Peer>) {
@@ -346,5 +376,3 @@ impl Router {
 
 /// Number of failed hops after which a node gives up a lookup.
 const TRIED_MAX: usize = 32;
-/// A lookup that has met so many late or dead hops gets no further hedge, which bounds its copies.
-const HEDGED_TIMEOUTS_MAX: u16 = 2;

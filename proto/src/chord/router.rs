@@ -2,7 +2,8 @@
 //!
 //! A lookup is a *search* at its origin (`search`, `iterative`) and a chain of *hops* (`forward`).
 //! A node that takes a lookup over acknowledges it. If the acknowledgement does not arrive in time,
-//! the sender tries another hop, often before the timeout (`hedges`). Only the owner itself confirms that it owns a position.
+//! the sender tries another hop, often before the timeout (`hedges`).
+//! Only the owner itself confirms that it owns a position.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -171,7 +172,7 @@ impl Router {
         self.hedges.is_on = is_on;
     }
 
-    /// The number of messages that lookups have sent because a hop was late.
+    /// The number of extra hops that this router has sent because another one was late.
     #[must_use]
     pub const fn hedges(&self) -> u64 {
         self.hedges.taken

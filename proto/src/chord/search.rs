@@ -259,15 +259,17 @@ impl Router {
             return self.search_found(found);
         }
         match first {
-            Some(hop) => self.send_hop(
-                find,
-                hop.name().clone(),
-                Some(hop),
-                Vec::new(),
-                false,
-                false,
-                now,
-            ),
+            Some(hop) => {
+                self.send_hop(
+                    find,
+                    hop.name().clone(),
+                    Some(hop),
+                    Vec::new(),
+                    false,
+                    false,
+                    now,
+                );
+            }
             None => self.forward(find, Vec::new(), false, now),
         }
     }

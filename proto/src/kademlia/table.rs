@@ -184,7 +184,7 @@ impl Table {
             };
             bucket.round_trips.insert(peer.id(), round_trip);
             if !bucket.contacts.contains(&peer) {
-                bucket.promote(peer, round_trip, k);
+                bucket.promote(peer, round_trip, (index, k));
             }
         }
         let Bucket {
@@ -265,9 +265,25 @@ impl Bucket {
         })
     }
 
-    /// Lets a node change places with the furthest contact, if it is clearly nearer.
-    fn promote(&mut self, peer: Peer, round_trip: Duration, k: usize) {
-        let contacts = self.contacts.iter().enumerate();
+    /// Lets a node change places with the furthest contact, if it is clearly nearer. The last contact in
+    /// one of about k parts of the bucket's range gives way only to a node of that part: contacts that lie
+    /// close together would cost lookups more rounds.
+    fn promote(&mut self, peer: Peer, round_trip: Duration, (index, k): (usize, usize)) {
+        let bits = (index as u32 + 1 + k.ilog2()).min(u64::BITS);
+        let part = |it: &Peer| it.id().high() >> (u64::BITS - bits);
+        let is_spare = |it: &Peer| {
+            self.contacts
+                .iter()
+                .chain([&peer])
+                .filter(|other| part(other) == part(it))
+                .count()
+                > 1
+        };
+        let contacts = self
+            .contacts
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| is_spare(it));
         let furthest = contacts
             .filter_map(|(at, it)| Some((self.round_trip(it)?, at)))
             .max();

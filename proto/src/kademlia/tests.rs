@@ -154,8 +154,12 @@ fn a_round_that_brings_only_further_nodes_makes_no_progress() {
 
 #[test]
 fn a_nearer_node_replaces_the_furthest_contact() {
-    let (mut node, peers) = node(2);
+    let (mut node, mut peers) = node(2);
     node.use_proximity();
+    // All lie in the same half of the bucket's range.
+    let half = |it: &Peer| it.id().high() >> 62 & 1;
+    let most = u64::from(peers.iter().filter(|it| half(it) == 1).count() > 4);
+    peers.retain(|it| half(it) == most);
     for peer in &peers[..3] {
         node.handle_find(peer.clone(), &Id::ZERO, NOW);
     }

@@ -72,12 +72,14 @@ fn a_survey_measures_without_the_handshake_and_within_its_bounds() {
     assert_eq!((most, proximity.probes()), (PROBES_MAX, 48));
     assert!(now >= 47 * PROBE_PAUSE);
 
-    proximity.survey(3, peers[..16].to_vec(), now);
+    proximity.survey(3, peers[7..23].to_vec(), now);
     assert!(matches!(
         proximity.poll_output(),
         Some(ProximityOutput::Done(3, _))
     ));
     assert_eq!(proximity.probes(), 48, "the results are shared");
+    proximity.survey(4, peers[6..7].to_vec(), now + PROBE_PAUSE);
+    assert_eq!(proximity.probes(), 49, "a silent host is probed again");
 }
 
 #[test]

@@ -65,8 +65,8 @@ struct Measured {
     upkeep: f64,
     /// For live nodes: the simulator's figures for the same nodes, delays and churn.
     replayed: Option<Figures>,
-    /// For simulated nodes: the hedges, in percent of all hops that were sent.
-    hedges_percent: Option<f64>,
+    /// For simulated nodes: the messages of a lookup, and the hedges in percent of all hops.
+    messages: Option<[f64; 2]>,
 }
 
 impl Overlays {

@@ -1,5 +1,6 @@
 //! Carries the fences of gateways between the cores. A fence is a frame without a body, which never
-//! leaves the node. Its request id has the core that has mailed it first, the slot and the number.
+//! leaves the node. Its request id names the core that waits for it, the slot, and the
+//! fence's number.
 
 use proto::frame::Header;
 use proto::message::{ReplyTo, RequestId, Role};

@@ -472,7 +472,7 @@ fn counters() -> [Row; 62] {
         ("lookup_rpcs", "RPCs of lookups that succeeded", None, |c| c.counters.lookup_rpcs),
         ("lookup_timeouts", "Dead nodes that lookups met", None, |c| c.counters.lookup_timeouts),
         ("lookups_relayed", "Lookups served for other nodes", None, |c| c.counters.lookups_relayed),
-        ("lookup_hedges", "Extra messages of lookups with a late hop", None, |c| c.hedges),
+        ("lookup_hedges", "Extra hops sent because one was late", None, |c| c.hedges),
         ("proximity_probes", "Round trips measured for routing", None, |c| c.probes),
         ("kademlia_lookups", "Lookups that converged by XOR", None, |c| c.kademlia.lookups),
         ("kademlia_rounds", "Rounds of lookups by XOR", None, |c| c.kademlia.rounds),

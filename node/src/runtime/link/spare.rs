@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::rc::Rc;
 use std::time::Duration;
 
-use proto::codec::kind::{self, PING, SLOTS, TUNNEL};
+use proto::codec::kind::{self, GET_CLOCK, LEVEL, PING, RANK_LEVEL, RUMOUR, SLOTS, TUNNEL};
 use proto::peer::NodeName;
 use proto::proximity::PROBE_LINKS_MAX;
 
@@ -41,7 +41,8 @@ impl Spare {
     pub(super) const fn pins(self, kind: u8) -> bool {
         match self {
             Self::WithoutCopies(_) => kind::is_on_copies(kind) || matches!(kind, SLOTS | TUNNEL),
-            Self::Probed(_) => kind != PING,
+            // Any new link may carry the other four.
+            Self::Probed(_) => !matches!(kind, PING | LEVEL | RANK_LEVEL | GET_CLOCK | RUMOUR),
         }
     }
 

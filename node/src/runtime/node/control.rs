@@ -208,7 +208,7 @@ pub(crate) struct CoreReport {
     pub(crate) peers_given_up: u64,
     /// By how much the core's timers were late in the last seconds.
     pub(crate) lateness: Duration,
-    /// The extra messages of lookups with a late hop, and the round trips measured for proximity.
+    /// The extra hops of lookups, and the round trips measured for proximity.
     pub(crate) hedges: u64,
     pub(crate) probes: u64,
     pub(crate) kademlia: kademlia::Counts,

@@ -121,3 +121,13 @@ fn an_iterative_lookup_takes_the_answer_of_an_owner_after_its_timeout() {
     ));
     assert!(router.walks.is_empty());
 }
+
+#[test]
+fn a_third_way_is_taken_only_when_the_hop_and_its_hedge_have_both_failed() {
+    let (mut router, peers) = router(true);
+    look(&mut router, &peers, LookupMode::Recursive);
+    assert_eq!(receivers(&mut router, 20).len(), 2);
+    router.handle_unreachable(peers[4].name(), at(21));
+    assert_eq!(router.poll_output(), None);
+    assert_eq!(receivers(&mut router, 50), [peers[3].name().clone()]);
+}

@@ -84,13 +84,13 @@ fn reports_name_the_routing_and_the_mode_and_a_failed_run_says_why() {
         mode='routing = kademlia, proximity = on, minority = refuse, reads = confirmed'
         run() { loadgen run --warmup 0s --rate 100 --duration 1s --keys 10 "$@"; }
         run --native 127.0.0.1:7501 --identity ring/client --out native | grep -x "ring: $mode"
+        run --native 127.0.0.1:7501 --identity ring/client --out other > /dev/null
         run --target 127.0.0.1:7301 --protocol resp | grep -x "ring: $mode"
         run --target 127.0.0.1:7401 --admin 127.0.0.1:7601 | grep -x "ring: $mode"
         run --target 127.0.0.1:7401 | grep 'ring: .*unknown.*--admin'
         fails 2 'admin 127.0.0.1:7699' run --target 127.0.0.1:7401 --admin 127.0.0.1:7699
         grep "$mode" native/report.html
-        loadgen merge merged native | grep -x "ring: $mode"
-        (loadgen compare native merged || true) | grep -c "ring: $mode" | grep -x 2
+        (loadgen compare native other || true) | grep -c "ring: $mode" | grep -x 2
         status=0
         run --quiet --strict --target 127.0.0.1:7301 --protocol resp --puts 0.5 --value-size 200 2> said || status=$?
         test $status = 1

@@ -169,7 +169,7 @@ impl Rig<'_> {
         Ok(Measured {
             name,
             round_trip,
-            hedges_percent: None,
+            messages: None,
             latency_ns,
             hops: summary
                 .hops

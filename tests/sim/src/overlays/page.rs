@@ -55,7 +55,8 @@ pub(super) fn live(nodes: u16, about: &str, ways: &[Measured]) -> Chapter {
     chapter.note(
         "Hops are the nodes that led to the owner: for Kademlia one for each round, then the last steps. Waiting for dead \
          nodes shows only in the latency. Stretch is the median latency over the median round trip between two nodes. \
-         Chord's lookups are recursive and uncached, unless their name says otherwise.",
+         Chord's lookups are recursive and uncached, unless their name says otherwise. The messages of a simulated lookup \
+         include acknowledgements, and all that its hedges cause.",
     );
     chapter
 }
@@ -71,11 +72,9 @@ pub(super) fn table(name: &str, about: &str, ways: &[Measured]) -> Table {
         ("stretch", ""),
         ("upkeep of a node", "B/s"),
     ];
-    columns.extend(
-        ways.iter()
-            .find_map(|it| it.hedges_percent)
-            .map(|_| ("hedges", "% of hops")),
-    );
+    if ways.iter().any(|it| it.messages.is_some()) {
+        columns.extend([("messages", ""), ("hedges", "% of hops")]);
+    }
     let mut table = Table::new(name, about, &columns);
     for way in ways {
         let cells = [
@@ -89,9 +88,12 @@ pub(super) fn table(name: &str, about: &str, ways: &[Measured]) -> Table {
             Cell::Figure(way.upkeep, 0),
         ];
         table.row(
-            cells
-                .into_iter()
-                .chain(way.hedges_percent.map(|it| Cell::Figure(it, 2))),
+            cells.into_iter().chain(
+                way.messages
+                    .into_iter()
+                    .flatten()
+                    .map(|it| Cell::Figure(it, 2)),
+            ),
         );
     }
     table

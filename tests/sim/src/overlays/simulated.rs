@@ -239,7 +239,10 @@ impl Run {
             right_percent: figures.correct_percent(),
             upkeep: upkeep as f64 / nodes / (ring.net.now() - began).as_secs_f64(),
             replayed: None,
-            hedges_percent: Some(100.0 * traffic.hedges as f64 / hops.max(1) as f64),
+            messages: Some([
+                Traffic::sum(traffic.lookups()).messages as f64 / figures.lookups as f64,
+                100.0 * traffic.hedges as f64 / hops.max(1) as f64,
+            ]),
             round_trip: ring.net.median_round_trip(),
             name,
         })

@@ -131,7 +131,7 @@ fn hedges_spare_lookups_the_wait_for_a_paused_finger() {
 }
 
 #[test]
-fn near_contacts_shorten_lookups_and_still_lead_to_the_closest_nodes() {
+fn buckets_prefer_near_contacts_and_still_lead_to_the_closest_nodes() {
     let config = KademliaConfig {
         k: 8,
         ..KademliaConfig::default()
@@ -141,8 +141,23 @@ fn near_contacts_shorten_lookups_and_still_lead_to_the_closest_nodes() {
         ..Plan::production(1)
     };
     let [mut plain, mut near] = [plain(), Variant::PRODUCTION].map(|it| settled(plan.clone(), it));
-    let [before, after] = [&mut plain, &mut near].map(|it| latencies(it)[500]);
-    assert!(after < before * 19 / 20, "{after:?} after {before:?}");
+    let [before, after] = [&mut plain, &mut near].map(|net| {
+        latencies(net);
+        let pairs = Vec::from_iter((0..HOSTS).flat_map(|host| {
+            let table = net.hosts[host as usize].up().unwrap().routers[0]
+                .kademlia()
+                .unwrap()
+                .table();
+            let (first, _) = table.buckets().next().unwrap();
+            Vec::from_iter(first.iter().map(|it| (host, net.names.find(it.name()))))
+        }));
+        pairs
+            .iter()
+            .map(|it| net.delay(it.0, it.1))
+            .sum::<Duration>()
+            / pairs.len() as u32
+    });
+    assert!(after < before * 4 / 5, "{after:?} after {before:?}");
     assert!(closest::check(&mut near, config.k, 300).0 > 99.0);
 }
 
