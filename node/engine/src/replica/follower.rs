@@ -635,7 +635,7 @@ impl Follower {
         nearest
     }
 
-    fn peek_nearest<'a>(&'a self, cx: &'a Context<'_>) -> Option<&'a NodeName> {
+    pub(super) fn peek_nearest<'a>(&'a self, cx: &'a Context<'_>) -> Option<&'a NodeName> {
         let told = self.nearest.as_ref().filter(|host| *host != cx.host.name());
         let may_ask = |peer: &Peer| !cx.host.is_leaving || !cx.host.reach.is_lost(peer.name());
         told.or_else(|| Some(cx.host.placement.other(cx.slot, may_ask)?.name()))

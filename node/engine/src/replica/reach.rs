@@ -28,8 +28,8 @@ pub(super) struct Reach {
     retry_at: Option<Duration>,
     /// When other hosts last answered any request.
     heard_at: Unhashed<BTreeMap<NodeName, Duration>>,
-    /// When another host last claimed a slot that this one served.
-    claimed_at: Option<Duration>,
+    /// The hosts that have lately claimed slots which this one served, and when they last did.
+    claimed_at: BTreeMap<NodeName, Duration>,
     /// The deadlines of progress count on this time beyond `reach_timeout`.
     pub(super) slack: Unhashed<Duration>,
     pub(super) detours: Unhashed<Detours>,
@@ -109,13 +109,21 @@ impl Reach {
     }
 
     /// Another host has claimed a slot that this one served.
-    pub(super) fn note_claim(&mut self, now: Duration) {
-        self.claimed_at = Some(now);
+    pub(super) fn note_claim(&mut self, by: &NodeName, now: Duration) {
+        self.claimed_at.retain(|_, at| now < *at + RETRY);
+        self.claimed_at.insert(by.clone(), now);
     }
 
     /// Whether another host takes over slots of this one, and claims the next ones soon.
     pub(super) fn is_being_claimed(&self, now: Duration) -> bool {
-        self.claimed_at.is_some_and(|at| now < at + RETRY)
+        self.claimed_at.values().any(|at| now < *at + RETRY)
+    }
+
+    /// The same for one host.
+    pub(super) fn is_claiming(&self, host: &NodeName, now: Duration) -> bool {
+        self.claimed_at
+            .get(host)
+            .is_some_and(|at| now < *at + RETRY)
     }
 
     pub(super) const fn retry_at(&self) -> Option<Duration> {

@@ -711,12 +711,16 @@ impl SlotState {
 
     pub(super) fn handle_timeout(&mut self, cx: &mut Context<'_>) {
         // If the named host has begun with other slots, a reminder might cross its claim: it would
-        // start over.
-        let may_remind = self.learners.is_empty()
-            && !cx.host.reach.is_being_claimed(cx.now.mono)
-            && !planted::is(Bug::NoReminder);
+        // start over. Other hosts need not wait for it, or many joiners would come one by one.
+        let may_remind = self.learners.is_empty() && !planted::is(Bug::NoReminder);
+        let is_claiming = |cx: &Context<'_>| {
+            self.follower
+                .peek_nearest(cx)
+                .is_some_and(|it| cx.host.reach.is_claiming(it, cx.now.mono))
+        };
         if self.leadership.handle_timeout(cx)
             && may_remind
+            && !is_claiming(cx)
             && let Some(host) = self.follower.nearest(cx)
         {
             cx.ask(&host, NO_ROUND, Ask::Remind);

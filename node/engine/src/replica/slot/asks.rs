@@ -226,7 +226,7 @@ impl SlotState {
             cx.host.outbox.reply(to, Reply::Elsewhere { host });
         }
         if self.leadership.is_leading() {
-            cx.host.reach.note_claim(cx.now.mono);
+            cx.host.reach.note_claim(from, cx.now.mono);
         }
         if !self.leadership.is_holder() {
             // If the claimant does not serve in the end, another host needs the records.
