@@ -75,15 +75,12 @@ impl Overlays {
             "overlays",
             "Chord and Kademlia under the same delays and the same churn, with and without proximity.",
         );
-        let mut parts = Vec::new();
+        let mut parts = simulated::chapters(self.simulated, 1_000 * u64::from(self.seconds) / 3)?;
         if !self.no_live {
             let (live, about) = live::measure(self.nodes, self.seconds)?;
-            parts.push((page::live(self.nodes, &about, &live), live));
+            parts.insert(0, (page::live(self.nodes, &about, &live), live));
         }
-        parts.extend(simulated::chapters(
-            self.simulated,
-            1_000 * u64::from(self.seconds) / 3,
-        )?);
+
         parts.push((closest::chapter(self.simulated), Vec::new()));
         let (chapters, measured): (Vec<_>, Vec<_>) = parts.into_iter().unzip();
         let folder = report.write(self.out.as_deref(), &chapters)?;

@@ -126,8 +126,10 @@ fn measure_all<const N: usize>(groups: [Vec<Run>; N]) -> Result<[Vec<Measured>; 
         let numbers = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
         let taken = numbers.map_while(|number| Some((number, runs.get(number)?.1)));
         Vec::from_iter(taken.map(|(number, run)| {
-            eprintln!("simulated ring {} of {}", number + 1, runs.len());
-            (number, run.measure())
+            let ways = run.measure();
+for way in ways.iter().flatten() { let (median, p99) = (way.ms(50.0), way.ms(99.0));
+eprintln!("ring {} of {}: {}: median {median:.0} ms, p99 {p99:.0} ms, upkeep {:.0} B/s, {:.2} % right", number + 1, runs.len(), way.name, way.upkeep, way.right_percent); }
+(number, ways)
         }))
     };
     let threads = thread::available_parallelism()
