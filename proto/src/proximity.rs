@@ -40,7 +40,7 @@ pub(crate) struct Proximity<K> {
 pub(crate) enum ProximityOutput<K> {
     /// Send a ping, and pass its answer to [`Proximity::handle_answer`].
     Ping(NodeName, RequestId),
-    /// A survey has ended. It has the candidates in their order, with `None` for a silent one. The
+    /// A survey has ended. It has the probed candidates in order, with `None` for a silent one. The
     /// list is empty if probing has stopped.
     Done(K, Vec<(Peer, Option<Duration>)>),
 }
@@ -49,8 +49,17 @@ pub(crate) enum ProximityOutput<K> {
 struct Survey<K> {
     key: K,
     candidates: Vec<(Peer, State)>,
-    /// Whether it only checks a host that was chosen before.
-    is_check: bool,
+    goal: Goal,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Goal {
+    /// The round trips of all candidates.
+    All,
+    /// One near candidate. The later ones are left out when it is found, since each costs a handshake.
+    Near,
+    /// The round trip of a host that was chosen before.
+    Check,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -81,6 +90,8 @@ struct Spread {
     samples: Vec<Duration>,
     until: Duration,
     is_flat: bool,
+    /// An eighth of the samples is shorter. It is zero while they are few.
+    near: Duration,
 }
 
 impl<K: PartialEq> Proximity<K> {
@@ -102,13 +113,21 @@ impl<K: PartialEq> Proximity<K> {
 
     /// Measures candidates after the earlier surveys. Replaces a survey with the same key.
     pub(crate) fn survey(&mut self, key: K, candidates: Vec<Peer>, now: Duration) {
-        self.add(Survey::new(key, candidates, false), false, now);
+        self.add(Survey::new(key, candidates, Goal::All), false, now);
+    }
+
+    /// The same, but only up to a candidate that is among the nearest eighth of all hosts.
+    pub(crate) fn search(&mut self, key: K, candidates: Vec<Peer>, now: Duration) {
+        self.add(Survey::new(key, candidates, Goal::Near), false, now);
     }
 
     /// Measures a chosen host, which also keeps its link open. One check at a time passes the surveys.
     pub(crate) fn check(&mut self, key: K, chosen: Peer, now: Duration) {
-        let may_pass = self.surveys.front().is_some_and(|it| !it.is_check);
-        self.add(Survey::new(key, vec![chosen], true), may_pass, now);
+        let may_pass = self
+            .surveys
+            .front()
+            .is_some_and(|it| it.goal != Goal::Check);
+        self.add(Survey::new(key, vec![chosen], Goal::Check), may_pass, now);
     }
 
     /// Handles an answer. Returns false unless it is that of `from` to a probe.
@@ -188,7 +207,8 @@ impl<K: PartialEq> Proximity<K> {
 
     /// Returns whether no candidate of a survey has to wait for its probe any more.
     fn start_probes(&mut self, survey: usize, now: Duration) -> bool {
-        let is_check = self.surveys[survey].is_check;
+        self.surveys[survey].end_at(self.spread.near);
+        let is_check = self.surveys[survey].goal == Goal::Check;
         let age_max = if is_check {
             CHECK_AGE_MAX
         } else {
@@ -267,12 +287,20 @@ impl<K: PartialEq> Proximity<K> {
 }
 
 impl<K> Survey<K> {
-    fn new(key: K, candidates: Vec<Peer>, is_check: bool) -> Self {
+    fn new(key: K, candidates: Vec<Peer>, goal: Goal) -> Self {
         let candidates = candidates.into_iter().map(|it| (it, State::Waiting));
         Self {
             key,
             candidates: candidates.collect(),
-            is_check,
+            goal,
+        }
+    }
+
+    /// Leaves out the candidates that still wait, if the survey has found one that is so `near`.
+    fn end_at(&mut self, near: Duration) {
+        let is_near = |it: &(Peer, State)| matches!(it.1, State::Done(Some(it)) if it < near);
+        if self.goal == Goal::Near && self.candidates.iter().any(is_near) {
+            self.candidates.retain(|it| it.1 != State::Waiting);
         }
     }
 
@@ -294,13 +322,17 @@ impl Spread {
                 ..Self::default()
             };
         }
-        if self.samples.len() < 2 * FLAT_SAMPLES_MIN && !self.is_flat {
-            self.samples.push(sample);
-            let least = self.samples.iter().copied().min().unwrap_or(sample);
+        if self.samples.len() >= SAMPLES_MAX || self.is_flat {
+            return;
+        }
+        self.samples.push(sample);
+        self.samples.sort_unstable();
+        let (least, count) = (self.samples[0], self.samples.len());
+        if count >= SAMPLES_MIN {
             let far = self.samples.iter().filter(|it| is_nearer(least, **it));
             // A busy host delays a few answers.
-            self.is_flat = self.samples.len() >= FLAT_SAMPLES_MIN
-                && far.count() * FLAT_SAMPLES_MIN <= self.samples.len();
+            self.is_flat = far.count() * SAMPLES_MIN <= count;
+            self.near = self.samples[count / 8];
         }
     }
 }
@@ -313,7 +345,8 @@ pub(crate) fn is_nearer(one: Duration, other: Duration) -> bool {
 /// The time after which distances are measured anew.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(3_600);
 const NOISE_MIN: Duration = Duration::from_millis(2);
-const FLAT_SAMPLES_MIN: usize = 16;
+const SAMPLES_MIN: usize = 16;
+const SAMPLES_MAX: usize = 64;
 /// The most probes in flight, and the least time between the starts of two.
 const PROBES_MAX: usize = 8;
 const PROBE_PAUSE: Duration = Duration::from_millis(100);

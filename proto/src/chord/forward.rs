@@ -3,12 +3,14 @@
 
 use std::time::Duration;
 
+use crate::id::Id;
 use crate::message::{
     Answer, Failed, FailureCode, FindSuccessor, Found, LookupFailed, LookupFailure, Message,
     ReplyTo, RequestId,
 };
 use crate::peer::{NodeName, Peer};
 use crate::planted::{self, Bug};
+use crate::proximity::is_nearer;
 use crate::time::Now;
 
 use super::bounds::HOPS_MAX;
@@ -167,9 +169,34 @@ impl Router {
                 .next_step(&self.view, &find.target, rule, untried);
         }
         match step {
-            Step::Hop(next) => Some(next.clone()),
+            Step::Hop(next) => Some(
+                self.nearer_hop(&find.target, next, trusted)
+                    .unwrap_or(next)
+                    .clone(),
+            ),
             Step::Unconfirmed | Step::Nobody => None,
         }
+    }
+
+    /// A member that is clearly nearer than `next`, if both probably know the owner of `target`.
+    fn nearer_hop<'a>(
+        &'a self,
+        target: &'a Id,
+        next: &Peer,
+        usable: impl Fn(&Peer) -> bool,
+    ) -> Option<&'a Peer> {
+        let approaching = self
+            .view
+            .approaching(target, self.config.params.successors.into());
+        if !self.has_proximity || !self.config.direct || !approaching.clone().any(|it| it == next) {
+            return None;
+        }
+        let usual = self.rtt.expected(next.name())?;
+        let measured = approaching
+            .filter(|it| usable(it))
+            .filter_map(|it| Some((self.rtt.expected(it.name())?, it)));
+        let (round_trip, nearest) = measured.min_by_key(|it| it.0)?;
+        is_nearer(round_trip, usual).then_some(nearest)
     }
 
     pub(super) fn hop_answered(

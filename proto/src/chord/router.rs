@@ -111,6 +111,7 @@ pub struct Router {
     pub(super) arcs: ArcCache,
     pub(super) rtt: RttTable,
     pub(super) hedges: Hedges,
+    pub(super) has_proximity: bool,
     pub(super) suspects: BTreeMap<NodeName, Duration>,
     pub(super) searches: BTreeMap<RequestId, Search>,
     pub(super) hops: BTreeMap<RequestId, Hop>,
@@ -140,6 +141,7 @@ impl Router {
             arcs: ArcCache::new(config.arcs_max, seed),
             rtt: RttTable::new(RTT_BOUNDS),
             hedges: Hedges::new(config.direct && config.retry),
+            has_proximity: false,
             suspects: BTreeMap::new(),
             searches: BTreeMap::new(),
             hops: BTreeMap::new(),
@@ -159,8 +161,9 @@ impl Router {
         self.overlay = Overlay::of(Kademlia::new(config, self.origin.clone(), ids, seed));
     }
 
-    /// Lets the buckets prefer near contacts. Call this after [`Router::use_kademlia`].
+    /// Lets lookups prefer near hops, and buckets near contacts. Call this after [`Router::use_kademlia`].
     pub fn use_proximity(&mut self) {
+        self.has_proximity = true;
         if let Some(kademlia) = self.overlay.kademlia_mut() {
             kademlia.use_proximity();
         }

@@ -61,7 +61,7 @@ impl Surveyor {
                 let inside = listed.filter(|it| members[finger.0].may_be_finger(finger.1, it));
                 let candidates = Vec::from_iter(inside.take(CANDIDATES_MAX).cloned());
                 self.proximity
-                    .survey(Purpose::Survey(finger), candidates, now);
+                    .search(Purpose::Survey(finger), candidates, now);
             }
             _ => {}
         }
@@ -108,7 +108,7 @@ impl Surveyor {
             }
             Wish::Survey(index, _) if self.proximity.is_flat(now) => {
                 self.proximity
-                    .survey(Purpose::Survey((vnode, index)), Vec::new(), now);
+                    .search(Purpose::Survey((vnode, index)), Vec::new(), now);
                 None
             }
             Wish::Survey(index, owner) => {

@@ -238,6 +238,25 @@ impl RoutingView {
         !known.chain(first).any(between)
     }
 
+    /// The members shortly before `target`, whose successor lists probably name its owner. They are all
+    /// closer to it than any member of this node.
+    pub(super) fn approaching<'a>(
+        &'a self,
+        target: &'a Id,
+        len_max: usize,
+    ) -> impl Iterator<Item = &'a Peer> + Clone {
+        let reach = self.own_behind(target).and_then(|own| {
+            // Their lists may be shorter than this one's.
+            let listed = own.horizon(len_max)?.high() / 3 * 2;
+            Some(listed.min(own.me.id().distance_to(target).high()))
+        });
+        let (below, above) = self
+            .hops
+            .split_at(self.hops.partition_point(|hop| hop.id() < *target));
+        let back = below.iter().rev().chain(above.iter().rev());
+        back.take_while(move |hop| Some(hop.id().distance_to(target).high()) < reach)
+    }
+
     /// Whether the way to `target` over successor lists alone takes more than about three hops.
     pub(super) fn is_far(&self, target: &Id, len_max: usize) -> bool {
         self.own_behind(target).is_some_and(|own| {

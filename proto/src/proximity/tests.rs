@@ -100,3 +100,15 @@ fn probing_stops_for_an_hour_if_all_hosts_are_equally_far() {
         now += LIFETIME;
     }
 }
+
+#[test]
+fn a_search_ends_at_a_candidate_among_the_nearest_eighth() {
+    let (mut proximity, mut now) = (Proximity::new(RequestIds::new(0, 0, 0), 1), Duration::ZERO);
+    let round_trip = |host: &NodeName| Some(Duration::from_millis(ms_by_port(host) % 20 + 1));
+    let peers = peers(32);
+    proximity.survey(0, peers[..16].to_vec(), now);
+    run(&mut proximity, &mut now, round_trip);
+    proximity.search(1, peers[16..].to_vec(), now);
+    let (done, _) = run(&mut proximity, &mut now, round_trip);
+    assert!(done[0].1.iter().map(|it| &it.0).eq(&peers[16..20]));
+}

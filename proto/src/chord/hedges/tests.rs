@@ -1,4 +1,4 @@
-//! A router whose best hop has a round trip of 10 ms, and stops answering.
+//! The choice of hops by their round trips, mostly at a router whose best hop stops answering.
 
 use std::sync::Arc;
 
@@ -130,4 +130,43 @@ fn a_third_way_is_taken_only_when_the_hop_and_its_hedge_have_both_failed() {
     router.handle_unreachable(peers[4].name(), at(21));
     assert_eq!(router.poll_output(), None);
     assert_eq!(receivers(&mut router, 50), [peers[3].name().clone()]);
+}
+
+/// The list of this router spans six members, and so probably do those of the two before the target.
+#[test]
+fn the_nearest_member_that_knows_the_owner_gets_a_lookup() {
+    let peers = sorted_peers(&params(6), 40);
+    let own = OwnMember {
+        me: peers[0].clone(),
+        predecessor: Some(peers[39].clone()),
+        successors: peers[1..7].to_vec(),
+        serving: true,
+    };
+    let view = Arc::new(RoutingView::new(1, vec![own], peers[1..12].to_vec()));
+    let target = peers[11].id().plus_pow2(0);
+    assert!(
+        view.approaching(&target, 6)
+            .take(2)
+            .eq([&peers[11], &peers[10]])
+    );
+    for (has_proximity, chosen) in [(false, 11), (true, 10)] {
+        let config = RouterConfig::new(params(6), peers[0].name().clone());
+        let mut router = Router::new(config, RequestIds::new(0, 2, 0), 1);
+        router.set_view(Arc::clone(&view));
+        if has_proximity {
+            router.use_proximity();
+        }
+        for (peer, ms) in [(1, 1), (10, 10), (11, 50)] {
+            router.note_round_trip(peers[peer].name(), Duration::from_millis(ms), at(0));
+        }
+        router.lookup(
+            1,
+            target,
+            LookupMode::Recursive,
+            None,
+            at(5_000).mono,
+            at(0),
+        );
+        assert_eq!(receivers(&mut router, 0), [peers[chosen].name().clone()]);
+    }
 }
