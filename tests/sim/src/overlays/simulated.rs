@@ -33,7 +33,7 @@ pub(super) fn chapters(nodes: u32, lookups: u64) -> Result<Vec<(Chapter, Vec<Mea
     let large = |overlay: Overlay| Run::new(overlay, nodes, lookups);
     let small = |overlay: Overlay| Run {
         is_full: false,
-        ..Run::new(overlay, (nodes / 10).max(100), lookups)
+        ..Run::new(overlay, (nodes / 20).max(100), lookups / 2)
     };
     let on_plane = |overlay| large(overlay).with(|it| it.variant.is_plane = true);
     let silent = |overlay| small(overlay).with(|it| it.setting.notice = Notice::Keepalive);
@@ -43,9 +43,9 @@ pub(super) fn chapters(nodes: u32, lookups: u64) -> Result<Vec<(Chapter, Vec<Mea
         OVERLAYS.map(|overlay| small(overlay).with(|it| it.setting.sessions.median = median))
     };
     let chord = [false, true].map(Overlay::chord);
-    let [pairs, plane, failures, sessions] = measure_all([
-        OVERLAYS.map(large).to_vec(),
+    let [plane, pairs, failures, sessions] = measure_all([
         chord.map(on_plane).to_vec(),
+        OVERLAYS.map(large).to_vec(),
         [&chord.map(waiting)[..], &OVERLAYS.map(silent)].concat(),
         SESSION_MINUTES.map(lasting).concat(),
     ])?;
