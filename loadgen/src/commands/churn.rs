@@ -31,7 +31,7 @@ use crate::driver::run::{Outcome, RunError, run_on};
 use crate::plan::owners::Owners;
 use crate::report::{Churn, Judged, Kept, Summary};
 use crate::workload::dataset::Dataset;
-pub(crate) use fleet::{Commands, json};
+pub(crate) use fleet::Commands;
 use fleet::{DevRing, Fleet};
 use ledger::Ledger;
 pub(crate) use ledger::Promise;

@@ -1,12 +1,14 @@
 //! Asks the ring for its routing and mode before a run.
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use crate::commands::churn::json;
+use http_client::Client;
+use http_client::password::Bearer;
+use serde_json::Value;
+
 use crate::plan::Plan;
 use crate::protocol::dialect::{Dialect, SetupError};
 use crate::protocol::homes::Call;
@@ -35,12 +37,14 @@ pub(super) fn ask<D: Dialect>(
         .flatten())
 }
 
-fn of_admin(admin: SocketAddr) -> io::Result<Option<RingMode>> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    let status: serde_json::Value = runtime.block_on(json(admin, "/status"))?;
-    let text = |value: &serde_json::Value| {
+fn of_admin(admin: SocketAddr) -> Result<Option<RingMode>, Box<dyn std::error::Error>> {
+    let client = Client::new(admin, PATIENCE).with_password(Bearer::from_environment()?);
+    let answer = client.ask("GET", "/status", &[])?;
+    if !answer.status().is_success() {
+        return Err(format!("/status answers {}", answer.status()).into());
+    }
+    let status: Value = serde_json::from_slice(answer.body())?;
+    let text = |value: &Value| {
         value
             .as_str()
             .map_or_else(|| value.to_string(), str::to_owned)

@@ -43,6 +43,12 @@ impl Call {
         self.tls = Some(tls);
     }
 
+    /// Sends the last bytes of a connection without TLS of its own. The answer is known already, so a
+    /// failure does not matter.
+    pub(crate) fn end(mut self, bytes: &[u8]) {
+        let _ = self.stream.write_all(bytes);
+    }
+
     /// Sends these bytes, and returns the next ones that arrive.
     pub(crate) fn exchange(&mut self, bytes: &[u8]) -> Result<Vec<u8>, Fault> {
         let mut received = vec![0; 64 * 1024];

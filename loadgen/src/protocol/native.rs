@@ -106,8 +106,7 @@ impl Dialect for Native {
         let mut out = Vec::new();
         node.close();
         node.flush(&mut out);
-        // The node answers the goodbye by closing the connection.
-        let _ = call.exchange(&out);
+        call.end(&out);
         Ok(mode)
     }
 

@@ -442,7 +442,7 @@ async fn run(command: &str) -> io::Result<()> {
     Err(io::Error::other(format!("`{command}`: {ended}")))
 }
 
-pub(crate) async fn json<T: DeserializeOwned>(server: SocketAddr, path: &str) -> io::Result<T> {
+async fn json<T: DeserializeOwned>(server: SocketAddr, path: &str) -> io::Result<T> {
     let (_, body) = ask(server, Method::GET, path).await?;
     serde_json::from_slice(&body).map_err(|error| {
         let text = String::from_utf8_lossy(&body);
