@@ -28,6 +28,8 @@ pub(crate) struct Proximity<K> {
     /// The last results, the newest first. The virtual nodes of a host share them.
     results: VecDeque<Measured>,
     results_max: usize,
+    /// When the first survey began.
+    since: Option<Duration>,
     next_probe: Duration,
     /// Whether a candidate waits only for `next_probe`.
     is_paced: bool,
@@ -103,6 +105,7 @@ impl<K: PartialEq> Proximity<K> {
             probes: BTreeMap::new(),
             results: VecDeque::new(),
             results_max: RESULTS_MAX * tables,
+            since: None,
             next_probe: Duration::ZERO,
             is_paced: false,
             spread: Spread::default(),
@@ -209,10 +212,12 @@ impl<K: PartialEq> Proximity<K> {
     fn start_probes(&mut self, survey: usize, now: Duration) -> bool {
         self.surveys[survey].end_at(self.spread.near);
         let is_check = self.surveys[survey].goal == Goal::Check;
+        // The first results may be wrong, because hosts that start together are busy.
+        let half_age = now.saturating_sub(*self.since.get_or_insert(now)) / 2;
         let age_max = if is_check {
             CHECK_AGE_MAX
         } else {
-            RESULT_AGE_MAX
+            half_age.clamp(CHECK_AGE_MAX, RESULT_AGE_MAX)
         };
         for at in 0..self.surveys[survey].candidates.len() {
             let (peer, state) = &self.surveys[survey].candidates[at];
@@ -352,7 +357,8 @@ const PROBES_MAX: usize = 8;
 const PROBE_PAUSE: Duration = Duration::from_millis(100);
 /// A host that is silent for so long is no candidate. A new link takes four round trips.
 const PATIENCE: Duration = Duration::from_secs(3);
-const RESULTS_MAX: usize = 64;
+/// The results that are kept for each routing table.
+pub(crate) const RESULTS_MAX: usize = 64;
 /// The greatest age of a result that spares a survey its probe, and a check.
 const RESULT_AGE_MAX: Duration = Duration::from_secs(600);
 const CHECK_AGE_MAX: Duration = Duration::from_secs(5);

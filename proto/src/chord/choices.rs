@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::peer::{NodeName, Peer};
-use crate::proximity::is_nearer;
+use crate::proximity::{LIFETIME, is_nearer};
 
 /// The choices of one member, by the index of the finger.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -15,6 +15,8 @@ pub(super) struct Choices {
     by_index: BTreeMap<u16, Choice>,
     /// The measurements that the host has not begun yet.
     pub(super) wishes: Vec<Wish>,
+    /// When the first survey ended.
+    since: Option<Duration>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -76,6 +78,17 @@ impl Choices {
         }
     }
 
+    /// The time until the next survey of a finger. A ring that forms changes the candidates, and few
+    /// hosts are cheap to measure again. So in a small ring the time begins short, and doubles.
+    pub(super) fn lifetime(&mut self, is_small_ring: bool, now: Duration) -> Duration {
+        let age = now.saturating_sub(*self.since.get_or_insert(now));
+        if is_small_ring {
+            age.clamp(LIFETIME_MIN, LIFETIME)
+        } else {
+            LIFETIME
+        }
+    }
+
     /// Takes the round trips of a survey, which begin with the owner's. Returns the new finger.
     pub(super) fn handle_survey(
         &mut self,
@@ -114,3 +127,4 @@ impl Choices {
 const KEPT_MAX: usize = 3;
 /// A survey without a result is begun again after this time.
 const SURVEY_DEADLINE: Duration = Duration::from_secs(120);
+const LIFETIME_MIN: Duration = Duration::from_secs(5);

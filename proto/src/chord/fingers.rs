@@ -12,7 +12,7 @@ use std::time::Duration;
 use super::choices::{Choices, Wish};
 use crate::id::{ID_BITS, Id};
 use crate::peer::{NodeName, Peer};
-use crate::proximity::LIFETIME;
+use crate::proximity::RESULTS_MAX;
 
 use super::bounds::FINGER_INTERVALS_MAX;
 use super::member::{Chord, Reason};
@@ -322,16 +322,25 @@ impl Chord {
         results: Vec<(Peer, Option<Duration>)>,
         now: Duration,
     ) {
-        let (until, choices) = (
-            now + self.dice.around(LIFETIME),
-            self.fingers.choices.as_mut(),
-        );
-        if let Some(finger) = choices.and_then(|it| it.handle_survey(index, results, until))
+        let is_small_ring = self.members_to_sibling() <= RESULTS_MAX as u64;
+        let Some(choices) = &mut self.fingers.choices else {
+            return;
+        };
+        let until = now + self.dice.around(choices.lifetime(is_small_ring, now));
+        if let Some(finger) = choices.handle_survey(index, results, until)
             && self.fingers.owners.insert(index, finger.clone()) != Some(finger)
         {
             self.fingers.refresh.changed = true;
             self.changed();
         }
+    }
+
+    /// An estimate of the members that the fingers span, which is about the number of hosts.
+    fn members_to_sibling(&self) -> u64 {
+        let reach = |peer: &Peer| self.me.id().distance_to(&peer.id()).high();
+        let listed = self.successors.peers().len().max(1) as u64;
+        let gap = self.successors.last().map_or(u64::MAX, reach) / listed;
+        self.sibling.as_ref().map_or(u64::MAX, reach) / gap.max(1)
     }
 
     /// Removes the fingers to a node that is gone.

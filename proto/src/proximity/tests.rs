@@ -72,7 +72,7 @@ fn a_survey_measures_without_the_handshake_and_within_its_bounds() {
     assert_eq!((most, proximity.probes()), (PROBES_MAX, 48));
     assert!(now >= 47 * PROBE_PAUSE);
 
-    proximity.survey(3, peers[7..23].to_vec(), now);
+    proximity.survey(3, peers[40..].to_vec(), now);
     assert!(matches!(
         proximity.poll_output(),
         Some(ProximityOutput::Done(3, _))
