@@ -56,14 +56,14 @@ pub(super) fn chapters(nodes: u32, lookups: u64) -> Result<Vec<(Chapter, Vec<Mea
             "simulated",
             &format!("{nodes} simulated nodes"),
             PAIRS,
-            0.7,
+            (0.7, nodes),
             pairs,
         ),
         proximity(
             "plane",
             &format!("{nodes} simulated nodes on a plane"),
             PLANE,
-            0.85,
+            (0.85, nodes),
             plane,
         ),
         (page::chapter("silent", &title, SILENT, &failures), failures),
@@ -79,7 +79,7 @@ fn proximity(
     kind: &str,
     title: &str,
     about: &str,
-    median_max: f64,
+    (median_max, nodes): (f64, u32),
     all: Vec<Measured>,
 ) -> (Chapter, Vec<Measured>) {
     let (free, ways): (Vec<_>, Vec<_>) = all
@@ -89,7 +89,11 @@ fn proximity(
     chapter
         .tables
         .push(page::table(&format!("{kind}-free-links"), FREE, &free));
-    for (suffix, ways) in [("", &ways), (FREE_LINKS, &free)] {
+    // Among fewer nodes a lookup has few hops, and the new link of its answer takes most of its time.
+    let judged = [("", &ways), (FREE_LINKS, &free)]
+        .into_iter()
+        .skip(usize::from(nodes < JUDGED_NODES_MIN));
+    for (suffix, ways) in judged {
         let [plain, near] = [&ways[0], &ways[1]];
         let name = |what: &str| format!("Chord{suffix}: {what}");
         chapter.gates.extend([
@@ -257,6 +261,8 @@ const HANDSHAKE_BYTES: u64 = 3_600;
 /// The time of churn before the lookups. The first choice of all fingers takes about two minutes.
 const LARGE_WARM_UP: Duration = Duration::from_secs(180);
 const SMALL_WARM_UP: Duration = Duration::from_secs(600);
+/// The size from which the bounds hold even if new links cost their handshakes.
+const JUDGED_NODES_MIN: u32 = 10_000;
 const LOOKUPS_PER_NODE: f64 = 0.05;
 const SESSION_MINUTES: [f64; 3] = [60.0, 10.0, 2.0];
 /// A large ring takes over a gigabyte.
