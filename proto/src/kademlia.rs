@@ -377,11 +377,12 @@ impl Kademlia {
     }
 
     fn hear(&mut self, peer: Peer, now: Duration) {
-        if let Some(oldest) = self.table.hear(peer.clone(), now) {
+        let bucket = bucket_of(&self.me.id(), &peer.id());
+        if let Some(oldest) = self.table.hear(peer, now) {
             self.ask(oldest, None, Message::Ping, now);
         }
         if self.proximity.as_ref().is_some_and(|it| !it.is_flat(now))
-            && let Some((bucket, nodes)) = self.table.begin_survey(&peer, self.config.refresh, now)
+            && let Some(nodes) = self.table.begin_survey(bucket, self.config.refresh, now)
         {
             self.steer_probes(|it| it.survey(bucket, nodes, now));
         }

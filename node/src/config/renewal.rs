@@ -97,7 +97,8 @@ mod tests {
         let (old, new) = (config(&[]), config(&["proximity=no"]));
         assert!(old.has_proximity() && !new.has_proximity());
         assert_eq!(old.renewed(&new).unwrap().waiting, ["proximity"]);
-        assert!(!config(&["admission=work"]).has_proximity());
+        let admission = crate::config::Admission::Work;
+        assert!(!Config { admission, ..old }.has_proximity());
     }
 
     #[test]

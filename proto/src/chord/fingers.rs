@@ -200,9 +200,10 @@ impl FingerTable {
         if let Some(choices) = &mut self.choices {
             choices.remove(host);
         }
-        let lost = self.owners.extract_if(.., |_, it| it.name() == host);
-        let lost = Vec::from_iter(lost.map(|(index, _)| index));
+        let lost = self.owners.iter().filter(|(_, it)| it.name() == host);
+        let lost = Vec::from_iter(lost.map(|(index, _)| *index));
         for index in &lost {
+            self.owners.remove(index);
             let next = self.chosen(*index).cloned();
             self.owners.extend(next.map(|it| (*index, it)));
         }

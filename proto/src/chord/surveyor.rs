@@ -52,9 +52,13 @@ impl Surveyor {
         match (id.instance(), message) {
             (PROBE, Message::Pong) => drop(self.proximity.handle_answer(id, from, now)),
             (LIST, Message::Neighbours(said)) => {
-                let is_it =
-                    |_: &Finger, it: &mut (RequestId, Peer)| it.0 == id && it.1.name() == from;
-                let Some((finger, (_, owner))) = self.lists.extract_if(.., is_it).next() else {
+                let asked = self
+                    .lists
+                    .iter()
+                    .find(|(_, it)| it.0 == id && it.1.name() == from);
+                let finger = asked.map(|(finger, _)| *finger);
+                let Some((finger, (_, owner))) = finger.and_then(|it| self.lists.remove_entry(&it))
+                else {
                     return;
                 };
                 let listed = [&owner].into_iter().chain(&said.successors);

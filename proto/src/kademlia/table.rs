@@ -137,15 +137,14 @@ impl Table {
         }
     }
 
-    /// The nodes in the bucket of `peer` whose round trips are to be measured now: the new contacts and
+    /// The nodes in a bucket whose round trips are to be measured now: the new contacts and
     /// the newest replacements. The pauses between the surveys of a bucket grow up to `pause_max`.
     pub(super) fn begin_survey(
         &mut self,
-        peer: &Peer,
+        index: usize,
         pause_max: Duration,
         now: Duration,
-    ) -> Option<(usize, Vec<Peer>)> {
-        let index = bucket_of(&self.me, &peer.id());
+    ) -> Option<Vec<Peer>> {
         let bucket = self.buckets.get_mut(index)?;
         if now < bucket.next_survey
             || bucket.replacements.len() < self.k.min(CANDIDATES_MAX).div_ceil(2)
@@ -163,15 +162,14 @@ impl Table {
             .rev()
             .filter(is_new)
             .take(CANDIDATES_MAX);
-        Some((
-            index,
+        Some(
             bucket
                 .fresh()
                 .filter(is_new)
                 .chain(replacements)
                 .cloned()
                 .collect(),
-        ))
+        )
     }
 
     /// Takes the round trips of a survey. Clearly nearer nodes replace the furthest contacts.
