@@ -43,7 +43,7 @@ pub(super) fn chapters(nodes: u32, lookups: u64) -> Result<Vec<(Chapter, Vec<Mea
         OVERLAYS.map(|overlay| small(overlay).with(|it| it.setting.sessions.median = median))
     };
     let chord = [false, true].map(Overlay::chord);
-    let [plane, pairs, failures, sessions] = measure_all([
+    let [plane, pairs, failures, sessions] = measure_all(&[
         chord.map(on_plane).to_vec(),
         OVERLAYS.map(large).to_vec(),
         [&chord.map(waiting)[..], &OVERLAYS.map(silent)].concat(),
@@ -123,7 +123,7 @@ fn proximity(
 }
 
 /// Measures groups of runs on all cores. Each group gets its ways in the order of its runs.
-fn measure_all<const N: usize>(groups: [Vec<Run>; N]) -> Result<[Vec<Measured>; N]> {
+fn measure_all<const N: usize>(groups: &[Vec<Run>; N]) -> Result<[Vec<Measured>; N]> {
     let runs = Vec::from_iter((0..N).flat_map(|at| groups[at].iter().map(move |it| (at, it))));
     let next = AtomicUsize::new(0);
     let work = || {
@@ -131,9 +131,19 @@ fn measure_all<const N: usize>(groups: [Vec<Run>; N]) -> Result<[Vec<Measured>; 
         let taken = numbers.map_while(|number| Some((number, runs.get(number)?.1)));
         Vec::from_iter(taken.map(|(number, run)| {
             let ways = run.measure();
-for way in ways.iter().flatten() { let (median, p99) = (way.ms(50.0), way.ms(99.0));
-eprintln!("ring {} of {}: {}: median {median:.0} ms, p99 {p99:.0} ms, upkeep {:.0} B/s, {:.2} % right", number + 1, runs.len(), way.name, way.upkeep, way.right_percent); }
-(number, ways)
+            for way in ways.iter().flatten() {
+                let (median, p99) = (way.ms(50.0), way.ms(99.0));
+                eprintln!(
+                    "ring {} of {}: {}: median {median:.0} ms, p99 {p99:.0} ms, \
+                     upkeep {:.0} B/s, {:.2} % right",
+                    number + 1,
+                    runs.len(),
+                    way.name,
+                    way.upkeep,
+                    way.right_percent
+                );
+            }
+            (number, ways)
         }))
     };
     let threads = thread::available_parallelism()

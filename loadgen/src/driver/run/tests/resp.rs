@@ -26,7 +26,7 @@ fn resp_server(answer_set: &'static [u8]) -> String {
                         None => out.extend_from_slice(b"$-1\r\n"),
                     },
                     [info, _] if info == b"INFO" => {
-                        out.extend_from_slice(b"-ERR unknown command\r\n")
+                        out.extend_from_slice(b"-ERR unknown command\r\n");
                     }
                     other => panic!("{other:?}"),
                 }
