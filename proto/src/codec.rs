@@ -37,7 +37,7 @@ pub use encode::{encode, encode_flagged};
 pub use error::DecodeError;
 pub use kind::allowed;
 pub use peers::{TUNNEL_BYTES_MAX, decode_rumour, decode_tunnel, encode_rumour, encode_tunnel};
-pub use rank_level::{decode_rank_level, encode_rank_level};
+pub use rank_level::{decode_rank_level, encode_level, encode_rank_level};
 pub use ranked::{
     decode_confirmed, decode_probes, decode_ranked, encode_confirmed, encode_probes, encode_ranked,
 };

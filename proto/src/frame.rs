@@ -5,7 +5,7 @@
 //!       0     2  magic            0xC40D
 //!       2     1  version          of the protocol
 //!       3     1  kind             of the message, see `codec::kind`
-//!       4     4  body length      at most FRAME_BODY_BYTES_MAX
+//!       4     4  body length      above FRAME_BODY_BYTES_MAX only within `link::chunks`
 //!       8     8  request id       chosen by the requester, repeated in the answer
 //!      16     2  flags            see `RELAYED`; unknown ones are ignored
 //!      18     2  zero
@@ -26,7 +26,7 @@
 
 use thiserror::Error;
 
-use crate::limits::FRAME_BODY_BYTES_MAX;
+use crate::limits::LONG_FRAME_BODY_BYTES_MAX;
 use crate::message::RequestId;
 
 /// Length of the header in bytes.
@@ -75,8 +75,8 @@ impl Header {
         check_start(ours, header)?;
         let [_, _, _, kind, l0, l1, l2, l3, request @ .., f0, f1, z0, z1] = *header;
         let body_len = u32::from_le_bytes([l0, l1, l2, l3]);
-        if body_len as usize > FRAME_BODY_BYTES_MAX {
-            let max = FRAME_BODY_BYTES_MAX;
+        if body_len as usize > LONG_FRAME_BODY_BYTES_MAX {
+            let max = LONG_FRAME_BODY_BYTES_MAX;
             return Err(FrameError::TooLong { got: body_len, max });
         }
         if [z0, z1] != [0, 0] {
@@ -242,7 +242,7 @@ mod tests {
         assert_eq!(Header::parse(&[0x0d, 0xc4, 1]), Err(version));
         assert_eq!(refused(|bytes| bytes[2] = 1), version);
         assert_eq!(refused(|bytes| bytes[19] = 1), FrameError::Reserved);
-        let (got, max) = (0x7f01_0203, FRAME_BODY_BYTES_MAX);
+        let (got, max) = (0x7f01_0203, LONG_FRAME_BODY_BYTES_MAX);
         assert_eq!(
             refused(|bytes| bytes[7] = 0x7f),
             FrameError::TooLong { got, max }

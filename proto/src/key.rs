@@ -8,10 +8,28 @@ use crate::slot::Slot;
 /// Length of a key in bytes.
 pub const KEY_BYTES: usize = 32;
 
-/// The number of databases.
+/// The number of databases whose keys are spread over all slots.
 pub const DATABASES: u8 = 16;
 
+/// The number of all databases. Each one from [`DATABASES`] on lies in a single slot.
+pub const ALL_DATABASES: u8 = 32;
+
 const OTHER_DATABASE: [u8; 7] = [0xf7, 0x1c, 0xa9, 0x5e, 0xd2, 0x83, 0xdb];
+
+/// The bytes of a flush mark between its slot and its database. They sort first within a slot.
+const FLUSH_MARK: [u8; 28] = *b"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xf7\x1c\xa9\x5e\xd2\x83\xdb\0flush\0";
+
+/// The slot of a database that lies in a single one. These slots are spread over the ring, and over
+/// the cores of a node.
+#[must_use]
+pub const fn slot_of_database(database: u8) -> Option<Slot> {
+    match database.checked_sub(DATABASES) {
+        Some(index) => Some(Slot::new(
+            (index as u16).wrapping_mul(1025).wrapping_add(512),
+        )),
+        None => None,
+    }
+}
 
 /// A client's key: 32 opaque bytes, stored and compared whole.
 ///
@@ -56,7 +74,7 @@ impl Key {
     }
 
     /// The key of a name in a database. Outside database 0 every name is hashed, and the key has
-    /// the same slot. Its bytes 3 to 9 are a constant, and byte 10 is the database.
+    /// the same slot, or that of [`slot_of_database`]. Its bytes 3 to 9 are a constant, and byte 10 is the database.
     #[must_use]
     #[inline(always)]
     pub fn in_database(database: u8, name: &[u8]) -> Self {
@@ -66,14 +84,46 @@ impl Key {
         let Self(mut bytes) = Self::from_hashed_name(name);
         bytes[3..10].copy_from_slice(&OTHER_DATABASE);
         bytes[10] = database;
+        if let Some(slot) = slot_of_database(database) {
+            bytes[1..3].copy_from_slice(&slot.number().to_be_bytes());
+        }
         Self(bytes)
+    }
+
+    /// The key whose tombstone deletes all older records of a slot: those of one database, or of all
+    /// for [`ALL_DATABASES`].
+    #[must_use]
+    pub fn flush_mark(slot: Slot, database: u8) -> Self {
+        let mut bytes = [0; KEY_BYTES];
+        bytes[1..3].copy_from_slice(&slot.number().to_be_bytes());
+        bytes[3..KEY_BYTES - 1].copy_from_slice(&FLUSH_MARK);
+        bytes[KEY_BYTES - 1] = database;
+        Self(bytes)
+    }
+
+    /// The database, if this is a [`Key::flush_mark`].
+    #[inline]
+    #[must_use]
+    pub fn flushed_database(&self) -> Option<u8> {
+        let [first, _, _, mark @ .., database] = &self.0;
+        (*first == 0 && *mark == FLUSH_MARK && *database <= ALL_DATABASES).then_some(*database)
+    }
+
+    /// Whether this is a flush mark that concerns `other`, a key of the same slot.
+    #[inline]
+    #[must_use]
+    pub fn flushes(&self, other: &Self) -> bool {
+        self.flushed_database().is_some_and(|it| {
+            (it == ALL_DATABASES || it == other.database()) && other.flushed_database().is_none()
+        })
     }
 
     /// The database of the key.
     #[must_use]
     #[inline]
     pub fn database(&self) -> u8 {
-        let is_other = self.0[0] == 0 && self.0[3..10] == OTHER_DATABASE && self.0[10] < DATABASES;
+        let is_other =
+            self.0[0] == 0 && self.0[3..10] == OTHER_DATABASE && self.0[10] < ALL_DATABASES;
         if is_other { self.0[10] } else { 0 }
     }
 

@@ -17,7 +17,8 @@ pub enum Kind {
     /// Any bytes.
     #[default]
     String,
-    /// Fields and their values in turn, each as a bulk string of RESP.
+    /// Fields and their values in turn, each as a bulk string of RESP. In format 5, the first byte may
+    /// name another collection instead, or a delta.
     Hash,
 }
 

@@ -1,11 +1,33 @@
 //! The bounds of the protocol, each with its unit. Relations between them are checked at compile
 //! time.
 
-/// Largest value in bytes.
+/// Largest value in bytes that every node and client takes. A ring may allow longer ones.
 pub const VALUE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Longest program, and longest reply to one, in bytes: a value and the words around it.
 pub const PROGRAM_BYTES_MAX: usize = VALUE_BYTES_MAX + 32 * 1024;
+
+/// Largest `value_max` in bytes.
+pub const LONG_VALUE_BYTES_MAX: usize = 16 * VALUE_BYTES_MAX;
+
+/// Longest program, and longest reply to one, in a ring with this `value_max`.
+#[must_use]
+pub const fn program_bytes_max(value_max: usize) -> usize {
+    PROGRAM_BYTES_MAX + value_max.saturating_sub(VALUE_BYTES_MAX)
+}
+
+/// Largest body of a frame in a ring with this `value_max`. One above [`FRAME_BODY_BYTES_MAX`]
+/// travels in chunks.
+#[must_use]
+pub const fn frame_body_bytes_max(value_max: usize) -> usize {
+    FRAME_BODY_BYTES_MAX + value_max.saturating_sub(VALUE_BYTES_MAX)
+}
+
+/// Longest program in any ring.
+pub const LONG_PROGRAM_BYTES_MAX: usize = program_bytes_max(LONG_VALUE_BYTES_MAX);
+
+/// Largest body of a frame in any ring.
+pub const LONG_FRAME_BODY_BYTES_MAX: usize = frame_body_bytes_max(LONG_VALUE_BYTES_MAX);
 
 /// Longest name of a key, in bytes, that a node keeps. Of a longer one it has only the hash.
 pub const NAME_BYTES_MAX: usize = 4096;

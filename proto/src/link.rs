@@ -18,6 +18,7 @@
     )
 )]
 
+pub mod chunks;
 mod config;
 mod error;
 mod hello;
@@ -59,6 +60,7 @@ pub struct Link {
     is_protocol_1: bool,
     lifetimes: Lifetimes,
     inbox: Inbox,
+    assembly: chunks::Assembly,
     /// Plaintext frames. `transmit` encrypts them in as few TLS records as possible.
     outbox: Vec<u8>,
     /// Bytes to send without TLS: the answer to a peer that speaks plaintext.
@@ -110,6 +112,7 @@ impl Link {
             is_protocol_1: false,
             lifetimes: Lifetimes::AS_ASKED,
             inbox: Inbox::default(),
+            assembly: chunks::Assembly::default(),
             outbox: Vec::new(),
             bare: &[],
             handshake_bytes: 0,
@@ -133,7 +136,13 @@ impl Link {
         let error = match &self.stage {
             Stage::Failed(error) => error.clone(),
             Stage::Handshake | Stage::AwaitHello => LinkError::ClosedEarly,
-            Stage::Ready if self.peer_closed && self.inbox.is_between_frames() => return Ok(()),
+            Stage::Ready
+                if self.peer_closed
+                    && self.inbox.is_between_frames()
+                    && self.assembly.is_empty() =>
+            {
+                return Ok(());
+            }
             Stage::Ready => LinkError::BrokenOff,
         };
         self.fail(error.clone());
@@ -257,6 +266,12 @@ impl Link {
         self.peer_closed
     }
 
+    /// Whether a part of a long frame has arrived.
+    #[must_use]
+    pub const fn has_chunks(&self) -> bool {
+        !self.assembly.is_empty()
+    }
+
     /// Bytes of plaintext received but not yet polled. Above its own limit the caller stops
     /// reading.
     #[must_use]
@@ -330,6 +345,8 @@ impl Link {
         // Without a buffer limit writing to memory cannot fail.
         let _ = if self.is_protocol_1 {
             writer.write_all(&protocol_1::downgrade(&self.config.hello.params, frames))
+        } else if chunks::is_long(frames.len()) {
+            write_chunked(&mut writer, frames)
         } else {
             pieces::write_all(&mut writer, frames)
         };
@@ -377,6 +394,21 @@ enum Stage {
     AwaitHello,
     Ready,
     Failed(LinkError),
+}
+
+/// Writes each long frame in chunks, and all other bytes as they are.
+#[cold]
+fn write_chunked(writer: &mut impl Write, mut frames: &[u8]) -> std::io::Result<()> {
+    while let Ok(Some(Frame { mut bytes, .. })) = Frame::split(frames) {
+        frames = frames.get(bytes.len()..).unwrap_or_default();
+        if chunks::is_long(bytes.len()) {
+            while let Some(chunk) = chunks::take(&mut bytes) {
+                pieces::write_all(writer, &chunk)?;
+            }
+        }
+        pieces::write_all(writer, bytes)?;
+    }
+    pieces::write_all(writer, frames)
 }
 
 fn server_name(name: &NodeName) -> Result<ServerName<'static>, LinkError> {

@@ -31,6 +31,12 @@ pub const COMMAND_BYTES_MAX: usize = 2047 * 1024;
 /// Most words of a command. This bounds the time for reading it.
 pub const WORDS_MAX: usize = 32 * 1024;
 
+/// The same as [`COMMAND_BYTES_MAX`] for [`parse_long`].
+pub const LONG_COMMAND_BYTES_MAX: usize = (128 << 20) - 1024;
+
+/// The same as [`WORDS_MAX`] for [`parse_long`].
+pub const LONG_WORDS_MAX: usize = 1 << 20;
+
 /// Longest inline command in bytes.
 pub const LINE_BYTES_MAX: usize = 64 * 1024;
 
@@ -136,17 +142,31 @@ impl Words {
 pub fn parse(bytes: &[u8], words: &mut Words) -> Parse {
     match short_array(bytes, words) {
         Some(consumed) => Parse::Command { consumed },
-        None => parse_any(bytes, words),
+        None => parse_any(
+            bytes,
+            words,
+            [WORDS_MAX, COMMAND_BYTES_MAX, COMMAND_BYTES_MAX],
+        ),
     }
+}
+
+/// Like [`parse`], with the limits for a client that has logged in. No word may be longer than
+/// `word_max` bytes.
+pub fn parse_long(bytes: &[u8], words: &mut Words, word_max: usize) -> Parse {
+    parse_any(
+        bytes,
+        words,
+        [LONG_WORDS_MAX, LONG_COMMAND_BYTES_MAX, word_max],
+    )
 }
 
 /// Reads a command of any form, also an incomplete one.
 #[inline(never)]
-fn parse_any(bytes: &[u8], words: &mut Words) -> Parse {
+fn parse_any(bytes: &[u8], words: &mut Words, limits: [usize; 3]) -> Parse {
     words.places.clear();
     let read = match bytes.first() {
         None => return Parse::NeedMore { bytes: 1 },
-        Some(b'*') => array(bytes, words),
+        Some(b'*') => array(bytes, words, limits),
         Some(_) => line(bytes, words),
     };
     match read {
@@ -206,12 +226,16 @@ fn short_number(bytes: &[u8], at: usize, mark: u8) -> Option<(usize, usize)> {
 }
 
 /// Reads an array of words.
-fn array(bytes: &[u8], words: &mut Words) -> Result<Length, Violation> {
+fn array(
+    bytes: &[u8],
+    words: &mut Words,
+    [words_max, bytes_max, word_max]: [usize; 3],
+) -> Result<Length, Violation> {
     let one_more = bytes.len().saturating_add(1);
     let Some((count, mut at)) = number(bytes, 1, Violation::Count)? else {
         return Ok(Length::AtLeast(one_more));
     };
-    if count > WORDS_MAX {
+    if count > words_max {
         return Err(Violation::TooMany);
     }
     for left in (1..=count).rev() {
@@ -229,7 +253,7 @@ fn array(bytes: &[u8], words: &mut Words) -> Result<Length, Violation> {
             return Ok(least(at, left));
         };
         let end = start.saturating_add(length);
-        if end > COMMAND_BYTES_MAX {
+        if end > bytes_max || length > word_max {
             return Err(Violation::TooLong);
         }
         at = end.saturating_add(END.len());
@@ -389,7 +413,7 @@ mod tests {
             for at in (0..good.len()).filter(|at| good[*at] != b'x') {
                 let mut bytes = good.clone();
                 bytes[at] = wrong;
-                prop_assert_eq!(parse(&bytes, &mut fast), parse_any(&bytes, &mut general));
+                prop_assert_eq!(parse(&bytes, &mut fast), parse_any(&bytes, &mut general, [WORDS_MAX, COMMAND_BYTES_MAX, COMMAND_BYTES_MAX]));
                 prop_assert_eq!(&fast.places, &general.places);
             }
         }

@@ -6,7 +6,7 @@
 mod ring;
 
 use crate::label::Kind;
-use crate::limits::PROGRAM_BYTES_MAX;
+use crate::limits::LONG_PROGRAM_BYTES_MAX;
 use crate::message::Edit;
 use crate::message::stream::Evict;
 use rkyv::Portable;
@@ -23,7 +23,8 @@ use crate::copy_rules::{CopyRules, ZONE_BYTES_MAX, Zone};
 use crate::id::Id;
 use crate::key::Key;
 use crate::limits::{
-    PATTERN_BYTES_MAX, PEERS_IN_MESSAGE_MAX, REASON_BYTES_MAX, RING_NAME_BYTES_MAX, VALUE_BYTES_MAX,
+    LONG_VALUE_BYTES_MAX, PATTERN_BYTES_MAX, PEERS_IN_MESSAGE_MAX, REASON_BYTES_MAX,
+    RING_NAME_BYTES_MAX,
 };
 use crate::message::health::{ClockReading, Doubt};
 use crate::message::level::LevelReport;
@@ -451,7 +452,7 @@ fn answer(answer: Result<Answer<&[u8]>, DecodeError>) -> Decoded<'_> {
 
 fn bounded_program(bytes: &[u8]) -> Result<&[u8], DecodeError> {
     match bytes.len() {
-        0..=PROGRAM_BYTES_MAX => Ok(bytes),
+        0..=LONG_PROGRAM_BYTES_MAX => Ok(bytes),
         got => Err(DecodeError::ValueLength { got }),
     }
 }
@@ -459,7 +460,7 @@ fn bounded_program(bytes: &[u8]) -> Result<&[u8], DecodeError> {
 #[inline]
 fn bounded_value(value: &[u8]) -> Result<&[u8], DecodeError> {
     match value.len() {
-        0..=VALUE_BYTES_MAX => Ok(value),
+        0..=LONG_VALUE_BYTES_MAX => Ok(value),
         got => Err(DecodeError::ValueLength { got }),
     }
 }

@@ -5,7 +5,7 @@
 
 use std::mem::MaybeUninit;
 
-use crate::limits::PROGRAM_BYTES_MAX;
+use crate::limits::LONG_PROGRAM_BYTES_MAX;
 use rkyv::Serialize;
 use rkyv::api::low::{LowSerializer, to_bytes_in_with_alloc};
 use rkyv::rancor::Failure;
@@ -15,7 +15,8 @@ use super::code::Code;
 use super::{copies, kind, labelled, scan, stream};
 use crate::frame::{HEADER_BYTES, Header};
 use crate::limits::{
-    FRAME_BODY_BYTES_MAX, PEERS_IN_MESSAGE_MAX, REASON_BYTES_MAX, SUCCESSORS_MAX, VALUE_BYTES_MAX,
+    LONG_FRAME_BODY_BYTES_MAX, LONG_VALUE_BYTES_MAX, PEERS_IN_MESSAGE_MAX, REASON_BYTES_MAX,
+    SUCCESSORS_MAX,
 };
 use crate::message::health::Doubt;
 use crate::message::{
@@ -56,7 +57,10 @@ pub(super) fn end_frame(out: &mut [u8], start: usize) {
     let (header, body) = frame
         .and_then(<[u8]>::split_first_chunk_mut::<HEADER_BYTES>)
         .expect("the header has just been written");
-    assert!(body.len() <= FRAME_BODY_BYTES_MAX, "a body above its limit");
+    assert!(
+        body.len() <= LONG_FRAME_BODY_BYTES_MAX,
+        "a body above its limit"
+    );
     let body_len = u32::try_from(body.len()).unwrap_or(u32::MAX);
     header[4..8].copy_from_slice(&body_len.to_le_bytes());
 }
@@ -189,7 +193,10 @@ fn append_request(out: &mut Vec<u8>, request: &Request<&[u8]>) {
             write,
             value,
         } => {
-            assert!(value.len() <= VALUE_BYTES_MAX, "a value above its limit");
+            assert!(
+                value.len() <= LONG_VALUE_BYTES_MAX,
+                "a value above its limit"
+            );
             let put = wire::Put {
                 key,
                 ttl_s,
@@ -204,7 +211,7 @@ fn append_request(out: &mut Vec<u8>, request: &Request<&[u8]>) {
 fn append_change(out: &mut Vec<u8>, key: [u8; 32], change: &Change<&[u8]>) {
     let operand = change.operand;
     assert!(
-        operand.len() <= PROGRAM_BYTES_MAX,
+        operand.len() <= LONG_PROGRAM_BYTES_MAX,
         "a value above its limit"
     );
     let change = wire::Change {
@@ -228,7 +235,10 @@ fn append_change(out: &mut Vec<u8>, key: [u8; 32], change: &Change<&[u8]>) {
 
 fn append_changed(out: &mut Vec<u8>, changed: &Changed<&[u8]>) {
     let value = changed.value.unwrap_or_default();
-    assert!(value.len() <= PROGRAM_BYTES_MAX, "a value above its limit");
+    assert!(
+        value.len() <= LONG_PROGRAM_BYTES_MAX,
+        "a value above its limit"
+    );
     let changed = wire::Changed {
         is_applied: u8::from(changed.is_applied),
         stamp: changed.version.stamp,
@@ -268,7 +278,7 @@ fn append_answer(out: &mut Vec<u8>, answer: &Answer<&[u8]>) {
 
 fn append_value(out: &mut Vec<u8>, value: &Value<&[u8]>) {
     assert!(
-        value.value.len() <= VALUE_BYTES_MAX,
+        value.value.len() <= LONG_VALUE_BYTES_MAX,
         "a value above its limit"
     );
     let value = wire::Value {

@@ -5,7 +5,7 @@ use thiserror::Error;
 
 use super::kind;
 use crate::id::Id;
-use crate::limits::VALUE_BYTES_MAX;
+use crate::limits::LONG_VALUE_BYTES_MAX;
 use crate::peer::{NameError, NodeName};
 
 /// The reason why the body of a frame is not a valid message.
@@ -34,7 +34,7 @@ pub enum DecodeError {
         got: u8,
     },
     /// A value that is too long.
-    #[error("the peer sent a value of {got} bytes; a value has at most {VALUE_BYTES_MAX}")]
+    #[error("the peer sent a value of {got} bytes; a value has at most {LONG_VALUE_BYTES_MAX}")]
     ValueLength {
         /// Its length.
         got: usize,

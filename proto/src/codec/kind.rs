@@ -39,6 +39,9 @@
 //! Only for peers that take batches:
 //! 116  Batch
 //!
+//! Only for peers that know format 5:
+//! 117  DeltaLevel     118  Chunk
+//!
 //! Only with `routing = kademlia`:
 //! 100  FindNode       101  Nodes
 //! ```
@@ -182,6 +185,10 @@ pub const CONFIRMED: u8 = 114;
 pub const RANK_LEVEL: u8 = 115;
 /// Requests on keys or their answers, which [`super::batch::frames`] reads.
 pub const BATCH: u8 = 116;
+/// The delta level of a ring. It has the body of [`RANK_LEVEL`].
+pub const DELTA_LEVEL: u8 = 117;
+/// A part of a long frame. Only the link sees it.
+pub const CHUNK: u8 = 118;
 
 /// The kind of a message.
 #[inline]
@@ -319,6 +326,8 @@ pub const fn name(kind: u8) -> &'static str {
         SUMMARY => "Summary",
         LEVEL => "Level",
         RANK_LEVEL => "RankLevel",
+        DELTA_LEVEL => "DeltaLevel",
+        CHUNK => "Chunk",
         BATCH => "Batch",
         SCAN => "Scan",
         PAGE => "Page",

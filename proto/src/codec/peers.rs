@@ -62,7 +62,7 @@ pub fn encode_tunnel(request: RequestId, tunnel: &Tunnel<'_>) -> Vec<u8> {
 pub fn decode_tunnel(body: &[u8]) -> Result<Tunnel<'_>, DecodeError> {
     Ok(match read(body) {
         Some((0, name, [])) => Tunnel::Open(NodeName::parse(name)?),
-        Some((1, "", frames)) if frames.len() <= TUNNEL_BYTES_MAX => Tunnel::Frames(frames),
+        Some((1, "", frames)) if frames.len() <= LONG_TUNNEL_BYTES_MAX => Tunnel::Frames(frames),
         Some((2, name, frames)) => Tunnel::From(NodeName::parse(name)?, frames),
         Some((3, "", [])) => Tunnel::Closed,
         _ => return Err(malformed(kind::TUNNEL, body)),
@@ -72,6 +72,10 @@ pub fn decode_tunnel(body: &[u8]) -> Result<Tunnel<'_>, DecodeError> {
 /// The most bytes of frames in one message of a tunnel.
 pub const TUNNEL_BYTES_MAX: usize =
     crate::limits::FRAME_BODY_BYTES_MAX - crate::limits::NODE_NAME_BYTES_MAX - 3;
+
+/// The same in any ring, for a single frame.
+const LONG_TUNNEL_BYTES_MAX: usize =
+    TUNNEL_BYTES_MAX + crate::limits::LONG_VALUE_BYTES_MAX - crate::limits::VALUE_BYTES_MAX;
 
 type Parts<'a> = (u8, &'a str, &'a [u8]);
 

@@ -1,5 +1,5 @@
-//! Encodes and decodes the rank level of a ring. Request and answer have the body of `Level`,
-//! without hosts.
+//! Encodes and decodes the rank level and the delta level of a ring. Request and answer have the
+//! body of `Level`, without hosts.
 
 use rkyv::api::low::access;
 use rkyv::rancor::Failure;
@@ -15,8 +15,14 @@ use crate::wire;
 /// The whole frame that tells a rank level.
 #[must_use]
 pub fn encode_rank_level(request: RequestId, level: Level) -> Vec<u8> {
+    encode_level(kind::RANK_LEVEL, request, level)
+}
+
+/// The same for the kind `RankLevel` or `DeltaLevel`.
+#[must_use]
+pub fn encode_level(kind: u8, request: RequestId, level: Level) -> Vec<u8> {
     let header = Header {
-        kind: kind::RANK_LEVEL,
+        kind,
         flags: 0,
         request,
         body_len: 0,
@@ -29,7 +35,7 @@ pub fn encode_rank_level(request: RequestId, level: Level) -> Vec<u8> {
     frame
 }
 
-/// Reads the body of a frame of the kind `RankLevel`.
+/// Reads the body of a frame of the kind `RankLevel` or `DeltaLevel`.
 pub fn decode_rank_level(body: &[u8]) -> Result<Level, DecodeError> {
     let told = access::<wire::ArchivedLevel<'_>, Failure>(body).ok();
     told.and_then(|it| Level::from_byte(it.level))

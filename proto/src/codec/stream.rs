@@ -19,7 +19,7 @@ use super::encode::append;
 use super::group::{mandate, read_mandate};
 use super::{kind, labelled};
 use crate::frame::{HEADER_BYTES, Header};
-use crate::limits::{FRAME_BODY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::limits::{LONG_FRAME_BODY_BYTES_MAX, LONG_VALUE_BYTES_MAX};
 use crate::message::RequestId;
 use crate::message::stream::{Append, Span, Streamed};
 use crate::rank::Rank;
@@ -94,7 +94,10 @@ impl AppendFrame {
     pub fn finish(mut self, request: RequestId) -> Vec<u8> {
         append(&mut self.bytes, &span(self.span));
         let (header, body) = self.bytes.split_at_mut(HEADER_BYTES);
-        assert!(body.len() <= FRAME_BODY_BYTES_MAX, "a body above its limit");
+        assert!(
+            body.len() <= LONG_FRAME_BODY_BYTES_MAX,
+            "a body above its limit"
+        );
         header.copy_from_slice(
             &Header {
                 kind: if self.is_ranked {
@@ -228,7 +231,7 @@ fn read_record<'a>(rest: &mut &'a [u8]) -> Option<Streamed<'a>> {
         TOMBSTONE if !head.has_label => None,
         bytes => Some(
             rest.split_off(..bytes as usize)
-                .filter(|it| it.len() <= VALUE_BYTES_MAX)?,
+                .filter(|it| it.len() <= LONG_VALUE_BYTES_MAX)?,
         ),
     };
     Some(Streamed {

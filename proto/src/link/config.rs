@@ -7,6 +7,7 @@ use crate::copy_rules::CopyRules;
 use crate::frame::PROTOCOL_VERSION;
 use crate::identity::{self, IdentityError};
 use crate::limits::VALUE_BYTES_MAX;
+use crate::message::level::FEATURE_FORMAT_5;
 use crate::message::{Hello, Role};
 use crate::peer::RingParams;
 use crate::tls::{Expiry, LinkPems, TlsSetup, Trust};
@@ -52,7 +53,7 @@ impl LinkConfig {
                 value_max: VALUE_BYTES_MAX as u32,
             },
             copies: CopyRules::default(),
-            features: 0,
+            features: FEATURE_FORMAT_5,
         };
         as_configured("role", role_name(hello.role), role_name(Role::Client))?;
         Self::new(pems, hello)

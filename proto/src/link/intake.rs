@@ -7,7 +7,9 @@ use std::io::BufRead;
 use super::{Link, LinkError, PeerIdentity, Side, Stage, hello};
 use crate::codec::{self, kind, protocol_1};
 use crate::frame::{FrameError, Header};
-use crate::limits::{HANDSHAKE_BYTES_MAX, HELLO_BYTES_MAX};
+use crate::limits::{
+    FRAME_BODY_BYTES_MAX, HANDSHAKE_BYTES_MAX, HELLO_BYTES_MAX, frame_body_bytes_max,
+};
 use crate::message::{Hello, Message, Refuse, Role};
 
 impl Link {
@@ -89,10 +91,14 @@ impl Link {
     /// Checks the header of each frame as soon as it arrives. Hello and Refuse are handled here.
     fn take_frames(&mut self) -> Result<(), LinkError> {
         while let Some(header) = self.next_header()? {
-            self.check_kind(&header)?;
+            self.check_wire(&header)?;
             let Some(frame) = self.inbox.next_frame(header) else {
                 return Ok(());
             };
+            if header.kind == kind::CHUNK {
+                self.take_chunk(header)?;
+                continue;
+            }
             if !matches!(header.kind, kind::HELLO | kind::REFUSE) {
                 self.inbox.pass(header);
                 continue;
@@ -108,6 +114,40 @@ impl Link {
             }
         }
         Ok(())
+    }
+
+    /// Replaces a chunk that has arrived by the frame that it completes, if any.
+    #[cold]
+    fn take_chunk(&mut self, header: Header) -> Result<(), LinkError> {
+        let ring = match (&self.peer, self.config.hello.role) {
+            (Some((_, node)), Role::Client) => &node.params,
+            _ => &self.config.hello.params,
+        };
+        let max = frame_body_bytes_max(ring.value_max as usize);
+        let chunk = self.inbox.next_frame(header);
+        let whole = chunk.map(|it| self.assembly.add(&it, max)).transpose()?;
+        let whole = whole.flatten().unwrap_or_default();
+        let inner = Header::parse(&whole)?;
+        self.inbox.replace(header, whole);
+        let Some(inner) = inner else { return Ok(()) };
+        if matches!(inner.kind, kind::HELLO | kind::REFUSE | kind::CHUNK) {
+            return Err(LinkError::Unexpected { kind: inner.kind });
+        }
+        self.check_kind(&inner)?;
+        self.inbox.pass(inner);
+        Ok(())
+    }
+
+    /// Checks a frame that has not come in chunks. The body need not have arrived.
+    fn check_wire(&self, header: &Header) -> Result<(), LinkError> {
+        if header.body_len as usize > FRAME_BODY_BYTES_MAX {
+            let (got, max) = (header.body_len, FRAME_BODY_BYTES_MAX);
+            return Err(LinkError::Frame(FrameError::TooLong { got, max }));
+        }
+        if header.kind == kind::CHUNK && self.peer.is_some() && !self.is_protocol_1 {
+            return Ok(());
+        }
+        self.check_kind(header)
     }
 
     /// The header of the next frame that is not checked yet, in today's protocol.
@@ -139,7 +179,7 @@ impl Link {
         let Some(header) = self.inbox.next_header(protocol_1::VERSION)? else {
             return Ok(None);
         };
-        self.check_kind(&header)?;
+        self.check_wire(&header)?;
         let Some(frame) = self.inbox.next_frame(header) else {
             return Ok(None);
         };

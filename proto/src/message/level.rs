@@ -5,6 +5,9 @@
 //!
 //! A ring with `minority = refuse` has a second level, the *rank level*. It has the same steps for
 //! format 4, whose copies have ranks. There, an old node is one that knows only format 3.
+//!
+//! Every ring with an authority has a third one, the *delta level*, for format 5: deltas, sets, sorted
+//! sets, flush marks and the databases from 16 on.
 
 use crate::peer::NodeName;
 
@@ -20,6 +23,9 @@ pub const FEATURE_FORMAT_4: u64 = 1 << 18;
 
 /// The bit of a node that confirms its reads with a majority in format 4. It is only for reports.
 pub const FEATURE_CONFIRMED_READS: u64 = 1 << 21;
+
+/// The bit of a node that knows format 5, and of a client that takes values above 1 MiB.
+pub const FEATURE_FORMAT_5: u64 = 1 << 22;
 
 /// The level of its ring, as a node knows it. It only ever rises.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]

@@ -49,7 +49,8 @@ pub struct Scan {
     pub count: u32,
     /// The pattern that names have to match.
     pub pattern: Vec<u8>,
-    /// The database.
+    /// The database in the lowest 5 bits. The others choose among the types of [`Kind::Hash`]: 0 a hash,
+    /// 1 a set, 2 a sorted set, 3 a list.
     pub database: u8,
     /// Only values of this type are listed.
     pub kind: Option<Kind>,
