@@ -149,6 +149,15 @@ impl Broker {
     #[inline(never)]
     fn tell_watchers(&mut self, key: &Key, now: Duration) {
         self.sweep(now);
+        if key.flushed_database().is_some() {
+            let flushed = self
+                .leases
+                .keys()
+                .filter(|it| it.slot() == key.slot() && key.flushes(it));
+            return Vec::from_iter(flushed.copied())
+                .iter()
+                .for_each(|it| self.tell_watchers(it, now));
+        }
         for (subscriber, lease) in self.leases.get(key).into_iter().flatten() {
             let topic = Topic::of_key(key);
             if lease.topics.0.contains_key(&topic) {

@@ -23,6 +23,7 @@ use crate::redis::lua::Stopwatch;
 use crate::store::Eviction;
 use proto::chord::{Ring, Router};
 use proto::copy_rules::Zone;
+use proto::key::{ALL_DATABASES, slot_of_database};
 use proto::message::FailureCode;
 
 use proto::id::Id;
@@ -81,6 +82,7 @@ pub struct Core {
     hold: Hold,
     levels: Levels,
     rank_levels: Levels,
+    delta_levels: Levels,
     /// The setting. The replica follows it only once it keeps marks, which is after the first links.
     needs_majority: bool,
     /// Whether the owner was told to keep ranks.
@@ -159,6 +161,7 @@ impl Core {
             hold: Hold::default(),
             levels: Levels::default(),
             rank_levels: Levels::stored_for_ranks(Level::Joining),
+            delta_levels: Levels::stored_for_deltas(Level::Joining),
             needs_majority: false,
             has_ranks: false,
             roster: None,
@@ -205,7 +208,7 @@ impl Core {
     /// Sets the level that an earlier process has stored. Call this before any input.
     pub fn restore_level(&mut self, level: Level) {
         self.levels = Levels::stored(level);
-        formats::switch_ranks(self);
+        formats::switch_formats(self);
         self.gateway.handle_level(level);
         self.owner.handle_level(level, self.now);
     }
@@ -213,7 +216,35 @@ impl Core {
     /// The same for the rank level, which the shell stores at each `Output::Level`.
     pub fn restore_rank_level(&mut self, level: Level) {
         self.rank_levels = Levels::stored_for_ranks(level);
-        formats::switch_ranks(self);
+        formats::switch_formats(self);
+    }
+
+    /// The same for the delta level.
+    pub fn restore_delta_level(&mut self, level: Level) {
+        self.delta_levels = Levels::stored_for_deltas(level);
+        formats::switch_formats(self);
+    }
+
+    /// The delta levels of this node and its peers, unless the ring is open.
+    #[must_use]
+    pub fn delta_levels(&self) -> Option<&Levels> {
+        (!self.levels.is_open).then_some(&self.delta_levels)
+    }
+
+    /// The newest format that the ring writes.
+    #[must_use]
+    pub fn format(&self) -> u8 {
+        match self.has_format_5() {
+            true => 5,
+            false => 2 + u8::from(self.levels.own().writes_format_3()) + u8::from(self.has_ranks),
+        }
+    }
+
+    /// Whether the ring writes format 5: deltas, sets, flush marks and the databases from 16 on.
+    #[inline]
+    #[must_use]
+    pub const fn has_format_5(&self) -> bool {
+        self.delta_levels.own().writes_format_3() && self.levels.own().writes_format_3()
     }
 
     /// The levels of this node and its peers.
@@ -376,8 +407,30 @@ impl Core {
         } else {
             self.config.slots.iter().copied().collect()
         };
+        let slots = match slot_of_database(request.database % ALL_DATABASES) {
+            Some(slot) => slots.iter().filter(|it| *it == slot).collect(),
+            None => slots,
+        };
         self.scans
             .handle_request(ticket, request, slots, self.config.request_deadline, now);
+    }
+
+    /// A part of a long frame has arrived from a peer, on a link that this core `has_dialled` or not.
+    #[cold]
+    pub fn handle_chunk(&mut self, name: &NodeName, has_dialled: bool, now: Now) {
+        self.now = now;
+        if has_dialled {
+            self.peers.handle_answer(name, false, now.mono);
+        } else {
+            self.peers.handle_requests(name);
+        }
+        paths::drain(self);
+    }
+
+    /// The slots for which the ring names this node.
+    #[must_use]
+    pub fn own_slots(&self) -> proto::slot::SlotSet {
+        self.view.own_slots()
     }
 
     /// The link to a peer broke, if it `was_up`, or could not be made: requests to the peer are not
@@ -554,7 +607,7 @@ impl Core {
         self.needs_majority = rules.needs_majority;
         self.gateway.set_sends_once(rules.needs_majority);
         self.owner.set_doubt_rules(rules);
-        formats::switch_ranks(self);
+        formats::switch_formats(self);
     }
 
     /// Lets commands that can only read skip the confirmation by a majority.
@@ -892,6 +945,7 @@ impl Core {
             .gateway
             .accept(terms.asker, request)
             .and_then(|()| dispatch::check_level(self.levels.own(), request))
+            .and_then(|()| dispatch::check_format_5(self.delta_levels(), request))
         {
             self.outbox.answer(terms.asker, Answer::Failed(failed));
             return Taker::Elsewhere;

@@ -2,7 +2,10 @@
 //! back to its sender. The rules depend on both the gateway and the owner. The core carries out the
 //! result.
 
+use crate::levels::Levels;
 use crate::redis::outcome::invalid;
+use crate::redis::table::NEEDS_FORMAT_5;
+use proto::key::DATABASES;
 use proto::message::level::Level;
 use proto::message::{Action, Edit, Failed};
 use proto::message::{Answer, FailureCode, Message, Request};
@@ -137,6 +140,29 @@ pub(crate) fn check_level(level: Level, request: &Request<&[u8]>) -> Result<(), 
         Level::Compatible if is_new() => Err(invalid(
             "this needs format 3: run `chordite upgrade`".into(),
         )),
+        _ => Ok(()),
+    }
+}
+
+/// The same for a node of format 4. A flush mark can only be deleted.
+#[inline(always)]
+pub(crate) fn check_format_5(
+    levels: Option<&Levels>,
+    request: &Request<&[u8]>,
+) -> Result<(), Failed> {
+    let is_mark = request.key.flushed_database().is_some();
+    let is_new = is_mark
+        || request.key.database() >= DATABASES
+        || matches!(request.action, Action::Change(it) if it.edit == Edit::PutHash && !it.operand.starts_with(b"$"));
+    if !is_new {
+        return Ok(());
+    }
+    match (levels.map(Levels::own), request.action) {
+        (Some(Level::Joining), _) => Err(failure(FailureCode::NotMember)),
+        (None | Some(Level::Compatible), _) => Err(invalid(NEEDS_FORMAT_5.into())),
+        (_, Action::Put { .. } | Action::Change(_)) if is_mark && !request.is_call() => {
+            Err(invalid("this key is reserved for FLUSHDB".into()))
+        }
         _ => Ok(()),
     }
 }

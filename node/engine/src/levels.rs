@@ -1,7 +1,7 @@
 //! The level of the ring as one core knows it, and what it has heard of its peers' levels.
 //!
 //! A core tells its level on each link that it has dialled, and to all peers and cores when the
-//! level rises. A second instance holds the rank level, for format 4.
+//! level rises. Further instances hold the rank level for format 4, and the delta level for format 5.
 //!
 //! After any call that takes `&mut self`, call `Levels::poll_output` until it returns
 //! `None`, before any other output of the core.
@@ -9,7 +9,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use proto::limits::PEERS_IN_MESSAGE_MAX;
-use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, Level, LevelReport};
+use proto::message::level::{
+    FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level, LevelReport,
+};
 use proto::peer::NodeName;
 use thiserror::Error;
 
@@ -30,6 +32,7 @@ enum Format {
     #[default]
     Names = 3,
     Ranks = 4,
+    Deltas = 5,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -126,6 +129,14 @@ impl Levels {
         }
     }
 
+    /// The same for the delta level.
+    pub(crate) fn stored_for_deltas(own: Level) -> Self {
+        Self {
+            format: Format::Deltas,
+            ..Self::stored(own)
+        }
+    }
+
     /// Whether a peer must not get the messages of the format.
     #[must_use]
     pub fn is_old(&self, host: &NodeName) -> bool {
@@ -153,6 +164,7 @@ impl Levels {
         let feature = match self.format {
             Format::Names => FEATURE_FORMAT_3,
             Format::Ranks => FEATURE_FORMAT_4,
+            Format::Deltas => FEATURE_FORMAT_5,
         };
         let is_old = features & feature == 0;
         if is_old && (self.own.refuses_old() || self.is_open) {

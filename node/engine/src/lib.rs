@@ -21,6 +21,7 @@ mod outbox;
 pub mod output;
 pub mod owner;
 pub mod peers;
+mod recent;
 pub mod redis;
 pub mod replica;
 pub mod request;

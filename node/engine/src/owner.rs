@@ -36,6 +36,7 @@ use self::confirmations::Confirmations;
 use self::eviction::Evictor;
 use crate::broker::Broker;
 use crate::store::Eviction;
+use crate::store::delta::Delta;
 use crate::store::record::Record;
 use proto::id::Id;
 use proto::key::Key;
@@ -147,6 +148,8 @@ pub struct Owner {
     evictor: Evictor,
     /// Whether the ring can log floors.
     may_evict: bool,
+    /// Whether the ring takes deltas and the other records of format 5.
+    pub(crate) has_format_5: bool,
     /// A random number of this process.
     tie: u64,
 }
@@ -236,6 +239,7 @@ impl Owner {
             absences: Absences::default(),
             evictor: Evictor::default(),
             may_evict: false,
+            has_format_5: false,
             tie,
             config,
         }
@@ -671,9 +675,20 @@ impl Owner {
 
     #[inline(always)]
     fn note_write(&mut self, record: &Record<'_>, now: Now) {
-        self.counters.count_write(record.value.is_some());
+        if record.key.flushed_database().is_none() {
+            self.counters.count_write(record.value.is_some());
+        }
         self.absences.handle_write(&record.key, now.mono);
         self.broker.handle_write(&record.key, now.mono);
+        if let Some(delta) = Delta::of(record) {
+            self.shard.keep_draft(record, &delta);
+            if delta.keeps(delta.len) {
+                self.programs
+                    .indexes
+                    .recent
+                    .renew(&record.key, delta.base, record.version);
+            }
+        }
     }
 
     #[inline(always)]

@@ -38,6 +38,7 @@ mod mirror;
 mod outbox;
 mod output;
 mod placement;
+mod priming;
 mod prober;
 mod queries;
 mod reach;

@@ -9,7 +9,11 @@
 mod apply;
 mod in_flight;
 mod mirror;
+mod pending;
 mod standings;
+/// The same for the records that a flush has deleted.
+const PURGE_RECORDS_MAX: usize = 1024;
+
 #[cfg(test)]
 mod tests;
 
@@ -23,7 +27,8 @@ use thiserror::Error;
 
 pub use self::apply::restore;
 use self::in_flight::InFlight;
-pub(super) use self::in_flight::Last;
+use super::recent::Recent;
+
 pub(crate) use self::mirror::replace;
 use self::standings::Standings;
 use super::store::record::RecordRef;
@@ -51,6 +56,7 @@ pub struct Shard {
     store: Store,
     backing: Backing,
     in_flight: InFlight,
+    drafts: Recent<Vec<u8>>,
     standings: Standings,
     committed: Lsn,
     dropped: VecDeque<Dropped>,
@@ -170,6 +176,7 @@ impl Shard {
             store: Store::new(StoreLimits { memory_max }, config.seed),
             backing: Backing::Memory,
             in_flight: InFlight::new(),
+            drafts: Recent::default(),
             standings: Standings::default(),
             committed: Lsn(0),
             dropped: VecDeque::new(),
@@ -221,12 +228,6 @@ impl Shard {
         self.store.get_prepared(probe, key, now.wall_ms)
     }
 
-    /// The last write of a key that waits for the disk. A read has to wait for it.
-    #[inline]
-    pub(super) fn last_write(&self, probe: Probe, key: &Key) -> Option<Last> {
-        self.in_flight.last(probe.hash(), key)
-    }
-
     /// The first pass over many keys: see [`Store::prepare`].
     #[inline(always)]
     #[must_use]
@@ -265,6 +266,7 @@ impl Shard {
         };
         let swept = self.store.sweep(now, budget, sought, is_in_use, on_expired);
         self.counters.expired += swept.expired;
+        self.store.purge(PURGE_RECORDS_MAX);
         if let Backing::Open(log) = &mut self.backing {
             log.handle_timeout(now);
             self.settle_log(now);
@@ -277,7 +279,10 @@ impl Shard {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
         let sweep = self.store.next_sweep_s().map(Duration::from_secs);
-        let sweep = sweep.filter(|_| !self.keeps_expired);
+        let sweep = match self.store.is_purging() {
+            true => Some(Duration::ZERO),
+            false => sweep.filter(|_| !self.keeps_expired),
+        };
         let log = match &self.backing {
             Backing::Open(_) if self.standings.are_due() => Some(Duration::ZERO),
             Backing::Open(log) => log.poll_timeout(),

@@ -4,8 +4,10 @@
 //! wheels find those that have expired, and lists connect the records of each slot. `filing` keeps
 //! the four consistent. A record that does not fit is refused and changes nothing.
 
+pub(crate) mod delta;
 mod digest;
 mod filing;
+mod flushes;
 mod index;
 mod leaves;
 mod lists;
@@ -17,6 +19,7 @@ mod policy;
 mod prefetch;
 mod promise;
 pub mod record;
+mod replay;
 mod size_class;
 mod slab;
 mod slots;
@@ -37,6 +40,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 pub use self::digest::digest_of;
 pub(crate) use self::filing::Place;
 use self::filing::due_s;
+use self::flushes::Flushes;
 use self::index::Index;
 pub use self::leaves::KeyRange;
 pub(crate) use self::origin::{Origin, Segments};
@@ -46,6 +50,8 @@ pub use self::prefetch::prefetch;
 pub(crate) use self::prefetch::{prefetch_start, prefetch_whole};
 pub(crate) use self::promise::{Before, Promise};
 use self::record::{Record, RecordRef, is_forgotten, later};
+use self::replay::Replay;
+pub(crate) use self::replay::restore_keeping;
 pub(crate) use self::slab::SlabCursor;
 use self::slab::{Handle, Slab};
 use self::slots::{LIST_RECORDS_MAX, Slots};
@@ -97,6 +103,11 @@ pub struct Store {
     dropped_stamps: Vec<u64>,
     /// Only a cache with a volatile policy has them. They do not count towards the cap.
     pins: Option<Box<Pins>>,
+    flushes: Option<Box<Flushes>>,
+    /// Whether some records are hidden by a flush.
+    is_purging: bool,
+    /// Only a store that is being read from a log has this.
+    replay: Option<Box<Replay>>,
     /// Bytes of all keys and values.
     payload_bytes: u64,
     /// Entries of the index that are reserved for writes in flight.
@@ -241,10 +252,13 @@ impl Store {
             wheel: Wheel::new(),
             graves: Wheel::new(),
             slots: Slots::new(LIST_RECORDS_MAX),
-            tallies: vec![Vec::new(); usize::from(proto::key::DATABASES)],
+            tallies: vec![Vec::new(); usize::from(proto::key::ALL_DATABASES)],
             dropped_stamp: 0,
             dropped_stamps: Vec::new(),
             pins: None,
+            flushes: None,
+            is_purging: false,
+            replay: None,
             seed,
             memory_max: limits.memory_max,
             values: 0,
@@ -337,7 +351,8 @@ impl Store {
     #[must_use]
     pub fn get_prepared(&self, probe: Probe, key: &Key, wall_ms: u64) -> Option<RecordRef<'_>> {
         let handle = self.place(probe, key).handle?;
-        self.slab.slot(handle).shown(wall_ms)
+        let found = self.slab.slot(handle).shown(wall_ms);
+        found.filter(|it| !self.is_hidden(key, it.version.stamp))
     }
 
     /// Stores `record`, a value or a tombstone, unless the key has the same version or a newer one.
@@ -362,7 +377,7 @@ impl Store {
             return Ok(self.bury(record, origin, now));
         }
         let place = self.place(probe, &record.key);
-        if self.has_newer(&place, record, now) {
+        if self.has_newer(&place, record, now) || self.lacks_base(&place, record) {
             return Ok(PutOutcome::Stale);
         }
         self.put_newest(place, record, origin, now)
@@ -421,9 +436,15 @@ impl Store {
     ) {
         for _ in 0..count {
             let handle = self.slots.first(slot).expect("the slot has more records");
-            visit(&self.slab.slot(handle).record());
+            let record = self.slab.slot(handle).record();
+            if self.shows(&record) {
+                visit(&record);
+            }
             let hash = self.hash(self.slab.slot(handle).key());
             self.unfile(hash, handle);
+        }
+        if !self.has_records(slot) {
+            self.lift_flushes(slot);
         }
     }
 
@@ -484,7 +505,7 @@ impl Store {
                 continue;
             }
             self.remove_unlinked(probe.hash, handle);
-            if !is_tombstone {
+            if !is_tombstone && !self.is_flushed(&key, version.stamp) {
                 expired += 1;
                 on_expired(&key);
             }
@@ -511,7 +532,7 @@ impl Store {
     ) -> Option<ScanCursor> {
         let next = self.index.scan(cursor.next_hash, |handle| {
             let record = self.slab.slot(Handle(handle)).record();
-            if !is_forgotten(record.end_ms, wall_ms) {
+            if !is_forgotten(record.end_ms, wall_ms) && self.shows(&record) {
                 visit(&record);
             }
         });
@@ -527,9 +548,9 @@ impl Store {
         segments: Segments,
         looks: &mut u64,
     ) -> Option<(Handle, Record<'_>)> {
-        let handle = self
-            .slab
-            .seek(cursor, looks, |slot| segments.contains(slot.segment()))?;
+        let handle = self.slab.seek(cursor, looks, |slot| {
+            segments.contains(slot.segment()) && (!self.is_purging || self.shows(&slot.record()))
+        })?;
         Some((handle, self.slab.slot(handle).record()))
     }
 
@@ -543,13 +564,13 @@ impl Store {
     #[must_use]
     pub fn record(&self, key: &Key) -> Option<Record<'_>> {
         let handle = self.find(self.hash(key.as_bytes()), key)?;
-        Some(self.slab.slot(handle).record())
+        Some(self.slab.slot(handle).record()).filter(|it| self.shows(it))
     }
 
     /// The values of a slot, including expired ones that are not removed yet.
     #[must_use]
     pub fn tally(&self, slot: Slot) -> Tally {
-        (0..proto::key::DATABASES)
+        (0..proto::key::ALL_DATABASES)
             .map(|database| self.tally_in(database, slot))
             .sum()
     }
@@ -561,7 +582,11 @@ impl Store {
             .tallies
             .get(usize::from(database))
             .and_then(|it| it.get(usize::from(slot.number())));
-        let [values, expiring] = found.copied().unwrap_or_default();
+        let (all, hidden) = (
+            found.copied().unwrap_or_default(),
+            self.hidden_tally(database, slot),
+        );
+        let [values, expiring] = [0, 1].map(|at| all[at].saturating_sub(hidden[at]));
         Tally { values, expiring }
     }
 
@@ -577,7 +602,7 @@ impl Store {
             .within(&self.slab, slot, (None, None))
             .for_each(|handle| {
                 let record = self.slab.slot(handle).record();
-                if !is_forgotten(record.end_ms, wall_ms) {
+                if !is_forgotten(record.end_ms, wall_ms) && self.shows(&record) {
                     visit(&record);
                 }
             });
@@ -593,7 +618,10 @@ impl Store {
     ) -> Option<Key> {
         let last = self.slots.step(slot, after);
         let handles = self.slots.within(&self.slab, slot, (after, last));
-        handles.for_each(|handle| visit(&self.slab.slot(handle).record()));
+        let records = handles.map(|handle| self.slab.slot(handle).record());
+        records
+            .filter(|it| self.shows(it))
+            .for_each(|it| visit(&it));
         last
     }
 
@@ -605,9 +633,14 @@ impl Store {
 
     /// The sum of [`digest_of`] over the records of a range that have not ended at `at_ms`. If it
     /// takes a long walk to find the ended ones, they all stay in the sum.
+    /// While a slot has hidden records, its digests are equal to those of no other store.
     #[must_use]
     pub fn digest(&self, slot: Slot, range: KeyRange, at_ms: u64) -> u64 {
-        self.slots.digest(&self.slab, slot, range, at_ms)
+        let digest = self.slots.digest(&self.slab, slot, range, at_ms);
+        match self.has_hidden(slot) {
+            true => xxh3_64_with_seed(&digest.to_le_bytes(), self.seed),
+            false => digest,
+        }
     }
 
     /// The number of values and tombstones in a slot.
@@ -674,6 +707,11 @@ impl Store {
     #[must_use]
     pub fn memory_max(&self) -> u64 {
         self.memory_max
+    }
+
+    /// The secret seed for hashes of clients' bytes.
+    pub(crate) const fn seed(&self) -> u64 {
+        self.seed
     }
 
     /// Sets the memory cap. It removes no records.

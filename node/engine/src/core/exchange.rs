@@ -219,7 +219,10 @@ impl Core {
                     let refused = Message::CopiesReply(Reply::Failed);
                     self.outbox.reply(*reply, &refused);
                 }
-                matches!(header.kind, kind::LEVEL | kind::RANK_LEVEL | kind::PROBES)
+                matches!(
+                    header.kind,
+                    kind::LEVEL | kind::RANK_LEVEL | kind::DELTA_LEVEL | kind::PROBES
+                )
             }
             Mail::Reply { frames, .. } => codec::frames(frames)
                 .flatten()

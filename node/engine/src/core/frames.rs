@@ -132,7 +132,7 @@ impl Core {
                 kind::APPEND | kind::RANKED_APPEND | kind::PROBES | kind::TUNNEL
             );
             let is_too_new = kind::needs_format_3(kind) && self.levels.is_old(peer)
-                || kind == kind::RANK_LEVEL && self.rank_levels.is_old(peer)
+                || formats::later(self, kind).is_some_and(|it| it.is_old(peer))
                 || matches!(kind, kind::RUMOUR | kind::SLOTS) && !self.peers.is_linked(peer);
             if is_over || is_too_new {
                 continue;
@@ -289,7 +289,9 @@ impl Core {
                 kind::CONFIRMED => copies::take_confirmed(self, from, frame.body),
                 kind::SLOTS => copies::take_slot_answers(self, from, frame.body),
                 kind::REPORT => self.take_report(from, frame.body),
-                kind::RANK_LEVEL => formats::take_rank_answer(self, from, frame.body),
+                kind @ (kind::RANK_LEVEL | kind::DELTA_LEVEL) => {
+                    formats::take_later_answer(self, from, kind, frame.body)
+                }
                 kind::RUMOUR | kind::TUNNEL => paths::take_answer(self, from, frame),
                 _ => Err(error.into()),
             },
@@ -389,8 +391,8 @@ impl Core {
             }
             Err(_) if header.kind == kind::BATCH => batches::take_requests(self, sender, body),
             Err(_) if header.kind == kind::REPORT => self.answer_report(sender, body),
-            Err(_) if header.kind == kind::RANK_LEVEL => {
-                formats::take_rank_level(self, sender, body)
+            Err(_) if matches!(header.kind, kind::RANK_LEVEL | kind::DELTA_LEVEL) => {
+                formats::take_later_level(self, sender, header.kind, body)
             }
             Err(_) if matches!(header.kind, kind::RUMOUR | kind::TUNNEL) => {
                 paths::take_request(self, sender, header.kind, body)

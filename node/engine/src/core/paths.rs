@@ -3,6 +3,7 @@
 
 use proto::codec::{self, TUNNEL_BYTES_MAX, kind};
 use proto::frame::Frame;
+use proto::limits::VALUE_BYTES_MAX;
 use proto::message::peers::{Rumour, Tunnel};
 use proto::message::stream::streams_of;
 use proto::message::{Message, ReplyTo, RequestId, Role};
@@ -51,7 +52,11 @@ fn send(core: &mut Core, to: NodeName, mut frames: Vec<u8>) -> Option<Output> {
             for frame in codec::frames(&frames).map_while(Result::ok) {
                 batches::keep_wanted(core, &frame, &to, &mut wanted);
             }
-            match wrap(tunnel_id(core, &via), &wanted) {
+            match wrap(
+                tunnel_id(core, &via),
+                &wanted,
+                core.config.params.value_max as usize,
+            ) {
                 Some(frames) => core.outbox.send_frame(via.witness, frames),
                 None => core.peers.handle_closed(&via, core.now.mono),
             }
@@ -65,7 +70,7 @@ fn send(core: &mut Core, to: NodeName, mut frames: Vec<u8>) -> Option<Output> {
 fn reply(core: &mut Core, link: u64, mut frames: Vec<u8>) -> Option<Output> {
     if is_tunnel(link) {
         let to = core.tunnels.end_of(link)?;
-        match wrap(to.request, &frames) {
+        match wrap(to.request, &frames, core.config.params.value_max as usize) {
             Some(frames) => core.outbox.reply_frame(to, frames),
             None => close(core, Some(to)),
         }
@@ -88,14 +93,19 @@ fn answer_gateway(core: &mut Core, frames: &[u8]) {
 }
 
 /// The messages of a tunnel that carry these frames; `None` if one of them is too long for that.
-fn wrap(id: RequestId, frames: &[u8]) -> Option<Vec<u8>> {
+fn wrap(id: RequestId, frames: &[u8], value_max: usize) -> Option<Vec<u8>> {
     let joined = codec::join_slots(frames, TAG_COPIES);
     let (mut wrapped, mut rest) = (Vec::new(), &joined[..]);
     while !rest.is_empty() {
         let fitting = &rest[..rest.len().min(TUNNEL_BYTES_MAX)];
         let whole = codec::frames(fitting).map_while(Result::ok);
         let part = rest.split_off(..whole.map(|it| it.bytes.len()).sum())?;
-        if part.is_empty() {
+        // Only a ring with a `value_max` above 1 MiB has longer frames, and takes longer messages.
+        let part = match part {
+            [] => rest.split_off(..codec::frames(rest).next()?.ok()?.bytes.len())?,
+            part => part,
+        };
+        if part.len() > TUNNEL_BYTES_MAX + value_max.saturating_sub(VALUE_BYTES_MAX) {
             return None;
         }
         wrapped.extend(codec::encode_tunnel(id, &Tunnel::Frames(part)));

@@ -10,18 +10,20 @@ use proto::version::Version;
 use super::eviction::RECORD_BYTES;
 use super::replies::Until;
 use super::txn::{Trace, Txn};
-use super::{Owner, WATCH_TIME};
+use super::{Owner, WATCH_TIME, doubt};
 use crate::redis::abort::Abort;
 use crate::redis::budget::{Budget, Stopwatch};
-use crate::redis::program::Outcome;
+use crate::redis::bulks::{self, Bulks};
+use crate::redis::program::{COPIES, Outcome};
 use crate::redis::runner::{Absence, Runner};
-use crate::redis::view::{Used, View};
+use crate::redis::view::{Indexes, Used, View};
 use crate::request::{Terms, failure};
 use crate::values::ShortValue;
 
 #[derive(Debug, Default)]
 pub(crate) struct Programs {
     runner: Runner,
+    pub(super) indexes: Indexes,
     pub(crate) stopwatch: Option<Stopwatch>,
     pub(crate) time_max: Duration,
     /// A long program moves this on by more than its time, so that other work has its share of the core.
@@ -91,10 +93,30 @@ fn run(
         return Err(failure(FailureCode::Overloaded));
     }
     let mut request = *request;
-    let (slot, programs) = (request.slot(), &mut owner.programs);
+    let slot = request.slot();
+    if let [COPIES, upto] = Bulks(program).array() {
+        let upto = if upto.is_empty() {
+            owner.replica.last_sent()
+        } else {
+            bulks::number(upto)
+        };
+        let count = owner.replica.count_caught_up(slot, upto) as u64;
+        return Ok((
+            bulks::pack([&upto.to_le_bytes()[..], &count.to_le_bytes()]),
+            Trace::default(),
+        ));
+    }
+    let programs = &mut owner.programs;
     let budget = Budget::new(programs.stopwatch, programs.time_max);
     let value_max = owner.config.value_max as usize;
-    let mut view = View::new(&owner.shard, slot, value_max, budget, now);
+    let mut view = View::new(
+        (&owner.shard, &mut programs.indexes),
+        slot,
+        value_max,
+        budget,
+        now,
+    );
+    view.has_format_5 = owner.has_format_5;
     let absence = |key| Absence {
         process: owner.tie,
         term: owner.shard.standing(slot).term.counter,
@@ -103,9 +125,12 @@ fn run(
     let outcome = programs
         .runner
         .run(program, request.is_write(), &mut view, absence);
-    programs.charge(view.budget.used(), now.mono);
-    let outcome = match outcome {
-        Ok(outcome) => outcome,
+    view.keep_indexes();
+    let (used_time, [misses, hits], has_listed) = (view.budget.used(), view.reads, view.has_listed);
+    let outcome = outcome.map(|it| (it, view.finish(|key| owner.replica.takes_delta(slot, key))));
+    programs.charge(used_time, now.mono);
+    let (outcome, mut used) = match outcome {
+        Ok(done) => done,
         Err(Abort::Refused(text)) => {
             // The refusal may depend on any pending write of the slot.
             let last = owner.replica.last_unconfirmed(slot);
@@ -126,11 +151,27 @@ fn run(
             return Err(failure(FailureCode::Overloaded));
         }
     };
-    let ([misses, hits], used) = (view.reads, view.finish());
+    // A slot in doubt answers a question about one value that is here, like a read.
+    if owner.replica.is_in_doubt(|| slot) && (used.len() != 1 || misses > 0 || hits == 0) {
+        return Err(doubt::in_doubt(&owner.replica, slot));
+    }
     let probe = owner.shard.prepare(&request.key);
-    let trace = Txn::new(owner, &request, probe, now)
-        .commit_program(&used)
+    let mut trace = Txn::new(owner, &request, probe, now)
+        .commit_program(&mut used)
         .map_err(|failed| wait_for_room(owner, failed, &used, now))?;
+    if has_listed && !trace.has_written {
+        let committed = || {
+            owner
+                .shard
+                .is_storing(slot)
+                .then(|| Until::Committed(owner.shard.appended()))
+        };
+        trace.until = owner
+            .replica
+            .last_unconfirmed(slot)
+            .map(Until::Confirmed)
+            .or_else(committed);
+    }
     owner.counters.gets += misses + hits;
     owner.counters.hits += hits;
     Ok((outcome, trace))

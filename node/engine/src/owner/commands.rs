@@ -20,7 +20,7 @@ pub(super) fn put(value: &[u8], ttl_s: u32, txn: &mut Txn<'_>) -> Reply {
 
 pub(super) fn delete(txn: &mut Txn<'_>) -> Reply {
     // The same delete again has to reach the hosts with copies: perhaps only this one has it.
-    if txn.exists() || txn.own_version().is_some() {
+    if txn.exists() || txn.own_version().is_some() || txn.is_flush() {
         return txn.delete().map(stored);
     }
     Ok(Answer::Absent(Route::default()))

@@ -535,6 +535,10 @@ impl Copies for Shard {
         self.store().dropped_stamp(slot)
     }
 
+    fn is_flushed(&self, record: &Record<'_>) -> bool {
+        self.is_flushed(record)
+    }
+
     fn is_writing(&self, key: &Key) -> bool {
         self.last_write(self.store().probe(key), key).is_some()
     }

@@ -26,7 +26,7 @@ pub(super) fn refusal(
     let is_plain = match &request.action {
         Action::Get | Action::Put { .. } => true,
         Action::Delete { .. } => false,
-        Action::Change(change) => is_plain_write(change, now),
+        Action::Change(change) => change.edit == Edit::Query || is_plain_write(change, now),
     };
     // A stale copy may have deleted values, and may be set aside with all that is written to it.
     let is_allowed = is_plain && !replica.needs_majority() && !shard.standing(slot).is_stale;
@@ -59,7 +59,7 @@ fn is_plain_write(change: &Change<&[u8]>, now: Now) -> bool {
         && change.returned != Returned::Old
 }
 
-fn in_doubt(replica: &Replica, slot: Slot) -> Failed {
+pub(super) fn in_doubt(replica: &Replica, slot: Slot) -> Failed {
     let hosts: Vec<_> = replica.awaited(slot).iter().map(NodeName::as_str).collect();
     let hosts = if hosts.is_empty() {
         "the hosts that keep it".to_owned()

@@ -17,6 +17,7 @@ use crate::redis::change::Target;
 use crate::redis::view::Used;
 use crate::request::failure;
 use crate::shard::{Applied, WriteError};
+use crate::store::delta::{BASE_BYTES_MIN, Delta};
 use crate::store::record::{Record, RecordRef};
 use crate::store::{Newest, Probe};
 use crate::values::ShortValue;
@@ -83,8 +84,42 @@ impl<'a> Txn<'a> {
     pub(super) fn delete(&mut self) -> Result<Version, Failed> {
         let key = &self.request.key;
         let version = self.next_version(key);
-        self.write(&mut Record::tombstone(*key, version, 0))?;
+        let mut record = Record::tombstone(*key, version, 0);
+        if self.is_flush() {
+            record = self.hiding(&record, 0);
+        }
+        self.write(&mut record)?;
         Ok(version)
+    }
+
+    pub(super) fn is_flush(&self) -> bool {
+        self.request.key.flushed_database().is_some()
+    }
+
+    /// Adds bytes to the present value, if any, and sets its expiry. A long value gets a delta.
+    fn extend(&mut self, bytes: &[u8], expiry_ms: u64) -> Result<Version, Failed> {
+        let (key, slot) = (self.request.key, self.slot());
+        let is_long = self
+            .get()?
+            .is_some_and(|it| it.value.len() >= BASE_BYTES_MIN);
+        let is_delta =
+            is_long && self.owner.has_format_5 && self.owner.replica.takes_delta(slot, &key);
+        let RecordRef {
+            value,
+            version,
+            kind,
+            ..
+        } = self.get()?.expect("the key has a value");
+        if is_delta {
+            let patch = (!bytes.is_empty()).then_some((value.len(), bytes));
+            let delta = Delta::encode(version, (kind, value.len() + bytes.len()), patch);
+            return self.put(Kind::Hash, &delta, expiry_ms);
+        }
+        let whole = match bytes {
+            [] => ShortValue::from_slice(value),
+            _ => [value, bytes].concat().into(),
+        };
+        self.put(kind, &whole, expiry_ms)
     }
 
     /// The version of this very write, if it is on its way to the holders already. A gateway repeats
@@ -120,9 +155,9 @@ impl<'a> Txn<'a> {
     }
 
     /// Commits the writes of a program that has `used` these keys.
-    pub(super) fn commit_program(mut self, used: &[Used]) -> Result<Trace, Failed> {
+    pub(super) fn commit_program(mut self, used: &mut [Used]) -> Result<Trace, Failed> {
         let mut records = SmallVec::<[_; 2]>::new();
-        for Used { key, probe, write } in used {
+        for Used { key, probe, write } in &*used {
             self.owner.evictor.recency.touch(*probe, self.now);
             if self.owner.shard.last_write(*probe, key).is_some() {
                 self.owner.watch(*probe, self.now);
@@ -143,6 +178,18 @@ impl<'a> Txn<'a> {
         }
         if !records.is_empty() {
             self.commit(&mut records)?;
+        }
+        let versions = SmallVec::<[_; 2]>::from_iter(records.into_iter().map(|it| it.version));
+        let written = used
+            .iter_mut()
+            .filter_map(|it| Some((it.key, it.write.as_mut()?)));
+        for ((key, write), version) in written.zip(versions) {
+            if let Some(index) = write.index.take() {
+                self.owner
+                    .programs
+                    .indexes
+                    .keep(key, version, index, self.owner.shard.store());
+            }
         }
         let last_read = || {
             let pending = |it: &Used| self.owner.pending(it.probe, &it.key);
@@ -301,6 +348,11 @@ impl<'a> Txn<'a> {
             true => self.newest(&record.key).map(|it| it.end_ms),
             false => Some(0),
         };
+        old_end_ms.map_or(*record, |end_ms| self.hiding(record, end_ms))
+    }
+
+    /// The same for older records that end at `old_end_ms`.
+    fn hiding<'r>(&self, record: &Record<'r>, old_end_ms: u64) -> Record<'r> {
         let behind_ms = self.now.wall_ms.saturating_sub(record.version.wall_ms());
         let age_ms = self
             .owner
@@ -308,7 +360,7 @@ impl<'a> Txn<'a> {
             .shard
             .tombstone_age_ms
             .saturating_add(behind_ms);
-        old_end_ms.map_or(*record, |end_ms| record.replacing(end_ms, age_ms))
+        record.replacing(old_end_ms, age_ms)
     }
 
     /// The key is that of `probe`.
@@ -357,11 +409,12 @@ impl Target for Txn<'_> {
         Ok(version)
     }
 
-    /// The log takes the whole value again.
     fn expire(&mut self, expiry_ms: u64) -> Result<Version, Failed> {
-        let found = self.get()?.expect("the key has a value");
-        let (kind, value) = (found.kind, ShortValue::from_slice(found.value));
-        self.put(kind, &value, expiry_ms)
+        self.extend(&[], expiry_ms)
+    }
+
+    fn append(&mut self, bytes: &[u8], expiry_ms: u64) -> Result<Version, Failed> {
+        self.extend(bytes, expiry_ms)
     }
 
     fn delete(&mut self) -> Result<Version, Failed> {

@@ -40,11 +40,23 @@ impl<'a> Args<'a> {
         whole_number(self.word(index)).ok_or_else(|| NOT_WHOLE.into())
     }
 
+    /// A word that is a number, and not negative.
+    pub(super) fn count(&self, index: usize) -> Result<usize, String> {
+        let count = whole_number(self.word(index)).and_then(|it| it.try_into().ok());
+        count.ok_or_else(|| "ERR value is out of range, must be positive".into())
+    }
+
+    pub(super) fn cursor(&self, index: usize) -> Result<u64, &'static str> {
+        let text = str::from_utf8(self.word(index)).ok();
+        text.and_then(|it| it.parse().ok())
+            .ok_or("ERR invalid cursor")
+    }
+
     /// A word that is the number of a database.
     pub fn database(&self, index: usize) -> Result<u8, String> {
         u8::try_from(self.number(index)?)
             .ok()
-            .filter(|it| *it < proto::key::DATABASES)
+            .filter(|it| *it < proto::key::ALL_DATABASES)
             .ok_or_else(|| "ERR DB index is out of range".into())
     }
 

@@ -17,6 +17,8 @@ pub(crate) struct Budget {
     steps: u64,
     /// The number of steps at which the time is checked next.
     due: u64,
+    /// The time that does not count.
+    excused: Duration,
 }
 
 impl Budget {
@@ -27,6 +29,7 @@ impl Budget {
             limit,
             steps: 0,
             due: STEPS_PER_CHECK,
+            excused: Duration::ZERO,
         }
     }
 
@@ -35,6 +38,16 @@ impl Budget {
             Some(read) => read().saturating_sub(self.start),
             None => Duration::from_nanos(self.steps * STEP_NS),
         }
+    }
+
+    /// Does work whose result is kept. Up to the limit, its time does not count, or a command on a
+    /// long collection could never end.
+    pub(super) fn excuse<T>(&mut self, work: impl FnOnce() -> T) -> T {
+        let (before, result) = (self.used(), work());
+        self.excused = self
+            .limit
+            .min(self.excused + self.used().saturating_sub(before));
+        result
     }
 
     #[inline]
@@ -48,7 +61,7 @@ impl Budget {
 
     #[cold]
     fn check(&mut self) -> Result<(), Abort> {
-        if self.used() <= self.limit {
+        if self.used() <= self.limit + self.excused {
             self.due = self.steps + STEPS_PER_CHECK;
             return Ok(());
         }

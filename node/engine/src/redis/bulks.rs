@@ -30,19 +30,26 @@ impl<'a> Iterator for Bulks<'a> {
 
     #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
-        let (mut rest, mut length) = (self.0.strip_prefix(b"$")?, 0usize);
-        while let [digit @ b'0'..=b'9', later @ ..] = rest {
-            (length, rest) = (
-                length
-                    .checked_mul(10)?
-                    .checked_add(usize::from(digit - b'0'))?,
-                later,
-            );
-        }
-        let (item, rest) = rest.strip_prefix(b"\r\n")?.split_at_checked(length)?;
-        self.0 = rest.strip_prefix(b"\r\n")?;
+        let item;
+        (item, self.0) = split(self.0.strip_prefix(b"$")?)?;
         Some(item)
     }
+}
+
+/// The item whose bytes after the `$` begin `rest`, and the bytes after it.
+#[inline]
+pub(super) fn split(mut rest: &[u8]) -> Option<(&[u8], &[u8])> {
+    let mut length = 0usize;
+    while let [digit @ b'0'..=b'9', later @ ..] = rest {
+        (length, rest) = (
+            length
+                .checked_mul(10)?
+                .checked_add(usize::from(digit - b'0'))?,
+            later,
+        );
+    }
+    let (item, rest) = rest.strip_prefix(b"\r\n")?.split_at_checked(length)?;
+    Some((item, rest.strip_prefix(b"\r\n")?))
 }
 
 /// The list of these items.
@@ -61,9 +68,4 @@ pub fn extend<'a>(out: &mut Vec<u8>, items: impl IntoIterator<Item = &'a [u8]>) 
 #[must_use]
 pub fn number(item: &[u8]) -> u64 {
     item.try_into().map_or(0, u64::from_le_bytes)
-}
-
-/// The bytes that an item takes in a list.
-pub(super) fn size(item: &[u8]) -> usize {
-    item.len() + 6 + item.len().checked_ilog10().unwrap_or(0) as usize
 }

@@ -2,14 +2,14 @@
 
 use std::borrow::Cow;
 
-use proto::limits::PROGRAM_BYTES_MAX;
 use proto::message::{Change, Returned};
 
 use super::abort::Abort;
 use super::args::{Args, wrong_count};
 use super::budget::BYTES_PER_STEP;
 use super::change;
-use super::fields::Fields;
+use super::collection::Collection;
+use super::packed::Type;
 use super::reply::{self, Reply, Shape, WRONG_TYPE};
 use super::simple::{Simple, increment};
 use super::table::{self, Run, takes};
@@ -68,6 +68,9 @@ pub(super) fn run(words: &[&[u8]], mode: Mode, view: &mut View<'_>, out: &mut Ve
     if !takes(command.arity, words.len()) {
         return Err(wrong_count(command.name).into());
     }
+    if command.needs_format_5() && !view.has_format_5 {
+        return Err(format!("ERR {}", table::NEEDS_FORMAT_5).into());
+    }
     if command.is_write && !mode.may_write {
         return Err(READ_ONLY.into());
     }
@@ -110,18 +113,9 @@ pub(super) fn finish(
 #[cold]
 fn unknown(name: &[u8]) -> String {
     format!(
-        "ERR Unknown Redis command called from script: '{:.64}'; scripts have only the commands on strings and hashes",
+        "ERR Unknown Redis command called from script: '{:.64}'; scripts have the commands on strings, hashes, sets and sorted sets, and a few on lists",
         String::from_utf8_lossy(name)
     )
-}
-
-pub(super) fn check_reply(bytes: usize) -> Result<(), Abort> {
-    if bytes <= REPLY_BYTES_MAX {
-        return Ok(());
-    }
-    Err(Abort::limit(format_args!(
-        "the replies of one step have at most {REPLY_BYTES_MAX} bytes: ask for less"
-    )))
 }
 
 impl<'s> Call<'_, 's> {
@@ -134,7 +128,7 @@ impl<'s> Call<'_, 's> {
         match &self.item(index)?.data {
             None => Ok(None),
             Some(Data::String(value)) => Ok(Some(value)),
-            Some(Data::Hash(_)) => Err(WRONG_TYPE.into()),
+            Some(Data::Collection(_)) => Err(WRONG_TYPE.into()),
         }
     }
 
@@ -159,16 +153,29 @@ impl<'s> Call<'_, 's> {
         Ok(value)
     }
 
-    /// The hash of the first key; an empty one if it has none.
-    pub(super) fn hash(&mut self) -> Result<&mut Fields<'s>, Fault> {
-        match self
-            .item(1)?
-            .data
-            .get_or_insert_with(|| Data::Hash(Fields::default()))
-        {
-            Data::Hash(fields) => Ok(fields.open()),
-            Data::String(_) => Err(WRONG_TYPE.into()),
-        }
+    /// The collection of the key in a word; an empty one if it has no value.
+    pub(super) fn collection(
+        &mut self,
+        index: usize,
+        of: Type,
+    ) -> Result<&mut Collection<'s>, Fault> {
+        let found = self
+            .view
+            .collection(self.mode.database, self.args.word(index), of)?;
+        found.ok_or_else(|| WRONG_TYPE.into())
+    }
+
+    /// Writes a reply about that collection.
+    pub(super) fn show(
+        &mut self,
+        index: usize,
+        of: Type,
+        write: impl FnOnce(&Collection<'_>, &mut Vec<u8>) -> Result<(), Abort>,
+    ) -> Done {
+        let found = self
+            .view
+            .collection(self.mode.database, self.args.word(index), of)?;
+        Ok(write(found.ok_or(WRONG_TYPE)?, &mut self.out)?)
     }
 
     pub(super) fn count(&mut self, count: impl TryInto<i64>) -> Done {
@@ -194,9 +201,11 @@ impl<'s> Call<'_, 's> {
         match &item.data {
             None => reply.write_absent(out),
             Some(Data::String(value)) => reply.write_found(value, item.expiry_ms, wall_ms, out),
-            Some(Data::Hash(_)) => reply.write_hash(item.expiry_ms, wall_ms, out),
+            Some(Data::Collection(it)) => {
+                reply.write_collection(it.of(), item.expiry_ms, wall_ms, out);
+            }
         }
-        Ok(check_reply(out.len())?)
+        Ok(self.view.reply_limit().check(out.len())?)
     }
 
     fn simple(&mut self, simple: Simple<'_>) -> Done {
@@ -225,6 +234,6 @@ impl<'s> Call<'_, 's> {
 
 pub(super) const READ_ONLY: &str =
     "ERR Write commands are not allowed from read-only scripts, or for the role read";
-const REPLY_BYTES_MAX: usize = PROGRAM_BYTES_MAX - 1024;
+
 const COMMAND_STEPS: usize = 64;
 const WORD_STEPS: usize = 16;

@@ -19,6 +19,9 @@ pub(crate) trait Target {
     /// Gives the present value another expiry.
     fn expire(&mut self, expiry_ms: u64) -> Result<Version, Failed>;
 
+    /// Adds bytes to the present string.
+    fn append(&mut self, bytes: &[u8], expiry_ms: u64) -> Result<Version, Failed>;
+
     fn delete(&mut self) -> Result<Version, Failed>;
 }
 
@@ -60,6 +63,14 @@ pub(crate) fn apply(
             }
             let bytes = value.len();
             (target.expire(*expiry_ms)?, *expiry_ms, bytes)
+        }
+        Effect::Append(expiry_ms) => {
+            let bytes = found.map_or(0, |it| it.value.len()) + change.operand.len();
+            (
+                target.append(change.operand, *expiry_ms)?,
+                *expiry_ms,
+                bytes,
+            )
         }
         Effect::Delete => target.delete().map(|_| Default::default())?,
     };

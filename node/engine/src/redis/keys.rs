@@ -2,6 +2,7 @@
 
 use super::args::SYNTAX;
 use super::call::{Call, Done, Fault};
+use super::reply;
 
 pub(super) fn del(call: &mut Call<'_, '_>) -> Done {
     let mut count = 0;
@@ -17,6 +18,29 @@ pub(super) fn exists(call: &mut Call<'_, '_>) -> Done {
         count += usize::from(call.item(index)?.data.is_some());
     }
     call.count(count)
+}
+
+/// MEMORY USAGE: the bytes of the record on one host.
+pub(super) fn memory(call: &mut Call<'_, '_>) -> Done {
+    let args = call.args;
+    if !args.is(1, "USAGE") || args.words.len() < 3 {
+        return Err(
+            "ERR MEMORY has only the subcommand USAGE KEY; `INFO memory` covers the node".into(),
+        );
+    }
+    for index in (3..args.words.len()).step_by(2) {
+        if !args.is(index, "SAMPLES")
+            || index + 1 == args.words.len()
+            || args.number(index + 1)? < 0
+        {
+            return Err(SYNTAX.into());
+        }
+    }
+    match call.item(2)?.memory_bytes() {
+        Some(bytes) => reply::integer(&mut call.out, bytes as i64),
+        None => reply::nil(&mut call.out, call.mode.is_resp3),
+    }
+    Ok(())
 }
 
 pub(super) fn rename(call: &mut Call<'_, '_>) -> Done {

@@ -1,7 +1,8 @@
 //! Computes the effect of a change on the record that its key has.
 
-use super::fields::Fields;
+use super::packed;
 use super::reply::WRONG_TYPE;
+use crate::store::delta::BASE_BYTES_MIN;
 use proto::label::Kind;
 use proto::message::{Change, Condition, Edit, Expiry, Failed, FailureCode};
 use rust_decimal::Decimal;
@@ -26,6 +27,8 @@ pub(crate) enum Effect {
     Put(Option<ShortValue>, u64),
     /// The value stays, and gets this expiry.
     Expire(u64),
+    /// The operand is added to a long value, which gets this expiry.
+    Append(u64),
     /// The value is deleted.
     Delete,
 }
@@ -59,9 +62,13 @@ pub(crate) fn outcome(
         });
     }
     let present = found.map_or(&[][..], |found| found.value);
+    let extends = change.edit == Edit::Append
+        && present.len() >= BASE_BYTES_MIN
+        && change.returned != proto::message::Returned::New;
     let value = match change.edit {
+        _ if extends => None,
         Edit::Delete | Edit::Put | Edit::Keep => None,
-        Edit::PutHash if Fields::is_packed(change.operand) => None,
+        Edit::PutHash if packed::is_valid(change.operand) => None,
         Edit::PutHash | Edit::Run | Edit::Query | Edit::Broker => {
             return Err(invalid("the value is no packed hash".into()));
         }
@@ -71,6 +78,7 @@ pub(crate) fn outcome(
     };
     let bytes = match change.edit {
         Edit::Keep => present.len(),
+        _ if extends => present.len() + change.operand.len(),
         _ => value.as_deref().unwrap_or(change.operand).len(),
     };
     let effect = match change.edit {
@@ -81,6 +89,7 @@ pub(crate) fn outcome(
             )));
         }
         Edit::Keep if !is_expired(expiry_ms, wall_ms) => Effect::Expire(expiry_ms),
+        _ if extends && !is_expired(expiry_ms, wall_ms) => Effect::Append(expiry_ms),
         _ if !is_expired(expiry_ms, wall_ms) => Effect::Put(value, expiry_ms),
         _ if found.is_some() => Effect::Delete,
         _ => Effect::Nothing,
@@ -221,7 +230,7 @@ mod tests {
             Effect::Expire(expiry_ms) => {
                 Some((String::from_utf8_lossy(present?.value).into(), expiry_ms))
             }
-            Effect::Nothing | Effect::Delete => None,
+            Effect::Nothing | Effect::Delete | Effect::Append(_) => None,
         }
     }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::key::Key;
-use proto::limits::PROGRAM_BYTES_MAX;
+use proto::limits::program_bytes_max;
 use proto::message::{Answer, Edit, Request};
 
 use super::bulks::{self, Bulks};
@@ -49,6 +49,12 @@ impl Program {
 
     /// The request for the owner of `key`, or the error for a program that is too long.
     pub fn request(&self, key: Key) -> Result<Request<Vec<u8>>, String> {
+        self.request_within(key, 0)
+    }
+
+    /// The same in a ring with this `value_max`.
+    pub fn request_within(&self, key: Key, value_max: usize) -> Result<Request<Vec<u8>>, String> {
+        let bytes_max = program_bytes_max(value_max);
         let scripts = bulks::pack(
             self.scripts
                 .iter()
@@ -56,9 +62,9 @@ impl Program {
         );
         let mut operand = bulks::pack([&self.watches[..], &scripts]);
         operand.extend(&self.commands);
-        if operand.len() > PROGRAM_BYTES_MAX {
+        if operand.len() > bytes_max {
             return Err(format!(
-                "ERR the commands of one step on a slot have at most {PROGRAM_BYTES_MAX} bytes: split them; nothing was changed"
+                "ERR the commands of one step on a slot have at most {bytes_max} bytes: split them; nothing was changed"
             ));
         }
         Ok(Request::call(
@@ -72,6 +78,21 @@ impl Program {
         ))
     }
 }
+
+/// Asks how many other hosts have the writes of a key's slot up to a number. The answer has the
+/// number of the last write if none is given, and then the count.
+#[must_use]
+pub fn ask_copies(key: Key, upto: Option<u64>) -> Request<Vec<u8>> {
+    let upto = upto.map(u64::to_le_bytes);
+    Request::call(
+        key,
+        Edit::Query,
+        bulks::pack([COPIES, upto.as_ref().map_or(&[], |it| it)]),
+    )
+}
+
+/// No list of watches has these bytes.
+pub(crate) const COPIES: &[u8] = b"copies";
 
 /// The result of a program.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,7 +1,9 @@
 //! Writes the replies of RESP, in version 2 or 3.
 
+use proto::label::Kind;
 use proto::message::{Answer, Changed, Failed, FailureCode};
 
+use super::packed::Type;
 use super::program::Outcome;
 
 /// How the answer to a command is written.
@@ -30,7 +32,7 @@ pub enum Shape {
     Integer,
     /// The length of the value.
     Length,
-    /// `string`, `hash` or `none`.
+    /// The name of the type, or `none`.
     Type,
     /// The time until the value expires, in units of so many milliseconds.
     TimeLeft(u16),
@@ -61,7 +63,8 @@ impl Reply {
             Answer::Value(found) => self.write_found(found.value, found.expiry_ms, wall_ms, out),
             Answer::Absent(_) => self.write_absent(out),
             Answer::Changed(found) if answer.is_hash() => {
-                self.write_hash(found.expiry_ms, wall_ms, out);
+                let of = Type::of(Kind::Hash, found.value.unwrap_or_default());
+                self.write_collection(of, found.expiry_ms, wall_ms, out);
             }
             Answer::Stored(_) => match self.shape {
                 Shape::Count => integer(out, 1),
@@ -92,10 +95,20 @@ impl Reply {
     /// Writes the answer to a read that has found a hash.
     #[cold]
     pub fn write_hash(self, expiry_ms: u64, wall_ms: u64, out: &mut Vec<u8>) {
+        self.write_collection(Type::Hash, expiry_ms, wall_ms, out);
+    }
+
+    pub(super) fn write_collection(
+        self,
+        of: Type,
+        expiry_ms: u64,
+        wall_ms: u64,
+        out: &mut Vec<u8>,
+    ) {
         match self.shape {
             Shape::Value | Shape::Length => error(out, WRONG_TYPE),
             Shape::Listed => nil(out, self.is_resp3),
-            Shape::Type => simple(out, "hash"),
+            Shape::Type => simple(out, of.name()),
             _ => self.write_found(&[], expiry_ms, wall_ms, out),
         }
     }
@@ -134,11 +147,21 @@ impl Reply {
     }
 }
 
-/// The count that a part adds to its group, or its error.
+/// The count that a part adds to its group, or its error. A program is an EXISTS of one key.
 pub fn counted(answer: &Answer<&[u8]>) -> Result<u64, Vec<u8>> {
     match answer {
         Answer::Failed(failed) => Err(reason(failed).into_bytes()),
         Answer::Absent(_) => Ok(0),
+        Answer::Changed(Changed {
+            value: Some(outcome),
+            ..
+        }) if !answer.is_hash() => match Outcome::decode(outcome) {
+            Outcome::Done { replies, .. } => Ok(u64::from(
+                super::bulks::Bulks(&replies).next() == Some(b":1\r\n"),
+            )),
+            Outcome::Failed(text) => Err(text.into_bytes()),
+            Outcome::Conflict => Ok(0),
+        },
         Answer::Changed(changed) => Ok(u64::from(changed.is_applied || answer.is_hash())),
         Answer::Stored(_) | Answer::Value(_) | Answer::Owner(_) => Ok(1),
     }
@@ -184,6 +207,11 @@ pub fn error(out: &mut Vec<u8>, text: &str) {
 #[inline]
 pub fn nil(out: &mut Vec<u8>, is_resp3: bool) {
     out.extend_from_slice(if is_resp3 { b"_\r\n" } else { b"$-1\r\n" });
+}
+
+/// No array.
+pub fn nil_array(out: &mut Vec<u8>, is_resp3: bool) {
+    out.extend_from_slice(if is_resp3 { b"_\r\n" } else { b"*-1\r\n" });
 }
 
 /// A whole number.

@@ -2,12 +2,12 @@
 
 use std::io::Write;
 
-use proto::key::{DATABASES, Key};
+use proto::key::{ALL_DATABASES, Key};
 use smallvec::SmallVec;
 
 use super::abort::Abort;
 use super::bulks::{self, Bulks};
-use super::call::{self, Mode, check_reply};
+use super::call::{self, Mode};
 use super::lua::Interpreter;
 use super::program::Outcome;
 use super::reply;
@@ -87,7 +87,7 @@ impl Runner {
             } else if seen != token {
                 return Ok(false);
             }
-            check_reply(self.replies.len())?;
+            view.reply_limit().check(self.replies.len())?;
         }
         Ok(true)
     }
@@ -114,14 +114,15 @@ impl Runner {
         call::finish(done, &words, view, &mut self.reply)?;
         reply::bulk(&mut self.replies, &self.reply);
         reply::bulk(&mut self.messages, &self.published);
-        check_reply(self.replies.len() + self.messages.len())
+        view.reply_limit()
+            .check(self.replies.len() + self.messages.len())
     }
 }
 
 fn decode_mode(bytes: &[u8], may_write: bool) -> Mode {
     let [database, is_resp3, writes] = bytes.try_into().unwrap_or_default();
     Mode {
-        database: database % DATABASES,
+        database: database % ALL_DATABASES,
         is_resp3: is_resp3 != 0,
         may_write: writes != 0 && may_write,
     }

@@ -1,12 +1,10 @@
 //! A program's view of one slot: the newest records, and its own writes on top of them.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 
 use proto::key::Key;
-use proto::label::Kind;
-use proto::limits::{NAME_BYTES_MAX, VALUE_BYTES_MAX};
-use proto::message::Failed;
+use proto::limits::{NAME_BYTES_MAX, VALUE_BYTES_MAX, program_bytes_max};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::Version;
@@ -14,46 +12,42 @@ use smallvec::SmallVec;
 
 use super::abort::Abort;
 use super::budget::{BYTES_PER_STEP, Budget};
-use super::change::Target;
-use super::fields::Fields;
+use super::collection::{Collection, Index};
+use super::item::Write;
+pub(super) use super::item::{Data, Item};
+use super::packed::Type;
+use crate::recent::Recent;
 use crate::shard::Shard;
-use crate::store::Probe;
-use crate::store::record::RecordRef;
+use crate::store::{Probe, Store};
 
 pub(crate) struct View<'s> {
     shard: &'s Shard,
+    indexes: &'s mut Indexes,
     slot: Slot,
     pub(super) now: Now,
     pub(super) value_max: usize,
+    /// Whether the ring takes deltas and the types of format 5.
+    pub(crate) has_format_5: bool,
     pub(crate) budget: Budget,
     /// In the order of their first use.
     items: Vec<Item<'s>>,
     /// The places of the items after the first [`UNINDEXED_ITEMS`].
-    index: BTreeMap<Key, usize>,
+    places: BTreeMap<Key, usize>,
     /// The places of the items of the present command.
     touched: SmallVec<[usize; 4]>,
     written_bytes: usize,
     /// Reads of absent and of present keys.
     pub(crate) reads: [u64; 2],
+    /// Whether the program has listed keys, and so depends on all writes of the slot.
+    pub(crate) has_listed: bool,
 }
 
-pub(super) struct Item<'s> {
-    key: Key,
-    probe: Probe,
-    pub(super) data: Option<Data<'s>>,
-    pub(super) expiry_ms: u64,
-    pub(super) is_written: bool,
-    /// That of the value before the program.
-    version: Option<Version>,
-    /// The name, if the key is its hash.
-    name: Option<Vec<u8>>,
-    counted_bytes: usize,
-}
-
-#[derive(Clone)]
-pub(super) enum Data<'s> {
-    String(Cow<'s, [u8]>),
-    Hash(Fields<'s>),
+/// The state that the views of a core share.
+#[derive(Debug, Default)]
+pub(crate) struct Indexes {
+    pub(crate) recent: Recent<Index>,
+    /// The number of random choices so far.
+    draws: u64,
 }
 
 /// A key that a program has used.
@@ -63,16 +57,13 @@ pub(crate) struct Used {
     pub(crate) write: Option<Write>,
 }
 
-/// A write of a program; a delete if it has no value.
-pub(crate) struct Write {
-    pub(crate) name: Option<Vec<u8>>,
-    pub(crate) value: Option<(Kind, Vec<u8>)>,
-    pub(crate) expiry_ms: u64,
-}
+/// The most bytes of all replies of a program.
+#[derive(Clone, Copy)]
+pub(super) struct ReplyLimit(usize);
 
 impl<'s> View<'s> {
     pub(crate) fn new(
-        shard: &'s Shard,
+        (shard, indexes): (&'s Shard, &'s mut Indexes),
         slot: Slot,
         value_max: usize,
         budget: Budget,
@@ -80,72 +71,103 @@ impl<'s> View<'s> {
     ) -> Self {
         Self {
             shard,
+            indexes,
             slot,
             now,
             value_max,
+            has_format_5: false,
             budget,
             items: Vec::new(),
-            index: BTreeMap::new(),
+            places: BTreeMap::new(),
             touched: SmallVec::new(),
             written_bytes: 0,
             reads: [0; 2],
+            has_listed: false,
         }
+    }
+
+    pub(super) const fn slot(&self) -> Slot {
+        self.slot
+    }
+
+    pub(super) const fn reply_limit(&self) -> ReplyLimit {
+        ReplyLimit(program_bytes_max(self.value_max) - 1024)
     }
 
     pub(super) fn version(&mut self, key: Key) -> Result<Option<Version>, Abort> {
         let place = self.place(key)?;
-        Ok(self.items[place].version)
+        Ok(self.items[place].base.map(|it| it.version))
     }
 
     pub(super) fn item(&mut self, database: u8, name: &[u8]) -> Result<&mut Item<'s>, Abort> {
-        // Comparing a long name costs less than hashing it again.
-        let is_named =
-            |it: &Item<'_>| it.name.as_deref() == Some(name) && it.key.database() == database;
-        let place = match self.items.iter().take(UNINDEXED_ITEMS).position(is_named) {
-            Some(place) => place,
-            None => self.place(Key::in_database(database, name))?,
-        };
-        self.touched.push(place);
-        let item = &mut self.items[place];
-        if item.key.is_hashed() && (1..=NAME_BYTES_MAX).contains(&name.len()) {
-            item.name.get_or_insert_with(|| name.to_vec());
-        }
-        Ok(item)
+        let place = self.touch(database, name)?;
+        Ok(&mut self.items[place])
     }
 
-    /// Ends a command: removes empty hashes, and checks the limits.
+    /// The collection of a key, or an empty one; `None` if the key has another type.
+    pub(super) fn collection(
+        &mut self,
+        database: u8,
+        name: &[u8],
+        of: Type,
+    ) -> Result<Option<&mut Collection<'s>>, Abort> {
+        let place = self.touch(database, name)?;
+        let item = &mut self.items[place];
+        let version = match &item.data {
+            Some(Data::Collection(it)) => item.version_of(it.base()),
+            _ => None,
+        };
+        let empty = || Data::Collection(Collection::new(of, &[]));
+        let collection = match item.data.get_or_insert_with(empty) {
+            Data::Collection(it) if it.of() == of => it,
+            _ => return Ok(None),
+        };
+        if !collection.is_open() {
+            let seed = self.shard.store().seed();
+            match version.map(|it| self.indexes.recent.take(&item.key, it)) {
+                Some(None) => self.budget.excuse(|| collection.open(None, seed)),
+                kept => collection.open(kept.flatten(), seed),
+            }
+        }
+        Ok(Some(collection))
+    }
+
+    /// Ends a command: removes empty collections, and checks the limits.
     pub(super) fn settle(&mut self, is_read: bool) -> Result<(), Abort> {
+        let written_max = self.written_max();
         for &place in &self.touched {
             let item = &mut self.items[place];
-            let (bytes, held_bytes) = match &item.data {
-                None => (0, 0),
-                Some(Data::String(value)) => (value.len(), value.len()),
-                Some(Data::Hash(fields)) => (fields.packed_bytes(), fields.held_bytes()),
-            };
-            self.budget.spend(held_bytes / BYTES_PER_STEP)?;
-            if item
-                .data
-                .take_if(|it| matches!(it, Data::Hash(fields) if fields.packed_bytes() == 0))
-                .is_some()
-            {
-                item.expiry_ms = 0;
+            if let Some(Data::Collection(it)) = &item.data {
+                item.is_written |= it.is_changed();
+                if it.is_empty() {
+                    (item.data, item.expiry_ms) = (None, 0);
+                }
             }
             self.reads[usize::from(item.data.is_some())] += u64::from(is_read);
+            let whole = item.whole_bytes();
+            let delta = item
+                .delta_bytes(self.value_max)
+                .filter(|_| self.has_format_5);
+            let is_string = matches!(item.data, Some(Data::String(_)));
+            self.budget
+                .spend(delta.filter(|_| !is_string).unwrap_or(whole) / BYTES_PER_STEP)?;
             if !item.is_written {
                 continue;
             }
-            if bytes > self.value_max {
+            if whole > self.value_max {
                 return Err(Abort::limit(format_args!(
-                    "a value has at most {} bytes (value_max), this one would have {bytes}",
+                    "a value has at most {} bytes (value_max), this one would have {whole}",
                     self.value_max
                 )));
             }
-            let bytes = bytes + item.name.as_ref().map_or(0, Vec::len) + RECORD_BYTES;
+            let bytes = delta.map_or(whole, |it| it + DELTA_BYTES)
+                + item.name.as_ref().map_or(0, Vec::len)
+                + RECORD_BYTES;
             self.written_bytes =
                 self.written_bytes + bytes - std::mem::replace(&mut item.counted_bytes, bytes);
-            if self.written_bytes > WRITTEN_BYTES_MAX.max(bytes) {
+            if self.written_bytes > written_max.max(bytes) {
                 return Err(Abort::limit(format_args!(
-                    "one step writes at most {WRITTEN_BYTES_MAX} bytes into a slot, with {RECORD_BYTES} for each key: split it"
+                    "one step writes at most {written_max} bytes into a slot, with {RECORD_BYTES} for each key: split it"
                 )));
             }
         }
@@ -153,117 +175,167 @@ impl<'s> View<'s> {
         Ok(())
     }
 
-    /// All keys that the program has used, with its writes.
-    pub(crate) fn finish(self) -> Vec<Used> {
-        let used = self.items.into_iter().map(|item| Used {
-            key: item.key,
-            probe: item.probe,
-            write: item.is_written.then(|| Write {
-                name: item.name,
-                expiry_ms: item.expiry_ms,
-                value: item.data.map(|data| match data {
-                    Data::String(value) => (Kind::String, value.into_owned()),
-                    Data::Hash(fields) => (Kind::Hash, fields.pack()),
-                }),
-            }),
+    /// Keeps the indexes of the collections that the program has not changed. Call this at its end.
+    pub(crate) fn keep_indexes(&mut self) {
+        for item in &mut self.items {
+            if let Some((version, index)) = item.take_unchanged_index() {
+                self.indexes
+                    .keep(item.key, version, index, self.shard.store());
+            }
+        }
+    }
+
+    /// All keys that the program has used, with its writes. A value is written whole if its holders
+    /// may lack the base or half of it is dead, unless the program then writes too much.
+    pub(crate) fn finish(self, mut takes_delta: impl FnMut(&Key) -> bool) -> Vec<Used> {
+        let mut spare_bytes = self.written_max().saturating_sub(self.written_bytes);
+        let used = self.items.into_iter().map(|item| {
+            let (key, probe) = (item.key, item.probe);
+            let may_differ = item.is_written && self.has_format_5;
+            let mut delta = may_differ.then(|| item.delta(self.value_max)).flatten();
+            if delta.is_some() && (!takes_delta(&key) || item.is_half_dead()) {
+                let more = item
+                    .delta_bytes(self.value_max)
+                    .map_or(0, |it| item.whole_bytes() - it);
+                if let Some(left) = spare_bytes.checked_sub(more) {
+                    (spare_bytes, delta) = (left, None);
+                }
+            }
+            let write = item.is_written.then(|| item.into_write(delta));
+            Used { key, probe, write }
         });
         used.collect()
     }
 
-    /// A number that differs from one read to the next.
-    pub(super) const fn seed(&self) -> u64 {
-        self.now.mono.as_nanos() as u64 ^ self.reads[1] << 40
+    /// A number that differs from one call to the next.
+    pub(super) const fn seed(&mut self) -> u64 {
+        self.indexes.draws += 1;
+        self.now.mono.as_nanos() as u64 ^ self.indexes.draws << 32
+    }
+
+    /// Visits the next keys that may have a value, like [`Store::walk_from`].
+    pub(super) fn list_keys(
+        &mut self,
+        after: Option<Key>,
+        mut visit: impl FnMut(Key),
+    ) -> Result<Option<Key>, Abort> {
+        self.has_listed = true;
+        let last = self.shard.store().walk_from(self.slot, after, |it| {
+            it.value.inspect(|_| visit(it.key));
+        });
+        let range = (
+            after.map_or(Bound::Unbounded, Bound::Excluded),
+            last.map_or(Bound::Unbounded, Bound::Included),
+        );
+        let first = self.items.iter().take(UNINDEXED_ITEMS).map(|it| it.key);
+        let others = first.chain(self.shard.written_keys());
+        let others = others.filter(|it| std::ops::RangeBounds::contains(&range, it));
+        others
+            .chain(self.places.range(range).map(|(key, _)| *key))
+            .for_each(visit);
+        self.budget.spend(LISTING_STEPS)?;
+        Ok(last)
+    }
+
+    /// The name of a key in a database of one slot, if it has a value.
+    pub(super) fn name_of(&self, key: &Key) -> Option<&[u8]> {
+        match self
+            .find(key)
+            .map(|it| &self.items[it])
+            .filter(|it| it.is_written)
+        {
+            Some(item) => item
+                .data
+                .as_ref()
+                .map(|_| item.name.as_deref().unwrap_or_default()),
+            None => self.shard.newest_name(key, self.now),
+        }
+    }
+
+    /// The writes have to fit into one entry of the log, and into one frame of a stream.
+    fn written_max(&self) -> usize {
+        self.value_max.max(VALUE_BYTES_MAX) + NAME_BYTES_MAX
+    }
+
+    fn touch(&mut self, database: u8, name: &[u8]) -> Result<usize, Abort> {
+        // Comparing a long name costs less than hashing it again.
+        let is_named =
+            |it: &Item<'_>| it.name.as_deref() == Some(name) && it.key.database() == database;
+        let place = match self.items.iter().take(UNINDEXED_ITEMS).position(is_named) {
+            Some(place) => place,
+            None => self.place(Key::in_database(database, name))?,
+        };
+        if self.touched.last() != Some(&place) {
+            self.touched.push(place);
+        }
+        let item = &mut self.items[place];
+        if item.key.is_hashed() && (1..=NAME_BYTES_MAX).contains(&name.len()) {
+            item.name.get_or_insert_with(|| name.to_vec());
+        }
+        Ok(place)
+    }
+
+    fn find(&self, key: &Key) -> Option<usize> {
+        let mut first = self.items.iter().take(UNINDEXED_ITEMS);
+        first
+            .position(|it| it.key == *key)
+            .or_else(|| self.places.get(key).copied())
     }
 
     fn place(&mut self, key: Key) -> Result<usize, Abort> {
-        let mut first = self.items.iter().take(UNINDEXED_ITEMS);
-        let known = first.position(|it| it.key == key);
-        known
-            .or_else(|| self.index.get(&key).copied())
-            .map_or_else(|| self.load(key), Ok)
+        self.find(&key).map_or_else(|| self.load(key), Ok)
     }
 
     fn load(&mut self, key: Key) -> Result<usize, Abort> {
         if key.slot() != self.slot {
             return Err(Abort::Elsewhere(key));
         }
+        if key.database() >= proto::key::DATABASES && !self.has_format_5 {
+            return Err(Abort::limit(super::table::NEEDS_FORMAT_5));
+        }
         let (probe, place) = (self.shard.prepare(&key), self.items.len());
         let found = self.shard.read_newest(probe, &key, self.now);
         let found = found.ok_or(Abort::Pending)?;
         if place >= UNINDEXED_ITEMS {
-            self.index.insert(key, place);
+            self.places.insert(key, place);
         }
-        self.items.push(Item {
-            key,
-            probe,
-            data: found.map(|found| match found.kind {
-                Kind::String => Data::String(found.value.into()),
-                Kind::Hash => Data::Hash(Fields::new(found.value)),
-            }),
-            expiry_ms: found.map_or(0, |it| it.expiry_ms),
-            is_written: false,
-            version: found.map(|it| it.version),
-            name: None,
-            counted_bytes: 0,
-        });
+        self.items.push(Item::new(key, probe, found));
         Ok(place)
     }
 }
 
-impl<'s> Item<'s> {
-    pub(super) fn set(&mut self, data: Data<'s>, expiry_ms: u64) {
-        (self.data, self.expiry_ms, self.is_written) = (Some(data), expiry_ms, true);
-    }
-
-    /// Returns whether there was a value.
-    pub(super) fn remove(&mut self) -> bool {
-        let was_there = self.data.take().is_some();
-        self.expiry_ms = 0;
-        self.is_written |= was_there;
-        was_there
+impl Indexes {
+    /// They take up to a sixteenth of the memory cap, and do not count towards it.
+    pub(crate) fn keep(&mut self, key: Key, version: Version, index: Index, store: &Store) {
+        let bytes = index.heap_bytes() + size_of::<(Key, Version, Index)>();
+        self.recent.insert(
+            key,
+            version,
+            (index, bytes),
+            (store.memory_max() / 16) as usize,
+        );
     }
 }
 
-/// A write gets its version only when the program has ended, and no command of Redis shows one.
-impl Target for Item<'_> {
-    /// A change does not read the fields of a hash.
-    fn get(&self) -> Result<Option<RecordRef<'_>>, Failed> {
-        Ok(self.data.as_ref().map(|data| {
-            let (kind, value) = match data {
-                Data::String(value) => (Kind::String, &value[..]),
-                Data::Hash(_) => (Kind::Hash, &[][..]),
-            };
-            RecordRef {
-                value,
-                version: Version::default(),
-                expiry_ms: self.expiry_ms,
-                kind,
-            }
-        }))
-    }
-
-    fn put(&mut self, kind: Kind, value: &[u8], expiry_ms: u64) -> Result<Version, Failed> {
-        assert_eq!(kind, Kind::String, "no command puts a packed hash");
-        self.set(Data::String(value.to_vec().into()), expiry_ms);
-        Ok(Version::default())
-    }
-
-    fn expire(&mut self, expiry_ms: u64) -> Result<Version, Failed> {
-        (self.expiry_ms, self.is_written) = (expiry_ms, true);
-        Ok(Version::default())
-    }
-
-    fn delete(&mut self) -> Result<Version, Failed> {
-        self.remove();
-        Ok(Version::default())
+impl ReplyLimit {
+    pub(super) fn check(self, bytes: usize) -> Result<(), Abort> {
+        if bytes <= self.0 {
+            return Ok(());
+        }
+        Err(Abort::limit(format_args!(
+            "the replies of one step have at most {} bytes: ask for less",
+            self.0
+        )))
     }
 }
 
 /// The error for keys of several slots.
-pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot: give them the same {tag}, and pass those of a script in KEYS; nothing was changed";
-/// The writes have to fit into one entry of the log, and into one frame of a stream.
-const WRITTEN_BYTES_MAX: usize = VALUE_BYTES_MAX + NAME_BYTES_MAX;
-/// More than a record takes in either, besides its name and value.
+pub const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot: use one of the databases 16 to 31, which lie in one slot each, or give the keys the same {tag} and pass those of a script in KEYS; nothing was changed";
+/// More than a record takes in the log or in a stream, besides its name and value.
 const RECORD_BYTES: usize = 128;
+/// More than the head of a delta.
+const DELTA_BYTES: usize = 32;
 /// Most programs have a few keys, for which a linear search is fastest.
 const UNINDEXED_ITEMS: usize = 8;
+/// The work for one step of a walk.
+const LISTING_STEPS: usize = 16 << 10;

@@ -88,7 +88,8 @@ pub(super) fn replace<'a>(
         let mut diverged = None;
         cx.copies.find(cx.slot, &record.key, &mut |own| {
             let lives = own.value.is_some() && !is_expired(own.expiry_ms, cx.now.wall_ms);
-            diverged = (lives && own.version > record.version && !is_cache).then(|| copy_of(own));
+            let is_newer = own.version > record.version && !cx.copies.is_flushed(own);
+            diverged = (lives && is_newer && !is_cache).then(|| copy_of(own));
         });
         cx.copies.observe(record.version.stamp);
         match cx.copies.replace(&record, cx.slot, is_bound, cx.now) {

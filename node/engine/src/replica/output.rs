@@ -94,6 +94,11 @@ pub trait Copies {
     fn dropped_stamp(&self, _: Slot) -> u64 {
         0
     }
+    /// Whether a flush has deleted this record, or is on its way to the disk.
+    fn is_flushed(&self, _: &Record<'_>) -> bool {
+        false
+    }
+
     /// Whether a record of this key is on its way to the disk.
     fn is_writing(&self, _: &Key) -> bool {
         false

@@ -16,6 +16,7 @@ use proto::version::stamp_at;
 use super::context::Host;
 use super::message::entry_of;
 use super::output::ReplicaOutput;
+use super::priming::Priming;
 use super::reads::Reads;
 use super::route::{PeerId, Peers, Route, Write};
 use crate::store::prefetch_whole;
@@ -39,6 +40,7 @@ pub(super) struct Stream {
     /// The same for a hand-over. The slot is served again then, unless the heir has claimed it.
     yields_until: Option<Duration>,
     stamps: Stamps,
+    priming: Unhashed<Option<Box<Priming>>>,
 }
 
 /// The version stamps of a slot with `minority = refuse`.
@@ -106,6 +108,10 @@ impl Stream {
     }
 
     #[inline]
+    pub(super) const fn priming(&mut self) -> &mut Option<Box<Priming>> {
+        &mut self.priming.0
+    }
+
     pub(super) fn route(&self) -> Option<&Route> {
         self.route.0.as_deref()
     }
@@ -126,6 +132,7 @@ impl Stream {
             "writes are sent in the order of the log"
         );
         let route = self.route.0.as_deref().expect("a write has a route");
+        self.priming.0.take_if(|it| !it.note(record, route));
         let clock = self.bound();
         let mandate = route.mandate.map(|(term, origin)| Mandate {
             term,
@@ -141,7 +148,11 @@ impl Stream {
             value: record.value,
             // A ring without marks may have hosts that know no names.
             name: mandate.and(record.name),
-            kind: mandate.map(|_| record.kind).unwrap_or_default(),
+            kind: if mandate.is_some() || record.is_delta() {
+                record.kind
+            } else {
+                Default::default()
+            },
             is_continued: host.outbox.senders.is_continued,
         };
         host.outbox.number += 1;
@@ -278,12 +289,12 @@ impl Stream {
         self.unanswered.back().map(|write| write.lsn)
     }
 
-    /// The last write of a key, up to `upto`, that is not answered.
+    /// The last write or flush of a key, up to `upto`, that is not answered.
     pub(super) fn last_of(&self, key: &Key, upto: Lsn) -> Option<Lsn> {
         let found = self
             .unanswered
             .iter()
-            .rfind(|write| write.key == *key && write.lsn <= upto);
+            .rfind(|write| (write.key == *key || write.key.flushes(key)) && write.lsn <= upto);
         found.map(|write| write.lsn)
     }
 
@@ -353,6 +364,7 @@ impl Stream {
 
     /// Does not count on a host any more. The others get their full time to answer again.
     pub(super) fn give_up(&mut self, peer: Option<PeerId>, now: Duration) {
+        self.priming.0 = None;
         self.reads.extend_wait(now);
         for write in &mut self.unanswered {
             write.asked.retain(|it| Some(*it) != peer);

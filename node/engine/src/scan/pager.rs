@@ -7,13 +7,14 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use proto::key::Key;
+use proto::key::{ALL_DATABASES, Key};
 use proto::limits::{FRAME_BODY_BYTES_MAX, NAME_BYTES_MAX};
 use proto::message::scan::{Listed, Page, Rank, Scan};
 use proto::slot::{SLOTS, Slot};
 use proto::time::Now;
 
 use super::glob;
+use crate::redis::packed::Type;
 use crate::store::Store;
 use crate::store::record::Record;
 
@@ -70,9 +71,11 @@ impl Pager {
         let slots = (first.number()..SLOTS).map(Slot::new);
         let slots = slots.take_while(|slot| Rank::first(*slot) < scan.until);
         for slot in slots.filter(|slot| serves(*slot)) {
-            let tally = store.tally_in(scan.database, slot);
+            let tally = store.tally_in(scan.database % ALL_DATABASES, slot);
             let to_list = if scan.count == 0 || tally.values == 0 {
                 0
+            } else if store.is_purging() {
+                store.records_in(slot)
             } else {
                 store.tally(slot).values as usize
             };
@@ -177,6 +180,8 @@ impl SortedSlot {
                         .map(|_| (Rank::of(self.slot, &record.key), record.key)),
                 );
             });
+            // A step may pass only records that a flush has hidden.
+            work += WORK_MAX / 16;
             self.passes += u64::from(self.after.is_none());
         }
         waits(self.passes).then_some(from)
@@ -203,15 +208,21 @@ impl SortedSlot {
 
 impl Draft<'_> {
     fn add(&mut self, slot: Slot, record: &Record<'_>) {
+        let database = self.scan.database % ALL_DATABASES;
+        let is_of = |kind| {
+            kind == record.kind
+                && Type::of(kind, record.value.unwrap_or_default()).scan_bits()
+                    == self.scan.database - database
+        };
         let name = record
             .name
             .or_else(|| record.key.name())
-            .or_else(|| (record.key == Key::in_database(self.scan.database, b"")).then_some(b""));
+            .or_else(|| (record.key == Key::in_database(database, b"")).then_some(b""));
         let (pattern, length) = (&self.scan.pattern, name.map_or(0, <[u8]>::len));
         self.work += 1 + length * pattern.len() / COMPARISONS_PER_WORK;
         if record.shown(self.wall_ms).is_none()
-            || record.key.database() != self.scan.database
-            || self.scan.kind.is_some_and(|it| it != record.kind)
+            || record.key.database() != database
+            || !self.scan.kind.is_none_or(is_of)
             || name.is_some_and(|name| !glob::matches(pattern, name))
         {
             return;

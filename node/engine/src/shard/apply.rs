@@ -1,23 +1,24 @@
 //! Brings records into a shard, from requests and from its log. A record replaces the one that its
 //! key has if it has a higher version. Otherwise it changes nothing.
 
-use proto::key::Key;
+use proto::key::{DATABASES, Key};
 use proto::label::Kind;
-use proto::planted::{self, Bug, Shortcut};
+use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 
 use super::in_flight::{InFlight, Write};
 use super::standings::Standings;
-use super::{Applied, Backing, Shard, ShardCounters, WriteError, extended};
-use crate::store::record::{Record, RecordRef, is_expired, is_forgotten};
+use super::{Applied, Backing, Shard, ShardCounters, WriteError, extended, pending};
+use crate::store::delta::BASE_BYTES_MIN;
+use crate::store::record::Record;
 use crate::store::{
-    Before, Newest, Origin, Place, Probe, Promise, PutError, PutOutcome, Store, WARM_DISTANCE,
-    check_length,
+    Before, Newest, Origin, Place, Probe, Promise, PutError, Store, WARM_DISTANCE, check_length,
+    restore_keeping,
 };
 use crate::wal::disk::DiskDone;
 use crate::wal::entry::Entry;
-use crate::wal::log::{AppendError, Log};
+use crate::wal::log::{AppendError, Fate, Log};
 use crate::wal::names::{Lsn, SegmentNumber};
 use crate::wal::recovery::RecoveryError;
 
@@ -51,6 +52,8 @@ impl Shard {
         let applied = if self.has_log()
             && let Some(promise) = self.store.renewal(&place, record, now)
             && !self.in_flight.contains(probe.hash(), &record.key)
+            && !self.in_flight.has_marks()
+            && !self.store.is_purging()
         {
             self.append(probe, record, slot, Some(promise))
         } else {
@@ -102,12 +105,14 @@ impl Shard {
         now: Now,
     ) -> Result<Vec<Lsn>, WriteError> {
         records.retain_mut(|record| {
-            self.newest(self.store.probe(&record.key), &record.key, now)
-                .is_none_or(|old| {
-                    let is_newer = !old.outranks(&Newest::of(record));
-                    *record = record.replacing(old.end_ms, self.tombstone_age_ms);
-                    is_newer
-                })
+            !self.is_flushed(record)
+                && self
+                    .newest(self.store.probe(&record.key), &record.key, now)
+                    .is_none_or(|old| {
+                        let is_newer = !is_stale(record, old);
+                        *record = record.replacing(old.end_ms, self.tombstone_age_ms);
+                        is_newer
+                    })
         });
         let mut promises = Vec::new();
         if let Err(error) = self.reserve_group(records, &mut promises) {
@@ -160,6 +165,9 @@ impl Shard {
             return Err(WriteError::NotOpen);
         }
         for record in records {
+            if self.lacks_base(self.store.probe(&record.key), record) {
+                return Err(WriteError::NotOpen);
+            }
             promises.push(self.promise(record, None)?);
         }
         match &mut self.backing {
@@ -192,7 +200,7 @@ impl Shard {
         );
         let promise = |_| {
             self.store.with_room(&record.key, place, |store, place| {
-                store.promise(place, record.body_bytes(), before)
+                store.promise_for(place, record, before)
             })
         };
         record.value.map(promise).transpose()
@@ -234,7 +242,10 @@ impl Shard {
         }
         check_length(record)?;
         let probe = self.store.probe_of(&place);
-        let last = self.in_flight.last(probe.hash(), &record.key);
+        if self.is_flushed(record) {
+            return Ok(Applied::Stale);
+        }
+        let last = self.last_write(probe, &record.key);
         let newest = match last {
             Some(last) => last.record(),
             None => {
@@ -248,12 +259,15 @@ impl Shard {
         };
         let mut record = *record;
         if let Some(newest) = newest {
-            if newest.outranks(&Newest::of(&record)) {
+            if is_stale(&record, newest) {
                 return Ok(Applied::Stale);
             }
             if record.value.is_none() || !planted::is(Bug::ShortLifeForgotten) {
                 record = record.replacing(newest.end_ms, self.tombstone_age_ms);
             }
+        }
+        if self.lacks_base(probe, &record) {
+            return Err(WriteError::NotOpen);
         }
         if !self.has_log() {
             self.stamp = self.stamp.max(record.version.stamp);
@@ -270,7 +284,7 @@ impl Shard {
         if record.value.is_some() {
             let before = last.map_or(Before::Held, |last| last.before);
             let promised = self.store.with_room(&record.key, place, |store, place| {
-                store.promise(place, record.body_bytes(), before)
+                store.promise_for(place, &record, before)
             });
             promise = Some(promised?);
         }
@@ -312,53 +326,21 @@ impl Shard {
         };
         self.in_flight.push(Write {
             lsn,
-            drops_slot: false,
+            is_keyless: false,
             probe,
             key: record.key,
             slot,
             newest: Newest::of(record),
             promise,
         });
-        Ok(Applied::At(lsn))
-    }
-
-    /// The version and the end of a key's newest record, committed or not.
-    #[inline(always)]
-    pub(crate) fn newest(&self, probe: Probe, key: &Key, now: Now) -> Option<Newest> {
-        let last = self.in_flight.last(probe.hash(), key);
-        let held = || self.store.newest(&self.store.place(probe, key), now);
-        last.map_or_else(held, |last| last.record())
-    }
-
-    /// Keeps the value of the record that was just appended for [`Shard::read_newest`].
-    #[inline]
-    pub(crate) fn keep_value(&mut self, record: &Record<'_>) {
-        if let Some(value) = record.value {
-            self.in_flight
-                .keep_value((record.expiry_ms, record.kind), value);
+        if record.is_delta() {
+            self.in_flight.keep_delta(record);
         }
-    }
-
-    /// The value that a key has after all writes in flight; `None` if only the disk has it now.
-    #[inline]
-    pub(crate) fn read_newest(
-        &self,
-        probe: Probe,
-        key: &Key,
-        now: Now,
-    ) -> Option<Option<RecordRef<'_>>> {
-        let (Some(last), Backing::Open(log)) = (self.last_write(probe, key), &self.backing) else {
-            return Some(self.read(probe, key, now));
-        };
-        let record = match self.in_flight.value(last.lsn) {
-            Some(((expiry_ms, kind), value)) => Record {
-                kind,
-                ..Record::new(*key, last.newest.version, expiry_ms, value)
-            },
-            None if last.is_delete => return Some(None),
-            None => log.appended(last.lsn)?,
-        };
-        Some(record.shown(now.wall_ms))
+        if record.key.is_hashed() && record.key.database() >= DATABASES && record.value.is_some() {
+            self.in_flight
+                .keep_name(record.name.unwrap_or_default(), record.expiry_ms);
+        }
+        Ok(Applied::At(lsn))
     }
 
     /// Removes all records of a slot, because other hosts have them. While a write of the slot is
@@ -375,7 +357,7 @@ impl Shard {
             let Ok(lsn) = log.append(&Entry::DroppedSlot(slot), self.stamp) else {
                 return;
             };
-            self.in_flight.push_drop(lsn, slot);
+            self.in_flight.push_keyless(lsn, slot);
         }
         // If the process ends before the log has the entry, the records are just there again.
         self.store
@@ -389,11 +371,30 @@ impl Shard {
     }
 
     /// The same, and visits each record that it removes.
-    pub(crate) fn take_step(&mut self, slot: Slot, visit: impl FnMut(&Record<'_>)) {
+    pub(crate) fn take_step(&mut self, slot: Slot, mut visit: impl FnMut(&Record<'_>)) {
         if self.store.records_in(slot) <= DROP_RECORDS_MAX {
             self.take_slot(slot, visit);
         } else if self.prepare_drop(slot) {
-            self.store.take_records(slot, DROP_RECORDS_MAX, visit);
+            let mut long = Vec::new();
+            self.store.take_records(slot, DROP_RECORDS_MAX, |record| {
+                long.extend(
+                    record
+                        .value
+                        .filter(|it| it.len() >= BASE_BYTES_MIN)
+                        .map(|_| record.key),
+                );
+                visit(record);
+            });
+            // Compaction may free the base of a delta now, which a restart would take for damage.
+            for key in long {
+                let forget = Record::forget(key, self.stamp);
+                if self
+                    .append(self.store.probe(&key), &forget, Some(slot), None)
+                    .is_err()
+                {
+                    break;
+                }
+            }
         }
     }
 
@@ -421,11 +422,20 @@ impl Shard {
                         .commit_record(record, write.slot, batch.segment());
                 }
                 match (&placed.entry, write.promise) {
+                    (Entry::Record(record), None) if write.is_keyless => {
+                        self.store.note_repeated(
+                            self.store.probe(&record.key),
+                            record,
+                            origin,
+                            now,
+                        );
+                    }
                     (Entry::Record(record), Some(promise)) => {
                         self.store
                             .put_promised(write.probe, record, promise, origin, now);
                     }
                     (Entry::Record(record), None) if record.is_forget() => {
+                        self.store.obey_mark(record);
                         self.store.remove_older(&record.key, record.version);
                     }
                     (Entry::Record(record), None) => {
@@ -444,9 +454,10 @@ impl Shard {
         while let Some(dropped) = log.poll_dropped() {
             let (store, counters) = (&mut self.store, &mut self.counters);
             self.in_flight.drop_from(dropped.from, |write| {
-                counters.dropped_writes += u64::from(!write.drops_slot);
+                counters.dropped_writes += u64::from(!write.is_keyless);
                 write.promise.into_iter().for_each(|it| store.release(it));
             });
+            self.drafts = Default::default();
             self.dropped.push_back(dropped);
         }
         self.standings.settle(log);
@@ -462,10 +473,15 @@ impl Shard {
         };
         let wall_ms = if self.keeps_expired { 0 } else { now.wall_ms };
         let now = Now { wall_ms, ..now };
-        log.compact(&mut self.store, now, |store, key| {
-            let is_overtaken = || self.in_flight.contains(store.probe(key).hash(), key);
-            self.in_flight.len() > 0 && is_overtaken() && !planted::is(Bug::TombstoneOvertaken)
+        let repeated = log.compact_with(&mut self.store, now, |store, record| {
+            match planted::is(Bug::TombstoneOvertaken) {
+                true => Fate::Live,
+                false => pending::fate(&self.in_flight, store, record),
+            }
         });
+        for (lsn, slot) in repeated {
+            self.in_flight.push_keyless(lsn, slot);
+        }
     }
 
     /// Handles the end of a job while the log is read.
@@ -497,6 +513,10 @@ impl Shard {
                 if is_tight && std::mem::take(&mut self.keeps_expired) {
                     // The expired values make room. They are due within the next second.
                     let mono = now.mono + std::time::Duration::from_secs(1);
+                    store.save_expired(Now {
+                        wall_ms: now.wall_ms + 1_000,
+                        ..now
+                    });
                     store.advance(Now { mono, ..now }, usize::MAX);
                     store.shrink_to_fit();
                     put = restore(store, stamp, segment, entries, now);
@@ -527,7 +547,8 @@ impl Shard {
             .take()
             .filter(|_| !self.standings.has_marks());
         let outcome = excess.map_or(outcome, |reason| Err(RecoveryError::Memory { reason }));
-        self.backing = match outcome {
+        let replayed = self.store.end_replay(self.stamp, now);
+        self.backing = match outcome.and_then(|start| replayed.map(|()| start)) {
             Ok(start) => {
                 self.store.shrink_to_fit();
                 self.stamp = match planted::is(Bug::ClockForgotten) {
@@ -542,6 +563,12 @@ impl Shard {
             Err(error) => Backing::Failed(error),
         };
     }
+}
+
+/// Whether a record changes nothing in a key whose newest one is `old`. A delta cannot be applied twice.
+#[inline(always)]
+fn is_stale(record: &Record<'_>, old: Newest) -> bool {
+    old.outranks(&Newest::of(record)) || old.version == record.version && record.is_delta()
 }
 
 /// Prefetches for the write in flight at position `at`, and in a second pass for an earlier one.
@@ -559,8 +586,7 @@ fn warm(store: &Store, standings: &Standings, in_flight: &InFlight, at: usize) {
     }
 }
 
-/// Applies entries of a segment to a store. It prefetches for all of them first, so that their
-/// cache misses overlap.
+/// Applies entries of a segment to a store. Call [`Store::end_replay`] after the last one of a log.
 pub fn restore(
     store: &mut Store,
     stamp: &mut u64,
@@ -569,70 +595,6 @@ pub fn restore(
     now: Now,
 ) -> Result<(), PutError> {
     restore_keeping(store, stamp, segment, entries, false, now)
-}
-
-fn restore_keeping(
-    store: &mut Store,
-    stamp: &mut u64,
-    segment: SegmentNumber,
-    entries: &[Entry<'_>],
-    keeps_expired: bool,
-    now: Now,
-) -> Result<(), PutError> {
-    let prepare = |entry: &Entry<'_>| {
-        let Entry::Record(record) = entry else {
-            return None;
-        };
-        let slot = record.key.slot();
-        store.warm_slot(slot);
-        Some((store.prepare(&record.key), slot))
-    };
-    let mut places: Vec<_> = entries.iter().map(prepare).collect();
-    for (probe, _) in places.iter_mut().flatten() {
-        store.warm(probe);
-    }
-    for (entry, place) in entries.iter().zip(places) {
-        if let (Entry::Record(record), Some((probe, slot))) = (entry, place) {
-            let origin = Origin::new(Some(slot), segment.0);
-            restore_record(store, stamp, *record, (probe, origin), keeps_expired, now)?;
-        } else if let Entry::DroppedSlot(slot) = entry {
-            store.drop_slot(*slot);
-        }
-    }
-    Ok(())
-}
-
-/// A value that has expired since it was written becomes a tombstone if it is still needed to hide
-/// older versions, and is left out otherwise.
-fn restore_record(
-    store: &mut Store,
-    stamp: &mut u64,
-    mut record: Record<'_>,
-    (probe, origin): (Probe, Origin),
-    keeps_expired: bool,
-    now: Now,
-) -> Result<(), PutError> {
-    *stamp = record.version.stamp.max(*stamp);
-    if planted::is(Bug::TtlFromRestart) && record.expiry_ms != 0 {
-        let age_ms = now.wall_ms.saturating_sub(record.version.wall_ms());
-        record.expiry_ms += age_ms;
-        record.end_ms += age_ms;
-    }
-    if planted::takes(Shortcut::ReplayByVersion) && record.is_forget() {
-        return Ok(());
-    }
-    let is_kept = keeps_expired && record.value.is_some() && record.version.stamp != 0;
-    if !is_kept && is_forgotten(record.end_ms, now.wall_ms) {
-        store.remove_older(&record.key, record.version);
-        return Ok(());
-    }
-    if !is_kept && is_expired(record.expiry_ms, now.wall_ms) {
-        record = Record::tombstone(record.key, record.version, record.end_ms);
-    }
-    if store.put_prepared(probe, &record, origin, now)? == PutOutcome::Stale {
-        store.note_repeated(probe, &record, origin, now);
-    }
-    Ok(())
 }
 
 /// The reason why a record of the log does not fit into memory, for the operator.

@@ -10,11 +10,14 @@ use std::collections::VecDeque;
 
 use proto::key::{KEY_BYTES, Key};
 use proto::label::Kind;
+use proto::message::copies::Copied;
 use proto::rank::FORGET_END_MS;
 use proto::slot::Slot;
 use proto::version::Version;
 
+use crate::replica::message::{copy_of, record_of};
 use crate::rewind::pop_and_rewind;
+use crate::store::record::Record;
 use crate::store::{Before, Newest, Probe, Promise, prefetch};
 use crate::values::ShortValue;
 use crate::wal::names::Lsn;
@@ -31,14 +34,21 @@ pub(super) struct InFlight {
     /// The expiries and values of the writes that a change may build on. The disk has the batch with
     /// the records themselves.
     values: VecDeque<(Lsn, (u64, Kind), ShortValue)>,
+    /// All deltas among the writes. Compaction needs them on every host.
+    deltas: VecDeque<(Lsn, Copied)>,
+    /// The names and expiries of the values among them that a script may list.
+    names: VecDeque<(Lsn, Vec<u8>, u64)>,
+    /// The number of the last write of a flush mark, or 0.
+    last_mark: u64,
 }
 
 /// A write in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Write {
     pub(super) lsn: Lsn,
-    /// Whether it has removed all records of the slot. It then has no key.
-    pub(super) drops_slot: bool,
+    /// Whether it changes no record at its commit: it has dropped the slot, or repeats a value for
+    /// compaction.
+    pub(super) is_keyless: bool,
     pub(super) probe: Probe,
     pub(super) key: Key,
     /// The slot of the key, if it was computed already.
@@ -67,6 +77,15 @@ impl Last {
     }
 }
 
+impl Last {
+    /// This write of a flush mark, as it looks to a key that it deletes, whose own last write is `own`.
+    pub(super) fn flushing(mut self, own: Option<Self>) -> Self {
+        self.lsn = own.map_or(self.lsn, |it| it.lsn.max(self.lsn));
+        self.newest.end_ms = FORGET_END_MS;
+        self
+    }
+}
+
 impl InFlight {
     /// No writes.
     pub(super) fn new() -> Self {
@@ -75,6 +94,9 @@ impl InFlight {
             writes: VecDeque::new(),
             first: 1,
             values: VecDeque::new(),
+            deltas: VecDeque::new(),
+            names: VecDeque::new(),
+            last_mark: 0,
         }
     }
 
@@ -129,9 +151,12 @@ impl InFlight {
             self.rebuild(self.buckets.len() * 2);
         }
         let mut before = 0;
-        if !write.drops_slot {
+        if !write.is_keyless {
             let (at, number) = (self.bucket(write.probe.hash()), self.next_number());
             before = std::mem::replace(&mut self.buckets[at], number);
+            if write.promise.is_none() && write.key.flushed_database().is_some() {
+                self.last_mark = number;
+            }
         }
         // Skip the write that this one replaces, so that a hot key does not make a long chain.
         if let Some((earlier, next)) = self.numbered(before)
@@ -144,7 +169,7 @@ impl InFlight {
         if let Some((last, _)) = self.writes.back_mut() {
             Write {
                 lsn: last.lsn,
-                drops_slot: last.drops_slot,
+                is_keyless: last.is_keyless,
                 probe: last.probe,
                 key: last.key,
                 slot: last.slot,
@@ -174,14 +199,73 @@ impl InFlight {
         Some((*expiry_and_kind, value))
     }
 
+    /// Keeps the last write, which is a delta, until it is committed.
+    pub(super) fn keep_delta(&mut self, record: &Record<'_>) {
+        let lsn = self.last_lsn().expect("a write is in flight");
+        self.deltas.push_back((lsn, copy_of(record)));
+    }
+
+    /// Keeps the name of the last write until that is committed.
+    pub(super) fn keep_name(&mut self, name: &[u8], expiry_ms: u64) {
+        let lsn = self.last_lsn().expect("a write is in flight");
+        self.names.push_back((lsn, name.to_vec(), expiry_ms));
+    }
+
+    pub(super) fn name(&self, lsn: Lsn) -> Option<(&[u8], u64)> {
+        let (_, name, expiry_ms) =
+            &self.names[self.names.binary_search_by_key(&lsn, |it| it.0).ok()?];
+        Some((name, *expiry_ms))
+    }
+
+    pub(super) fn delta(&self, lsn: Lsn) -> Option<Record<'_>> {
+        let at = self
+            .deltas
+            .binary_search_by_key(&lsn, |(lsn, _)| *lsn)
+            .ok()?;
+        Some(record_of(&self.deltas[at].1))
+    }
+
+    /// The last write of a key that is no delta, and the deltas after it.
+    pub(super) fn deltas_of(&self, key: &Key) -> (Option<Lsn>, Vec<Record<'_>>) {
+        let (mut whole, mut deltas) = (None, Vec::new());
+        for (write, _) in self
+            .writes
+            .iter()
+            .filter(|(it, _)| it.key == *key && !it.is_keyless)
+        {
+            match self.delta(write.lsn) {
+                Some(delta) => deltas.push(delta),
+                None => (whole, deltas) = (Some(write.lsn), Vec::new()),
+            }
+        }
+        (whole, deltas)
+    }
+
+    pub(super) fn has_deltas(&self) -> bool {
+        !self.deltas.is_empty()
+    }
+
+    /// Whether a flush may be in flight.
+    #[inline(always)]
+    pub(super) const fn has_marks(&self) -> bool {
+        self.last_mark >= self.first
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = Key> {
+        self.writes
+            .iter()
+            .filter(|(it, _)| !it.is_keyless)
+            .map(|(it, _)| it.key)
+    }
+
     /// Whether a write of a key in this slot is in flight.
     pub(super) fn has_slot(&self, slot: Slot) -> bool {
         let of = |write: &Write| write.slot.unwrap_or_else(|| write.key.slot());
         self.writes.iter().any(|(write, _)| of(write) == slot)
     }
 
-    /// Adds the removal of a slot that was appended.
-    pub(super) fn push_drop(&mut self, lsn: Lsn, slot: Slot) {
+    /// Adds a write that changes no record at its commit.
+    pub(super) fn push_keyless(&mut self, lsn: Lsn, slot: Slot) {
         let slot = Some(slot);
         self.push(Write {
             lsn,
@@ -202,6 +286,20 @@ impl InFlight {
         {
             pop_and_rewind(&mut self.values);
         }
+        if self
+            .deltas
+            .front()
+            .is_some_and(|(lsn, _)| *lsn == write.lsn)
+        {
+            pop_and_rewind(&mut self.deltas);
+        }
+        if self
+            .names
+            .front()
+            .is_some_and(|(lsn, ..)| *lsn == write.lsn)
+        {
+            pop_and_rewind(&mut self.names);
+        }
         if self.writes.is_empty() {
             self.buckets.truncate(BUCKETS_KEPT);
         }
@@ -212,6 +310,8 @@ impl InFlight {
     pub(super) fn drop_from(&mut self, from: Lsn, mut forgotten: impl FnMut(&Write)) {
         let kept = self.writes.partition_point(|(write, _)| write.lsn < from);
         self.values.retain(|(lsn, ..)| *lsn < from);
+        self.names.retain(|(lsn, ..)| *lsn < from);
+        self.deltas.retain(|(lsn, _)| *lsn < from);
         let dropped = self.writes.drain(kept..);
         dropped.for_each(|(write, _)| forgotten(&write));
         self.rebuild(self.buckets.len());
@@ -220,7 +320,7 @@ impl InFlight {
     /// Builds a new table with so many `buckets` from the writes.
     #[cold]
     fn rebuild(&mut self, buckets: usize) {
-        self.buckets = vec![0; buckets];
+        (self.buckets, self.last_mark) = (vec![0; buckets], 0);
         for (write, _) in std::mem::take(&mut self.writes) {
             self.push(write);
         }
@@ -260,7 +360,7 @@ impl InFlight {
 impl Write {
     const DROP: Self = Self {
         lsn: Lsn(0),
-        drops_slot: true,
+        is_keyless: true,
         probe: Probe::of(0),
         key: Key::from_bytes([0; KEY_BYTES]),
         slot: None,
@@ -324,7 +424,7 @@ mod tests {
     fn write(lsn: u64, tag: u64) -> Write {
         Write {
             lsn: Lsn(lsn),
-            drops_slot: false,
+            is_keyless: false,
             probe: Probe::of(tag / 3 * 5),
             key: key(tag),
             slot: None,

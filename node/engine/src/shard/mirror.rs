@@ -35,11 +35,24 @@ fn replace_within_cap(
     slot: Slot,
     now: Now,
 ) -> Result<(), WriteError> {
+    if record.is_delta() {
+        return Err(WriteError::NotOpen);
+    }
+    // The other copy has not seen these flushes, so they were never acknowledged.
+    for mark in shard
+        .store
+        .marks_above(record)
+        .into_iter()
+        .filter(|_| !record.is_forget())
+    {
+        replace_within_cap(shard, &Record::forget(mark, 0), slot, now)?;
+    }
     let (forget, probe) = (
         Record::forget(record.key, shard.stamp),
         shard.store.probe(&record.key),
     );
     if !shard.has_log() {
+        shard.store.obey_mark(&forget);
         shard.store.remove_older(&forget.key, forget.version);
         return if record.is_forget() {
             Ok(())

@@ -1,5 +1,6 @@
 //! A shard alone, and with a log on a disk in memory.
 
+mod deltas;
 mod standings;
 
 use proto::slot::Slot;

@@ -6,6 +6,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::delta::Delta;
 use super::digest::Outline;
 use super::index::Index;
 use super::pins::Pins;
@@ -65,7 +66,8 @@ impl Store {
     pub(crate) fn newest(&self, place: &Place, now: Now) -> Option<Newest> {
         let slot = self.slab.slot(place.handle?);
         let end_ms = slot.end_ms();
-        (!is_forgotten(end_ms, now.wall_ms)).then(|| Newest {
+        let is_hidden = self.is_purging && !self.shows(&slot.record());
+        (!is_forgotten(end_ms, now.wall_ms) && !is_hidden).then(|| Newest {
             version: slot.version(),
             end_ms,
         })
@@ -85,6 +87,17 @@ impl Store {
     pub(super) fn has_newer(&self, place: &Place, record: &Record<'_>, now: Now) -> bool {
         let newest = self.newest(place, now);
         newest.is_some_and(|newest| newest.outranks(&Newest::of(record)))
+            || self.is_flushed(&record.key, record.version.stamp)
+    }
+
+    /// Whether `record` is a delta, and the key does not have the value that it changes.
+    #[inline]
+    pub(crate) fn lacks_base(&self, place: &Place, record: &Record<'_>) -> bool {
+        Delta::of(record).is_some_and(|delta| {
+            let held = place.handle.map(|it| self.slab.slot(it).record());
+            !held
+                .is_some_and(|it| it.version == delta.base && it.value.is_some() && self.shows(&it))
+        })
     }
 
     /// Notes that the log has `record` once more, if it is the one that the store has. Compaction
@@ -123,7 +136,7 @@ impl Store {
         origin: Origin,
         now: Now,
     ) -> bool {
-        let Some(handle) = handle else {
+        let Some(handle) = handle.filter(|_| !self.is_purging) else {
             return false;
         };
         if self.slots.has_digests() {
@@ -155,7 +168,7 @@ impl Store {
     #[inline(always)]
     pub(crate) fn admit(&mut self, place: &Place, record: &Record<'_>) -> Result<(), PutError> {
         check_length(record)?;
-        let body_bytes = record.body_bytes();
+        let body_bytes = record.stored_bytes();
         let Some(handle) = place.handle else {
             return self.reserve(body_bytes, Some(place.hash), 0);
         };
@@ -183,11 +196,14 @@ impl Store {
             .slots
             .has_digests()
             .then(|| Outline::of(self.slab.slot(handle)));
+        // The log needs the segment with the last whole value, until compaction has rewritten that.
+        let segment =
+            Delta::of(record).map_or(origin.segment, |_| self.slab.slot(handle).segment().into());
         let handle = self.replace(place.hash, handle, record, now);
         if let Some(old) = old {
             self.slots.replace(&self.slab, origin.slot, &old, handle);
         }
-        self.set_segment(handle, origin.segment);
+        self.set_segment(handle, segment);
         if was_shown {
             PutOutcome::Replaced
         } else {
@@ -199,6 +215,7 @@ impl Store {
     /// much memory, those that end first are dropped. If there is no memory for the new one either,
     /// the older record is removed without a tombstone, because a delete must always succeed.
     pub(crate) fn bury(&mut self, record: &Record<'_>, origin: Origin, now: Now) -> PutOutcome {
+        self.obey_mark(record);
         let probe = self.probe(&record.key);
         if self.has_newer(&self.place(probe, &record.key), record, now) {
             return PutOutcome::Stale;
@@ -350,7 +367,7 @@ impl Store {
     fn replace(&mut self, hash: u64, handle: Handle, record: &Record<'_>, now: Now) -> Handle {
         let old = self.slab.slot(handle).record();
         let (old_expiry_ms, old_payload) = (old.expiry_ms, payload_bytes(&old));
-        let old_counts = counts(&old);
+        let (old_counts, old_stamp) = (counts(&old), old.version.stamp);
         let (was_tombstone, is_tombstone) = (old.value.is_none(), record.value.is_none());
         let stays = was_tombstone == is_tombstone && keeps_bucket(old_expiry_ms, record.expiry_ms);
         if !stays && old_expiry_ms != 0 {
@@ -359,17 +376,15 @@ impl Store {
         if self.pins.is_some() && old_expiry_ms == 0 && record.expiry_ms != 0 {
             self.pin(record.key, now);
         }
-        let mut at = handle;
-        if !self.slab.overwrite(handle, record) {
-            at = self.relocate(hash, handle, record, stays && old_expiry_ms != 0);
-        }
+        self.note_gone(&record.key, old_stamp, old_counts);
+        let at = self.rewrite(hash, handle, record, stays && old_expiry_ms != 0);
         if !stays {
             self.schedule(at, record, now);
         }
         *self.count_mut(was_tombstone) -= 1;
         *self.count_mut(is_tombstone) += 1;
         self.payload_bytes -= old_payload;
-        self.payload_bytes += payload_bytes(record);
+        self.payload_bytes += payload_bytes(&self.slab.slot(at).record());
         if old_counts != counts(record) {
             self.recount(
                 record.key.database(),
@@ -379,6 +394,26 @@ impl Store {
             );
         }
         at
+    }
+
+    /// Writes a record or a delta over the old record. Returns its place.
+    #[inline(always)]
+    fn rewrite(&mut self, hash: u64, old: Handle, record: &Record<'_>, is_linked: bool) -> Handle {
+        let mut value;
+        let whole = match Delta::of(record) {
+            None => *record,
+            Some(delta) if self.slab.patch(old, record, &delta) => return old,
+            Some(delta) => {
+                value = Vec::with_capacity(delta.len);
+                value.extend_from_slice(self.slab.slot(old).record().value.unwrap_or_default());
+                delta.apply(&mut value);
+                delta.whole(record, &value)
+            }
+        };
+        match self.slab.overwrite(old, &whole) {
+            true => old,
+            false => self.relocate(hash, old, &whole, is_linked),
+        }
     }
 
     /// Moves a record to a slab slot of another length, and updates the other parts. `is_linked`
@@ -451,8 +486,10 @@ impl Store {
     pub(super) fn remove_unlinked(&mut self, hash: u64, handle: Handle) {
         let record = self.slab.slot(handle).record();
         let (payload, is_tombstone) = (payload_bytes(&record), record.value.is_none());
-        let slot = record.key.slot();
-        self.recount(record.key.database(), slot, counts(&record), [0; 2]);
+        let (key, stamp, counts) = (record.key, record.version.stamp, counts(&record));
+        let slot = key.slot();
+        self.recount(key.database(), slot, counts, [0; 2]);
+        self.note_gone(&key, stamp, counts);
         self.payload_bytes -= payload;
         *self.count_mut(is_tombstone) -= 1;
         self.slots.unlink(&mut self.slab, slot, handle);

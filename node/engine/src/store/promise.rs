@@ -9,6 +9,7 @@
 
 use proto::time::Now;
 
+use super::delta::Delta;
 use super::filing::Place;
 use super::record::Record;
 use super::slab::Slab;
@@ -31,7 +32,11 @@ enum Takes {
     Place,
     /// A slot of the slab, and an entry in the index.
     PlaceAndEntry,
+    /// So many times [`GROWTH_BYTES`], because a delta makes a long record longer.
+    Growth(u16),
 }
+
+const GROWTH_BYTES: usize = 512;
 
 /// The record of a key just before a write is applied.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -76,6 +81,38 @@ impl Store {
         Ok(promise)
     }
 
+    /// The same for any value. Many deltas of a long value may be in flight, so each of them reserves
+    /// only the bytes that it adds.
+    #[inline]
+    pub(crate) fn promise_for(
+        &mut self,
+        place: &Place,
+        record: &Record<'_>,
+        before: Before,
+    ) -> Result<Promise, PutError> {
+        let body_bytes = record.stored_bytes();
+        let base_bytes = Delta::of(record).and_then(|_| match before {
+            Before::Held => Some(self.slab.slot(place.handle?).body_bytes()),
+            Before::Put(bytes) => Some(bytes as usize),
+            Before::Deleted => None,
+        });
+        let Some(base_bytes) = base_bytes.filter(|it| Slab::is_long(body_bytes.min(*it))) else {
+            return self.promise(place, body_bytes, before);
+        };
+        let takes = match body_bytes.saturating_sub(base_bytes).div_ceil(GROWTH_BYTES) {
+            0 => Takes::Nothing,
+            units => Takes::Growth(u16::try_from(units).expect("records are bounded")),
+        };
+        let promise = Promise {
+            body_bytes: body_bytes as u32,
+            takes,
+        };
+        if takes != Takes::Nothing {
+            self.set_aside(place, promise)?;
+        }
+        Ok(promise)
+    }
+
     /// The promise for a record that renews the value at `place`; `None` for any other record.
     #[inline(always)]
     pub(crate) fn renewal(&self, place: &Place, record: &Record<'_>, now: Now) -> Option<Promise> {
@@ -89,8 +126,13 @@ impl Store {
     #[inline(never)]
     fn set_aside(&mut self, place: &Place, promise: Promise) -> Result<(), PutError> {
         let has_number = self.slab.has_number();
-        let has_room = promise.takes == Takes::Place || self.index.has_room(place.hash);
-        self.slab.promise(promise.len());
+        let has_room = promise.takes != Takes::PlaceAndEntry || self.index.has_room(place.hash);
+        match promise.takes {
+            Takes::Growth(units) => self
+                .slab
+                .promise_growth(i64::from(units) * GROWTH_BYTES as i64),
+            _ => self.slab.promise(promise.len()),
+        }
         self.promised_entries += u64::from(promise.takes == Takes::PlaceAndEntry);
         let bytes_used = self.bytes_used() - self.slab.spare_bytes();
         let needed = self.promised_growth();
@@ -108,8 +150,12 @@ impl Store {
     /// Ends a promise.
     #[inline(always)]
     pub(crate) fn release(&mut self, promise: Promise) {
-        if promise.takes != Takes::Nothing {
-            self.slab.release(promise.len());
+        match promise.takes {
+            Takes::Nothing => {}
+            Takes::Growth(units) => self
+                .slab
+                .promise_growth(-i64::from(units) * GROWTH_BYTES as i64),
+            Takes::Place | Takes::PlaceAndEntry => self.slab.release(promise.len()),
         }
         self.promised_entries -= u64::from(promise.takes == Takes::PlaceAndEntry);
     }
@@ -144,6 +190,10 @@ impl Store {
         if self.has_newer(&place, record, now) {
             return PutOutcome::Stale;
         }
+        assert!(
+            !self.lacks_base(&place, record),
+            "the base of a delta in flight stays"
+        );
         if promise.takes != Takes::Nothing
             && self.bytes_used() + self.growth(promise.len(), None) > self.memory_max
         {

@@ -8,6 +8,7 @@ use proto::planted::{self, Bug};
 use proto::rank::FORGET_END_MS;
 use proto::version::Version;
 
+use super::delta::Delta;
 use super::prefetch::{LINE_BYTES, prefetch};
 
 /// A value that was read, borrowed from the store.
@@ -37,7 +38,7 @@ pub struct Record<'a> {
     /// than the expiry if the record has replaced one that would have lived longer: a copy that
     /// missed this write must not bring the older record back.
     pub end_ms: u64,
-    /// The value, at most [`proto::limits::VALUE_BYTES_MAX`] bytes; `None` in a tombstone.
+    /// The value, at most [`proto::limits::LONG_VALUE_BYTES_MAX`] bytes; `None` in a tombstone.
     pub value: Option<&'a [u8]>,
     /// The name of a value whose key is hashed, if it is known.
     pub name: Option<&'a [u8]>,
@@ -111,6 +112,29 @@ impl<'a> Record<'a> {
     #[inline(always)]
     pub(crate) fn body_bytes(&self) -> usize {
         self.content_bytes() + if self.has_end() { END_BYTES } else { 0 }
+    }
+
+    /// The same in a store, which keeps the whole value of a delta.
+    #[inline(always)]
+    pub(crate) fn stored_bytes(&self) -> usize {
+        Delta::of(self).map_or_else(
+            || self.body_bytes(),
+            |it| it.whole(self, &[]).body_bytes() + it.len,
+        )
+    }
+
+    /// Whether its value is a change of an earlier version, and no value of its own.
+    #[must_use]
+    pub fn is_delta(&self) -> bool {
+        Delta::of(self).is_some()
+    }
+
+    /// Whether it needs format 5.
+    #[must_use]
+    pub fn is_of_format_5(&self) -> bool {
+        self.key.database() >= proto::key::DATABASES
+            || self.key.flushed_database().is_some()
+            || self.kind == Kind::Hash && self.value.is_some_and(|it| !it.starts_with(b"$"))
     }
 
     /// Bytes of the value and the label.
@@ -376,7 +400,9 @@ impl<'a> SlabSlot<'a> {
         let old_ms = self.expiry_ms();
         is_alike
             && self.label().map_or(!record.has_label(), |(kind, name)| {
-                kind == record.kind && name.is_empty() == record.name.is_none()
+                kind == record.kind
+                    && name.is_empty() == record.name.is_none()
+                    && !record.is_delta()
             })
             && keeps_bucket(old_ms, record.expiry_ms)
             && !is_expired(old_ms, wall_ms)
@@ -418,7 +444,7 @@ pub(crate) fn renew_record(
         return false;
     }
     let (value, (head, rest)) = (record.value.unwrap_or(&[]), slot.split_at_mut(HEAD_BYTES));
-    write_version(head, record);
+    write_version(head, record, value.len());
     write_segment(head, segment);
     rest[..value.len()].copy_from_slice(value);
     true
@@ -445,8 +471,8 @@ pub(super) const fn keeps_bucket(old_ms: u64, new_ms: u64) -> bool {
 
 /// Writes the version of a record, and the word with its length, flags and expiry.
 #[inline(always)]
-fn write_version(slot: &mut [u8], record: &Record<'_>) {
-    let len = u16::try_from(record.value.map_or(0, <[u8]>::len)).unwrap_or(UP_TO_END);
+fn write_version(slot: &mut [u8], record: &Record<'_>, value_bytes: usize) {
+    let len = u16::try_from(value_bytes).unwrap_or(UP_TO_END);
     let mut word = u64::from(len) | record.expiry_ms.min(TIME_MS_MAX) << TIME_SHIFT;
     if record.value.is_none() {
         word |= TOMBSTONE;
@@ -464,16 +490,24 @@ fn write_version(slot: &mut [u8], record: &Record<'_>) {
 #[inline]
 pub(crate) fn write_record(slot: &mut [u8], record: &Record<'_>) {
     let value = record.value.unwrap_or(&[]);
-    let is_short = value.len() < usize::from(UP_TO_END);
-    let is_exact = slot.len() == HEAD_BYTES + record.body_bytes();
+    slot[HEAD_BYTES..][..value.len()].copy_from_slice(value);
+    write_around(slot, record, value.len());
+}
+
+/// The same without the value, which has `value_bytes` whatever the record says.
+#[inline(always)]
+pub(super) fn write_around(slot: &mut [u8], record: &Record<'_>, value_bytes: usize) {
+    let label_at = HEAD_BYTES + value_bytes + usize::from(record.has_end()) * END_BYTES;
+    let is_short = value_bytes < usize::from(UP_TO_END);
+    let is_exact = slot.len() == label_at + record.label_bytes();
     assert!(is_short || is_exact, "a long record fills its slot");
-    let value_end = HEAD_BYTES + value.len();
+    let value_end = HEAD_BYTES + value_bytes;
     if record.has_end() {
         slot[value_end..value_end + END_BYTES].copy_from_slice(&record.end_ms.to_le_bytes());
     }
-    write_version(slot, record);
+    write_version(slot, record, value_bytes);
     slot[KEY_AT..KEY_AT + KEY_BYTES].copy_from_slice(record.key.as_bytes());
-    slot[HEAD_BYTES..value_end].copy_from_slice(value);
+
     slot[HEAD_BYTES - 1] &= !HAS_LABEL;
     if record.has_label() {
         let name = record.name.unwrap_or_default();
@@ -486,7 +520,7 @@ pub(crate) fn write_record(slot: &mut [u8], record: &Record<'_>) {
         .to_le_bytes();
         slot[HEAD_BYTES - 1] |= HAS_LABEL;
         let length = (name.len() as u16).to_le_bytes();
-        let mut at = HEAD_BYTES + record.body_bytes() - record.label_bytes();
+        let mut at = label_at;
         for part in [&first, name, &length] {
             slot[at..at + part.len()].copy_from_slice(part);
             at += part.len();

@@ -14,7 +14,8 @@ use bytes::BytesMut;
 
 use self::blocks::Stacks;
 use self::promise::Promised;
-use super::record::{HEAD_BYTES, Record, SlabSlot, write_record, write_segment};
+use super::delta::Delta;
+use super::record::{HEAD_BYTES, Record, SlabSlot, write_around, write_record, write_segment};
 use super::size_class::{
     BIG, CLASSES, PAGE_BYTES, SLOT_BYTES_MAX, class_of, slot_bytes_of, slots_of,
 };
@@ -184,6 +185,28 @@ impl Slab {
             return false;
         }
         write_record(self.slot_mut(handle), record);
+        true
+    }
+
+    /// Applies the delta in `record` in place. Returns false, and changes nothing, unless the value is
+    /// long and its block has the right size afterwards too.
+    pub(crate) fn patch(&mut self, handle: Handle, record: &Record<'_>, delta: &Delta<'_>) -> bool {
+        let (old_len, bytes) = (
+            self.slot(handle).value_len(),
+            HEAD_BYTES + record.stored_bytes(),
+        );
+        let page = &mut self.pages[handle.page()];
+        if page.class != BIG
+            || class_of(bytes) != BIG
+            || blocks::room(page.bytes.len()) != blocks::room(bytes)
+        {
+            return false;
+        }
+        self.page_bytes = self.page_bytes - page.bytes.len() as u64 + bytes as u64;
+        page.bytes.truncate(HEAD_BYTES + old_len);
+        page.bytes.resize(bytes, 0);
+        delta.patch(&mut page.bytes[HEAD_BYTES..]);
+        write_around(&mut page.bytes, &delta.whole(record, &[]), delta.len);
         true
     }
 

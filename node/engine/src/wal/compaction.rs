@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::batch::BATCH_BYTES_MAX;
 use super::entry::Entry;
 use super::names::{Lsn, SegmentNumber};
+use crate::store::delta::BASE_BYTES_MIN;
 use crate::store::record::{Record, is_expired};
 use crate::store::{Segments, SlabCursor, Store};
 
@@ -41,12 +42,23 @@ struct Pass {
     upto: Option<Lsn>,
 }
 
+/// The effect of the writes in flight on a record of the store.
+pub(crate) enum Fate {
+    Live,
+    /// A whole value, a delete or a flush replaces it.
+    Replaced,
+    /// Deltas turn it into this record. They precede its rewrite in the log, so that has to include them.
+    Changed(proto::message::copies::Copied),
+}
+
 /// The result of an attempt to move a live record.
 pub(super) enum Move {
     /// It has appended the record to this segment.
     Done(SegmentNumber),
     /// A write in flight replaces the record.
     Needless,
+    /// It has appended the record as a write in flight, whose commit notes the segment.
+    Repeated,
     /// It has no room for the record now.
     Blocked,
 }
@@ -144,7 +156,10 @@ impl Compaction {
             let Some((handle, mut record)) = found else {
                 break;
             };
-            if is_expired(record.expiry_ms, wall_ms) {
+            // A delta may still prolong a long value.
+            if is_expired(record.expiry_ms, wall_ms)
+                && record.value.is_none_or(|it| it.len() < BASE_BYTES_MIN)
+            {
                 // The store needs only the version, to hide older ones.
                 record = Record::tombstone(record.key, record.version, record.end_ms);
             }
@@ -156,6 +171,10 @@ impl Compaction {
                     left = left.saturating_sub(bytes);
                 }
                 Move::Needless => {}
+                Move::Repeated => {
+                    self.moved_bytes += bytes;
+                    left = left.saturating_sub(bytes);
+                }
                 Move::Blocked => {
                     pass.cursor.step_back();
                     pass.is_blocked = true;

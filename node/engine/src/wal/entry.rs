@@ -3,7 +3,7 @@
 
 use proto::key::{KEY_BYTES, Key};
 use proto::label;
-use proto::limits::{NAME_BYTES_MAX, VALUE_BYTES_MAX};
+use proto::limits::{LONG_VALUE_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
 use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::version::Version;
@@ -33,7 +33,8 @@ use crate::store::record::Record;
 ///
 /// Format 3 adds the label and the kinds 4 and 5 to format 2. A group contains the entries of a
 /// transaction's records, and has the lsn of the first. Their own checksums are zero, so all of them
-/// count or none. [`super::cipher`] describes encrypted batches.
+/// count or none. In format 5, a record may be a delta or a flush mark (`store/delta.rs`,
+/// `store/flushes.rs`). [`super::cipher`] describes encrypted batches.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Entry<'a> {
     /// The head of a batch; starts a block.
@@ -342,7 +343,7 @@ fn checked(record: &[u8]) -> Option<&[u8]> {
 fn length_at(bytes: &[u8]) -> Option<usize> {
     let length = u32::from_le_bytes(*bytes.get(8..)?.first_chunk()?);
     let length = usize::try_from(length).ok()?;
-    (COMMIT_BYTES..=ENTRY_BYTES_MAX)
+    (COMMIT_BYTES..=LONG_ENTRY_BYTES_MAX)
         .contains(&length)
         .then_some(length)
 }
@@ -396,9 +397,12 @@ pub const COMMIT_BYTES: usize = HEAD_BYTES + 24;
 /// Bytes of a commit record in an encrypted segment.
 pub(super) const LONG_COMMIT_BYTES: usize = COMMIT_BYTES + 40;
 
-/// Bytes of the largest entry.
+/// Bytes of the largest entry in a ring whose `value_max` is at most 1 MiB.
 pub const ENTRY_BYTES_MAX: usize =
     RECORD_BYTES + 8 + label::HEAD_BYTES + NAME_BYTES_MAX + VALUE_BYTES_MAX;
+
+/// The same in any ring.
+pub const LONG_ENTRY_BYTES_MAX: usize = ENTRY_BYTES_MAX + LONG_VALUE_BYTES_MAX - VALUE_BYTES_MAX;
 
 /// Entries start on a multiple of this.
 pub const ALIGN_BYTES: usize = 8;

@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use proto::key::{KEY_BYTES, Key};
+use proto::slot::Slot;
 use proto::time::Now;
 
 use self::results::Round;
@@ -18,6 +19,7 @@ pub(crate) use self::write::Demands;
 use super::batch::{BATCH_BYTES_MAX, Batch, Place};
 use super::buffer::{BLOCK_BYTES, Buffer};
 use super::cipher::{Encryption, Encryptor};
+pub(crate) use super::compaction::Fate;
 use super::compaction::{Compaction, Move};
 use super::disk::{DiskDone, DiskJob, JobId};
 use super::entry::{ALIGN_BYTES, COMMIT_BYTES, Entry, LONG_COMMIT_BYTES, RECORD_BYTES};
@@ -28,6 +30,7 @@ use super::recovery::RecoveryError;
 pub use super::report::{AppendError, Dropped, LogReport};
 use super::settings::{LogConfig, SEGMENT_BYTES_ANY, SEGMENT_BYTES_MIN};
 use super::syncs::Syncs;
+use crate::replica::message::record_of;
 use crate::store::record::Record;
 use crate::store::{Segments, Store};
 
@@ -437,27 +440,57 @@ impl Log {
         now: Now,
         is_replaced: impl Fn(&Store, &Key) -> bool,
     ) {
+        self.compact_with(store, now, |store, record| {
+            match is_replaced(store, &record.key) {
+                true => Fate::Replaced,
+                false => Fate::Live,
+            }
+        });
+    }
+
+    /// The same for a log with deltas. Returns the lsn and the slot of each record that it has appended
+    /// like a caller: if the deltas in such a record are dropped, it is too.
+    pub(crate) fn compact_with(
+        &mut self,
+        store: &mut Store,
+        now: Now,
+        fate: impl Fn(&Store, &Record<'_>) -> Fate,
+    ) -> Vec<(Lsn, Slot)> {
+        let mut repeated = Vec::new();
         let records = store.len() + store.tombstones();
         self.live_bytes =
             store.payload_bytes() + records * RECORD_BYTES_ABOVE_PAYLOAD + self.demands.live_bytes;
         self.now = now.mono;
         if !self.may_compact() {
-            return;
+            return repeated;
         }
         self.begin_compaction(records);
         let paid_bytes = std::mem::take(&mut self.unpaid_bytes);
         self.compaction.pay(paid_bytes, now.mono);
         if !self.compaction.is_active() {
-            return;
+            return repeated;
         }
         let mut compaction = std::mem::take(&mut self.compaction);
         let is_large = compaction.is_large();
         let is_over = compaction.step(store, now.wall_ms, |store, record| {
-            if is_replaced(store, &record.key) {
-                return Move::Needless;
-            }
+            let changed = match fate(store, record) {
+                Fate::Replaced => return Move::Needless,
+                Fate::Changed(newest) => Some(newest),
+                Fate::Live => None,
+            };
             if is_large && !self.has_all_spares() {
                 return Move::Blocked;
+            }
+            if let Some(newest) = changed {
+                let entry = Entry::Record(record_of(&newest));
+                let pushed = self
+                    .may_move(entry.padded_bytes())
+                    .then(|| self.push(&entry, true));
+                let Some(Ok(lsn)) = pushed else {
+                    return Move::Blocked;
+                };
+                repeated.push((lsn, record.key.slot()));
+                return Move::Repeated;
             }
             let pushed = self.push(&Entry::Record(*record), false);
             pushed.map_or(Move::Blocked, |_| Move::Done(self.tail.plan.number))
@@ -467,13 +500,14 @@ impl Log {
         }
         self.compaction = compaction;
         if self.held_up().is_some() {
-            return;
+            return repeated;
         }
         let freed = self.compaction.poll_freed(self.durable);
         if freed > 0 {
             self.free_oldest(freed);
             self.begin_compaction(records);
         }
+        repeated
     }
 
     /// The next job for the disk.

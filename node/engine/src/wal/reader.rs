@@ -9,9 +9,9 @@ use proto::planted::{self, Bug};
 
 use super::buffer::BLOCK_BYTES;
 use super::entry::{
-    ALIGN_BYTES, COMMIT_BYTES, Checksums, DROPPED_SLOT_BYTES, ENTRY_BYTES_MAX, Entry, FLAGS_MAX,
+    ALIGN_BYTES, COMMIT_BYTES, Checksums, DROPPED_SLOT_BYTES, Entry, FLAGS_MAX,
     FORMAT_1_DELETE_BYTES, KIND_COMMIT, KIND_DROPPED_SLOT, KIND_RECORD, KIND_STANDING,
-    LONG_COMMIT_BYTES, Placed, RECORD_BYTES,
+    LONG_COMMIT_BYTES, LONG_ENTRY_BYTES_MAX, Placed, RECORD_BYTES,
 };
 use super::names::Lsn;
 
@@ -236,9 +236,9 @@ impl<'a> Reader<'a> {
             KIND_COMMIT => {
                 matches!(length, COMMIT_BYTES | LONG_COMMIT_BYTES) && at.is_multiple_of(BLOCK_BYTES)
             }
-            KIND_RECORD | KIND_GROUP => (RECORD_BYTES..=ENTRY_BYTES_MAX).contains(&length),
+            KIND_RECORD | KIND_GROUP => (RECORD_BYTES..=LONG_ENTRY_BYTES_MAX).contains(&length),
             KIND_DROPPED_SLOT => matches!(length, DROPPED_SLOT_BYTES | FORMAT_1_DELETE_BYTES),
-            KIND_STANDING => (COMMIT_BYTES..=ENTRY_BYTES_MAX).contains(&length),
+            KIND_STANDING => (COMMIT_BYTES..=LONG_ENTRY_BYTES_MAX).contains(&length),
             _ => false,
         };
         // Lsns only grow within a segment. This saves hashing most old records of a recycled file.
@@ -257,7 +257,9 @@ impl<'a> Reader<'a> {
     fn claimed(&self, at: usize) -> usize {
         let head = self.bytes.get(at..).and_then(|rest| rest.first_chunk());
         let length = head.map_or(0, |head: &[u8; 24]| word_at(head, 8) & 0xffff_ffff);
-        usize::try_from(length).map_or(ENTRY_BYTES_MAX, |length| length.min(ENTRY_BYTES_MAX))
+        usize::try_from(length).map_or(LONG_ENTRY_BYTES_MAX, |length| {
+            length.min(LONG_ENTRY_BYTES_MAX)
+        })
     }
 }
 

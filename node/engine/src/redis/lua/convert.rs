@@ -10,9 +10,10 @@ use super::run::Run;
 use super::stack::{Place, Stack, Value};
 use crate::redis::abort::Abort;
 use crate::redis::budget::BYTES_PER_STEP;
-use crate::redis::call::{self, Fault, check_reply};
+use crate::redis::call::{self, Fault};
 use crate::redis::outcome::whole_number;
 use crate::redis::reply;
+use crate::redis::scores;
 
 /// An argument that has to be a number.
 #[inline]
@@ -80,19 +81,29 @@ pub(super) fn push_reply(stack: &mut Stack<'_>, rest: &mut &[u8]) {
             stack.push_string(line);
             stack.set_field(table);
         }
+        b',' => {
+            let table = stack.push_table(0, 1);
+            stack.push_string(b"double");
+            stack.push_number(scores::parse(line).unwrap_or_default());
+            stack.set_field(table);
+        }
         _ if number < 0 => stack.push_boolean(false),
         b'$' => {
             let (text, later) = rest.split_at(number as usize);
             *rest = &later[2..];
             stack.push_string(text);
         }
-        b'%' => {
+        b'%' | b'~' => {
             let outer = stack.push_table(0, 1);
-            stack.push_string(b"map");
+            stack.push_string(if kind == b'%' { b"map" } else { b"set" });
             let map = stack.push_table(0, 0);
             for _ in 0..number {
                 push_reply(stack, rest);
-                push_reply(stack, rest);
+                if kind == b'%' {
+                    push_reply(stack, rest);
+                } else {
+                    stack.push_boolean(true);
+                }
                 stack.set_field(map);
             }
             stack.set_field(outer);
@@ -149,7 +160,7 @@ impl Writer<'_, '_, '_> {
             }
             _ => reply::nil(out, self.is_resp3),
         }
-        check_reply(self.run.reply.len())
+        self.run.view.reply_limit().check(self.run.reply.len())
     }
 
     fn array(&mut self, stack: &mut Stack<'_>, table: Place, depth: usize) -> Result<(), Abort> {
@@ -182,10 +193,10 @@ impl Writer<'_, '_, '_> {
                 ("ok", Value::String(text)) => reply::simple(out, &line(text)),
                 ("big_number", Value::String(text)) => write_line(out, b'(', &line(text), is_resp3),
                 ("double", Value::Number(number)) if is_resp3 => {
-                    write_line(out, b',', &number.to_string().to_lowercase(), true);
+                    write_line(out, b',', &scores::text(number).to_lowercase(), true);
                 }
                 ("double", Value::Number(number)) => {
-                    reply::bulk(out, number.to_string().as_bytes());
+                    reply::bulk(out, scores::text(number).to_lowercase().as_bytes());
                 }
                 ("verbatim_string", Value::Table) => {
                     let parts = ["format", "string"].map(|name| stack.push_field(field, name));

@@ -4,7 +4,7 @@ use proto::limits::NAME_BYTES_MAX;
 
 use crate::redis::abort::Abort;
 use crate::redis::args::{Args, wrong_count};
-use crate::redis::call::{self, Done, Mode, READ_ONLY, check_reply};
+use crate::redis::call::{self, Done, Mode, READ_ONLY};
 use crate::redis::view::View;
 use crate::redis::{bulks, reply};
 
@@ -82,7 +82,7 @@ impl<'r, 's> Run<'r, 's> {
                     return Err(format!("ERR a channel has at most {NAME_BYTES_MAX} bytes, and a message {value_max} (value_max)").into());
                 }
                 bulks::extend(self.messages, words.iter().copied());
-                check_reply(self.messages.len())?;
+                self.view.reply_limit().check(self.messages.len())?;
                 reply::integer(out, 0);
             }
             _ => return Err(wrong_count(name).into()),

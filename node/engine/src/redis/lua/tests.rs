@@ -29,7 +29,8 @@ impl Rig {
             Key::from_name(b"a").slot(),
         );
         let budget = Budget::new(self.stopwatch, Duration::from_millis(20));
-        let view = &mut View::new(&shard, slot, 1 << 20, budget, Now::at_ms(1_000));
+        let indexes = &mut Default::default();
+        let view = &mut View::new((&shard, indexes), slot, 1 << 20, budget, Now::at_ms(1_000));
         let words = ["evalsha", "", "1", "a"].iter().chain(arguments);
         let words = Vec::from_iter(words.map(|it| it.as_bytes()));
         let mode = Mode {

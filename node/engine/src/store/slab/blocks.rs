@@ -30,10 +30,7 @@ struct Stack {
 impl Stacks {
     /// A block for a long record, with room for any other one of the same stack.
     pub(super) fn allocate(&mut self, bytes: usize) -> BytesMut {
-        let (room, count) = (
-            bytes.next_multiple_of(1 << step_bits(bytes)),
-            blocks_per_chunk(bytes),
-        );
+        let (room, count) = (room(bytes), blocks_per_chunk(bytes));
         let stack = self.stack_mut(BIG, bytes);
         let mut block = if stack.len < SINGLE_CHUNKS * count {
             BytesMut::with_capacity(room)
@@ -118,6 +115,11 @@ impl Stacks {
         }
         &mut self.0[index]
     }
+}
+
+/// The capacity of the block for a long record.
+pub(super) const fn room(bytes: usize) -> usize {
+    bytes.next_multiple_of(1 << step_bits(bytes))
 }
 
 /// There are eight sizes from one power of two to the next.

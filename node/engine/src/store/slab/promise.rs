@@ -17,6 +17,8 @@ pub(super) struct Promised {
     big_pages: u64,
     /// Bytes of the pages for long records.
     big_bytes: u64,
+    /// Bytes by which deltas make long records longer.
+    growth_bytes: u64,
 }
 
 impl Promised {
@@ -54,12 +56,22 @@ impl Slab {
         self.recount_promised(class, before);
     }
 
+    /// Reserves room for a long record to grow, or with negative `bytes` ends such a promise.
+    pub(crate) const fn promise_growth(&mut self, bytes: i64) {
+        self.promised.growth_bytes = self.promised.growth_bytes.wrapping_add_signed(bytes);
+    }
+
+    /// Whether a record with `body_bytes` after its head has a page of its own.
+    pub(crate) fn is_long(body_bytes: usize) -> bool {
+        class_of(HEAD_BYTES + body_bytes) == BIG
+    }
+
     /// The most that storing all promised values may add to [`Slab::heap_bytes`], if there is no
     /// spare page.
     pub(crate) fn promised_growth(&self) -> u64 {
         let pages = self.promised.pages();
         if pages == 0 {
-            return 0;
+            return self.promised.growth_bytes;
         }
         let slot_pages = self.promised.slot_pages;
         let lists = if slot_pages == 0 {
@@ -67,7 +79,11 @@ impl Slab {
         } else {
             self.list_bytes + slot_pages * LIST_BYTES_PER_PAGE
         };
-        slot_pages * PAGE_BYTES as u64 + self.promised.big_bytes + lists + self.table_growth(pages)
+        slot_pages * PAGE_BYTES as u64
+            + self.promised.big_bytes
+            + self.promised.growth_bytes
+            + lists
+            + self.table_growth(pages)
     }
 
     /// Bytes of the spare page, which can be freed at any time.

@@ -2,7 +2,7 @@
 //! segments that will be needed. A batch gets its place before its segment is ready, because its
 //! checksums depend on the segment.
 
-use crate::wal::entry::{ENTRY_BYTES_MAX, HEAD_BYTES, group_head};
+use crate::wal::entry::{HEAD_BYTES, LONG_ENTRY_BYTES_MAX, group_head};
 use proto::planted::{self, Bug};
 
 use super::{Log, SEAL_PAUSE, Seal, SealedSegment, Spare, Stall, Tail};
@@ -60,7 +60,7 @@ impl Log {
         let (bytes, segment_bytes) = (HEAD_BYTES + inner_bytes, self.config.segment_bytes);
         self.refusal_of(is_delete && self.leaves_reserve(bytes))
             .map_or(Ok(()), Err)?;
-        if bytes > ENTRY_BYTES_MAX
+        if bytes > LONG_ENTRY_BYTES_MAX
             || self.batch_bytes(bytes) + BLOCK_BYTES as u64 > u64::from(segment_bytes)
         {
             return Err(AppendError::TooLong {
@@ -108,7 +108,7 @@ impl Log {
 
     /// Whether compaction may append `bytes`. It never uses a segment that is not ready yet, and on
     /// a full disk it leaves room for deletes.
-    fn may_move(&self, bytes: usize) -> bool {
+    pub(super) fn may_move(&self, bytes: usize) -> bool {
         let end = self.end_after(bytes);
         let segment_bytes = u64::from(self.config.segment_bytes);
         let has_spare = self.has_spare();

@@ -1,0 +1,70 @@
+//! Reads and writes the scores of sorted sets as Redis does.
+
+use super::reply;
+
+/// A number without spaces around it. One that overflows or underflows is none, and neither is NaN.
+pub(super) fn parse(text: &[u8]) -> Option<f64> {
+    let number = parse_bound(text).filter(|_| !text.is_empty())?;
+    let mut digits = text.iter().take_while(|it| !it.eq_ignore_ascii_case(&b'e'));
+    let is_out_of_range =
+        (number == 0.0 || number.is_infinite()) && digits.any(|it| matches!(it, b'1'..=b'9'));
+    (!is_out_of_range).then_some(number)
+}
+
+/// The number in a bound of a range, for which Redis is less strict.
+pub(super) fn parse_bound(text: &[u8]) -> Option<f64> {
+    let number = match text {
+        [] => 0.0,
+        _ => str::from_utf8(text).ok()?.parse().ok()?,
+    };
+    Some(number).filter(|it: &f64| !it.is_nan())
+}
+
+pub(super) fn write(out: &mut Vec<u8>, score: f64, is_resp3: bool) {
+    let text = text(score);
+    if is_resp3 {
+        out.extend([b",", text.as_bytes(), b"\r\n"].concat());
+    } else {
+        reply::bulk(out, text.as_bytes());
+    }
+}
+
+/// The shortest digits that give the same number. Very large and very small numbers get an exponent.
+pub(super) fn text(score: f64) -> String {
+    if score != 0.0 && score.fract() == 0.0 && score.abs() <= (i64::MAX / 2) as f64 {
+        return (score as i64).to_string();
+    }
+    let short = format!("{score:e}");
+    let Some((mantissa, Ok(exponent))) = short
+        .split_once('e')
+        .map(|(it, exponent)| (it, exponent.parse::<i32>()))
+    else {
+        return short;
+    };
+    let digits = mantissa.bytes().filter(u8::is_ascii_digit).count() as i32;
+    let is_plain = match exponent + 1 - digits {
+        0.. => exponent < digits + 7,
+        last => last > -7 || exponent.abs() < 4,
+    };
+    if is_plain {
+        score.to_string()
+    } else {
+        format!("{mantissa}e{exponent:+}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scores_are_written_as_they_are_read() {
+        for wanted in "0 -0 3 -1.5 0.1 inf -inf 1e+20 1.5e-7 0.0001 1767052800000000000".split(' ')
+        {
+            assert_eq!(parse(wanted.as_bytes()).map(text).as_deref(), Some(wanted));
+        }
+        for wrong in ["", " 1", "1 ", "nan", "1e999", "1e-999", "one"] {
+            assert_eq!(parse(wrong.as_bytes()), None, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,189 @@
+//! Commands on single members of sorted sets. [`super::ranges`] has those on ranges.
+
+use super::args::{SYNTAX, wrong_count};
+use super::call::{Call, Done, Fault};
+use super::members::Listing;
+use super::packed::Type::SortedSet;
+use super::packed::score;
+use super::{reply, scores};
+
+/// ZADD and ZINCRBY.
+pub(super) fn zadd(call: &mut Call<'_, '_>) -> Done {
+    const FLAGS: [&str; 6] = ["NX", "XX", "GT", "LT", "CH", "INCR"];
+    let (args, is_resp3, mut flags, mut first) = (call.args, call.mode.is_resp3, [false; 6], 2);
+    while let Some(flag) = FLAGS.iter().position(|it| args.is(first, it)) {
+        (flags[flag], first) = (true, first + 1);
+    }
+    let [
+        only_new,
+        only_known,
+        only_greater,
+        only_less,
+        counts_changes,
+        adds,
+    ] = flags;
+    let (adds, pairs) = (adds || args.is(0, "ZINCRBY"), args.words[first..].chunks(2));
+    let conflict = match () {
+        () if pairs.len() == 0 || pairs.len() * 2 != args.words.len() - first => Some(SYNTAX),
+        () if only_new && only_known => {
+            Some("ERR XX and NX options at the same time are not compatible")
+        }
+        () if [only_new, only_greater, only_less]
+            .iter()
+            .filter(|it| **it)
+            .count()
+            > 1 =>
+        {
+            Some("ERR GT, LT, and/or NX options at the same time are not compatible")
+        }
+        () if adds && pairs.len() > 1 => {
+            Some("ERR INCR option supports a single increment-element pair")
+        }
+        () => None,
+    };
+    conflict.map_or(Ok(()), Err)?;
+    let pairs = pairs.map(|it| Some((scores::parse(it[0])?, it[1])));
+    let pairs = pairs
+        .collect::<Option<Vec<_>>>()
+        .ok_or("ERR value is not a valid float")?;
+    let (set, mut count, mut last) = (call.collection(1, SortedSet)?, 0, None);
+    for (given, member) in pairs {
+        let old = set.get(member).map(score);
+        if if old.is_some() { only_new } else { only_known } {
+            continue;
+        }
+        let new = old.filter(|_| adds).map_or(given, |old| old + given);
+        if new.is_nan() {
+            return Err("ERR resulting score is not a number (NaN)".into());
+        }
+        if old.is_some_and(|old| only_greater && new <= old || only_less && new >= old) {
+            continue;
+        }
+        last = Some(new);
+        if old != Some(new) {
+            // Adding 0 turns −0 into 0, as Redis does in a small set.
+            count += usize::from(set.insert(member, &(new + 0.0).to_le_bytes()) || counts_changes);
+        }
+    }
+    match last {
+        _ if !adds => return call.count(count),
+        Some(score) => scores::write(&mut call.out, score, is_resp3),
+        None => reply::nil(&mut call.out, is_resp3),
+    }
+    Ok(())
+}
+
+pub(super) fn zrank<const IS_REVERSED: bool>(call: &mut Call<'_, '_>) -> Done {
+    let (args, is_resp3) = (call.args, call.mode.is_resp3);
+    let has_score = args.is(3, "WITHSCORE");
+    match args.words.len() {
+        5.. => return Err(wrong_count(if IS_REVERSED { "zrevrank" } else { "zrank" }).into()),
+        4 if !has_score => return Err(SYNTAX.into()),
+        _ => {}
+    }
+    call.show(1, SortedSet, |set, out| {
+        let Some(rank) = set.rank(args.word(2)) else {
+            (if has_score {
+                reply::nil_array
+            } else {
+                reply::nil
+            })(out, is_resp3);
+            return Ok(());
+        };
+        if has_score {
+            reply::array(out, 2);
+        }
+        reply::integer(
+            out,
+            if IS_REVERSED {
+                set.len() - 1 - rank
+            } else {
+                rank
+            } as i64,
+        );
+        if has_score {
+            scores::write(out, score(set.at(rank)[1]), is_resp3);
+        }
+        Ok(())
+    })
+}
+
+pub(super) fn zpop<const IS_MAX: bool>(call: &mut Call<'_, '_>) -> Done {
+    let (args, is_resp3) = (call.args, call.mode.is_resp3);
+    if args.words.len() > 3 {
+        return Err(SYNTAX.into());
+    }
+    let count = (args.words.len() > 2).then(|| args.count(2)).transpose()?;
+    let popped = pop(call, 1, count.unwrap_or(1), IS_MAX)?;
+    let is_nested = is_resp3 && count.is_some();
+    Listing {
+        of: SortedSet,
+        has_values: true,
+        is_resp3: is_nested,
+    }
+    .begin(&mut call.out, popped.len());
+    write_popped(call, popped, is_nested);
+    Ok(())
+}
+
+pub(super) fn zmpop(call: &mut Call<'_, '_>) -> Done {
+    let args = call.args;
+    let positive = |index| args.count(index).ok().filter(|it| *it > 0);
+    let side = positive(1)
+        .ok_or("ERR numkeys should be greater than 0")?
+        .saturating_add(2);
+    if !args.is(side, "MIN") && !args.is(side, "MAX") {
+        return Err(SYNTAX.into());
+    }
+    let (options, mut count) = (args.words.len() - side - 1, None);
+    if options >= 2 && args.is(side + 1, "COUNT") {
+        count = Some(positive(side + 2).ok_or("ERR count should be greater than 0")?);
+    }
+    if options != count.map_or(0, |_| 2) {
+        return Err(SYNTAX.into());
+    }
+    for index in 2..side {
+        let popped = pop(call, index, count.unwrap_or(1), args.is(side, "MAX"))?;
+        if !popped.is_empty() {
+            reply::array(&mut call.out, 2);
+            reply::bulk(&mut call.out, args.word(index));
+            reply::array(&mut call.out, popped.len());
+            write_popped(call, popped, true);
+            return Ok(());
+        }
+    }
+    reply::nil_array(&mut call.out, call.mode.is_resp3);
+    Ok(())
+}
+
+fn pop(
+    call: &mut Call<'_, '_>,
+    index: usize,
+    count: usize,
+    is_max: bool,
+) -> Result<Vec<(Vec<u8>, f64)>, Fault> {
+    let set = call.collection(index, SortedSet)?;
+    let count = count.min(set.len());
+    let ranks = if is_max {
+        set.len() - count..set.len()
+    } else {
+        0..count
+    };
+    let pairs = ranks.clone().map(|rank| set.at(rank));
+    let mut popped = Vec::from_iter(pairs.map(|[member, value]| (member.to_vec(), score(value))));
+    if is_max {
+        popped.reverse();
+    }
+    set.remove_ranks(ranks);
+    Ok(popped)
+}
+
+fn write_popped(call: &mut Call<'_, '_>, popped: Vec<(Vec<u8>, f64)>, is_nested: bool) {
+    for (member, score) in popped {
+        if is_nested {
+            reply::array(&mut call.out, 2);
+        }
+        reply::bulk(&mut call.out, &member);
+        scores::write(&mut call.out, score, call.mode.is_resp3);
+    }
+}
