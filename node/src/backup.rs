@@ -15,7 +15,7 @@
 //!             8  expiry in milliseconds since 1970; 0 means never
 //!             2  length of the name; 0 if the key contains it, or if it is unknown
 //!             3  length of the value
-//!             1  its type: see `proto::label`
+//!             1  its type: see `proto::label`; 128 more if the value has 16 MiB
 //!             …  name, value
 //! ```
 
@@ -24,14 +24,18 @@ use std::io::{self, Read, Write};
 use proto::id::Id;
 use proto::key::Key;
 use proto::label::Kind;
-use proto::limits::{NAME_BYTES_MAX, VALUE_BYTES_MAX};
+use proto::limits::{LONG_VALUE_BYTES_MAX, NAME_BYTES_MAX, VALUE_BYTES_MAX};
 use thiserror::Error;
 
+use crate::engine::redis::packed;
 use crate::engine::store::record::Record;
 
 /// A block with so many bytes takes no further entry.
 pub const BLOCK_BYTES: usize = 1 << 20;
 pub const BLOCK_BYTES_MAX: usize = BLOCK_BYTES + VALUE_BYTES_MAX + NAME_BYTES_MAX + 46;
+/// The same in a ring whose `value_max` is above 1 MiB.
+pub const LONG_BLOCK_BYTES_MAX: usize = BLOCK_BYTES_MAX + LONG_VALUE_BYTES_MAX - VALUE_BYTES_MAX;
+
 pub const FORMAT: u8 = 1;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,9 +65,11 @@ impl<'a> Entry<'a> {
         out.extend(self.key.as_bytes());
         out.extend(self.expiry_ms.to_le_bytes());
         out.extend((self.name.len() as u16).to_le_bytes());
-        out.extend((self.value.len() as u32 | (self.kind as u32) << 24).to_le_bytes());
+        let value = packed::compacted(self.kind, self.value);
+        let [low, middle, high, carry] = (value.len() as u32).to_le_bytes();
+        out.extend([low, middle, high, self.kind as u8 | carry << 7]);
         out.extend(self.name);
-        out.extend(self.value);
+        out.extend_from_slice(&value);
     }
 
     /// The entries of a block, unless one is cut off, too long or has the name of another key.
@@ -79,15 +85,15 @@ impl<'a> Entry<'a> {
             let name_bytes = usize::from(u16::from_le_bytes(take(&mut bytes)?));
             let [low, middle, high, kind] = take(&mut bytes)?;
             let (value_bytes, kind) = (
-                u32::from_le_bytes([low, middle, high, 0]) as usize,
-                Kind::from_byte(kind)?,
+                u32::from_le_bytes([low, middle, high, kind >> 7]) as usize,
+                Kind::from_byte(kind & 0x7f)?,
             );
             let (name, value) = (
                 bytes.split_off(..name_bytes)?,
                 bytes.split_off(..value_bytes)?,
             );
             if name_bytes > NAME_BYTES_MAX
-                || value_bytes > VALUE_BYTES_MAX
+                || value_bytes > LONG_VALUE_BYTES_MAX
                 || name_bytes > 0 && Key::in_database(key.database(), name) != key
             {
                 return None;
@@ -248,7 +254,7 @@ impl<R: Read> Reader<R> {
         let (mut length, mut checksum) = ([0; 4], [0; 32]);
         fill(&mut length)?;
         let length = u32::from_le_bytes(length) as usize;
-        if length > BLOCK_BYTES_MAX {
+        if length > LONG_BLOCK_BYTES_MAX {
             return Err(ReadError::Damaged(at));
         }
         self.bytes.resize(length, 0);

@@ -95,6 +95,7 @@ enum Command {
     AcceptLoss(accept_loss::AcceptLoss),
     Backup(backup::Backup),
     Restore(backup::Restore),
+    Import(backup::Import),
     Load(load::Load),
     Ring(ring::Ring),
     Top(top::Top),
@@ -130,6 +131,7 @@ impl Command {
             Self::Load(load) => load.run(),
             Self::Backup(backup) => backup.run(),
             Self::Restore(restore) => restore.run(),
+            Self::Import(import) => import.run(),
             Self::Init(init) => init.run(),
             Self::Install(install) => install.run(),
             Self::Ready(ready) => ready.run(),
@@ -149,7 +151,7 @@ static VERSION: LazyLock<String> = LazyLock::new(|| {
         "{} (revision {}; data formats 1 to {}, protocol {}, backup format {})",
         env!("CARGO_PKG_VERSION"),
         revision::short!(),
-        node::data::manifest::FORMAT_RANKED,
+        node::data::manifest::FORMAT_DELTAS,
         proto::frame::PROTOCOL_VERSION,
         node::backup::FORMAT
     )

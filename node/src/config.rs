@@ -32,7 +32,7 @@ use proto::copy_rules::{CopyRules, Zone};
 use proto::kademlia::{FEATURE_KADEMLIA, KademliaConfig};
 use proto::lifetimes::Lifetimes;
 use proto::message::level::{
-    FEATURE_CONFIRMED_READS, FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_MAJORITY,
+    FEATURE_CONFIRMED_READS, FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, FEATURE_MAJORITY,
 };
 use proto::message::peers::FEATURE_PEERS;
 use proto::message::report::FEATURE_REPORTS;
@@ -49,7 +49,8 @@ pub use layers::{ENVIRONMENT_PREFIX, Flag, Setting, Settings};
 pub use paths::credential_name;
 pub(crate) use renewal::Renewal;
 pub use value::{
-    Admission, IoDriver, LogFormat, LogLevel, Minority, Routing, parse_duration, whole_seconds,
+    Admission, IoDriver, LogFormat, LogLevel, Minority, Routing, parse_duration, parse_size,
+    whole_seconds,
 };
 pub(crate) use value::{parse_key, show_sync};
 
@@ -330,6 +331,7 @@ impl Config {
         };
         FEATURE_FORMAT_3
             | FEATURE_FORMAT_4
+            | FEATURE_FORMAT_5
             | feature_streams(self.shards)
             | FEATURE_REPORTS
             | FEATURE_PEERS

@@ -12,7 +12,7 @@ use node::config::whole_seconds;
 use node::exit::Exit;
 use node::signed;
 use proto::id::Id;
-use proto::limits::VALUE_BYTES_MAX;
+use proto::limits::LONG_VALUE_BYTES_MAX;
 
 use super::client::{ClientArgs, NewValue, Written};
 use super::failure::Failure;
@@ -230,7 +230,7 @@ fn read_file(path: &Path) -> Result<Vec<u8>, Failure> {
 fn read_value(source: impl Read, name: &str) -> Result<Vec<u8>, Failure> {
     let mut value = Vec::new();
     let read = source
-        .take(VALUE_BYTES_MAX as u64 + 1)
+        .take(LONG_VALUE_BYTES_MAX as u64 + 1)
         .read_to_end(&mut value);
     read.map_err(|error| Failure::usage(format!("{name}: {error}")))?;
     Ok(value)
@@ -241,9 +241,9 @@ pub(crate) fn check_length(length: usize) -> Result<(), Failure> {
         0 => Err(Failure::usage(
             "the value is empty; if that is meant, run `chordite put KEY ''`",
         )),
-        1..=VALUE_BYTES_MAX => Ok(()),
+        1..=LONG_VALUE_BYTES_MAX => Ok(()),
         _ => Err(Failure::usage(format!(
-            "the value is too long; values have at most {VALUE_BYTES_MAX} bytes"
+            "the value is too long; values have at most {LONG_VALUE_BYTES_MAX} bytes"
         ))),
     }
 }

@@ -1,6 +1,7 @@
 //! `chordite backup`, which writes one block at a time from a node or from data folders into a file.
 
 mod folders;
+mod import;
 mod progress;
 mod restore;
 mod ring;
@@ -17,6 +18,7 @@ use node::whole_file;
 use serde_json::json;
 
 use self::folders::FolderArgs;
+pub(crate) use self::import::Import;
 use self::progress::Progress;
 pub(crate) use self::restore::Restore;
 use self::ring::{RingArgs, garbled};

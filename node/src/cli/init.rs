@@ -109,8 +109,13 @@ impl Init {
         let stored = folder.plan()?;
         let (mode, settings) = (self.mode(stored.is_some())?, self.settings()?);
         let san: Vec<_> = self.san.iter().map(|it| it.host().to_owned()).collect();
-        let mut plan = stored
-            .unwrap_or_else(|| Plan::new(self.ring.as_deref().unwrap_or("chordite"), &self.hosts));
+        let mut plan = stored.unwrap_or_else(|| {
+            Plan::new(
+                self.ring.as_deref().unwrap_or("chordite"),
+                &self.hosts,
+                &settings,
+            )
+        });
         if self.ring.as_ref().is_some_and(|it| *it != plan.ring) {
             return Err(self.refusal("has a ring with another name: choose another --dir"));
         }

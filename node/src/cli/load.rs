@@ -12,7 +12,7 @@ use node::data::set_aside::{self, Bytes, Line};
 use node::engine::wal::cipher::MasterKey;
 use node::exit::Exit;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-use proto::limits::VALUE_BYTES_MAX;
+use proto::limits::LONG_VALUE_BYTES_MAX;
 use serde_json::json;
 
 use super::admin::AdminArgs;
@@ -174,4 +174,4 @@ fn request(line: &[u8]) -> Result<Option<(String, Vec<u8>)>, String> {
 }
 
 /// JSON takes up to six bytes for one, and encryption doubles them.
-const LINE_BYTES_MAX: u64 = 16 * VALUE_BYTES_MAX as u64;
+const LINE_BYTES_MAX: u64 = 8 * LONG_VALUE_BYTES_MAX as u64;

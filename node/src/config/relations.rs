@@ -96,6 +96,14 @@ pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(
         config.memory_max = fitting.max(u64::from(config.shards) << 21);
         setting.text = show_size(config.memory_max);
     }
+    // Like the segments, the default memory gives way to the ring's `value_max`.
+    let least = (u64::from(config.value_max) + (1 << 20)) * u64::from(config.shards);
+    if let Some(setting) = settings.get_mut("memory_max").filter(|it| it.is_default())
+        && least > config.memory_max
+    {
+        config.memory_max = least;
+        setting.text = show_size(least);
+    }
     if let Some(setting) = settings.get_mut("buffers_max").filter(|it| it.is_default())
         && let Some(limit) = limit
     {

@@ -150,7 +150,8 @@ pub(super) fn show_duration(duration: Duration) -> String {
 }
 
 /// `4096`, `64KiB`, `64mb`, `1.5G`; a plain number is bytes, and every unit is a power of 1,024.
-pub(super) fn parse_size(text: &str) -> Option<u64> {
+#[must_use]
+pub fn parse_size(text: &str) -> Option<u64> {
     let (number, unit) = split_unit(text);
     let shift = match unit.to_ascii_lowercase().as_str() {
         "" | "b" | "bytes" => 0,

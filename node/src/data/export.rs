@@ -202,7 +202,12 @@ impl Export {
             let records = replicas.iter().filter_map(|(store, _)| store.record(&key));
             let newest =
                 records.max_by_key(|it| (it.version, it.value.is_none(), it.name.is_some()));
-            let Some(newest) = newest.filter(|it| it.value.is_some()) else {
+            let is_flushed = |it: &Record<'_>| {
+                replicas
+                    .iter()
+                    .any(|(store, _)| store.is_flushed(&key, it.version.stamp))
+            };
+            let Some(newest) = newest.filter(|it| it.value.is_some() && !is_flushed(it)) else {
                 continue;
             };
             let is_below_floor = replicas.iter().any(|(store, floor)| {

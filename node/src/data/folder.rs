@@ -28,6 +28,7 @@ pub struct DataFolder {
     path: PathBuf,
     manifest: Manifest,
     rank_level: Level,
+    delta_level: Level,
     is_new: bool,
     keys: Keys,
     /// Holds the lock until it is closed, at the latest by the end of the process.
@@ -185,6 +186,7 @@ impl DataFolder {
         Ok(Self {
             path: path.to_path_buf(),
             rank_level: manifest.rank_level(path)?,
+            delta_level: manifest.delta_level(path)?,
             manifest,
             is_new,
             keys,
@@ -205,6 +207,7 @@ impl DataFolder {
             _lock: lock,
             path: path.to_path_buf(),
             rank_level: manifest.rank_level(path)?,
+            delta_level: manifest.delta_level(path)?,
             manifest,
             is_new: false,
             keys: Keys::default(),
@@ -230,6 +233,10 @@ impl DataFolder {
     /// The rank level that the folder had when it was opened.
     pub(crate) const fn rank_level(&self) -> Level {
         self.rank_level
+    }
+
+    pub(crate) const fn delta_level(&self) -> Level {
+        self.delta_level
     }
 
     pub(crate) const fn keys(&self) -> Keys {

@@ -24,7 +24,7 @@ use crate::config::Config;
 /// The contents of `manifest.json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The version of the folder's layout: [`FORMAT`], [`FORMAT_UPGRADED`] or [`FORMAT_RANKED`].
+    /// The version of the folder's layout: from [`FORMAT`] to [`FORMAT_DELTAS`].
     pub format: u32,
     /// The name that the node advertises.
     pub node: String,
@@ -57,14 +57,26 @@ struct Stored<'a> {
     later: LaterFields,
 }
 
-#[derive(Default, Serialize, Deserialize)]
-struct LaterFields {
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LaterFields {
     /// Only a node whose settings allow ranks writes this.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     rank_level: Option<NamedLevel>,
+    /// Only a node of a ring with an authority writes this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    delta_level: Option<NamedLevel>,
 }
 
-#[derive(Serialize, Deserialize)]
+impl LaterFields {
+    pub(crate) fn new(rank_level: Option<Level>, delta_level: Option<Level>) -> Self {
+        Self {
+            rank_level: rank_level.map(NamedLevel),
+            delta_level: delta_level.map(NamedLevel),
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct NamedLevel(#[serde(with = "LevelName")] Level);
 
 #[derive(Serialize, Deserialize)]
@@ -92,7 +104,7 @@ pub enum ManifestError {
     Malformed(String),
     /// Another version of Chordite has written the file (the operator has to correct that).
     #[error(
-        "{FILE} has format {found}, this version reads formats 1 to {FORMAT_RANKED}: use the \
+        "{FILE} has format {found}, this version reads formats 1 to {FORMAT_DELTAS}: use the \
          newer version of Chordite that wrote it"
     )]
     OtherFormat {
@@ -110,6 +122,9 @@ pub const FORMAT_UPGRADED: u32 = 3;
 
 /// The version of a folder whose logs may have ranks.
 pub const FORMAT_RANKED: u32 = 4;
+
+/// The version of a folder whose logs may have deltas, sets and flush marks, with or without ranks.
+pub const FORMAT_DELTAS: u32 = 5;
 
 pub const FILE: &str = "manifest.json";
 
@@ -139,7 +154,7 @@ impl Manifest {
         let malformed = |error: serde_json::Error| ManifestError::Malformed(error.to_string());
         // Read the format first: a newer one may have other fields.
         let Versioned { format } = serde_json::from_str(&text).map_err(malformed)?;
-        if !(1..=u64::from(FORMAT_RANKED)).contains(&format) {
+        if !(1..=u64::from(FORMAT_DELTAS)).contains(&format) {
             return Err(ManifestError::OtherFormat { found: format });
         }
         let manifest: Self = serde_json::from_str(&text).map_err(malformed)?;
@@ -150,23 +165,18 @@ impl Manifest {
         Ok(Some(manifest))
     }
 
-    /// Writes the manifest of the folder `dir`, so that it survives a power cut. The rank level in
-    /// the file stays.
+    /// Writes the manifest of the folder `dir`, so that it survives a power cut. The later levels
+    /// in the file stay.
     pub fn write(&self, dir: &Path) -> Result<(), ManifestError> {
-        self.write_with(dir, stored_rank_level(dir)?)
+        self.write_with(dir, stored_later(dir)?)
     }
 
-    /// The same with another rank level.
-    pub(super) fn write_with(
-        &self,
-        dir: &Path,
-        rank_level: Option<Level>,
-    ) -> Result<(), ManifestError> {
+    /// The same with other levels.
+    pub(super) fn write_with(&self, dir: &Path, later: LaterFields) -> Result<(), ManifestError> {
         let fresh = dir.join(FRESH_FILE);
-        let rank_level = rank_level.map(NamedLevel);
         let stored = Stored {
             manifest: self,
-            later: LaterFields { rank_level },
+            later,
         };
         let mut text = serde_json::to_vec_pretty(&stored).map_err(io::Error::from)?;
         text.push(b'\n');
@@ -180,12 +190,27 @@ impl Manifest {
 
     /// The rank level of the folder `dir`, which has this manifest.
     pub fn rank_level(&self, dir: &Path) -> Result<Level, ManifestError> {
-        Ok(stored_rank_level(dir)?.unwrap_or(match self.level {
-            Level::Joining => Level::Joining,
-            _ if self.format == FORMAT_RANKED => Level::New,
-            // The node was in a ring without ranks.
-            _ => Level::Compatible,
-        }))
+        Ok(stored_later(dir)?
+            .rank_level
+            .map(|it| it.0)
+            .unwrap_or(match self.level {
+                Level::Joining => Level::Joining,
+                _ if self.format == FORMAT_RANKED => Level::New,
+                // The node was in a ring without ranks.
+                _ => Level::Compatible,
+            }))
+    }
+
+    /// The delta level of the folder `dir`, which has this manifest.
+    pub fn delta_level(&self, dir: &Path) -> Result<Level, ManifestError> {
+        Ok(stored_later(dir)?
+            .delta_level
+            .map(|it| it.0)
+            .unwrap_or(match self.level {
+                Level::Joining => Level::Joining,
+                _ if self.format == FORMAT_DELTAS => Level::New,
+                _ => Level::Compatible,
+            }))
     }
 
     /// The high bits of the node's id, which each of its segments names.
@@ -247,14 +272,13 @@ pub(super) fn has_level(dir: &Path) -> bool {
     serde_json::from_str(&text).is_ok_and(|it: serde_json::Value| it.get("level").is_some())
 }
 
-/// The rank level that the manifest in `dir` states. A missing or malformed file states none.
-fn stored_rank_level(dir: &Path) -> io::Result<Option<Level>> {
+/// The later levels that the manifest in `dir` states. A missing or malformed file states none.
+fn stored_later(dir: &Path) -> io::Result<LaterFields> {
     let text = match input::text(&dir.join(FILE)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(LaterFields::default()),
         text => text?,
     };
-    let later: LaterFields = serde_json::from_str(&text).unwrap_or_default();
-    Ok(later.rank_level.map(|it| it.0))
+    Ok(serde_json::from_str(&text).unwrap_or_default())
 }
 
 /// Stores the levels of the ring in the folder `dir`, unless it has higher ones. A founding is noted
@@ -262,25 +286,31 @@ fn stored_rank_level(dir: &Path) -> io::Result<Option<Level>> {
 pub(crate) fn raise_levels(
     dir: &Path,
     level: Level,
-    rank_level: Option<Level>,
+    later: LaterFields,
 ) -> Result<(), ManifestError> {
     // Every core calls this, and may go on only when the file is durable.
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock();
     let mut manifest = Manifest::read(dir)?.ok_or(io::Error::from(io::ErrorKind::NotFound))?;
     let founder = manifest.is_founder() || level == Level::Founding;
-    let stored = stored_rank_level(dir)?;
-    if level <= manifest.level && rank_level <= stored && founder == manifest.is_founder() {
+    let stored = stored_later(dir)?;
+    let later = LaterFields {
+        rank_level: stored.rank_level.max(later.rank_level),
+        delta_level: stored.delta_level.max(later.delta_level),
+    };
+    if level <= manifest.level && later == stored && founder == manifest.is_founder() {
         return Ok(());
     }
     manifest.founder = founder;
     manifest.level = manifest.level.max(level);
-    if rank_level.is_some_and(Level::refuses_old) {
-        manifest.format = FORMAT_RANKED;
+    if later.delta_level.is_some_and(|it| it.0.writes_format_3()) && level.writes_format_3() {
+        manifest.format = FORMAT_DELTAS;
+    } else if later.rank_level.is_some_and(|it| it.0.refuses_old()) {
+        manifest.format = manifest.format.max(FORMAT_RANKED);
     } else if level.writes_format_3() {
         manifest.format = manifest.format.max(FORMAT_UPGRADED);
     }
-    manifest.write_with(dir, stored.max(rank_level))
+    manifest.write_with(dir, later)
 }
 
 /// The folder of a generation below `dir`.
@@ -408,7 +438,7 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             Manifest::first("a:1", "dev", 2).write(dir.path()).unwrap();
             for level in levels {
-                raise_levels(dir.path(), level, None).unwrap();
+                raise_levels(dir.path(), level, LaterFields::new(None, None)).unwrap();
             }
             let manifest = Manifest::read(dir.path()).unwrap().unwrap();
             assert_eq!((manifest.level, manifest.is_founder()), (New, is_founder));
@@ -432,7 +462,7 @@ mod tests {
             (New, Some(Upgraded), (4, Upgraded)),
             (Upgraded, Some(Compatible), (4, Upgraded)),
         ] {
-            raise_levels(dir, level, rank_level).unwrap();
+            raise_levels(dir, level, LaterFields::new(rank_level, None)).unwrap();
             assert_eq!(stored(), wanted);
         }
     }

@@ -145,7 +145,9 @@ pub fn rebuild(
     let usual = NonZeroU16::new(config.virtual_nodes).filter(|_| level != Level::Compatible);
     let mut rebuilt = Rebuilt {
         manifest: Manifest {
-            format: if survey.has_ranks {
+            format: if survey.has_format_5 {
+                manifest::FORMAT_DELTAS
+            } else if survey.has_ranks {
                 FORMAT_RANKED
             } else {
                 format
@@ -173,7 +175,15 @@ pub fn rebuild(
         } else {
             config.allows_ranks().then_some(Level::Joining)
         };
-        rebuilt.manifest.write_with(dir, rank_level)?;
+        let delta_level = match level {
+            _ if survey.has_format_5 => level.min(Level::New),
+            Level::Founding => Level::Founding,
+            _ => Level::Joining,
+        };
+        rebuilt.manifest.write_with(
+            dir,
+            manifest::LaterFields::new(rank_level, Some(delta_level)),
+        )?;
     }
     Ok(rebuilt)
 }

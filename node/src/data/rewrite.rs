@@ -215,6 +215,12 @@ fn gather(
                 return Err(RewriteError::Recovery { shard, error });
             }
         }
+        match survivors.end_log() {
+            Err(RecoveryError::Unreadable { file, .. }) if is_salvage => {
+                survivors.lost.push((shard, file));
+            }
+            ended => ended.map_err(|error| RewriteError::Recovery { shard, error })?,
+        }
         shards.push(read);
     }
     Ok((survivors, shards))

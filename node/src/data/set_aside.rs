@@ -14,6 +14,7 @@ use ring::aead::{Aad, Nonce};
 use serde::{Deserialize, Serialize};
 
 use super::files::{patient, private_file, sync_folder};
+use crate::engine::redis::packed;
 use crate::engine::wal::cipher::MasterKey;
 use crate::random;
 
@@ -73,7 +74,7 @@ impl Line {
             key: hex::encode(key.as_bytes()),
             written_ms: record.entry.version.wall_ms(),
             expiry_ms: record.expiry_ms,
-            value: Bytes::of(record.value?),
+            value: Bytes::of(packed::compacted(record.kind, &record.value?).into()),
             is_hash: record.kind == proto::label::Kind::Hash,
             db: Some(key.database()).filter(|it| *it != 0),
         })

@@ -69,6 +69,7 @@ pub(super) struct Survey {
     pub(super) has_format_3: bool,
     /// Whether an entry needs format 4.
     pub(super) has_ranks: bool,
+    pub(super) has_format_5: bool,
     /// Whether another host has served a write, or has taken a slot over.
     pub(super) has_peers: bool,
     /// The slots that each process has claimed, by the tie of its terms. Only a ring of format 3 logs claims.
@@ -120,6 +121,7 @@ impl Survey {
                 };
                 self.has_peers |= record.version.stamp > 0 && record.version.host() != own.host();
                 self.has_format_3 |= label::is_needed(record.kind, record.name.is_some());
+                self.has_format_5 |= record.is_of_format_5();
                 self.shards.insert(record.key.slot(), shard);
             }
             Entry::Standing(entry) => {

@@ -20,7 +20,8 @@ pub(crate) const RECEIVE_BYTES_MIN: usize = 4 * 1024;
 /// and limits what a connection receives in one turn of the event loop.
 pub(crate) const RECEIVE_BYTES_MAX: usize = 128 * 1024;
 
-/// Largest receive buffer, which holds the longest command of the Redis protocol.
+/// The receive buffer for the longest command of a Redis client that has not logged in. A larger buffer
+/// grows only when it is nearly full.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Excess over a core's part of `buffers_max` from which no further long message is received.

@@ -47,7 +47,14 @@ impl ReceiveBuffer {
     pub(crate) fn next_capacity(&self) -> usize {
         let (length, capacity) = (self.unread().len(), self.bytes.capacity());
         let next = capacity * 2;
-        if length * 2 >= capacity {
+        if capacity >= MESSAGE_BYTES_MAX {
+            let is_full = length + RECEIVE_BYTES_MIN / 8 > capacity;
+            if is_full {
+                capacity + capacity / 2
+            } else {
+                capacity
+            }
+        } else if length * 2 >= capacity {
             // A part of one message takes half of the buffer.
             next.clamp(RECEIVE_BYTES_MIN, MESSAGE_BYTES_MAX)
         } else if self.was_filled {

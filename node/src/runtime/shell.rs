@@ -35,6 +35,7 @@ use super::timer::Timer;
 use crate::config::Config;
 use crate::data::{manifest, set_aside};
 use crate::engine::core::Core;
+use crate::engine::levels::Levels;
 use crate::engine::mail::Parcel;
 use crate::engine::output::Output;
 use crate::engine::wal::cipher::MasterKey;
@@ -503,19 +504,23 @@ impl Shell {
         }
     }
 
-    /// Blocks the core for two syncs. That happens at most eight times in the life of a data folder.
+    /// Blocks the core for two syncs. That happens at most twelve times in the life of a data folder.
     #[cold]
     fn store_level(&self, level: Level) {
-        let (rank_level, has_ranks) = self.look(|core| (core.rank_level(), core.has_ranks()));
+        let (later, format) = self.look(|core| {
+            let later =
+                manifest::LaterFields::new(core.rank_level(), core.delta_levels().map(Levels::own));
+            (later, core.format())
+        });
         if self.number == 0 && level.refuses_old() {
-            tracing::info!("the ring writes format {}", 3 + u8::from(has_ranks));
+            tracing::info!("the ring writes format {format}");
         } else if self.number == 0 && level == Level::Compatible {
             tracing::warn!(
                 "the ring has hosts of format 2: it stores no long names until `chordite upgrade`"
             );
         }
         if let Some(dir) = &self.data_dir
-            && let Err(error) = manifest::raise_levels(dir, level, rank_level)
+            && let Err(error) = manifest::raise_levels(dir, level, later)
         {
             let reason = format!("cannot store the level of the ring in {error}");
             self.input(|core, now| core.handle_lost_log(&reason, now));

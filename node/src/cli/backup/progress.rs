@@ -1,4 +1,4 @@
-//! The progress of a backup or a restore.
+//! The progress of a backup, a restore or an import.
 
 use std::time::{Duration, Instant};
 
@@ -33,7 +33,7 @@ impl Progress {
         if self.told.elapsed() >= PERIOD {
             let percent = self
                 .keys_total
-                .map(|total| format!(", {} %", 100 * self.keys / total.max(1)));
+                .map(|total| format!(", {} %", (100 * self.keys / total.max(1)).min(100)));
             eprintln!(
                 "{} so far: {}{}",
                 self.verb,

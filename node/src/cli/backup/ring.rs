@@ -106,13 +106,17 @@ impl RingArgs {
         Ok(stored)
     }
 
-    /// Checks the role, and that the ring takes values of this length.
-    pub(super) fn check_takes(&self, value_bytes: usize) -> Result<(), Failure> {
+    pub(super) fn value_max(&self) -> Result<usize, Failure> {
         #[derive(Deserialize)]
         struct Status {
             value_max: usize,
         }
-        let Status { value_max } = admin::parse(&self.admin.get("/status")?)?;
+        Ok(admin::parse::<Status>(&self.admin.get("/status")?)?.value_max)
+    }
+
+    /// Checks the role, and that the ring takes values of this length.
+    pub(super) fn check_takes(&self, value_bytes: usize) -> Result<(), Failure> {
+        let value_max = self.value_max()?;
         if value_bytes > value_max {
             return Err(Failure::usage(format!(
                 "the backup has a value of {value_bytes} bytes: raise the ring's value_max of {value_max}"

@@ -53,8 +53,12 @@ impl Plan {
         flags: &[Flag],
         round_trips: &RoundTrips,
     ) -> Result<Self, Failure> {
-        let admission = Vec::from_iter(flags.iter().filter(|it| it.key() == "admission").cloned());
-        let (own, settings) = (settings(shards, &admission), settings(shards, flags));
+        // These flags decide which other lines a file has.
+        let first = flags
+            .iter()
+            .filter(|it| matches!(it.key(), "admission" | "value_max"));
+        let first = Vec::from_iter(first.cloned());
+        let (own, settings) = (settings(shards, &first), settings(shards, flags));
         let names: Vec<_> = ports.iter().map(|ports| address(ports[1])).collect();
         let (first, all) = (&names[0], names.join(", "));
         let must_meet = flags.iter().any(|flag| flag.key() == "bootstrap_expect");
@@ -183,6 +187,9 @@ impl PlannedNode {
             ("data_dir", "data"),
             ("segment_bytes", SEGMENT_BYTES),
         ];
+        if settings.iter().any(|(key, _)| key == "value_max") {
+            own.retain(|(key, _)| *key != "segment_bytes");
+        }
         if !self.round_trips.is_empty() {
             own.push(("round_trips", &self.round_trips));
         }

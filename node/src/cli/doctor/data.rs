@@ -23,7 +23,7 @@ pub(super) fn examine(config: &Config, dir: &Path, node: Option<&Process>) -> Ve
         nearest = parent;
     }
     let mut findings = vec![folder(config, dir, &nearest, node)];
-    findings.extend(format(config, dir));
+    findings.extend(format(config, dir).or_else(|| format_5(config, dir)));
     findings.extend(room(config, &nearest));
     findings
 }
@@ -35,6 +35,17 @@ fn format(config: &Config, dir: &Path) -> Option<Finding> {
         Finding::warn(
             "format",
             "the ring has minority = refuse, but is not linearizable before format 4".to_owned(),
+            "install this version on all hosts, then run `chordite upgrade`",
+        )
+    })
+}
+
+fn format_5(config: &Config, dir: &Path) -> Option<Finding> {
+    let level = Manifest::read(dir).ok()??.delta_level(dir).ok()?;
+    (config.work().is_none() && level == Level::Compatible).then(|| {
+        Finding::warn(
+            "format",
+            "before format 5, the ring has no sets, deltas or databases from 16 on".to_owned(),
             "install this version on all hosts, then run `chordite upgrade`",
         )
     })

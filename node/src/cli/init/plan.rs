@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 use node::config::keys::{self, Section};
+
 use node::config::{Config, Flag, edit};
 use proto::peer::NodeName;
 use serde::{Deserialize, Serialize};
@@ -26,14 +27,17 @@ pub(super) struct Plan {
 pub(super) type Settings = BTreeMap<String, String>;
 
 impl Plan {
-    /// The plan of a new ring.
-    pub(super) fn new(ring: &str, hosts: &[NodeName]) -> Self {
+    /// The plan of a new ring, to which the operator adds `chosen` settings.
+    pub(super) fn new(ring: &str, hosts: &[NodeName], chosen: &Settings) -> Self {
         let minority = if hosts.len() >= 3 { "refuse" } else { "serve" };
+        let mut settings = Settings::from([("minority".into(), minority.into())]);
+        settings
+            .extend(has_room_for_long_values(chosen).then(|| ("value_max".into(), "8MiB".into())));
         Self {
             ring: ring.into(),
             bootstrappers: hosts.iter().map(NodeName::to_string).collect(),
             san: Vec::new(),
-            settings: [("minority".into(), minority.into())].into(),
+            settings,
         }
     }
 
@@ -108,6 +112,20 @@ impl Plan {
             .map(|(key, value)| (key.to_owned(), value));
         defaults.chain(self.settings.clone()).collect()
     }
+}
+
+/// Whether the operator's own limits leave room for several values of 8 MiB.
+fn has_room_for_long_values(chosen: &Settings) -> bool {
+    let size = |key: &str| chosen.get(key).and_then(|it| node::config::parse_size(it));
+    let shards = chosen.get("shards").and_then(|it| it.parse().ok());
+    let least = [
+        ("memory_max", shards.unwrap_or(16_u64).saturating_mul(32)),
+        ("buffers_max", 64),
+        ("segment_bytes", 16),
+    ];
+    least
+        .into_iter()
+        .all(|(key, mib)| size(key).is_none_or(|bytes| bytes >> 20 >= mib))
 }
 
 /// Refuses the settings that an operator cannot choose.

@@ -566,10 +566,10 @@ pub const KEYS: &[Key] = &[
     dht(
         "value_max",
         Some("1MiB"),
-        size(1, limits::VALUE_BYTES_MAX as u64, |c, v| {
+        size(1, limits::LONG_VALUE_BYTES_MAX as u64, |c, v| {
             c.value_max = narrow(v);
         }),
-        "Largest value, the same for all members; the DHT API never takes more than 65,495 bytes",
+        "Largest value, the same for all members; `chordite init` sets 8MiB. The DHT API never takes more than 65,495 bytes",
     ),
     live(dht(
         "memory_max",

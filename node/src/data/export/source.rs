@@ -115,6 +115,9 @@ impl Source {
             Entry::DroppedSlot(_) => records.apply(entry),
             Entry::Record(_) | Entry::Commit(_) | Entry::Standing(_) => Ok(()),
         })?;
+        records.end_log().map_err(|error| {
+            ExportError::Log(self.dir.clone(), RewriteError::Recovery { shard: 0, error })
+        })?;
         Ok(records)
     }
 

@@ -88,6 +88,14 @@ impl Salvage {
                 Err(error) => return Err(RewriteError::Recovery { shard, error }),
             }
         }
+        for (shard, file) in &survivors.lost {
+            if losses.iter().all(|it| it.shard != *shard) {
+                losses.push(Loss {
+                    shard: *shard,
+                    range: unread(*file),
+                });
+            }
+        }
         Ok(Self {
             old,
             survivors,

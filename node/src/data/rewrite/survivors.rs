@@ -11,7 +11,8 @@ use crate::engine::shard::restore;
 use crate::engine::store::record::Record;
 use crate::engine::store::{Store, StoreLimits};
 use crate::engine::wal::entry::Entry;
-use crate::engine::wal::names::SegmentNumber;
+use crate::engine::wal::names::{FileName, SegmentNumber};
+use crate::engine::wal::recovery::RecoveryError;
 use crate::engine::wal::standing::EncodedStanding;
 
 /// The records of the new generation.
@@ -21,6 +22,8 @@ pub(crate) struct Survivors {
     /// The greatest version stamp seen.
     stamp: u64,
     now: Now,
+    /// The shards and files with deltas whose base a salvage has not found.
+    pub(super) lost: Vec<(u16, FileName)>,
 }
 
 impl Survivors {
@@ -39,6 +42,7 @@ impl Survivors {
             standings: Standings::default(),
             stamp: 0,
             now,
+            lost: Vec::new(),
         }
     }
 
@@ -79,10 +83,21 @@ impl Survivors {
             Entry::Record(record) if record.shown(self.now.wall_ms).is_none() => {
                 let end_ms = self.now.wall_ms + tombstone_age.as_secs() * 1_000;
                 let tombstone = Record::tombstone(record.key, record.version, end_ms);
+                // A later delta may prolong the value, and a flush mark has its effect however old it is.
+                self.apply(entry)?;
                 self.apply(&Entry::Record(tombstone))
             }
             _ => self.apply(entry),
         }
+    }
+
+    /// Call this after the last entry of each log. It fails if the log has only deltas of a value.
+    pub(crate) fn end_log(&mut self) -> Result<(), RecoveryError> {
+        let ends = self
+            .stores
+            .iter_mut()
+            .map(|it| it.end_replay(self.stamp, self.now));
+        ends.fold(Ok(()), Result::and)
     }
 
     /// Notes a version stamp that was found in a log.

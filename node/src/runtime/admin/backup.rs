@@ -13,7 +13,7 @@ use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use futures_util::future::try_join_all;
-use proto::key::DATABASES;
+use proto::key::ALL_DATABASES;
 use proto::key::Key;
 use proto::label::Kind;
 use proto::message::Edit;
@@ -22,7 +22,7 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::{Refusal, bad, bad_query, keys, kv};
-use crate::backup::{BLOCK_BYTES, BLOCK_BYTES_MAX, Entry};
+use crate::backup::{BLOCK_BYTES, Entry, LONG_BLOCK_BYTES_MAX};
 use crate::engine::scan::ScanRequest;
 use crate::runtime::node::control::Call;
 use crate::runtime::node::{NoAnswer, Node, wall_clock};
@@ -73,7 +73,13 @@ pub(super) async fn list(
         }
         .write(&mut out);
     }
-    let cursor = u64::from((database + u8::from(found.cursor == 0)) % DATABASES) << CURSOR_BITS
+    // An older node cannot be asked for the further databases.
+    let databases = if node.ask(0, Call::Report).await?.format >= 5 {
+        ALL_DATABASES
+    } else {
+        proto::key::DATABASES
+    };
+    let cursor = u64::from((database + u8::from(found.cursor == 0)) % databases) << CURSOR_BITS
         | found.cursor;
     Ok(([("chordite-cursor", cursor.to_string())], out))
 }
@@ -180,9 +186,12 @@ async fn receive(headers: &HeaderMap, body: Body) -> Result<Bytes, Refusal> {
             "the entries arrive too slowly".into(),
         )
     };
-    let body = timeout(Duration::from_secs(60), to_bytes(body, BLOCK_BYTES_MAX))
-        .await
-        .map_err(late)?;
+    let body = timeout(
+        Duration::from_secs(60),
+        to_bytes(body, LONG_BLOCK_BYTES_MAX),
+    )
+    .await
+    .map_err(late)?;
     // Older versions of `chordite restore` test their role with a declared length of 0.
     if body.as_ref().is_ok_and(Bytes::is_empty) && !headers.contains_key(CONTENT_LENGTH) {
         return Err(bad(
@@ -191,7 +200,7 @@ async fn receive(headers: &HeaderMap, body: Body) -> Result<Bytes, Refusal> {
     }
     body.map_err(|_| {
         bad(&format!(
-            "the body is cut off, or has more than {BLOCK_BYTES_MAX} bytes"
+            "the body is cut off, or has more than {LONG_BLOCK_BYTES_MAX} bytes"
         ))
     })
 }
@@ -204,7 +213,7 @@ fn entries(body: &[u8]) -> Result<Vec<Entry<'_>>, Refusal> {
 
 /// The header with the number of keys that were read or stored.
 const COUNT: &str = "chordite-count";
-/// Requests in progress at a time. Each read may bring a value of 1 MiB.
+/// Requests in progress at a time. Each read may bring a value of `value_max`.
 const READS_MAX: usize = 64;
 const WRITES_MAX: usize = 256;
 /// The bits above these in a cursor are the database.

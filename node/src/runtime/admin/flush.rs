@@ -1,4 +1,5 @@
-//! FLUSHDB and FLUSHALL. They scan and delete like any client, so that copies and logs learn of it.
+//! Checks whether FLUSHDB or FLUSHALL may run. A ring before format 5 has no flush marks, so there
+//! they scan and delete like any client.
 
 use futures_util::future::try_join_all;
 use proto::key::{DATABASES, Key};
@@ -9,13 +10,34 @@ use crate::engine::scan::ScanRequest;
 use crate::runtime::node::Node;
 
 /// The error is a reply for the client.
-pub(super) async fn run(node: &Node, scope: ScanRequest, is_all: bool) -> Result<(), String> {
+pub(super) async fn run(
+    node: &Node,
+    scope: ScanRequest,
+    is_all: bool,
+    has_marks: bool,
+) -> Result<(), String> {
     if !(node.current().config.is_dev || node.current().config.allows_flush) {
         return Err("ERR only nodes that `chordite dev` has started can remove all values at once, and those with `flush = allow`".into());
     }
-    keys::count(node, scope.clone())
-        .await
-        .map_err(|Refusal(_, why)| format!("NOREPLICAS nothing was changed: {why}"))?;
+    let database = if is_all { 0 } else { scope.database };
+    keys::count(
+        node,
+        ScanRequest {
+            database,
+            ..scope.clone()
+        },
+    )
+    .await
+    .map_err(|Refusal(_, why)| format!("NOREPLICAS nothing was changed: {why}"))?;
+    if has_marks {
+        return Ok(());
+    }
+    if scope.database >= DATABASES && !is_all {
+        return Err(format!(
+            "ERR {}",
+            crate::engine::redis::table::NEEDS_FORMAT_5
+        ));
+    }
     for database in (0..DATABASES).filter(|it| is_all || *it == scope.database) {
         remove(
             node,

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::rc::Rc;
 
-use proto::key::DATABASES;
+use proto::key::ALL_DATABASES;
 use proto::message::scan::Tally;
 use proto::slot::Slot;
 
@@ -124,7 +124,7 @@ async fn keyspace(node: &Node) -> Result<String, NoAnswer> {
         api.shell.look(|core| {
             let served =
                 Vec::from_iter(Slot::all().filter(|slot| core.tally_in(0, *slot).is_some()));
-            Vec::<Tally>::from_iter((0..DATABASES).map(|database| {
+            Vec::<Tally>::from_iter((0..ALL_DATABASES).map(|database| {
                 served
                     .iter()
                     .map(|slot| core.shard().store().tally_in(database, *slot))
@@ -137,7 +137,7 @@ async fn keyspace(node: &Node) -> Result<String, NoAnswer> {
         let Tally { values, expiring } = cores.iter().map(|it| it[database]).sum();
         (values > 0).then(|| format!("db{database}:keys={values},expires={expiring},avg_ttl=0\r\n"))
     };
-    Ok((0..DATABASES.into()).filter_map(line).collect())
+    Ok((0..ALL_DATABASES.into()).filter_map(line).collect())
 }
 
 pub(super) async fn each_core<T: Send + 'static>(
@@ -255,6 +255,18 @@ fn sections(node: &Node, reports: &[CoreReport], is_cluster: bool) -> Vec<Sectio
                 (
                     "split_transactions",
                     sum(|core| core.api.split_transactions).to_string(),
+                ),
+                (
+                    "refused_commands",
+                    sum(|core| core.api.refusals[0]).to_string(),
+                ),
+                (
+                    "refused_sizes",
+                    sum(|core| core.api.refusals[1]).to_string(),
+                ),
+                (
+                    "refused_cross_slot",
+                    sum(|core| core.api.refusals[2]).to_string(),
                 ),
             ],
         ),

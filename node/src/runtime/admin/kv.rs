@@ -13,7 +13,7 @@ use axum::routing::{self, MethodRouter};
 use http_body_util::BodyExt as _;
 use proto::id::Id;
 use proto::key::Key;
-use proto::limits::VALUE_BYTES_MAX;
+use proto::limits::LONG_VALUE_BYTES_MAX;
 use proto::message::{Action, Answer, Change, Condition, Edit, Expiry, Request, Stored};
 use proto::version::Version;
 use serde::Deserialize;
@@ -95,7 +95,8 @@ async fn read(
         }
         answer if answer.is_hash() => Err(Refusal(
             StatusCode::CONFLICT,
-            "WRONGTYPE the key has a hash: read it with a Redis client".into(),
+            "WRONGTYPE the key has a hash or another collection: read it with a Redis client"
+                .into(),
         )),
         Answer::Absent(_) => Err(absent()),
         _ => Err(NoAnswer::Late.into()),
@@ -172,11 +173,11 @@ async fn receive(mut body: Body, value_max: u32) -> Result<Vec<u8>, Refusal> {
         );
         Refusal(StatusCode::REQUEST_TIMEOUT, why)
     };
-    if body.size_hint().lower() > VALUE_BYTES_MAX as u64 {
+    if body.size_hint().lower() > LONG_VALUE_BYTES_MAX as u64 {
         return Err(too_long());
     }
     let (start, mut value) = (Instant::now(), Vec::new());
-    while value.len() <= VALUE_BYTES_MAX {
+    while value.len() <= LONG_VALUE_BYTES_MAX {
         let earned = time_earned(value.len()).min(start.elapsed());
         let frame = timeout_at(start + ADMIN_PEER_DEADLINE + earned, body.frame()).await;
         let Some(frame) = frame.map_err(too_slow)? else {
@@ -350,9 +351,9 @@ fn key_of(path: &str, query: &KeyQuery) -> Result<Key, Refusal> {
 }
 
 pub(super) fn database(number: u8) -> Result<u8, Refusal> {
-    (number < proto::key::DATABASES)
+    (number < proto::key::ALL_DATABASES)
         .then_some(number)
-        .ok_or_else(|| bad("db is a number from 0 to 15"))
+        .ok_or_else(|| bad("db is a number from 0 to 31"))
 }
 
 /// Whole seconds, at least one.

@@ -436,7 +436,7 @@ fn counters_of_copies() -> [Row; 7] {
 }
 
 #[rustfmt::skip]
-fn counters() -> [Row; 62] {
+fn counters() -> [Row; 65] {
     [
         ("api_connections", "Connections of clients accepted", None, |c| c.api.connections),
         ("resp_commands", "Commands of Redis clients", None, |c| c.api.commands),
@@ -452,6 +452,9 @@ fn counters() -> [Row; 62] {
         ("store_deletes", "Deletes applied to the store", None, |c| c.counters.deletes),
         ("store_evicted", "Values evicted, without their copies", None, |c| c.counters.evicted),
         ("api_split_transactions", "MULTIs run slot by slot", None, |c| c.api.split_transactions),
+        ("api_refused_commands", "Redis commands refused as unknown or not allowed in this ring", None, |c| c.api.refusals[0]),
+        ("api_refused_sizes", "Redis commands refused for a size or time limit", None, |c| c.api.refusals[1]),
+        ("api_refused_cross_slot", "Redis commands refused for keys of several slots", None, |c| c.api.refusals[2]),
         ("api_slow_subscribers", "Subscribers closed as too slow", None, |c| c.api.slow_subscribers),
         ("store_expired", "Records removed when they expired", None, |c| c.shard.expired),
         ("store_refused_full", "Puts refused at the memory cap", None, |c| c.shard.refused_full),

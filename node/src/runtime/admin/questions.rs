@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::http::StatusCode;
 
 use super::{Refusal, cluster, flush, info, keys, sentinel};
+use crate::engine::redis::packed::Type;
 use crate::engine::redis::reply;
 use crate::engine::scan::ScanRequest;
 use crate::runtime::front::resp::question::{About, Question};
@@ -81,7 +82,7 @@ async fn write_answer(
             .names,
         ),
         About::Scan {
-            kind,
+            of,
             cursor,
             pattern,
             count,
@@ -90,7 +91,8 @@ async fn write_answer(
                 cursor: *cursor,
                 pattern: pattern.clone(),
                 count: u32::try_from(*count).unwrap_or(u32::MAX),
-                kind: *kind,
+                kind: of.map(Type::kind),
+                database: scope.database | of.map_or(0, Type::scan_bits),
                 ..scope
             };
             let found = keys::some(node, request).await?;
@@ -116,10 +118,12 @@ async fn write_answer(
                 ),
             }
         }
-        About::Flush { is_all } => match flush::run(node, scope, *is_all).await {
-            Ok(()) => reply::ok(out),
-            Err(why) => reply::error(out, &why),
-        },
+        About::Flush { is_all, has_marks } => {
+            match flush::run(node, scope, *is_all, *has_marks).await {
+                Ok(()) => reply::ok(out),
+                Err(why) => reply::error(out, &why),
+            }
+        }
     }
     Ok(())
 }

@@ -167,13 +167,10 @@ impl NodeStatus {
             proximity: config.has_proximity(),
             minority: config.minority.to_string(),
             reads: config.reads(),
-            format: 2
-                + u8::from(reports.iter().all(|core| core.level.writes_format_3()))
-                + u8::from(reports.iter().all(|core| core.has_ranks)),
+            format: reports.iter().map(|core| core.format).min().unwrap_or(2),
             format_advice: reports.iter().all(|core| core.awaits_upgrade).then_some(
                 "the ring is not linearizable before format 4: install this version on all \
-                     hosts, then run `chordite upgrade`",
-            ),
+                     hosts, then run `chordite upgrade`").or_else(|| reports.iter().all(|core| core.lacks_format_5).then_some("the ring has no sets and deltas before format 5: install this version on all hosts, then run `chordite upgrade`")),
             stabilize_interval_ms: config.stabilize_interval.as_millis(),
             replication: config.replication,
             virtual_nodes_max: config.virtual_nodes_max,

@@ -1,4 +1,4 @@
-//! `POST /upgrade`: switches the whole ring to format 3, or with `minority = refuse` to format 4, if
+//! `POST /upgrade`: switches the whole ring to format 5, with ranks if it has `minority = refuse`, if
 //! every host is there and knows it, and all copies are complete. The upgrade marks these copies as
 //! the known ones.
 
@@ -14,7 +14,7 @@ use proto::peer::NodeName;
 use serde::Deserialize;
 
 use super::{Refusal, bad, bad_query, hosts};
-use crate::data::manifest::{FORMAT_RANKED, FORMAT_UPGRADED};
+use crate::data::manifest::FORMAT_DELTAS;
 use crate::engine::core::Core;
 use crate::engine::levels::Levels;
 use crate::engine::operators::member::RingMember;
@@ -87,12 +87,9 @@ pub(super) async fn post(
     tokio::time::sleep(LEVEL_PAUSE).await;
     let lacking = not_level(&level_hosts(&node).await?);
     Ok(if lacking.is_empty() {
-        let format = match node.current().config.allows_ranks() {
-            true => FORMAT_RANKED,
-            false => FORMAT_UPGRADED,
-        };
-        let said =
-            format!("the ring is upgraded: it writes format {format}, and refuses older nodes\n");
+        let said = format!(
+            "the ring is upgraded: it writes format {FORMAT_DELTAS}, and refuses older nodes\n"
+        );
         (StatusCode::OK, said)
     } else {
         (

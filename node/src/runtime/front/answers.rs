@@ -35,6 +35,7 @@ impl ApiConnections {
         if let Number::Task(number) = ticket.number {
             return self.asks.answer(number, answer);
         }
+        self.counts.refusals.note_answer(answer);
         if let Answer::Value(found) = answer {
             self.shell.spend(found.value.len() / BYTES_PER_WORK);
         }

@@ -27,6 +27,7 @@ pub(crate) struct ApiConnection {
     pub(super) chain: RefCell<proto::tls::Chain>,
     /// Keeps the answers in order.
     pub(crate) queue: RefCell<ApiQueue>,
+    pub(super) written: resp::wait::Written,
     /// Notified when there may be something to write.
     pub(crate) writer: Notify,
     /// Notified when reading may go on, or the connection ends.
@@ -103,6 +104,7 @@ impl ApiConnection {
             protocol,
             chain: RefCell::default(),
             queue: RefCell::default(),
+            written: Default::default(),
             writer: Notify::default(),
             reader: Rc::default(),
             watchdog,

@@ -41,6 +41,7 @@ pub(crate) struct ApiConnections {
     /// How long the values of clients live.
     pub(super) lifetimes: Cell<Lifetimes>,
     pub(super) value_max: usize,
+
     /// The map of the ring for clients of Redis Cluster.
     pub(crate) cluster: Arc<Cluster>,
     /// Where questions about the whole node go.
@@ -98,6 +99,7 @@ pub(crate) struct ApiCounts {
     pub(crate) displaced: Cell<u64>,
     /// Transactions that ran as one step for each slot.
     pub(crate) split_transactions: Cell<u64>,
+    pub(crate) refusals: super::resp::refusals::Refusals,
 }
 
 impl ApiCounts {
@@ -122,6 +124,7 @@ impl ApiConnections {
             shell,
             lifetimes: Cell::new(config.lifetimes()),
             value_max: config.value_max as usize,
+
             cluster,
             questions,
             words: RefCell::default(),

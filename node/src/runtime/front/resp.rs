@@ -7,17 +7,20 @@ pub(crate) mod clients;
 pub(crate) mod commands;
 mod describe;
 pub(crate) mod dismissal;
+mod flush;
 mod keys;
 mod oversize;
 pub(super) mod programs;
 mod pubsub;
 pub(crate) mod question;
+pub(crate) mod refusals;
 pub(super) mod script_cache;
 mod scripts;
 mod sentinel;
 mod server;
 mod task;
 mod transaction;
+pub(super) mod wait;
 
 pub(super) use pubsub::unsubscribe_all;
 pub(crate) use server::REDIS_VERSION;
@@ -30,10 +33,13 @@ use std::time::Duration;
 use self::pubsub::Subscriptions;
 use self::transaction::{Step, Transaction, Watches};
 use super::ordered;
+use crate::engine::levels::Levels;
 use crate::engine::redis::args::{Args, NOT_WHOLE, wrong_count};
 use crate::engine::redis::program::Mode;
 use crate::engine::redis::{bulks, table};
 use proto::key::Key;
+use proto::limits::program_bytes_max;
+use proto::message::level::Level;
 use proto::message::{Answer, Request};
 use proto::resp::{self, Parse, Words};
 use proto::slot::Slot;
@@ -174,11 +180,22 @@ impl Session {
     }
 
     /// Notes the least length of the next command, of which only a part has arrived.
-    fn await_bytes(&mut self, bytes: usize) -> Served {
-        // A longer command never arrives as a whole: the parser has to refuse it.
-        self.next_bytes = bytes.min(resp::COMMAND_BYTES_MAX);
+    fn await_bytes(&mut self, slice: &mut Slice<'_>, [received, bytes]: [usize; 2]) -> Served {
+        // A command with many values is taken like a pipeline, while the buffers have room for one.
+        let ApiConnections {
+            value_max, shell, ..
+        } = &**slice.connections;
+        if received > word_bytes_max(*value_max) && !shell.buffers.has_backlog_room() {
+            return self.reject(slice.queue, resp::Violation::TooLong);
+        }
+        self.next_bytes = bytes.min(received + resp::COMMAND_BYTES_MAX);
         Served::All
     }
+}
+
+/// A longer word is refused before it has arrived.
+fn word_bytes_max(value_max: usize) -> usize {
+    program_bytes_max(value_max).max(resp::COMMAND_BYTES_MAX)
 }
 
 /// Refuses a client of another host.
@@ -286,7 +303,7 @@ impl Session {
         buffer: &mut ReceiveBuffer,
     ) -> Served {
         let connections = slice.connections;
-        if let Some(served) = self.skip(slice.queue, buffer, connections.value_max) {
+        if let Some(served) = self.skip(slice.queue, buffer, connections) {
             return served;
         }
         self.next_bytes = 0;
@@ -298,6 +315,7 @@ impl Session {
         let mut resp = Resp {
             session: self,
             users: &connections.users(),
+            value_max: connections.value_max,
             words: &mut *words,
         };
         let served = slice.serve(&mut resp, core, buffer);
@@ -313,10 +331,12 @@ struct Resp<'a> {
     session: &'a mut Session,
     users: &'a Users,
     words: &'a mut [Words],
+    value_max: usize,
 }
 
 impl Dialect for Resp<'_> {
-    type Gap = Result<usize, resp::Violation>;
+    /// The received length of a command and its least one, or the reason why it is refused.
+    type Gap = Result<[usize; 2], resp::Violation>;
 
     #[inline(always)]
     fn parse(&mut self, at: usize, bytes: &[u8]) -> Result<(Key, usize), Self::Gap> {
@@ -326,11 +346,17 @@ impl Dialect for Resp<'_> {
                 *words = begun;
                 length
             }
-            None => match resp::parse(bytes, words) {
-                Parse::Command { consumed } => consumed,
-                Parse::NeedMore { bytes } => return Err(Ok(bytes)),
-                Parse::Violation(violation) => return Err(Err(violation)),
-            },
+            None => {
+                let mut parsed = resp::parse(bytes, words);
+                if matches!(parsed, Parse::Violation(_)) && self.session.role.is_some() {
+                    parsed = resp::parse_long(bytes, words, word_bytes_max(self.value_max));
+                }
+                match parsed {
+                    Parse::Command { consumed } => consumed,
+                    Parse::NeedMore { bytes: least } => return Err(Ok([bytes.len(), least])),
+                    Parse::Violation(violation) => return Err(Err(violation)),
+                }
+            }
         };
         Ok((
             Key::in_database(self.session.database, words.get(bytes, 1)),
@@ -387,7 +413,7 @@ impl Dialect for Resp<'_> {
 
     fn end(&mut self, slice: &mut Slice<'_>, gap: Self::Gap) -> Served {
         match gap {
-            Ok(bytes) => self.session.await_bytes(bytes),
+            Ok(bytes) => self.session.await_bytes(slice, bytes),
             Err(violation) => self.session.reject(slice.queue, violation),
         }
     }
@@ -409,6 +435,7 @@ impl<'a> Turn<'a> {
                     transaction::end_watches(self);
                     text.replace_range(..3, "EXECABORT Transaction discarded because of:");
                 }
+                self.connections.counts.refusals.note(&text);
                 self.session.spoil();
                 self.queue.answer_now(|out| reply::error(out, &text));
                 return Ok(());
@@ -421,7 +448,10 @@ impl<'a> Turn<'a> {
         match self.run(command) {
             Ok(()) => {}
             Err(Stop::Wait(served)) => return Err(served),
-            Err(Stop::Error(text)) => drop(self.answer(|out| reply::error(out, &text))),
+            Err(Stop::Error(text)) => {
+                self.connections.counts.refusals.note(&text);
+                drop(self.answer(|out| reply::error(out, &text)));
+            }
         }
         if let Some(meter) = &self.queue.meter {
             meter.count(self.first_key, || self.queue.next_asked() == asked);
@@ -440,6 +470,13 @@ impl<'a> Turn<'a> {
             (Some(role), Access::Role(needed)) if role < needed => {
                 Err(format!("NOPERM this user may not run the '{name}' command"))
             }
+            _ if command
+                .on_keys
+                .is_some_and(table::KeyCommand::needs_format_5)
+                && !self.core.has_format_5() =>
+            {
+                Err(self.lacks_format_5())
+            }
             _ if self.session.transaction.is_some()
                 && (name.ends_with("subscribe") || matches!(name, "auth" | "hello")) =>
             {
@@ -454,6 +491,13 @@ impl<'a> Turn<'a> {
                 ))
             }
             _ => Ok(command),
+        }
+    }
+
+    fn lacks_format_5(&self) -> String {
+        match self.core.delta_levels().map(Levels::own) {
+            Some(Level::Joining) => "CLUSTERDOWN this node is not a member of a ring yet".into(),
+            _ => format!("ERR {}", table::NEEDS_FORMAT_5),
         }
     }
 
@@ -636,11 +680,13 @@ impl<'a> Turn<'a> {
             LocalRead::Near(slot) | LocalRead::Elsewhere(slot) => Some(slot),
         };
         // A plain read would make the next write of the slot wait for the disk of the last one.
-        if is_query
-            && !self.is_last
-            && self.queue.is_writing(|| slot.unwrap_or_else(|| key.slot()))
-            && self.may_query()
-        {
+        let follows_write = || {
+            !self.is_last
+                && self.queue.is_writing(|| slot.unwrap_or_else(|| key.slot()))
+                && self.may_query()
+        };
+        let is_question = slot.is_some() && !reply.has_value() && self.may_ask();
+        if is_query && (is_question || follows_write()) {
             return keys::run_at_owner(self, key, false);
         }
         self.ask(
@@ -657,6 +703,11 @@ impl<'a> Turn<'a> {
     fn may_query(&self) -> bool {
         self.core.has_ranks()
             || self.core.levels().own().writes_format_3() && !self.core.replica().has_partners()
+    }
+
+    /// Whether a program can answer a question about a value, so that the value need not travel.
+    fn may_ask(&self) -> bool {
+        self.core.has_ranks() || self.core.has_format_5()
     }
 
     /// Goes on to the next key of a command, unless others have their turn first.
@@ -703,8 +754,10 @@ impl<'a> Turn<'a> {
     #[inline(always)]
     fn write(&mut self, request: &mut Request<&[u8]>, reply: Reply) {
         let ticket = self.ticket(Number::Asked(self.queue.next_asked()));
+        let refusals = &self.connections.counts.refusals;
         let (queue, wall_ms) = (&mut *self.queue, self.now.wall_ms);
         let mut on_answer = |answer: &Answer<&[u8]>| {
+            refusals.note_answer(answer);
             queue.answer_now(|out| reply.write(answer, wall_ms, out));
         };
         let located = Some(self.located).filter(|_| *self.first_key == request.key);
@@ -717,6 +770,7 @@ impl<'a> Turn<'a> {
             .core
             .handle_or_answer(ticket, request, self.now, at_once);
         if taker != Taker::Answered {
+            self.connection.written.note(request);
             let form = Form::Resp(reply);
             self.queue.start(
                 (request.key, request.slot),
@@ -790,6 +844,7 @@ impl<'a> Turn<'a> {
     }
 
     fn pass(&mut self, number: Number, request: Request<&[u8]>) -> Taker {
+        self.connection.written.note(&request);
         let ticket = self.ticket(number);
         self.core.handle_request(ticket, request, self.now)
     }
@@ -809,7 +864,7 @@ impl<'a> Turn<'a> {
         let arguments = arguments.map(|index| format!("'{}' ", show(self.word(index))));
         let arguments: String = arguments.collect();
         let hint = if commands::is_of_other_type(name) {
-            "(Chordite has strings and hashes, and no lists, sets, sorted sets or streams)"
+            "(Chordite has strings, hashes, sets and sorted sets, and no lists, streams or blocking reads)"
         } else {
             ""
         };

@@ -4,6 +4,8 @@
 use std::collections::VecDeque;
 
 use proto::codec;
+use proto::frame::Frame;
+use proto::link::chunks;
 
 use crate::runtime::limits::LINK_CHUNK_BYTES;
 
@@ -14,6 +16,10 @@ pub(crate) struct SendQueue {
     bytes: usize,
     /// The part of them that are messages for subscribers. A short queue is not searched for these.
     push_bytes: usize,
+    /// A long frame that leaves in chunks, and the bytes of it that have left.
+    long: (Vec<u8>, usize),
+    /// Pings and their answers, which overtake a long queue.
+    urgent: Vec<u8>,
 }
 
 impl SendQueue {
@@ -28,7 +34,15 @@ impl SendQueue {
         }
         // To copy many bytes costs more than a send of their own.
         let is_long = frames.len() >= LINK_CHUNK_BYTES / 4;
-        if (is_long || self.chunks.is_empty()) && frames.len() <= LINK_CHUNK_BYTES {
+        if chunks::is_long(self.bytes) && codec::frames(&frames).flatten().any(|it| is_urgent(&it))
+        {
+            for frame in codec::frames(&frames).flatten() {
+                match is_urgent(&frame) {
+                    true => self.urgent.extend_from_slice(frame.bytes),
+                    false => self.append(frame.bytes),
+                }
+            }
+        } else if (is_long || self.chunks.is_empty()) && frames.len() <= LINK_CHUNK_BYTES {
             self.chunks.push_back(frames);
         } else if frames.len() <= LINK_CHUNK_BYTES {
             self.append(&frames);
@@ -40,19 +54,39 @@ impl SendQueue {
 
     /// The next chunk to encrypt and send.
     pub(crate) fn pop(&mut self) -> Option<Vec<u8>> {
-        let chunk = self.chunks.pop_front()?;
-        self.bytes -= chunk.len();
-        if self.push_bytes > 0 {
-            self.push_bytes = self.push_bytes.saturating_sub(push_bytes(&chunk));
+        if !self.urgent.is_empty() {
+            self.bytes -= self.urgent.len();
+            return Some(std::mem::take(&mut self.urgent));
         }
-        Some(chunk)
+        if self.long.0.is_empty() {
+            let chunk = self.chunks.pop_front()?;
+            if self.push_bytes > 0 {
+                self.push_bytes = self.push_bytes.saturating_sub(push_bytes(&chunk));
+            }
+            if !chunks::is_long(chunk.len()) {
+                self.bytes -= chunk.len();
+                return Some(chunk);
+            }
+            self.long = (chunk, 0);
+        }
+        let (frame, sent) = &mut self.long;
+        let mut rest = &frame[*sent..];
+        let chunk = chunks::take(&mut rest);
+        let taken = frame.len() - *sent - rest.len();
+        (*sent, self.bytes) = (*sent + taken, self.bytes - taken);
+        if *sent == frame.len() {
+            self.long = Default::default();
+        }
+        chunk
     }
 
     /// Lets `edit` remove frames.
     pub(crate) fn edit(&mut self, mut edit: impl FnMut(&mut Vec<u8>)) {
         self.chunks.iter_mut().for_each(&mut edit);
         self.chunks.retain(|chunk| !chunk.is_empty());
-        self.bytes = self.chunks.iter().map(Vec::len).sum();
+        self.bytes =
+            self.chunks.iter().map(Vec::len).sum::<usize>() + self.urgent.len() + self.long.0.len()
+                - self.long.1;
         self.push_bytes = self.chunks.iter().map(|chunk| push_bytes(chunk)).sum();
     }
 
@@ -74,6 +108,10 @@ impl SendQueue {
     pub(crate) fn push_bytes(&self) -> usize {
         self.push_bytes
     }
+}
+
+const fn is_urgent(frame: &Frame<'_>) -> bool {
+    matches!(frame.header.kind, codec::kind::PING | codec::kind::PONG)
 }
 
 fn push_bytes(frames: &[u8]) -> usize {

@@ -256,6 +256,9 @@ impl PeerLink {
         let (mut taken, load) = (0, Cell::new(0));
         let broken = shell.input(|core, now| {
             self.heard_at.set(now.mono);
+            if machine.has_chunks() && *role == Role::Node {
+                core.handle_chunk(name, matches!(self.side, Side::Dialled(_)), now);
+            }
             let mut received = machine.poll_frames();
             let frames = iter::from_fn(|| (load.get() < frames_max).then(|| received.next())?);
             let mut frames = frames

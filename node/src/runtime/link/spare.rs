@@ -42,7 +42,10 @@ impl Spare {
         match self {
             Self::WithoutCopies(_) => kind::is_on_copies(kind) || matches!(kind, SLOTS | TUNNEL),
             // Any new link may carry the other four.
-            Self::Probed(_) => !matches!(kind, PING | LEVEL | RANK_LEVEL | GET_CLOCK | RUMOUR),
+            Self::Probed(_) => !matches!(
+                kind,
+                PING | LEVEL | RANK_LEVEL | kind::DELTA_LEVEL | GET_CLOCK | RUMOUR
+            ),
         }
     }
 

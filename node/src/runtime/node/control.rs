@@ -165,7 +165,8 @@ impl Health {
             refused_full: core.shard().counters().refused_full,
             has_distrusted: core.has_distrusted(),
             has_new_format: core.levels().own() == Level::New
-                || core.rank_level() == Some(Level::New),
+                || core.rank_level() == Some(Level::New)
+                || core.delta_levels().is_some_and(|it| it.own() == Level::New),
             doubt: core.doubt_report(),
         }
     }
@@ -184,7 +185,9 @@ pub(crate) struct CoreReport {
     /// Whether the node and its neighbours agree. Only core 0, which holds the ring, knows it.
     pub(crate) is_settled: bool,
     pub(crate) level: Level,
-    pub(crate) has_ranks: bool,
+    pub(crate) format: u8,
+    /// Whether an upgrade would switch format 5 on.
+    pub(crate) lacks_format_5: bool,
     /// Whether the ring could have ranks, and gets them only by `chordite upgrade`.
     pub(crate) awaits_upgrade: bool,
     pub(crate) counters: Counters,
@@ -243,6 +246,8 @@ pub(crate) struct ApiReport {
     pub(crate) violations: u64,
     pub(crate) displaced: u64,
     pub(crate) split_transactions: u64,
+    /// Refusals of commands, of sizes, and of keys in several slots.
+    pub(crate) refusals: [u64; 3],
     pub(crate) slow_subscribers: u64,
 }
 
@@ -276,7 +281,10 @@ impl CoreReport {
                 exclusion: core.roster().and_then(|it| it.exclusion(shell.last_turn())),
                 is_settled: core.ring().is_some_and(Ring::is_settled),
                 level: core.levels().own(),
-                has_ranks: core.has_ranks(),
+                format: core.format(),
+                lacks_format_5: core
+                    .delta_levels()
+                    .is_some_and(|it| it.own() == Level::Compatible),
                 awaits_upgrade: core.rank_level().is_some_and(|it| {
                     it == Level::Compatible || it < Level::New && core.levels().own().refuses_old()
                 }),
@@ -347,6 +355,7 @@ impl ApiReport {
     ) -> Self {
         Self {
             split_transactions: counts.split_transactions.get(),
+            refusals: counts.refusals.counts(),
             slow_subscribers: subscribers.closed.get(),
             connections: counts.connections.get(),
             commands: counts.commands.get(),
@@ -414,8 +423,8 @@ pub(crate) async fn serve(
                     shell.settle_decided();
                 }
                 let _ = reply.send(shell.look(|core| {
-                    let both = [Some(core.levels()), core.rank_levels()];
-                    both.into_iter().flatten().cloned().collect()
+                    let all = [Some(core.levels()), core.rank_levels(), core.delta_levels()];
+                    all.into_iter().flatten().cloned().collect()
                 }));
             }
             Call::Report(reply) => {

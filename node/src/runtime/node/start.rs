@@ -60,6 +60,11 @@ impl Startup {
                 encryption,
                 is_founder,
                 rank_level: rank_level.unwrap_or_default(),
+                delta_level: self
+                    .data
+                    .as_ref()
+                    .map(DataFolder::delta_level)
+                    .unwrap_or_default(),
                 is_distrusted,
             });
         }

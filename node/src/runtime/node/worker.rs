@@ -89,6 +89,7 @@ pub(crate) struct Go {
     pub(crate) is_founder: bool,
     /// The ring's rank level in the data folder.
     pub(crate) rank_level: Level,
+    pub(crate) delta_level: Level,
     /// Whether the folder may lack acknowledged writes.
     pub(crate) is_distrusted: bool,
 }
@@ -139,6 +140,7 @@ impl Worker {
             encryption,
             is_founder,
             rank_level,
+            delta_level,
             is_distrusted,
         }: Go,
         driver: Driver,
@@ -160,6 +162,7 @@ impl Worker {
         let mut core = Core::new(self.core);
         core.restore_level(self.level);
         core.restore_rank_level(rank_level);
+        core.restore_delta_level(delta_level);
         if is_founder {
             core.restore_founder();
         }

@@ -1,6 +1,7 @@
 //! Prints the records of a log as lines or as JSON, while they are read: there may be millions.
 //! Keys are shown in hexadecimal digits, values not at all.
 
+use node::engine::redis::packed::Type;
 use node::engine::wal::entry::{Entry, Placed};
 use node::engine::wal::names::SegmentNumber;
 use node::utc;
@@ -145,12 +146,16 @@ impl RecordReport {
                 ..bare
             },
             Entry::Record(record) => Self {
-                kind: if record.kind == proto::label::Kind::Hash {
-                    "hash"
+                kind: if record.is_delta() {
+                    "delta"
+                } else if record.kind == proto::label::Kind::Hash {
+                    Type::of(record.kind, record.value.unwrap_or_default()).name()
                 } else if record.value.is_some() {
                     "put"
                 } else if record.is_forget() {
                     "forget"
+                } else if record.key.flushed_database().is_some() {
+                    "flush"
                 } else {
                     "delete"
                 },

@@ -1,6 +1,9 @@
 //! The table of all commands.
 
-use super::{Done, Turn, clients, describe, keys, pubsub, scripts, sentinel, server, transaction};
+use super::{
+    Done, Turn, clients, describe, flush, keys, pubsub, scripts, sentinel, server, transaction,
+    wait,
+};
 use crate::engine::redis::table::{KEY_COMMANDS, KeyCommand};
 use crate::runtime::front::users::Role;
 
@@ -46,22 +49,23 @@ pub(super) fn find(name: &[u8]) -> Option<&'static Command> {
 
 /// A number for a name, the same in small and capital letters.
 const fn code(name: &[u8]) -> u128 {
-    let (mut code, mut at) = (1, 0);
+    // The length tells leading zeros apart, in the one name of 16 bytes too.
+    let (mut code, mut at) = (0, 0);
     while at < name.len() {
         code = code << 8 | name[at].to_ascii_lowercase() as u128;
         at += 1;
     }
-    code
+    code ^ (name.len() as u128) << 120
 }
 
 const fn bucket(code: u128) -> usize {
-    ((code as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 56) as usize
+    ((code as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 55) as usize
 }
 
 /// A hash table of all commands, with linear probing.
-static INDEX: [Option<(u128, &Command)>; 256] = {
-    let (mut index, mut rest) = ([None; 256], COMMANDS);
-    assert!(rest.len() < index.len());
+static INDEX: [Option<(u128, &Command)>; 512] = {
+    let (mut index, mut rest) = ([None; 512], COMMANDS);
+    assert!(rest.len() <= u8::MAX as usize);
     while let [command, later @ ..] = rest {
         assert!(command.name.len() <= NAME_BYTES_MAX);
         let code = code(command.name.as_bytes());
@@ -162,9 +166,9 @@ pub(crate) fn name_of(number: u8) -> (&'static str, bool) {
         .map_or(("NULL", false), |it| (it.name, it.key_words.0 == 1))
 }
 
-/// Whether an unknown command is one of Redis for lists, sets, sorted sets or streams.
+/// Whether an unknown command is one of Redis for lists, streams or blocking reads.
 pub(super) fn is_of_other_type(name: &[u8]) -> bool {
-    const STARTS: &str = "lp lr li ll lm ls lt rp bl br bz sadd scard sdiff sinter sism smem smis smove sort spop srand srem sscan sunion z xa xc xd xg xi xl xp xr xt";
+    const STARTS: &str = "lp lr li ll lm ls lt rp bl br bz sort xa xc xd xg xi xl xp xr xt";
     STARTS.split(' ').any(|start| {
         name.get(..start.len())
             .is_some_and(|it| it.eq_ignore_ascii_case(start.as_bytes()))
@@ -186,8 +190,8 @@ const OTHERS: &[Command] = &[
     command("evalsha", -3, NO_KEY, READ, scripts::eval),
     command("evalsha_ro", -3, NO_KEY, READ, scripts::eval),
     command("exec", 1, NO_KEY, READ, transaction::exec),
-    command("flushall", -1, NO_KEY, ADMIN, server::flush),
-    command("flushdb", -1, NO_KEY, ADMIN, server::flush),
+    command("flushall", -1, NO_KEY, ADMIN, flush::flush),
+    command("flushdb", -1, NO_KEY, ADMIN, flush::flush),
     command("hello", -1, NO_KEY, ANYONE, server::hello),
     command("host:", -1, NO_KEY, ANYONE, server::not_redis),
     command("info", -1, NO_KEY, READ, server::info),
@@ -217,11 +221,12 @@ const OTHERS: &[Command] = &[
     command("time", 1, NO_KEY, READ, server::time),
     command("unsubscribe", -1, NO_KEY, READ, pubsub::subscribe),
     command("unwatch", 1, NO_KEY, READ, transaction::unwatch),
+    command("wait", 3, NO_KEY, READ, wait::wait),
     command("watch", -2, ALL_KEYS, READ, transaction::watch),
 ];
 
 /// At least as long as the longest name.
-const NAME_BYTES_MAX: usize = 15;
+const NAME_BYTES_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests {

@@ -5,6 +5,7 @@ use super::commands::Command;
 use crate::engine::redis::program::{CROSS_SLOT, Outcome, Program};
 use crate::engine::redis::simple::{Simple, increment};
 use proto::key::Key;
+use proto::limits::VALUE_BYTES_MAX;
 use proto::message::{Action, Change, Expiry, Request};
 
 use super::{Done, Stop, Turn, error};
@@ -84,7 +85,7 @@ pub(super) fn common_key(
 fn program(turn: &Turn<'_>, key: Key, is_write: bool) -> Result<Request<Vec<u8>>, String> {
     let mut program = Program::default();
     program.push(turn.mode(is_write), &turn.all_words());
-    program.request(key)
+    program.request_within(key, turn.connections.value_max)
 }
 
 /// Runs a command on several keys of one slot as one step, so that it never meets half of a
@@ -95,13 +96,29 @@ fn in_one_step(turn: &mut Turn<'_>, step: usize, is_write: bool) -> Result<bool,
     }
     let is_strict = turn.core.has_ranks();
     let keys = (1..turn.words.len()).step_by(step);
-    if turn.session.next_word > 0 || keys.len() < 2 || keys.len() > STEP_KEYS_MAX && !is_strict {
+    let keys_max = if is_strict {
+        STRICT_KEYS_MAX
+    } else {
+        STEP_KEYS_MAX
+    };
+    if turn.session.next_word > 0 || !(2..=keys_max).contains(&keys.len()) {
         return Ok(false);
     }
-    let Ok(key) = common_key(turn, keys) else {
+    let record_bytes = if is_write { RECORD_BYTES } else { WORD_BYTES } * keys.len();
+    let bytes = (1..turn.words.len())
+        .map(|it| turn.word(it).len())
+        .sum::<usize>()
+        + record_bytes;
+    // The replies of MGET may be too long for a step. A short one in a pipeline does not wait to find out.
+    let may_overflow = turn.is(0, "MGET")
+        && (keys.len() > MGET_KEYS_MAX || turn.is_last && turn.queue.in_flight() == 0);
+    let (true, Ok(key)) = (
+        bytes <= turn.connections.value_max.max(VALUE_BYTES_MAX),
+        common_key(turn, keys),
+    ) else {
         return Ok(false);
     };
-    if !is_strict {
+    if !is_strict || may_overflow {
         return try_together(turn, key, step, is_write);
     }
     // Single writes after a failure could be seen one by one, and would repeat a step that may have
@@ -109,18 +126,19 @@ fn in_one_step(turn: &mut Turn<'_>, step: usize, is_write: bool) -> Result<bool,
     run_at_owner(turn, key, is_write).map(|()| true)
 }
 
-/// Tries a command as one step, with `minority = serve`. Returns false if it has to go key by key:
-/// it is too large, or the owner takes no program.
+/// Tries a command as one step. Returns false if it has to go key by key: it is too large, or with
+/// `minority = serve` the owner takes no program.
 fn try_together(turn: &mut Turn<'_>, key: Key, step: usize, is_write: bool) -> Result<bool, Stop> {
     turn.await_earlier()?;
     let Ok(request) = program(turn, key, is_write) else {
         return Ok(false);
     };
+    let is_strict = turn.core.has_ranks();
     turn.alone(async move |task, out| {
-        let outcome = task.run(request).await;
+        let outcome = Outcome::of(&task.ask(request).await.borrowed());
         // Only single writes are repeated after a failover, and a full disk takes only single deletes.
         let may_pass = |text: &str| {
-            let kinds = ["ERR", "NOREPLICAS", "TIMEOUT"];
+            let kinds = &["ERR", "NOREPLICAS", "TIMEOUT"][..if is_strict { 1 } else { 3 }];
             kinds.iter().any(|it| text.starts_with(it)) || step == 1 && text.starts_with("OOM")
         };
         let is_declined = matches!(&outcome, Outcome::Failed(text) if may_pass(text));
@@ -179,10 +197,20 @@ pub(super) fn exists(turn: &mut Turn<'_>) -> Done {
         return turn.read(1, Shape::Count, true);
     }
     each(turn, 1, Shape::Sum, false, |turn, group, index| {
-        let (key, prepared) = turn.prepare(index);
+        let ((key, prepared), may_ask) = (turn.prepare(index), turn.may_ask());
         match turn.core.read_local(prepared, &key, turn.now) {
             LocalRead::Value(_) => turn.queue.groups.count(group, 1),
             LocalRead::Absent => {}
+            _ if may_ask => {
+                let mut program = Program::default();
+                program.push(turn.mode(false), &[b"exists", turn.word(index)]);
+                return turn.ask_part(
+                    group,
+                    program
+                        .request_within(key, turn.connections.value_max)?
+                        .borrowed(),
+                );
+            }
             _ => return turn.ask_part(group, Request::get(key)),
         }
         Ok(())
@@ -237,3 +265,13 @@ fn each(
 
 /// The most keys that are tried as one step with `minority = serve`.
 const STEP_KEYS_MAX: usize = 1_024;
+
+/// The same with ranks. More keys might not end within the time limit of a step.
+const STRICT_KEYS_MAX: usize = 16 * 1_024;
+
+/// The most keys of an MGET that runs beside the other commands of a pipeline.
+const MGET_KEYS_MAX: usize = 32;
+
+/// The most bytes that a step counts for a written key, and for a word, besides their own.
+const RECORD_BYTES: usize = 128;
+const WORD_BYTES: usize = 16;

@@ -1,8 +1,8 @@
 //! Refuses commands that are too long for the receive buffer, and keeps their connections.
 
-use proto::resp::{COMMAND_BYTES_MAX, Skip, Violation, WORDS_MAX};
+use proto::resp::{LONG_COMMAND_BYTES_MAX, LONG_WORDS_MAX, Skip, Violation};
 
-use super::{ApiQueue, Served, Session, reply};
+use super::{ApiConnections, ApiQueue, Served, Session, reply};
 use crate::runtime::receive_buffer::ReceiveBuffer;
 
 /// A command that is dropped as it arrives.
@@ -33,7 +33,7 @@ impl Session {
         &mut self,
         queue: &mut ApiQueue,
         buffer: &mut ReceiveBuffer,
-        value_max: usize,
+        connections: &ApiConnections,
     ) -> Option<Served> {
         let Oversize { skip, limit } = self.oversize.as_mut()?;
         match skip.advance(buffer.unread()) {
@@ -42,16 +42,18 @@ impl Session {
             Err(violation) => return Some(tell(queue, violation)),
         }
         if skip.is_done() {
+            let value_max = connections.value_max;
             let text = match limit {
                 Violation::TooMany => {
-                    format!("ERR a command has at most {WORDS_MAX} words: split it")
+                    format!("ERR a command has at most {LONG_WORDS_MAX} words: split it")
                 }
                 _ => format!(
                     "ERR the command is too long: a value has at most {value_max} bytes \
-                     (value_max), and a whole command {COMMAND_BYTES_MAX}"
+                     (value_max), and a whole command {LONG_COMMAND_BYTES_MAX}, within the room in buffers_max"
                 ),
             };
             queue.answer_now(|out| reply::error(out, &text));
+            connections.counts.refusals.note(&text);
             self.oversize = None;
             self.spoil();
         }

@@ -59,7 +59,7 @@ pub(crate) fn write(outcome: &Outcome, form: Replies, out: &mut Vec<u8>) {
             Bulks(replies).for_each(|it| out.extend_from_slice(it));
         }
         (Replies::All { is_resp3 }, Outcome::Conflict) => {
-            out.extend(if is_resp3 { &b"_\r\n"[..] } else { b"*-1\r\n" });
+            reply::nil_array(out, is_resp3);
         }
         _ => outcome.write(out),
     }

@@ -3,6 +3,7 @@
 use proto::slot::Slot;
 use tokio::sync::oneshot;
 
+use super::task::Job;
 use super::{Done, Turn};
 use crate::engine::redis::reply::{self};
 use crate::runtime::front::connections::ApiConnections;
@@ -32,7 +33,7 @@ pub(crate) enum About {
         cursor: u64,
         pattern: Vec<u8>,
         count: usize,
-        kind: Option<proto::label::Kind>,
+        of: Option<crate::engine::redis::packed::Type>,
     },
     /// The hosts of the ring and their slots.
     Cluster(Part),
@@ -43,6 +44,8 @@ pub(crate) enum About {
     /// The removal of all values of the database, or of all databases.
     Flush {
         is_all: bool,
+        /// Whether the asking core writes flush marks, so that only the checks are left.
+        has_marks: bool,
     },
     RandomKey,
     Slowlog(Slowlog),
@@ -83,6 +86,11 @@ pub(crate) enum Discovery {
 impl Turn<'_> {
     /// Passes a question to the admin thread. Its answer keeps its place among the others.
     pub(super) fn question(&mut self, about: About) -> Done {
+        self.question_then(about, async |_, _| {})
+    }
+
+    /// The same, with a job that may replace the answer.
+    pub(super) fn question_then(&mut self, about: About, then: impl Job) -> Done {
         let (sender, receiver) = oneshot::channel();
         let question = Question {
             about,
@@ -93,10 +101,12 @@ impl Turn<'_> {
         };
         self.alone(async |task, out| {
             let _ = task.connections.questions.send_async(question).await;
-            match receiver.await {
-                Ok(reply) => out.extend(reply),
-                Err(_) => reply::error(out, "TRYAGAIN the node did not answer in time"),
+            let mut said = receiver.await.unwrap_or_default();
+            if said.is_empty() {
+                reply::error(&mut said, "TRYAGAIN the node did not answer in time");
             }
+            then(task, &mut said).await;
+            out.append(&mut said);
         })?;
         super::transaction::end_phase(self);
         Ok(())

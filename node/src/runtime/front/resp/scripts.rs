@@ -21,6 +21,7 @@ pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
         Ok(key) => key,
         Err(why) => return transaction::refuse(turn, &why),
     };
+    let has_slot = keys > 0 || turn.session.database >= proto::key::DATABASES;
     let script = match name.starts_with(b"evalsha") {
         true => turn
             .connections
@@ -41,12 +42,12 @@ pub(super) fn eval(turn: &mut Turn<'_>) -> Done {
         program.scripts.insert(hash, source);
     };
     if turn.session.transaction.is_some() {
-        return transaction::queue_script(turn, (keys > 0).then_some(key), &script, push);
+        return transaction::queue_script(turn, has_slot.then_some(key), &script, push);
     }
     let mut program = Program::default();
     push(&mut program);
-    let request = program.request(key)?;
-    if keys == 0 {
+    let request = program.request_within(key, turn.connections.value_max)?;
+    if !has_slot {
         return turn.alone(async move |task, out| {
             let answer = ask_keyless(task, request).await;
             task.conclude(answer).await.write(out);

@@ -1,7 +1,7 @@
 //! Commands about the connection and the server.
 
 use super::transaction;
-use proto::label::Kind;
+use crate::engine::redis::packed::Type;
 use proto::slot::{SLOTS, Slot};
 
 use super::question::{About, Part, Slowlog};
@@ -54,6 +54,9 @@ pub(super) fn select(turn: &mut Turn<'_>) -> Done {
     let database = turn.args(&[turn.word(1)]).database(0)?;
     if database != 0 && turn.session.redirects.is_some() {
         return error("ERR SELECT is not allowed in cluster mode");
+    }
+    if database >= proto::key::DATABASES && !turn.core.has_format_5() {
+        return Err(turn.lacks_format_5().into());
     }
     turn.select(database);
     turn.answer(reply::ok)
@@ -226,7 +229,7 @@ pub(super) fn config(turn: &mut Turn<'_>) -> Done {
             if turn.session.redirects.is_some() {
                 1
             } else {
-                proto::key::DATABASES
+                proto::key::ALL_DATABASES
             }
             .to_string(),
         ),
@@ -307,18 +310,6 @@ pub(super) fn dbsize(turn: &mut Turn<'_>) -> Done {
     turn.question(About::Size)
 }
 
-pub(super) fn flush(turn: &mut Turn<'_>) -> Done {
-    match turn.words.len() {
-        1 => turn.question(About::Flush {
-            is_all: turn.is(0, "FLUSHALL"),
-        }),
-        2 if turn.is(1, "SYNC") || turn.is(1, "ASYNC") => turn.question(About::Flush {
-            is_all: turn.is(0, "FLUSHALL"),
-        }),
-        _ => error("ERR syntax error"),
-    }
-}
-
 pub(super) fn info(turn: &mut Turn<'_>) -> Done {
     let name = |index| String::from_utf8_lossy(turn.word(index)).to_ascii_lowercase();
     let sections = (1..turn.words.len()).map(name).collect();
@@ -346,13 +337,7 @@ pub(super) fn scan(turn: &mut Turn<'_>) -> Done {
                 Ok(wanted @ 1..) => count = wanted,
                 _ => return error("ERR syntax error"),
             },
-            b"TYPE" => {
-                kind = Some(
-                    [("string", Kind::String), ("hash", Kind::Hash)]
-                        .into_iter()
-                        .find_map(|(name, kind)| turn.is(index + 1, name).then_some(kind)),
-                );
-            }
+            b"TYPE" => kind = Some(Type::named(turn.word(index + 1))),
             _ => return error("ERR syntax error"),
         }
     }
@@ -364,7 +349,7 @@ pub(super) fn scan(turn: &mut Turn<'_>) -> Done {
         });
     }
     turn.question(About::Scan {
-        kind: kind.flatten(),
+        of: kind.flatten(),
         cursor,
         pattern,
         count,

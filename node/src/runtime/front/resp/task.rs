@@ -57,6 +57,7 @@ impl Turn<'_> {
         &mut self,
         request: &Request<Vec<u8>>,
     ) -> impl Future<Output = Answer<Vec<u8>>> + use<> {
+        self.connection.written.note(request);
         let (asks, place) = (&self.connections.asks, self.connection.place);
         asks.start(self.core, place, request.borrowed(), self.now)
     }
@@ -123,9 +124,18 @@ impl Task {
         self.conclude(self.ask(program).await).await
     }
 
+    /// The outcome of a program whose errors reach the client.
+    pub(super) fn outcome(&self, answer: &Answer<Vec<u8>>) -> Outcome {
+        self.connections
+            .counts
+            .refusals
+            .note_answer(&answer.borrowed());
+        Outcome::of(&answer.borrowed())
+    }
+
     /// Publishes the messages of a single command, whose writes are stored now.
     pub(super) async fn conclude(&self, answer: Answer<Vec<u8>>) -> Outcome {
-        let outcome = Outcome::of(&answer.borrowed());
+        let outcome = self.outcome(&answer);
         if let Outcome::Done { messages, .. } = &outcome {
             self.publish_all(Bulks(messages).array::<1>()[0], true)
                 .await;
@@ -199,6 +209,7 @@ impl Task {
     }
 
     pub(super) async fn ask(&self, request: Request<Vec<u8>>) -> Answer<Vec<u8>> {
+        self.connection.written.note(&request);
         self.connections
             .asks
             .ask(&self.connections.shell, self.connection.place, request)

@@ -167,7 +167,14 @@ pub(super) fn watch(turn: &mut Turn<'_>) -> Done {
             };
             Ok(Watches::Tokens(
                 key,
-                [tokens, replies(task.run(program.request(key)?).await)?].concat(),
+                [
+                    tokens,
+                    replies(
+                        task.run(program.request_within(key, task.connections.value_max)?)
+                            .await,
+                    )?,
+                ]
+                .concat(),
             ))
         }
         .await;
@@ -304,6 +311,7 @@ const fn count_as_exec(turn: &mut Turn<'_>) {
 
 /// Refuses a command now, and with it its transaction.
 pub(super) fn refuse(turn: &mut Turn<'_>, why: &str) -> Done {
+    turn.connections.counts.refusals.note(why);
     turn.session.spoil();
     turn.queue.answer_now(|out| reply::error(out, why));
     Ok(())
@@ -356,7 +364,7 @@ pub(super) fn exec(turn: &mut Turn<'_>) -> Done {
             async move |task, out| {
                 let mut outcomes = Vec::with_capacity(answers.len());
                 for (slot, answer) in answers {
-                    outcomes.push((slot, Outcome::of(&answer.await.borrowed())));
+                    outcomes.push((slot, task.outcome(&answer.await)));
                 }
                 if form.begin(&outcomes, out) {
                     answer(task, steps, outcomes, out).await;
@@ -461,7 +469,7 @@ fn plan(turn: &Turn<'_>, mut phases: Vec<Phase>, watches: Watches) -> Result<Vec
             let programs = phase.programs.into_values();
             Ok(Planned {
                 requests: programs
-                    .map(|(key, program)| program.request(key))
+                    .map(|(key, program)| program.request_within(key, turn.connections.value_max))
                     .collect::<Result<_, String>>()?,
                 steps: phase.steps,
                 is_keyless: phase.is_keyless,
@@ -483,7 +491,7 @@ async fn run_all(
                 true => scripts::ask_keyless(task, request).await,
                 false => task.ask(request).await,
             };
-            (slot, Outcome::of(&answer.borrowed()))
+            (slot, task.outcome(&answer))
         })
         .buffer_unordered(SLOTS_AT_ONCE);
     outcomes
