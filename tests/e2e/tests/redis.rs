@@ -2,9 +2,12 @@
 
 mod applications;
 mod budgets;
+mod collections;
 mod commands;
 mod differential;
 mod flush;
+mod import;
+mod large;
 pub(crate) mod libraries;
 pub(crate) mod node_clients;
 mod one_connection;

@@ -16,6 +16,8 @@ pub fn start() -> Option<(Process, SocketAddr)> {
             "127.0.0.1",
             "--save",
             "",
+            "--databases",
+            "32",
             "--port",
             &address.port().to_string(),
         ],

@@ -16,23 +16,28 @@ use crate::redis::{connect, node_clients, run};
 
 const PYTHON: &str = "/usr/bin/python3";
 
-const PYTHON_PACKAGES: [&str; 6] = [
+const PYTHON_PACKAGES: [&str; 8] = [
     "cachelib==0.17.2",
+    "cashews==7.6.0",
     "Django==5.2.20",
     "django-redis==7.0.0",
     "Flask==3.1.3",
     "Flask-Caching==2.5.1",
+    "limits==5.8.0",
     "redis==8.2.1",
 ];
 
-const NODE_PACKAGES: [&str; 9] = [
+const NODE_PACKAGES: [&str; 12] = [
+    "@keyv/valkey@6.1.0",
     "@socket.io/redis-adapter@8.3.0",
     "connect-redis@9.0.0",
     "express@5.3.0",
     "express-session@1.19.0",
     "ioredis@6.2.0",
+    "keyv@6.2.0",
     "rate-limiter-flexible@11.7.1",
     "redis@6.4.0",
+    "redis-semaphore@5.8.0",
     "socket.io@4.8.4",
     "socket.io-client@4.8.4",
 ];
@@ -62,7 +67,7 @@ fn assert_passes(interpreter: &str, name: &str, folder: &Path) {
     fs::copy(sources.join(name), &script).expect("the folder is ours");
     let script = script.to_str().expect("a folder of ours");
 
-    let ring = Ring::start(3);
+    let ring = Ring::with(3, &super::collections::LIKE_INIT);
     let ports = [0, 1, 2].map(|index: usize| ring.nodes[index].resp.port().to_string());
     let args = [interpreter, script, &ports[0], &ports[1], &ports[2]];
     let said = Process::finish("/usr/bin/env".as_ref(), &args, secs(120));

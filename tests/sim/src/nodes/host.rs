@@ -36,6 +36,8 @@ pub(super) struct Host {
     pub(super) level: Level,
     /// The rank level in its manifest.
     pub(super) rank_level: Level,
+    /// The delta level in its manifest.
+    pub(super) delta_level: Level,
     /// Whether its manifest says that it has founded a ring.
     pub(super) is_founder: bool,
     /// The nodes through which its last process was to join.
@@ -181,6 +183,7 @@ impl Host {
             drives,
             level: Level::Joining,
             rank_level: Level::Joining,
+            delta_level: Level::Joining,
             is_founder: false,
             bootstrap: Vec::new(),
             is_memory_full: false,

@@ -47,6 +47,7 @@ impl World {
             }
             core.restore_level(self.hosts[node].level);
             core.restore_rank_level(self.hosts[node].rank_level);
+            core.restore_delta_level(self.hosts[node].delta_level);
             if let Some(config) = self.setup.kademlia {
                 core.use_kademlia(config);
             }
@@ -170,6 +171,7 @@ impl World {
         self.note(node, None, || "loses its disks");
         self.hosts[node].level = Level::Joining;
         self.hosts[node].rank_level = Level::Joining;
+        self.hosts[node].delta_level = Level::Joining;
         self.hosts[node].is_founder = false;
         for core in 0..usize::from(self.setup.cores) {
             self.hosts[node].drives[core] = Drive::new(self.dice.roll());

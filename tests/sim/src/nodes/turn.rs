@@ -13,7 +13,7 @@ use engine::wal::disk::DiskJob;
 use proto::codec::batch::FEATURE_BATCHES;
 use proto::codec::frames;
 use proto::message::Role;
-use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, Level};
+use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level};
 use proto::message::peers::FEATURE_PEERS;
 use proto::message::report::FEATURE_REPORTS;
 use proto::message::stream::feature_streams;
@@ -188,8 +188,12 @@ impl World {
             }
             Output::Level(level) => {
                 let rank_level = self.seat(from).and_then(|it| it.core.rank_level());
+                let delta_level = self
+                    .seat(from)
+                    .and_then(|it| Some(it.core.delta_levels()?.own()));
                 let host = &mut self.hosts[usize::from(from.node)];
                 host.rank_level = host.rank_level.max(rank_level.unwrap_or_default());
+                host.delta_level = host.delta_level.max(delta_level.unwrap_or_default());
                 host.level = host.level.max(level);
                 host.is_founder |= level == Level::Founding;
             }
@@ -235,6 +239,7 @@ impl World {
                 &peer,
                 FEATURE_FORMAT_3
                     | FEATURE_FORMAT_4
+                    | FEATURE_FORMAT_5
                     | FEATURE_REPORTS
                     | FEATURE_PEERS
                     | batches

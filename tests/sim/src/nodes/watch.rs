@@ -93,6 +93,7 @@ fn show(
     match header.kind {
         kind::REPORT => write!(f, "{:?}", codec::decode_report(body)),
         kind::RUMOUR => write!(f, "{:?}", codec::decode_rumour(body)),
+        kind::DELTA_LEVEL => write!(f, "DeltaLevel {:?}", codec::decode_rank_level(body)),
         kind::RANK_LEVEL => write!(f, "RankLevel {:?}", codec::decode_rank_level(body)),
         kind::PROBES => write!(f, "{:?}", codec::decode_probes(body)),
         kind::CONFIRMED => write!(f, "{:?}", codec::decode_confirmed(body)),

@@ -18,7 +18,7 @@ use checker::{Limit, Verdict};
 use engine::request::Ticket;
 use harness::random::Dice;
 use loadgen::history::{Call, Entry, Outcome};
-use proto::key::Key;
+use proto::key::{DATABASES, Key};
 use proto::message::Request;
 
 use self::exemption::Exemption;
@@ -92,13 +92,21 @@ impl Workload {
     /// Whether clients delete this key.
     pub(super) fn deletes(&self, key: &Key) -> bool {
         let kind = self.numbers.get(key).map(|it| self.objects[*it].kind);
-        matches!(kind, Some(Kind::Register | Kind::Lock))
+        matches!(kind, Some(Kind::Register | Kind::Lock | Kind::Flushed(_)))
     }
 
     /// Adds an object in one of the slots of the other clients, and returns its number.
     fn add(&mut self, kind: Kind, swarm: &Swarm) -> usize {
         let (number, slots) = (self.objects.len(), &swarm.setup.slots);
+        let flushed = self.objects.iter().filter(|it| it.database() != 0).count();
+        let kind = match (kind, flushed as u8 + 1) {
+            (Kind::Flushed(_), database @ ..DATABASES) => Kind::Flushed(database),
+            (Kind::Flushed(_), _) => Kind::Register,
+            _ => kind,
+        };
         let object = Object::new(kind, number, slots[self.dice.index(slots.len())]);
+        self.numbers
+            .extend((object.database() != 0).then(|| (object.flush_mark(), number)));
         self.numbers.extend(object.keys().map(|key| (key, number)));
         self.objects.push(object);
         number
@@ -267,12 +275,14 @@ impl Run {
 }
 
 /// The objects that are in use at a time.
-const KINDS: [Kind; 5] = [
+const KINDS: [Kind; 7] = [
     Kind::Register,
     Kind::Counter,
     Kind::Lock,
     Kind::Accounts,
-    Kind::Accounts,
+    Kind::Members,
+    Kind::Members,
+    Kind::Flushed(0),
 ];
 
 /// The most calls that begin at once, and that are in progress on one object.

@@ -14,20 +14,28 @@ import sys
 
 # They describe the server, need a cluster, or close the connection.
 INCOMPARABLE = """asking cluster command config host: info post quit readonly
-    readwrite role sentinel slowlog""".split()
+    readwrite role sentinel slowlog memory wait""".split()
 
 # In a template, `a|b` is a choice, a comma separates its words, `?` and `+`
 # repeat it, and a lowercase word names an entry of WORDS or of Run.words.
 WORDS = {
     "value": ["", "a", "0", "7", "-12", "007", " 1", "1.5", "\0\xff\r\n",
-              "hello world", "\xff\xff", "v" * 300, 2**63 - 1, -2**63],
+              "hello world", "\xff\xff", "v" * 300, "w" * 2500, 2**63 - 1,
+              -2**63],
     "int": [0, 1, -1, 5, 100, -200, 2**31, 2**63 - 1, -2**63, 2**63],
     "index": [0, 0, 1, 2, 7, 8, 21, 400, -1, -1, -2, -9, -400],
     # Their sums are exact in binary too; only `sum` and SUM hold them.
     "float": [0, 3, "0.5", "-1.25", "2e2", ".5", "+1", "inf", "nan", "1 "],
     "field": ["f", "g", "fg", "", "\0\xff", "f" * 70],
     "name": ["", "me", "a b", "\xff", "n" * 256],
-    "db": [0, 0, 0, 1, 1, 15, 16],
+    "db": [0, 0, 0, 1, 1, 15, 32],
+    "member": ["a", "b", "ab", "", "\0\xff", 1, 2, 10, -3, "m" * 600,
+               "n" * 900],
+    "score": [0, 1, 1, 2, -3, "2.5", "0.1", "1e20", "-1.5e-7", "+inf", "-inf"],
+    "bound": [0, 1, "(1", "2.5", "(2.5", -3, "-inf", "+inf", "(-inf", "1e20"],
+    "lex": ["-", "+", "[a", "(a", "[b", "(ab", "[", "[m"],
+    "count": [0, 1, 2, 3, 100, -1],
+    "weight": [0, 1, 2, -1],
     "type": ["u1", "u8", "i5", "i16", "u63", "i64", "i64", "u64"],
     "offset": [0, 3, 8, 61, "#0", "#2"],
     # Not -2^63, which Valkey saturates to the maximum of a signed field.
@@ -63,6 +71,38 @@ ON_KEYS = f"""SET key value; SET key value; HSET key field,value+
     HGET|HEXISTS|HSTRLEN key field; HGETALL|HKEYS|HVALS|HLEN key
     HRANDFIELD key index|index,WITHVALUES?
     HSCAN key 0 MATCH,glob? COUNT 1000 NOVALUES?; PING|ECHO value; TIME"""
+# Ranges of members are defined only if all scores are equal, as in `same`.
+# SPOP is random unless it takes none or all.
+ON_SETS = """SADD key member+; SADD key member+; SREM|SMISMEMBER key member+
+    SISMEMBER key member; SCARD|SMEMBERS key; SMOVE key key member
+    SPOP,key,0|SPOP,key,100; SRANDMEMBER key index?; DEL key
+    SUNION|SINTER|SDIFF key+; SUNIONSTORE|SINTERSTORE|SDIFFSTORE key key+
+    SINTERCARD 2 key key LIMIT,count?; SSCAN key 0 MATCH,glob? COUNT 1000"""
+ON_SORTED = """ZADD key score,member+; ZADD key score,member+; DEL key
+    ZADD key NX|XX? GT|LT? CH? INCR? score,member+; ZINCRBY key score member
+    ZREM|ZMSCORE key member+; ZSCORE key member; ZCARD key
+    ZRANK|ZREVRANK key member WITHSCORE?; ZPOPMIN|ZPOPMAX key count?
+    ZMPOP 2 key key MIN|MAX COUNT,count?; ZCOUNT key bound bound
+    ZRANGE|ZREVRANGE key index index WITHSCORES?
+    ZRANGE key index index REV WITHSCORES?; ZREMRANGEBYRANK key index index
+    ZRANGE key bound bound BYSCORE REV? LIMIT,count,count? WITHSCORES?
+    ZRANGEBYSCORE|ZREVRANGEBYSCORE key bound bound WITHSCORES? \
+        LIMIT,count,count?
+    ZREMRANGEBYSCORE key bound bound; ZRANGESTORE key key index index REV?
+    ZRANGESTORE key key bound bound BYSCORE LIMIT,count,count?
+    ZADD same 0,member+; ZLEXCOUNT|ZREMRANGEBYLEX same lex lex
+    ZRANGEBYLEX|ZREVRANGEBYLEX same lex lex LIMIT,count,count?
+    ZRANGE same lex lex BYLEX REV?; ZINTERCARD 2 key key LIMIT,count?
+    ZUNION|ZINTER 2 key key WEIGHTS,weight,weight? \
+        AGGREGATE,MIN|AGGREGATE,MAX? WITHSCORES?
+    ZUNIONSTORE|ZINTERSTORE key 2 key key WEIGHTS,weight,weight?
+    ZDIFF 2 key key WITHSCORES?; ZDIFFSTORE key 2 key key
+    ZRANDMEMBER key index?; ZSCAN key 0 MATCH,glob? COUNT 1000 NOSCORES?"""
+# Only scripts have these.
+ON_LISTS = """LPUSH|RPUSH key value+; LPUSH|RPUSH key value+; DEL key
+    LTRIM|LRANGE key index index; LINDEX key index; LLEN|TYPE key"""
+RANDOM = "HRANDFIELD SRANDMEMBER ZRANDMEMBER RANDOMKEY TIME".split()
+UNORDERED = "KEYS HKEYS HVALS SMEMBERS SPOP SUNION SINTER SDIFF".split()
 IN_MULTI = "SELECT db; UNWATCH; PUBLISH channel value; NONESUCH; PING"
 ON_RING = "KEYS glob; DBSIZE; RANDOMKEY; FLUSHDB|FLUSHALL SYNC|ASYNC?"
 ON_SESSION = """HELLO 2|3|3|4; RESET; AUTH value; EXEC|DISCARD; SELECT db
@@ -178,24 +218,24 @@ def normal(words, reply, queued=()):
     if kind == "-":
         return kind, value.split(" ")[0]
     if name.startswith("EVAL"):
-        return normal(words[4:], wrapped(reply))
+        return normal(words[3 + (words[2:3] == ["1"]):], wrapped(reply))
     if name.endswith(("TTL", "EXPIRETIME")) and kind == ":" and int(value) > 0:
         return Near(value, 600_000 if name[0] == "P" else 600)
     if not isinstance(value, list):
-        is_random = name in ("HRANDFIELD", "RANDOMKEY", "TIME")
-        return kind if is_random and kind == "$" else reply
+        return kind if name in RANDOM and kind == "$" else reply
     if name == "EXEC" and len(queued) == len(value):
         return kind, list(map(normal, queued, value))
-    if name in ("HRANDFIELD", "TIME"):
+    if name in RANDOM:
         return kind, [normal(words, it) for it in value]
     if name == "HELLO":
         return kind, value[::2], value[5]
-    if name == "HSCAN":
-        like = "HKEYS" if "NOVALUES" in words else "HGETALL"
+    if name in ("HSCAN", "SSCAN", "ZSCAN"):
+        is_single = {"NOVALUES", "NOSCORES"} & set(words) or name == "SSCAN"
+        like = "HKEYS" if is_single else "HGETALL"
         return kind, value[0], normal([like], value[1])
     if name == "HGETALL":
         return kind, sorted(itertools.zip_longest(value[::2], value[1::2]))
-    if name in ("KEYS", "HKEYS", "HVALS") or (
+    if name in UNORDERED or (
             name == "PUBSUB" and words[1].endswith("CHANNELS")):
         return kind, sorted(value)
     return kind, [normal([], it) for it in value]
@@ -214,6 +254,9 @@ class Run:
         self.clients = [[Connection(it) for it in ports] for _ in range(3)]
         self.log, self.queued = [], [[], [], []]
         self.group = self.reach = GROUPS[0]
+        self.on_keys = ON_KEYS
+        # Every fourth seed stays in a database that lies in one slot.
+        self.is_one_slot = seed % 4 == 3
         # Far off and far apart, so GT and LT do not depend on the clock.
         self.lifetimes = self.random.sample(range(10**5, 10**9, 10**4), 5000)
 
@@ -223,8 +266,11 @@ class Run:
         if name in ("at", "atms"):
             unit = 1000 if name == "atms" else 1
             return [1] + [it * 10**10 * unit for it in (1, 2, 3)]
+        tag = "{t}" if self.group is GROUPS[0] else "{u}"
         keys = {"key": self.group, "any": self.reach,
-                "sum": ["{t}sum" if self.group is GROUPS[0] else "{u}sum"]}
+                "sum": [tag + "sum"], "same": [tag + "same"]}
+        if self.is_one_slot:
+            keys.update(key=self.reach, db=[16, 16, 32])
         return keys.get(name) or WORDS.get(name, [name])
 
     def command(self, templates, mistakes=0.1):
@@ -233,13 +279,15 @@ class Run:
             counts = {"?": [0, 1], "+": [1, 2, 3]}.get(part[-1], [1])
             for _ in range(self.pick(counts)):
                 names += self.pick(part.rstrip("?+").split("|")).split(",")
-        if "sum" in names and self.group not in GROUPS[:2]:
+        if {"sum", "same"} & set(names) and self.group not in GROUPS[:2]:
             return self.command(templates, mistakes)
-        if self.random.random() < mistakes:
+        if self.random.random() < mistakes and names[0] != "SPOP":
             at = self.random.randint(1, len(names))
-            if at == len(names):
+            if names[1:3].count("2"):
+                names.append("junk")
+            elif at == len(names):
                 names.append("key")
-            elif (names[at] in ("key", "any", "sum", "SUM")
+            elif (names[at] in ("key", "any", "sum", "SUM", "same")
                   or self.pick([False, False, True])):
                 del names[at:]
             else:
@@ -255,11 +303,13 @@ class Run:
         """The source and the arguments of a script on one slot."""
         reach, self.reach = self.reach, self.group
         body, words = self.pick([
-            ("redis.call(unpack(ARGV))", self.command(ON_KEYS)),
-            ("redis.pcall(unpack(ARGV))", self.command(ON_KEYS)),
+            ("redis.call(unpack(ARGV))", self.command(self.on_keys)),
+            ("redis.pcall(unpack(ARGV))", self.command(self.on_keys)),
+            ("redis.pcall(unpack(ARGV))", self.command(ON_LISTS)),
             ("$e", []), ("$e", ["word", "\0\xff"])])
         self.reach = reach
         start = self.pick(["", "", "", "redis.setresp(3) ",
+                           "" if self.is_one_slot else
                            "redis.call('select', 1) ",
                            "redis.pcall('append', KEYS[1], 1) "])
         return [self.lua(f"{start}return {body}"), "1",
@@ -269,7 +319,7 @@ class Run:
         """Commands on keys, scripts, and a few of the templates `others`."""
         return [self.command(others) if dice < 1
                 else [self.pick(["EVAL"] * 4 + ["EVAL_RO"]), *self.script()]
-                if dice < 6 else self.command(ON_KEYS)
+                if dice < 6 else self.command(self.on_keys)
                 for dice in self.random.choices(
                     range(20), k=self.random.randint(0, most))]
 
@@ -289,6 +339,11 @@ class Run:
             queued.clear()
 
     def send(self, who, *commands):
+        if self.is_one_slot:
+            # RESET returns to database 0.
+            commands = [it for words in commands for it in (
+                [words, ["SELECT", "16"]] if words[0].upper() == "RESET"
+                else [words])]
         while commands:
             size = self.pick([1, 3, 10, 50])
             batch, commands = commands[:size], commands[size:]
@@ -331,18 +386,28 @@ class Run:
 
     def contents(self, who):
         words = self.command(
-            "SCAN MATCH,glob? COUNT,1000? TYPE,STRING|TYPE,HASH?", 0)
+            "SCAN MATCH,glob? COUNT,1000? "
+            "TYPE,STRING|TYPE,HASH|TYPE,SET|TYPE,ZSET|TYPE,LIST?", 0)
         self.check(who, words, lambda it: it.scan(words[1:]))
         self.send(who, *([name, key] for key in self.reach
-                         for name in ("GET", "HGETALL", "PEXPIRETIME")))
+                         for name in ("GET", "HGETALL", "SMEMBERS",
+                                      "PEXPIRETIME")))
+        self.send(who, *(["ZRANGE", key, "0", "-1", "WITHSCORES"]
+                         for key in self.reach))
+        if self.is_one_slot:
+            self.send(who, ["EVAL", "return redis.call(unpack(ARGV))", "0",
+                            *self.command("KEYS,glob|DBSIZE", 0)])
 
     def play(self):
         self.send(0, ["FLUSHALL"], ["SCRIPT", "FLUSH"], ["HELLO", "3"])
+        for who in range(3 * self.is_one_slot):
+            self.send(who, ["SELECT", "16"])
         scenes = [self.plain, self.transaction, self.watch] * 4 + [
             self.load, self.publish, self.contents]
-        for scene in self.random.choices(scenes, k=80):
+        for scene in self.random.choices(scenes, k=120):
             self.group = self.pick(GROUPS + GROUPS[:2] * 4)
             self.reach = sum(GROUPS, [])
+            self.on_keys = self.pick([ON_KEYS, ON_KEYS, ON_SETS, ON_SORTED])
             scene(self.pick([0, 1]))
 
 

@@ -3,12 +3,15 @@
 Usage: caches.py PORT PORT PORT, the Redis ports of three nodes.
 """
 
+import asyncio
 import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
+import cashews
 import flask
 import flask_caching
+import limits
 import redis
 from django.conf import settings
 from django.core.cache import caches
@@ -118,6 +121,38 @@ class Libraries(unittest.TestCase):
         cache.clear()
         self.assertEqual(self.db0.keys(), [])
         self.assertEqual(browser.get("/").text, "second")
+
+    def test_moving_windows_of_limits_share_one_limit(self):
+        stores = [limits.storage.storage_from_string(it) for it in URLS]
+        windows = list(map(limits.strategies.MovingWindowRateLimiter, stores))
+        limit = limits.parse("200/minute")
+        hits = [windows[it % 3].hit(limit, "user") for it in range(250)]
+        self.assertEqual(hits, [True] * 200 + [False] * 50)
+        self.assertEqual(windows[0].get_window_stats(limit, "user")[1], 0)
+        windows[1].clear(limit, "user")
+        self.assertTrue(windows[2].hit(limit, "user", cost=200))
+
+    def test_limits_resets_with_keys_in_a_script(self):
+        store = limits.storage.storage_from_string(f"{URLS[0]}/16")
+        window = limits.strategies.MovingWindowRateLimiter(store)
+        for user in MANY:
+            window.hit(limits.parse("1/minute"), user)
+        self.assertEqual(store.reset(), len(MANY))
+
+    def test_cashews_deletes_by_tags(self):
+        async def check(url):
+            cache = cashews.Cache()
+            cache.setup(url, suppress=False)
+            for key, number in MANY.items():
+                await cache.set(key, number, "1m", tags=[f"t{number % 2}"])
+            await cache.delete_tags("t1")
+            self.assertEqual(
+                await cache.get_many(*MANY),
+                tuple(None if it % 2 else it for it in MANY.values()))
+            await cache.close()
+
+        for url in (URLS[0], f"{URLS[1]}/16"):
+            asyncio.run(check(url))
 
 
 if __name__ == "__main__":

@@ -7,14 +7,18 @@ import { once } from "node:events";
 import { createServer, get } from "node:http";
 import process from "node:process";
 import { json } from "node:stream/consumers";
+import { setTimeout } from "node:timers/promises";
 
+import KeyvValkey from "@keyv/valkey";
 import { createAdapter } from "@socket.io/redis-adapter";
 import { RedisStore } from "connect-redis";
 import express from "express";
 import session from "express-session";
 import Redis from "ioredis";
+import Keyv from "keyv";
 import { RateLimiterRedis, RateLimiterRes } from "rate-limiter-flexible";
 import { createClient } from "redis";
+import { Mutex, Semaphore } from "redis-semaphore";
 import { Server } from "socket.io";
 import { io } from "socket.io-client";
 
@@ -100,7 +104,37 @@ async function socketsAreReachedThroughOtherNodes() {
   }
 }
 
-for (const test of [sitesShareSessions, limitersShareOneLimit, socketsAreReachedThroughOtherNodes]) {
+async function keyvClearsItsNamespace() {
+  for (const useSets of [true, false]) {
+    const open = (node, namespace) => new Keyv({ store: new KeyvValkey(node, { useSets }), namespace, throwOnErrors: true });
+    const [one, same, other] = [open(nodes[0], "one"), open(nodes[1], "one"), open(nodes[2], "other")];
+    const names = Array.from({ length: 50 }, (_, number) => `item${number}`);
+    await Promise.all([...names.map((name) => one.set(name, name, 60_000)), other.set("item0", "stays")]);
+    assert.deepEqual(await same.get(names), names);
+    await same.clear();
+    assert.deepEqual(await one.get(names), names.map(() => undefined));
+    assert.equal(await other.get("item0"), "stays");
+  }
+}
+
+async function semaphoresShareTheirPlaces() {
+  const clients = nodes.map((node) => new Redis(node));
+  for (const [places, make] of [[1, (it) => new Mutex(it, "mutex")], [4, (it) => new Semaphore(it, "pool", 4)]]) {
+    const all = Array.from({ length: 9 }, (_, number) => make(clients[number % 3]));
+    let [inside, most] = [0, 0];
+    await Promise.all(all.map(async (lock) => {
+      await lock.acquire();
+      most = Math.max(most, ++inside);
+      await setTimeout(100);
+      inside--;
+      await lock.release();
+    }));
+    assert.equal(most, places);
+  }
+}
+
+const tests = [sitesShareSessions, limitersShareOneLimit, socketsAreReachedThroughOtherNodes];
+for (const test of [...tests, keyvClearsItsNamespace, semaphoresShareTheirPlaces]) {
   await test();
   process.stdout.write(`passed: ${test.name}\n`);
 }

@@ -12,6 +12,8 @@ use proto::message::{Answer, Request};
 
 use super::{Asked, Setup, World, ring, seconds, settle};
 
+mod deltas;
+
 const TAGS: usize = 8;
 
 struct Trial {

@@ -10,7 +10,7 @@ use crate::nodes::tags::tag_of;
 pub(super) struct Object {
     pub(super) kind: Kind,
     pub(super) name: String,
-    /// The names of its keys. They are so short that they are not hashed.
+    /// The names of its keys. In database 0, they are so short that they are not hashed.
     pub(super) key_names: [String; KEYS],
     pub(super) entries: Vec<Entry>,
     /// Its calls so far, and its writes with an unknown outcome.
@@ -26,11 +26,20 @@ pub(super) enum Kind {
     Counter,
     Lock,
     Accounts,
+    /// Accounts in long hashes and sorted sets, whose changes are deltas.
+    Members,
+    /// A register in a database of its own. A flush deletes it, which counts as a write of 0.
+    Flushed(u8),
 }
 
 impl Object {
     pub(super) fn new(kind: Kind, number: usize, slot: Slot) -> Self {
-        let (name, tag) = (format!("{kind:?}-{number}").to_lowercase(), tag_of(slot));
+        let (name, tag) = (
+            format!("{kind:?}-{number}")
+                .to_lowercase()
+                .replace(['(', ')'], ""),
+            tag_of(slot),
+        );
         Self {
             kind,
             key_names: std::array::from_fn(|key| format!("{{{tag}}}{name}.{key}")),
@@ -43,7 +52,21 @@ impl Object {
     }
 
     pub(super) fn keys(&self) -> [Key; KEYS] {
-        self.key_names.each_ref().map(Key::from_name)
+        self.key_names
+            .each_ref()
+            .map(|it| Key::in_database(self.database(), it.as_bytes()))
+    }
+
+    pub(super) const fn database(&self) -> u8 {
+        match self.kind {
+            Kind::Flushed(database) => database,
+            _ => 0,
+        }
+    }
+
+    /// The key that flushes its database in its slot.
+    pub(super) fn flush_mark(&self) -> Key {
+        Key::flush_mark(self.keys()[0].slot(), self.database())
     }
 
     /// Whether more calls would make the history hard to check.
@@ -58,19 +81,36 @@ impl Object {
         let (value, from) = (self.calls, dice.index(KEYS));
         let (amount, read) = (value, [None; KEYS]);
         match (self.kind, dice.below(6)) {
-            (Kind::Accounts, 0..=1) => Call::GetAll,
-            (Kind::Accounts, 2..=4) => Call::Transfer { from, amount },
-            (Kind::Accounts, _) => Call::TransferIf { from, amount, read },
+            (Kind::Accounts | Kind::Members, 0..=1) => Call::GetAll,
+            (Kind::Accounts | Kind::Members, 2..=4) => Call::Transfer { from, amount },
+            (Kind::Accounts | Kind::Members, _) => Call::TransferIf { from, amount, read },
             (_, 0..=1) => Call::Get,
             (Kind::Register | Kind::Lock, 2) => Call::Delete,
-            (Kind::Register, _) => Call::Set(value),
+            (Kind::Flushed(_), 2 | 3) => Call::Set(0),
+            (Kind::Register | Kind::Flushed(_), _) => Call::Set(value),
             (Kind::Lock, 3) => Call::DeleteIfEqual(self.token),
             (Kind::Lock, _) => Call::SetIfAbsent(value),
             (Kind::Counter, _) => Call::Increment,
         }
     }
 
-    pub(super) fn record(&mut self, entry: Entry) {
+    pub(super) fn record(&mut self, mut entry: Entry) {
+        if let Kind::Flushed(_) = self.kind {
+            if self.entries.is_empty() {
+                self.entries.push(Entry::new(
+                    &self.name,
+                    "the start",
+                    [0, 0],
+                    Call::Set(0),
+                    Outcome::Answer(Vec::new()),
+                ));
+            }
+            if let Outcome::Answer(values) = &mut entry.outcome
+                && let Some(first) = values.first_mut()
+            {
+                first.get_or_insert(0);
+            }
+        }
         match (entry.call, &entry.outcome) {
             (Call::SetIfAbsent(value), Outcome::Answer(it)) if *it == [Some(1)] => {
                 self.token = value;

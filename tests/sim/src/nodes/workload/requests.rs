@@ -6,7 +6,7 @@ use engine::redis::reply;
 use loadgen::history::{Call, Outcome, accounts};
 use proto::message::{Action, Answer, Change, Condition, Edit, Expiry, Request, Returned};
 
-use super::object::Object;
+use super::object::{Kind, Object};
 
 /// The request for a call. A transfer is a script if `prefers_script`, and otherwise a transaction,
 /// which `watches` guard.
@@ -23,13 +23,38 @@ pub(super) fn of(
     let change = |change| Request::new(key, Action::Change(change));
     let mode = Mode {
         may_write: call.is_write(),
+        database: object.database(),
         ..Mode::default()
     };
     let mut program = Program::default();
     program.watches = watches;
     match call {
         Call::Get => return Request::get(key),
-        Call::Set(value) => return Request::put(key, 0, digits(value)),
+        Call::Set(0) => return Request::delete(object.flush_mark()),
+        Call::Set(value) => return Request::put(key, 0, digits(value)).named(names[0].to_vec()),
+        Call::GetAll if object.kind == Kind::Members => {
+            program.push(mode, &[b"hget", names[0], b"n"]);
+            program.push(mode, &[b"zscore", names[1], b"n"]);
+            program.push(mode, &[b"hget", names[2], b"n"]);
+        }
+        Call::Transfer { from, amount } | Call::TransferIf { from, amount, .. }
+            if object.kind == Kind::Members =>
+        {
+            program.scripts.insert("add".into(), ADD.into());
+            for (account, amount) in accounts(from).into_iter().zip([-amount, amount]) {
+                program.push(
+                    mode,
+                    &[
+                        b"evalsha",
+                        b"add",
+                        b"1",
+                        names[account],
+                        &digits(account as i64),
+                        &digits(amount),
+                    ],
+                );
+            }
+        }
         Call::Delete => return Request::delete(key),
         Call::SetIfAbsent(value) => {
             return change(Change::put(
@@ -155,3 +180,13 @@ const UNLOCK: &[u8] =
     b"if redis.call('GET', KEYS[1]) == ARGV[1] then return redis.call('DEL', KEYS[1]) end return 0";
 const TRANSFER: &[u8] =
     b"return {redis.call('DECRBY', KEYS[1], ARGV[1]), redis.call('INCRBY', KEYS[2], ARGV[1])}";
+
+/// Account 1 is a sorted set, and account 2 has a lifetime. A long member makes each of them take deltas.
+const ADD: &[u8] = b"local key, long = KEYS[1], string.rep('x', 1100)
+if ARGV[1] == '1' then
+  redis.call('ZADD', key, 'NX', 0, long)
+  return redis.call('ZINCRBY', key, ARGV[2], 'n')
+end
+redis.call('HSETNX', key, 'long', long)
+if ARGV[1] == '2' then redis.call('EXPIRE', key, 100000000) end
+return redis.call('HINCRBY', key, 'n', ARGV[2])";

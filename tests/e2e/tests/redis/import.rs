@@ -1,0 +1,248 @@
+//! `chordite import`, from Valkey and from another node.
+
+use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
+
+use harness::deadline::{self, secs};
+use harness::process::{Finished, Process};
+use harness::ring::Ring;
+use harness::serve::Serve;
+use harness::{binaries, ports, skip, valkey, workdir};
+use redis::{Connection, Value, cmd};
+
+use super::collections::LIKE_INIT;
+use crate::redis::{connect, run};
+
+fn import(url: &str, admin: SocketAddr, flags: &[&str]) -> Finished {
+    let args = ["import", url, "-a", &admin.to_string()];
+    Process::finish(&binaries::chordite(), &[&args, flags].concat(), secs(600))
+}
+
+/// Strings, hashes, sets and sorted sets in turn. Some are large, and some have a lifetime.
+fn fill(client: &mut Connection, keys: usize) {
+    for first in (0..keys).step_by(1_000) {
+        let mut pipeline = redis::pipe();
+        for number in first..keys.min(first + 1_000) {
+            let name = name(number);
+            let members = (0..if number % 997 < 4 { 300 } else { 3 })
+                .map(|it| (f64::from(it) / 7.0, format!("m{it}")));
+            let members = Vec::from_iter(members);
+            match number % 4 {
+                0 => pipeline.set(&name, number.to_le_bytes().as_slice()),
+                1 => pipeline.hset_multiple(&name, &members),
+                2 => pipeline.sadd(&name, Vec::from_iter(members.iter().map(|it| &it.1))),
+                _ => pipeline.zadd_multiple(&name, &members),
+            };
+            if number % 3 == 0 {
+                pipeline.expire(&name, 100_000);
+            }
+        }
+        pipeline.exec(client).expect("the source takes them");
+    }
+}
+
+fn name(number: usize) -> String {
+    format!("key\0{number:0width$}", width = number % 5 * 10)
+}
+
+fn assert_equal(clients: &mut [Connection; 2], keys: usize) {
+    for first in (0..keys).step_by(1_000) {
+        let mut pipeline = redis::pipe();
+        for number in first..keys.min(first + 1_000) {
+            let read = ["GET", "HGETALL", "SMEMBERS", "ZRANGE"][number % 4];
+            let range = &["0", "-1", "WITHSCORES"][..if number % 4 == 3 { 3 } else { 0 }];
+            pipeline
+                .cmd(read)
+                .arg(name(number))
+                .arg(range)
+                .cmd("PEXPIRETIME")
+                .arg(name(number));
+        }
+        let [theirs, ours] = clients.each_mut().map(|client| {
+            let replies: Vec<Value> = pipeline.query(client).expect("replies");
+            Vec::from_iter((0..).zip(replies).map(|(at, reply): (usize, _)| {
+                let words: Vec<Vec<u8>> = match reply {
+                    Value::Int(time) => vec![time.to_string().into()],
+                    Value::BulkString(bytes) => vec![bytes],
+                    other => redis::from_owned_redis_value(other).expect("words"),
+                };
+                let mut entries = Vec::from_iter(words.chunks(1 + at / 2 % 2).map(<[_]>::to_vec));
+                entries.sort_unstable();
+                entries
+            }))
+        });
+        assert!(theirs == ours, "the keys from {first} on differ");
+    }
+}
+
+#[test]
+fn an_import_copies_types_lifetimes_and_databases_and_names_what_it_skips() {
+    let (source, target) = (
+        Serve::single("redis", &[]),
+        Serve::single("redis", &["value_max = 64KiB"]),
+    );
+    let (url, admin) = (
+        format!("redis://{}", source.plan.resp()),
+        target.plan.admin(),
+    );
+    let mut clients = [&source, &target].map(|it| connect(it.plan.resp()));
+    fill(&mut clients[0], 1_200);
+    for command in [
+        "SELECT 17",
+        "SET other 1",
+        "SETRANGE long 70000 x",
+        "EVAL redis.call('lpush','queue',1) 0",
+        "SELECT 0",
+    ] {
+        run(&mut clients[0], command);
+    }
+    for (flags, keys) in [(&["--check"][..], "0"), (&[], "1200")] {
+        let ended = import(&url, admin, flags);
+        assert_eq!(ended.code, Some(1), "{}", ended.stderr);
+        for said in [
+            "skipped \"long\" in database 17: it has more than",
+            "skipped \"queue\" in database 17: a ring has no type list",
+        ] {
+            assert!(ended.stderr.contains(said), "{}", ended.stderr);
+        }
+        assert_eq!(run(&mut clients[1], "DBSIZE"), keys);
+    }
+    assert_equal(&mut clients, 1_200);
+    assert_eq!(import(&url, admin, &["--into-db", "16"]).code, Some(2));
+    assert_eq!(
+        import(&format!("{url}/0"), admin, &["--into-db", "16"]).code,
+        Some(0)
+    );
+    let found = ["SELECT 16", "DBSIZE", "SELECT 17", "KEYS *"].map(|it| run(&mut clients[1], it));
+    assert_eq!(found, ["OK", "1200", "OK", "['other']"]);
+    let wrong = import("redis://:secret@[", admin, &[]);
+    assert!(
+        wrong.code == Some(2) && !wrong.stderr.contains("secret"),
+        "{}",
+        wrong.stderr
+    );
+}
+
+#[test]
+#[ignore = "long: needs Valkey"]
+fn a_million_mixed_keys_are_imported_from_valkey_in_under_100_mb() {
+    const KEYS: usize = 1_000_000;
+    let (Some((_valkey, source)), Some(time)) = (valkey::start(), skip::find("time")) else {
+        return;
+    };
+    let ring = Ring::with(3, &LIKE_INIT);
+    let mut clients = [source, ring.nodes[1].resp].map(connect);
+    fill(&mut clients[0], KEYS);
+    let (program, url, admin) = (
+        binaries::chordite(),
+        format!("redis://{source}"),
+        ring.nodes[0].admin.to_string(),
+    );
+    let args = [
+        "-f",
+        "%M",
+        program.to_str().expect("a path"),
+        "import",
+        &url,
+        "-a",
+        &admin,
+    ];
+    let ended = Process::finish(&time, &args, secs(900));
+    assert!(
+        ended.code == Some(0) && ended.stderr.contains("imported so far"),
+        "{}",
+        ended.stderr
+    );
+    let kib: u64 = ended
+        .stderr
+        .lines()
+        .last()
+        .and_then(|it| it.parse().ok())
+        .expect("the peak");
+    println!("the import took {kib} KiB");
+    assert!(kib << 10 < 100_000_000, "{kib} KiB");
+    assert_equal(&mut clients, KEYS);
+}
+
+#[test]
+#[ignore = "long: needs Valkey"]
+fn a_cluster_of_valkey_is_imported_with_tls_and_a_password() {
+    let (Some(server), Some(cli), Some(openssl)) = (
+        skip::find("valkey-server"),
+        skip::find("valkey-cli"),
+        skip::find("openssl"),
+    ) else {
+        return;
+    };
+    let dir = workdir::create("import-cluster").display().to_string();
+    let finish = |program: &Path, args: String| {
+        let ended = Process::finish(program, &Vec::from_iter(args.split(' ')), secs(120));
+        assert_eq!(
+            ended.code,
+            Some(0),
+            "{args}: {}{}",
+            ended.stdout,
+            ended.stderr
+        );
+    };
+    let new = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2";
+    finish(
+        &openssl,
+        format!("{new} -subj /CN=ca -keyout {dir}/ca.key -out {dir}/ca.pem"),
+    );
+    finish(
+        &openssl,
+        format!(
+            "{new} -subj /CN=node -keyout {dir}/key.pem -out {dir}/cert.pem -CA {dir}/ca.pem -CAkey {dir}/ca.key -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1"
+        ),
+    );
+    let ports = [(); 3].map(|()| ports::reserve(2));
+    let _servers = ports.map(|port| {
+        let args = format!("--bind 127.0.0.1 --port 0 --tls-port {port} --cluster-port {} --tls-cluster yes --cluster-enabled yes --dir {dir} --cluster-config-file {port}.conf --requirepass secret --tls-cert-file {dir}/cert.pem --tls-key-file {dir}/key.pem --tls-ca-cert-file {dir}/ca.pem", port + 1);
+        let process = Process::start(&server, &Vec::from_iter(args.split(' ')));
+        deadline::until("Valkey listens", secs(30), || TcpStream::connect(("127.0.0.1", port)).ok());
+        process
+    });
+    let login =
+        format!("--tls --cacert {dir}/ca.pem --cert {dir}/cert.pem --key {dir}/key.pem -a secret");
+    let nodes = ports.map(|it| format!("127.0.0.1:{it}"));
+    finish(
+        &cli,
+        format!("{login} --cluster create {} --cluster-yes", nodes.join(" ")),
+    );
+    let commands = (0..20)
+        .map(|it| format!("SADD set{it} x"))
+        .chain(["HSETEX brief EX 999 FIELDS 1 f v".into()]);
+    for command in commands {
+        let args = format!("{login} -e -c -p {} {command}", ports[0]);
+        deadline::until("the cluster is up", secs(30), || {
+            (Process::finish(&cli, &Vec::from_iter(args.split(' ')), secs(20)).code == Some(0))
+                .then_some(())
+        });
+    }
+    let (target, url) = (
+        Serve::single("redis", &[]),
+        format!("rediss://:secret@{}", nodes[1]),
+    );
+    let untrusted = import(&url, target.plan.admin(), &[]);
+    assert!(
+        untrusted.code == Some(5) && untrusted.stderr.contains("--source-ca"),
+        "{}",
+        untrusted.stderr
+    );
+    let flags =
+        format!("--source-ca {dir}/ca.pem --source-cert {dir}/cert.pem --source-key {dir}/key.pem");
+    let ended = import(&url, target.plan.admin(), &Vec::from_iter(flags.split(' ')));
+    assert!(
+        ended.code == Some(1)
+            && ended
+                .stderr
+                .contains("\"brief\" in database 0: its fields have lifetimes"),
+        "{}",
+        ended.stderr
+    );
+    assert_eq!(
+        cmd("DBSIZE").query(&mut connect(target.plan.resp())),
+        Ok(20)
+    );
+}
