@@ -28,7 +28,7 @@ mod tests;
 mod wheel;
 
 use proto::key::{KEY_BYTES, Key};
-use proto::limits::VALUE_BYTES_MAX;
+use proto::limits::LONG_VALUE_BYTES_MAX;
 use proto::message::scan::Tally;
 use proto::planted::{self, Bug};
 use proto::slot::{SLOTS, Slot};
@@ -145,7 +145,7 @@ pub enum PutError {
         memory_max: u64,
     },
     /// The value is longer than a record can hold (caller's fault).
-    #[error("the value has {bytes} bytes, more than {VALUE_BYTES_MAX}")]
+    #[error("the value has {bytes} bytes, more than {LONG_VALUE_BYTES_MAX}")]
     TooLong {
         /// Bytes of the value.
         bytes: usize,
@@ -554,6 +554,14 @@ impl Store {
         Some((handle, self.slab.slot(handle).record()))
     }
 
+    /// The record of a key, if it is of one of the `segments`.
+    pub(crate) fn seek_key(&self, key: &Key, segments: Segments) -> Option<(Handle, Record<'_>)> {
+        let handle = self.find(self.hash(key.as_bytes()), key)?;
+        let slot = self.slab.slot(handle);
+        Some((handle, slot.record()))
+            .filter(|(_, it)| segments.contains(slot.segment()) && self.shows(it))
+    }
+
     /// Notes that the log has a record in the segment with this number.
     #[inline]
     pub(crate) fn set_segment(&mut self, handle: Handle, segment: u64) {
@@ -741,7 +749,7 @@ impl Store {
 /// Refuses a value that is too long for a record.
 pub(crate) fn check_length(record: &Record<'_>) -> Result<(), PutError> {
     let bytes = record.value.map_or(0, <[u8]>::len);
-    if bytes > VALUE_BYTES_MAX {
+    if bytes > LONG_VALUE_BYTES_MAX {
         return Err(PutError::TooLong { bytes });
     }
     Ok(())

@@ -404,8 +404,8 @@ mod tests {
                 "manifest.json cannot be parsed: missing field `format`",
             ),
             (
-                r#"{"format": 5, "cells": []}"#,
-                "manifest.json has format 5, this version reads formats 1 to 4: use the newer \
+                r#"{"format": 6, "cells": []}"#,
+                "manifest.json has format 6, this version reads formats 1 to 5: use the newer \
                  version of Chordite that wrote it",
             ),
             (

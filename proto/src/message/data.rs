@@ -145,7 +145,9 @@ impl<V> Request<V> {
     #[must_use]
     pub fn is_repeatable(&self) -> bool {
         match &self.action {
-            Action::Get | Action::Delete { .. } | Action::Put { .. } => true,
+            Action::Get | Action::Put { .. } => true,
+            // A second flush would delete the writes that have followed the first one.
+            Action::Delete { .. } => self.key.flushed_database().is_none(),
             Action::Change(change) => change.is_repeatable(),
         }
     }

@@ -108,7 +108,7 @@ impl<'s> Item<'s> {
                 Some(Delta::encode(base.version, (Kind::String, value.len()), []))
             }
             (Data::String(value), None) => Some(Delta::between(base.version, base.value, value))
-                .filter(|it| it.len() < value.len() / 2),
+                .filter(|it| it.len() < value.len() / 2 && value.len() >= BASE_BYTES_MIN),
         }
     }
 

@@ -1,32 +1,30 @@
 //! Decides whether a change may travel as a delta. A copy that is not in sync may lack its base. So
 //! while a slot has such a copy, the first write of each long value is whole, and the later ones are deltas.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use proto::key::Key;
 use proto::slot::Slot;
 
 use super::Replica;
 use super::route::{Peers, Route};
-use crate::store::delta::BASE_BYTES_MIN;
+
 use crate::store::record::Record;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Priming {
     /// The hosts whose copies were not in sync.
     peers: Peers,
-    /// The keys whose whole values all of these hosts have got.
-    keys: BTreeSet<Key>,
+    /// For each key that was to get a delta, whether all of these hosts have got its whole value.
+    keys: BTreeMap<Key, bool>,
 }
 
 impl Priming {
     /// Notes a write that is sent. Returns false if one of the hosts misses it.
     #[cold]
     pub(super) fn note(&mut self, record: &Record<'_>, route: &Route) -> bool {
-        match record.value {
-            _ if record.is_delta() => {}
-            Some(value) if value.len() >= BASE_BYTES_MIN => drop(self.keys.insert(record.key)),
-            _ => drop(self.keys.remove(&record.key)),
+        if let Some(is_primed) = self.keys.get_mut(&record.key) {
+            *is_primed |= !record.is_delta();
         }
         self.peers.iter().all(|it| route.targets.contains(it))
     }
@@ -45,9 +43,11 @@ impl Replica {
             return true;
         }
         match priming {
-            Some(it) if peers.iter().all(|peer| it.peers.contains(peer)) => it.keys.contains(key),
+            Some(it) if peers.iter().all(|peer| it.peers.contains(peer)) => {
+                *it.keys.entry(*key).or_default()
+            }
             _ => {
-                let keys = BTreeSet::new();
+                let keys = BTreeMap::from([(*key, false)]);
                 *priming = Some(Box::new(Priming { peers, keys }));
                 false
             }

@@ -431,8 +431,12 @@ impl Shard {
                         );
                     }
                     (Entry::Record(record), Some(promise)) => {
+                        let moves = self.store.moves();
                         self.store
                             .put_promised(write.probe, record, promise, origin, now);
+                        if record.is_delta() && self.store.moves() != moves {
+                            log.revisit(record.key);
+                        }
                     }
                     (Entry::Record(record), None) if record.is_forget() => {
                         self.store.obey_mark(record);

@@ -230,7 +230,14 @@ impl Store {
             && self.drop_tombstone()
         {}
         let place = self.place(probe, &record.key);
-        if let Ok(promise) = self.promise(&place, record.body_bytes(), Before::Held) {
+        // A flush mark stands for many deletes, and is about to make room.
+        let memory_max = self.memory_max;
+        if record.key.flushed_database().is_some() {
+            self.memory_max = u64::MAX;
+        }
+        let promised = self.promise(&place, record.body_bytes(), Before::Held);
+        self.memory_max = memory_max;
+        if let Ok(promise) = promised {
             return self.put_promised(probe, record, promise, origin, now);
         }
         if let Some(handle) = place.handle {
@@ -298,9 +305,13 @@ impl Store {
         }
     }
 
-    /// Drops tombstones to make room for a value. Returns false if there are none.
+    /// Frees flushed records, or else drops tombstones, to make room for a value. Returns false if there are none.
     #[cold]
     fn drop_tombstones(&mut self) -> bool {
+        if self.is_purging {
+            self.purge(TOMBSTONES_PER_ATTEMPT);
+            return true;
+        }
         let dropped = (0..TOMBSTONES_PER_ATTEMPT).take_while(|_| self.drop_tombstone());
         dropped.count() > 0
     }

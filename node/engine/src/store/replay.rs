@@ -163,6 +163,9 @@ impl Store {
         {
             replay.orphans.remove(&(slot(), record.key));
         }
+        if let Some(replay) = self.replay.as_mut().filter(|_| record.is_forget()) {
+            replay.expired.remove(&record.key);
+        }
         if is_gone && is_expired_base(record, now) {
             self.replay
                 .get_or_insert_default()
@@ -189,6 +192,10 @@ impl Store {
             return Ok(false);
         }
         let replay = self.replay.get_or_insert_default();
+        // The entries of a call come again after the cap was reached.
+        if replay.has_saved(record) {
+            return Ok(false);
+        }
         let base = replay.expired.remove(&key);
         let Some((base, segment)) = base.filter(|(it, _)| it.entry.version == delta.base) else {
             let orphan = Orphan {
@@ -260,7 +267,16 @@ impl Store {
 }
 
 impl Replay {
+    fn has_saved(&self, record: &Record<'_>) -> bool {
+        self.expired
+            .get(&record.key)
+            .is_some_and(|(it, _)| it.entry.version >= record.version)
+    }
+
     fn save(&mut self, record: &Record<'_>, segment: u64) {
+        if self.has_saved(record) {
+            return;
+        }
         self.added_bytes += record.body_bytes() as u64;
         self.expired.insert(record.key, (copy_of(record), segment));
     }

@@ -6,6 +6,7 @@
 //! uniform overwrites are written 2.4 times in total, and so are those of a few hot keys among cold
 //! ones.
 
+use proto::key::Key;
 use std::time::Duration;
 
 use super::batch::BATCH_BYTES_MAX;
@@ -36,6 +37,8 @@ struct Pass {
     /// The most work for each byte of the segments.
     work_per_byte: u64,
     cursor: SlabCursor,
+    /// The keys of records that a delta has moved in memory, perhaps behind the cursor.
+    relocated: Vec<Key>,
     /// Whether a live record could not be appended yet, so that compaction has to wait.
     is_blocked: bool,
     /// At the end of the pass: the lsn that has to become durable before the segments can go.
@@ -61,6 +64,12 @@ pub(super) enum Move {
     Repeated,
     /// It has no room for the record now.
     Blocked,
+}
+
+impl Pass {
+    fn is_over(&self) -> bool {
+        self.cursor.is_at_end() && self.relocated.is_empty()
+    }
 }
 
 impl Compaction {
@@ -89,9 +98,17 @@ impl Compaction {
             numbers,
             work_per_byte: 1 + records * LOOK_BYTES / bytes.max(1),
             cursor: SlabCursor::default(),
+            relocated: Vec::new(),
             is_blocked: false,
             upto: None,
         });
+    }
+
+    /// A delta has moved the record of this key in memory. It keeps its segment, so the pass must not miss it.
+    pub(super) fn revisit(&mut self, key: Key) {
+        if let Some(pass) = self.pass.as_mut().filter(|pass| pass.upto.is_none()) {
+            pass.relocated.push(key);
+        }
     }
 
     /// Gives up the pass. The records that it has moved stay moved: they are only appended to
@@ -149,12 +166,15 @@ impl Compaction {
         pass.is_blocked = false;
         let mut left = self.budget.clamp(STEP_BYTES, STEP_BYTES_MAX);
         self.budget = self.budget.saturating_sub(left).min(BUDGET_MAX);
-        while left >= LOOK_BYTES && !pass.cursor.is_at_end() {
-            let mut looks = left / LOOK_BYTES;
-            let found = store.seek(&mut pass.cursor, pass.numbers, &mut looks);
+        while left >= LOOK_BYTES && !pass.is_over() {
+            let (mut looks, relocated) = (left / LOOK_BYTES, pass.relocated.pop());
+            let found = match &relocated {
+                Some(key) => store.seek_key(key, pass.numbers),
+                None => store.seek(&mut pass.cursor, pass.numbers, &mut looks),
+            };
             left = looks * LOOK_BYTES;
             let Some((handle, mut record)) = found else {
-                break;
+                continue;
             };
             // A delta may still prolong a long value.
             if is_expired(record.expiry_ms, wall_ms)
@@ -176,14 +196,17 @@ impl Compaction {
                     left = left.saturating_sub(bytes);
                 }
                 Move::Blocked => {
-                    pass.cursor.step_back();
+                    match relocated {
+                        Some(key) => pass.relocated.push(key),
+                        None => pass.cursor.step_back(),
+                    }
                     pass.is_blocked = true;
                     self.budget += left;
                     return false;
                 }
             }
         }
-        pass.cursor.is_at_end()
+        pass.is_over()
     }
 
     /// Frees the segments once all records up to `upto` are durable.

@@ -427,6 +427,11 @@ impl Log {
         self.dropped.take()
     }
 
+    /// See [`Compaction::revisit`].
+    pub(crate) fn revisit(&mut self, key: Key) {
+        self.compaction.revisit(key);
+    }
+
     /// The segments that are being compacted.
     pub(crate) fn compacted(&self) -> Segments {
         self.compaction.numbers()

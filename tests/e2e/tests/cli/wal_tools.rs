@@ -437,7 +437,7 @@ fn wal_tools_refuse_what_is_not_this_nodes() {
         &["other.example.org:1"],
     );
     expect(&wal_in(&["verify"], &data(&plan)), 3, &["foreign"]);
-    let newer = text.replace("\"format\": 3", "\"format\": 9");
+    let newer = text.replace("\"format\": 5", "\"format\": 9");
     fs::write(&manifest, newer).expect("writable");
     refuse_all("has format 9, this version reads formats 1 to");
     fs::remove_file(&manifest).expect("it was there");

@@ -1,4 +1,4 @@
-//! Upgrades a ring node by node under load, takes it back, and switches it to formats 3 and 4.
+//! Upgrades a ring node by node under load, takes it back, and switches it to format 5.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -221,7 +221,7 @@ fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
         (0..3).for_each(|host| hosts.replace(host, program));
     }
     let said = hosts.upgrade(&[]);
-    assert_eq!((said.code, hosts.formats()), (Some(0), [3; 3]), "{said:?}");
+    assert_eq!((said.code, hosts.formats()), (Some(0), [5; 3]), "{said:?}");
     hosts.replace(1, &new);
 
     drop(running);
@@ -250,7 +250,7 @@ fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
     hosts.nodes[2]
         .as_ref()
         .expect("it runs")
-        .wait_log(&["upgraded to format 3"]);
+        .wait_log(&["upgraded to format 5"]);
 }
 
 /// Each mix of the two programs also gets a kill, after which they have to agree on new owners.
@@ -297,7 +297,7 @@ fn a_ring_of_e2d31c5_gets_format_4_under_load_and_then_refuses_that_release() {
     };
     let mut hosts = upgrade_to_format_4(&old, |hosts| {
         let said = hosts.upgrade(&[]);
-        assert!(said.stdout.contains("writes format 4"), "{said:?}");
+        assert!(said.stdout.contains("writes format 5"), "{said:?}");
     });
     hosts.stop(2);
     hosts.launch(2, &old);
@@ -355,7 +355,7 @@ fn upgrade_to_format_4(old: &Path, switch: impl FnOnce(&mut Hosts)) -> Hosts {
     assert_eq!(hosts.formats(), [3; 3]);
 
     switch(&mut hosts);
-    assert_eq!(hosts.formats(), [4; 3]);
+    assert_eq!(hosts.formats(), [5; 3]);
     let before = clients.take();
     // The first claims by rank show whether the upgrade has left the copies whole.
     hosts.kill(&[1]);
@@ -375,7 +375,7 @@ fn upgrade_to_format_4(old: &Path, switch: impl FnOnce(&mut Hosts)) -> Hosts {
 fn an_upgrade_waits_for_a_host_that_is_away() {
     let program = binaries::chordite();
     let mut hosts = Hosts::start(&program);
-    assert_eq!(hosts.formats(), [3; 3], "a new ring starts upgraded");
+    assert_eq!(hosts.formats(), [5; 3], "a new ring starts upgraded");
     hosts.stop_at_format_2();
     hosts.launch_all(&program);
     let write = format!("SET {LONG} 1");
@@ -390,13 +390,13 @@ fn an_upgrade_waits_for_a_host_that_is_away() {
     let said = hosts.upgrade(&["--without", hosts.plans[2].name().as_str()]);
     assert_eq!(
         (said.code, hosts.formats()),
-        (Some(0), [3, 3, 2]),
+        (Some(0), [5, 5, 2]),
         "{said:?}"
     );
     assert_eq!(hosts.run(1, &write), "OK");
     hosts.launch(2, &program);
     hosts.wait_whole();
-    assert_eq!(hosts.formats(), [3; 3]);
+    assert_eq!(hosts.formats(), [5; 3]);
     assert_eq!(hosts.run(2, "KEYS *"), format!("['{LONG}']"));
 }
 

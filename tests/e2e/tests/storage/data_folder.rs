@@ -101,13 +101,13 @@ fn data_of_another_node_or_format_is_refused_and_left_alone() {
     let own = fs::read_to_string(&manifest).expect("a manifest");
     let foreign = own.replace(plan.name().as_str(), "10.0.0.1:7501");
     let other_ring = own.replace(&format!("\"{}\"", plan.ring), "\"elsewhere\"");
-    let newer = own.replace("\"format\": 3", "\"format\": 5");
+    let newer = own.replace("\"format\": 5", "\"format\": 6");
     for (text, words) in [
         (&foreign, "the data of node 10.0.0.1:7501"),
         (&other_ring, "data of the ring elsewhere"),
         (
             &newer,
-            "format 5, this version reads formats 1 to 4: use the newer version",
+            "format 6, this version reads formats 1 to 5: use the newer version",
         ),
         (&"{".to_owned(), "manifest.json cannot be parsed"),
     ] {

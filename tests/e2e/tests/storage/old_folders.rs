@@ -206,9 +206,9 @@ fn a_ring_of_format_3_opens_whole_and_is_upgraded() {
         let reply = deadline::until("the end of the upgrade", secs(60), || {
             Some(send("POST /upgrade")).filter(|it| it.status != 202)
         });
-        assert!(reply.body.contains("writes format 4"), "{reply:?}");
+        assert!(reply.body.contains("writes format 5"), "{reply:?}");
         assert!(send("GET /status").json()["format_advice"].is_null());
-        assert_eq!(manifest(&data(plan)).format, 4);
+        assert_eq!(manifest(&data(plan)).format, 5);
         assert_format_3(plan);
     });
 }

@@ -35,6 +35,7 @@ WORDS = {
     "bound": [0, 1, "(1", "2.5", "(2.5", -3, "-inf", "+inf", "(-inf", "1e20"],
     "lex": ["-", "+", "[a", "(a", "[b", "(ab", "[", "[m"],
     "count": [0, 1, 2, 3, 100, -1],
+    "skip": [0, 0, 1, 2, 100],
     "weight": [0, 1, 2, -1],
     "type": ["u1", "u8", "i5", "i16", "u63", "i64", "i64", "u64"],
     "offset": [0, 3, 8, 61, "#0", "#2"],
@@ -85,13 +86,13 @@ ON_SORTED = """ZADD key score,member+; ZADD key score,member+; DEL key
     ZMPOP 2 key key MIN|MAX COUNT,count?; ZCOUNT key bound bound
     ZRANGE|ZREVRANGE key index index WITHSCORES?
     ZRANGE key index index REV WITHSCORES?; ZREMRANGEBYRANK key index index
-    ZRANGE key bound bound BYSCORE REV? LIMIT,count,count? WITHSCORES?
+    ZRANGE key bound bound BYSCORE REV? LIMIT,skip,count? WITHSCORES?
     ZRANGEBYSCORE|ZREVRANGEBYSCORE key bound bound WITHSCORES? \
-        LIMIT,count,count?
+        LIMIT,skip,count?
     ZREMRANGEBYSCORE key bound bound; ZRANGESTORE key key index index REV?
-    ZRANGESTORE key key bound bound BYSCORE LIMIT,count,count?
+    ZRANGESTORE key key bound bound BYSCORE LIMIT,skip,count?
     ZADD same 0,member+; ZLEXCOUNT|ZREMRANGEBYLEX same lex lex
-    ZRANGEBYLEX|ZREVRANGEBYLEX same lex lex LIMIT,count,count?
+    ZRANGEBYLEX|ZREVRANGEBYLEX same lex lex LIMIT,skip,count?
     ZRANGE same lex lex BYLEX REV?; ZINTERCARD 2 key key LIMIT,count?
     ZUNION|ZINTER 2 key key WEIGHTS,weight,weight? \
         AGGREGATE,MIN|AGGREGATE,MAX? WITHSCORES?
@@ -288,6 +289,7 @@ class Run:
             elif at == len(names):
                 names.append("key")
             elif (names[at] in ("key", "any", "sum", "SUM", "same")
+                  or names[at] in ("skip", self.is_one_slot and "db")
                   or self.pick([False, False, True])):
                 del names[at:]
             else:

@@ -119,7 +119,7 @@ fn a_ring_is_founded_by_order_and_keeps_its_format_beside_an_older_folder() {
     hosts.start([2]);
     hosts.wait_level();
     for host in 0..3 {
-        hosts.wait_page(host, "/status", 200, "\"format\": 3");
+        hosts.wait_page(host, "/status", 200, "\"format\": 5");
     }
 }
 
