@@ -11,6 +11,7 @@ mod core_tests;
 pub mod counters;
 mod dispatch;
 mod gateway;
+pub mod glob;
 pub mod latency;
 pub mod levels;
 pub mod mail;

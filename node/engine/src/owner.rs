@@ -472,12 +472,12 @@ impl Owner {
             return false;
         }
         if !matches!(request.action, Action::Change(_))
-            || self.shard.last_write(probe, key).is_none()
+            || self.shard.pending().last_write(probe, key).is_none()
         {
             return true;
         }
         self.watch(probe, now);
-        self.shard.read_newest(probe, key, now).is_some()
+        self.shard.pending().read_newest(probe, key, now).is_some()
     }
 
     /// Carries out a request on a key of this core. Returns `None` if the answer has to wait for
@@ -693,7 +693,7 @@ impl Owner {
 
     #[inline(always)]
     fn is_pending(&self, probe: Probe, key: &Key) -> bool {
-        self.shard.last_write(probe, key).is_some() || self.unconfirmed(key).is_some()
+        self.shard.pending().last_write(probe, key).is_some() || self.unconfirmed(key).is_some()
     }
 
     #[inline(always)]
@@ -725,7 +725,7 @@ impl Owner {
         };
         self.counters.waited_reads += 1;
 
-        if self.shard.last_write(probe, key).is_some() {
+        if self.shard.pending().last_write(probe, key).is_some() {
             self.wait((until, ticket), terms, || Wanted::Read(*key), 0);
         } else {
             self.show_later((until, ticket), *terms, key, now);

@@ -7,7 +7,6 @@
 //! After any call that takes `&mut self`, call `poll_output` until it returns `None`.
 
 mod cursor;
-pub mod glob;
 pub(crate) mod pager;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -23,6 +22,7 @@ use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
 use thiserror::Error;
 
+pub use crate::glob;
 use crate::request::Ticket;
 
 /// A client's request for one step of a scan.

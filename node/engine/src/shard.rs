@@ -10,6 +10,7 @@ mod apply;
 mod in_flight;
 mod mirror;
 mod pending;
+mod replay;
 mod standings;
 /// The same for the records that a flush has deleted.
 const PURGE_RECORDS_MAX: usize = 1024;
@@ -25,12 +26,14 @@ use proto::slot::Slot;
 use proto::time::Now;
 use thiserror::Error;
 
-pub use self::apply::restore;
 use self::in_flight::InFlight;
+use self::pending::Pending;
+pub use self::replay::{end_replay, restore};
 use super::recent::Recent;
 
 pub(crate) use self::mirror::replace;
 use self::standings::Standings;
+use super::store::flushes;
 use super::store::record::RecordRef;
 use super::store::{Eviction, Probe, PutError, Segments, Store, StoreLimits, Swept};
 use super::wal::cipher::Encryption;
@@ -228,6 +231,12 @@ impl Shard {
         self.store.get_prepared(probe, key, now.wall_ms)
     }
 
+    /// The shard as it will be after its writes in flight.
+    #[inline(always)]
+    pub(crate) const fn pending(&self) -> Pending<'_> {
+        Pending { shard: self }
+    }
+
     /// The first pass over many keys: see [`Store::prepare`].
     #[inline(always)]
     #[must_use]
@@ -266,7 +275,7 @@ impl Shard {
         };
         let swept = self.store.sweep(now, budget, sought, is_in_use, on_expired);
         self.counters.expired += swept.expired;
-        self.store.purge(PURGE_RECORDS_MAX);
+        flushes::purge(&mut self.store, PURGE_RECORDS_MAX);
         if let Backing::Open(log) = &mut self.backing {
             log.handle_timeout(now);
             self.settle_log(now);
@@ -279,7 +288,7 @@ impl Shard {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
         let sweep = self.store.next_sweep_s().map(Duration::from_secs);
-        let sweep = match self.store.is_purging() {
+        let sweep = match self.store.flushes.is_purging() {
             true => Some(Duration::ZERO),
             false => sweep.filter(|_| !self.keeps_expired),
         };

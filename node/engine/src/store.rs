@@ -4,10 +4,11 @@
 //! wheels find those that have expired, and lists connect the records of each slot. `filing` keeps
 //! the four consistent. A record that does not fit is refused and changes nothing.
 
+pub(crate) mod copied;
 pub(crate) mod delta;
 mod digest;
 mod filing;
-mod flushes;
+pub(crate) mod flushes;
 mod index;
 mod leaves;
 mod lists;
@@ -19,7 +20,7 @@ mod policy;
 mod prefetch;
 mod promise;
 pub mod record;
-mod replay;
+pub(crate) mod replay;
 mod size_class;
 mod slab;
 mod slots;
@@ -51,7 +52,7 @@ pub(crate) use self::prefetch::{prefetch_start, prefetch_whole};
 pub(crate) use self::promise::{Before, Promise};
 use self::record::{Record, RecordRef, is_forgotten, later};
 use self::replay::Replay;
-pub(crate) use self::replay::restore_keeping;
+
 pub(crate) use self::slab::SlabCursor;
 use self::slab::{Handle, Slab};
 use self::slots::{LIST_RECORDS_MAX, Slots};
@@ -103,9 +104,7 @@ pub struct Store {
     dropped_stamps: Vec<u64>,
     /// Only a cache with a volatile policy has them. They do not count towards the cap.
     pins: Option<Box<Pins>>,
-    flushes: Option<Box<Flushes>>,
-    /// Whether some records are hidden by a flush.
-    is_purging: bool,
+    pub(crate) flushes: Flushes,
     /// Only a store that is being read from a log has this.
     replay: Option<Box<Replay>>,
     /// Bytes of all keys and values.
@@ -256,8 +255,7 @@ impl Store {
             dropped_stamp: 0,
             dropped_stamps: Vec::new(),
             pins: None,
-            flushes: None,
-            is_purging: false,
+            flushes: Flushes::default(),
             replay: None,
             seed,
             memory_max: limits.memory_max,
@@ -269,6 +267,13 @@ impl Store {
             expected: 0,
             moves: 0,
         }
+    }
+
+    /// Whether a flush has deleted the version of a key with this stamp.
+    #[inline(always)]
+    #[must_use]
+    pub fn is_flushed(&self, key: &Key, stamp: u64) -> bool {
+        self.flushes.is_flushed(key, stamp)
     }
 
     /// The value of `key` unless it is absent, deleted or expired.
@@ -352,7 +357,7 @@ impl Store {
     pub fn get_prepared(&self, probe: Probe, key: &Key, wall_ms: u64) -> Option<RecordRef<'_>> {
         let handle = self.place(probe, key).handle?;
         let found = self.slab.slot(handle).shown(wall_ms);
-        found.filter(|it| !self.is_hidden(key, it.version.stamp))
+        found.filter(|it| !self.flushes.is_hidden(key, it.version.stamp))
     }
 
     /// Stores `record`, a value or a tombstone, unless the key has the same version or a newer one.
@@ -437,14 +442,14 @@ impl Store {
         for _ in 0..count {
             let handle = self.slots.first(slot).expect("the slot has more records");
             let record = self.slab.slot(handle).record();
-            if self.shows(&record) {
+            if self.flushes.shows(&record) {
                 visit(&record);
             }
             let hash = self.hash(self.slab.slot(handle).key());
             self.unfile(hash, handle);
         }
         if !self.has_records(slot) {
-            self.lift_flushes(slot);
+            flushes::lift_flushes(self, slot);
         }
     }
 
@@ -532,7 +537,7 @@ impl Store {
     ) -> Option<ScanCursor> {
         let next = self.index.scan(cursor.next_hash, |handle| {
             let record = self.slab.slot(Handle(handle)).record();
-            if !is_forgotten(record.end_ms, wall_ms) && self.shows(&record) {
+            if !is_forgotten(record.end_ms, wall_ms) && self.flushes.shows(&record) {
                 visit(&record);
             }
         });
@@ -549,7 +554,8 @@ impl Store {
         looks: &mut u64,
     ) -> Option<(Handle, Record<'_>)> {
         let handle = self.slab.seek(cursor, looks, |slot| {
-            segments.contains(slot.segment()) && (!self.is_purging || self.shows(&slot.record()))
+            segments.contains(slot.segment())
+                && (!self.flushes.is_purging() || self.flushes.shows(&slot.record()))
         })?;
         Some((handle, self.slab.slot(handle).record()))
     }
@@ -559,7 +565,7 @@ impl Store {
         let handle = self.find(self.hash(key.as_bytes()), key)?;
         let slot = self.slab.slot(handle);
         Some((handle, slot.record()))
-            .filter(|(_, it)| segments.contains(slot.segment()) && self.shows(it))
+            .filter(|(_, it)| segments.contains(slot.segment()) && self.flushes.shows(it))
     }
 
     /// Notes that the log has a record in the segment with this number.
@@ -572,7 +578,7 @@ impl Store {
     #[must_use]
     pub fn record(&self, key: &Key) -> Option<Record<'_>> {
         let handle = self.find(self.hash(key.as_bytes()), key)?;
-        Some(self.slab.slot(handle).record()).filter(|it| self.shows(it))
+        Some(self.slab.slot(handle).record()).filter(|it| self.flushes.shows(it))
     }
 
     /// The values of a slot, including expired ones that are not removed yet.
@@ -592,7 +598,7 @@ impl Store {
             .and_then(|it| it.get(usize::from(slot.number())));
         let (all, hidden) = (
             found.copied().unwrap_or_default(),
-            self.hidden_tally(database, slot),
+            self.flushes.hidden_tally(database, slot),
         );
         let [values, expiring] = [0, 1].map(|at| all[at].saturating_sub(hidden[at]));
         Tally { values, expiring }
@@ -610,7 +616,7 @@ impl Store {
             .within(&self.slab, slot, (None, None))
             .for_each(|handle| {
                 let record = self.slab.slot(handle).record();
-                if !is_forgotten(record.end_ms, wall_ms) && self.shows(&record) {
+                if !is_forgotten(record.end_ms, wall_ms) && self.flushes.shows(&record) {
                     visit(&record);
                 }
             });
@@ -628,7 +634,7 @@ impl Store {
         let handles = self.slots.within(&self.slab, slot, (after, last));
         let records = handles.map(|handle| self.slab.slot(handle).record());
         records
-            .filter(|it| self.shows(it))
+            .filter(|it| self.flushes.shows(it))
             .for_each(|it| visit(&it));
         last
     }
@@ -645,7 +651,7 @@ impl Store {
     #[must_use]
     pub fn digest(&self, slot: Slot, range: KeyRange, at_ms: u64) -> u64 {
         let digest = self.slots.digest(&self.slab, slot, range, at_ms);
-        match self.has_hidden(slot) {
+        match self.flushes.has_hidden(slot) {
             true => xxh3_64_with_seed(&digest.to_le_bytes(), self.seed),
             false => digest,
         }

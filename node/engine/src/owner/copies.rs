@@ -464,7 +464,7 @@ impl Owner {
 
     /// The event that makes the newest record of a key visible, if that is pending.
     pub(super) fn pending(&self, probe: Probe, key: &Key) -> Option<Until> {
-        let Some(last) = self.shard.last_write(probe, key) else {
+        let Some(last) = self.shard.pending().last_write(probe, key) else {
             return self.unconfirmed(key);
         };
         let is_sent = self.last_unconfirmed(key, last.lsn) == Some(last.lsn);
@@ -536,11 +536,13 @@ impl Copies for Shard {
     }
 
     fn is_flushed(&self, record: &Record<'_>) -> bool {
-        self.is_flushed(record)
+        self.pending().is_flushed(record)
     }
 
     fn is_writing(&self, key: &Key) -> bool {
-        self.last_write(self.store().probe(key), key).is_some()
+        self.pending()
+            .last_write(self.store().probe(key), key)
+            .is_some()
     }
 
     fn walk(&self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {

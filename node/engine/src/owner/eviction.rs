@@ -208,7 +208,12 @@ fn victims(owner: &mut Owner, (host, core): &(NodeName, u8), evict: Evict, now: 
                         .saturating_sub(record.version.wall_ms().saturating_sub(STAMP_LEAD_MS)),
                 ),
             };
-            if owner.shard.last_write(probe, &record.key).is_none() {
+            if owner
+                .shard
+                .pending()
+                .last_write(probe, &record.key)
+                .is_none()
+            {
                 let bytes = record.content_bytes() + RECORD_BYTES;
                 found_bytes += bytes;
                 found.push((Reverse(age), record.version.stamp, bytes, record.key));

@@ -74,7 +74,7 @@ impl<'a> Txn<'a> {
 
     pub(super) fn exists(&self) -> bool {
         let (shard, key) = (&self.owner.shard, &self.request.key);
-        shard.last_write(self.probe, key).map_or_else(
+        shard.pending().last_write(self.probe, key).map_or_else(
             || shard.read(self.probe, key, self.now).is_some(),
             |last| !last.is_delete,
         )
@@ -159,7 +159,7 @@ impl<'a> Txn<'a> {
         let mut records = SmallVec::<[_; 2]>::new();
         for Used { key, probe, write } in &*used {
             self.owner.evictor.recency.touch(*probe, self.now);
-            if self.owner.shard.last_write(*probe, key).is_some() {
+            if self.owner.shard.pending().last_write(*probe, key).is_some() {
                 self.owner.watch(*probe, self.now);
             }
             let Some(write) = write else { continue };
@@ -365,7 +365,7 @@ impl<'a> Txn<'a> {
 
     /// The key is that of `probe`.
     fn newest(&self, key: &Key) -> Option<Newest> {
-        self.owner.shard.newest(self.probe, key, self.now)
+        self.owner.shard.pending().newest(self.probe, key, self.now)
     }
 
     fn slot(&self) -> Slot {
@@ -381,6 +381,7 @@ impl Target for Txn<'_> {
         let found = self
             .owner
             .shard
+            .pending()
             .read_newest(self.probe, &self.request.key, self.now);
         found.ok_or_else(|| failure(FailureCode::Overloaded))
     }

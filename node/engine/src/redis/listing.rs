@@ -11,7 +11,7 @@ use super::call::{Call, Done, Fault};
 use super::packed::Type;
 use super::view::Data;
 use super::{bulks, reply};
-use crate::scan::glob;
+use crate::glob;
 
 pub(super) fn keys(call: &mut Call<'_, '_>) -> Done {
     let (_, names) = list(call, (0, usize::MAX), &call.args.pattern(1)?)?;

@@ -7,7 +7,7 @@ use super::args::SYNTAX;
 use super::call::{Call, Done};
 use super::packed::{Pair, Type, score};
 use super::{reply, scores};
-use crate::scan::glob;
+use crate::glob;
 
 /// The form in which members are listed.
 #[derive(Clone, Copy)]

@@ -228,7 +228,7 @@ impl<'s> View<'s> {
             last.map_or(Bound::Unbounded, Bound::Included),
         );
         let first = self.items.iter().take(UNINDEXED_ITEMS).map(|it| it.key);
-        let others = first.chain(self.shard.written_keys());
+        let others = first.chain(self.shard.pending().written_keys());
         let others = others.filter(|it| std::ops::RangeBounds::contains(&range, it));
         others
             .chain(self.places.range(range).map(|(key, _)| *key))
@@ -248,7 +248,7 @@ impl<'s> View<'s> {
                 .data
                 .as_ref()
                 .map(|_| item.name.as_deref().unwrap_or_default()),
-            None => self.shard.newest_name(key, self.now),
+            None => self.shard.pending().newest_name(key, self.now),
         }
     }
 
@@ -294,7 +294,7 @@ impl<'s> View<'s> {
             return Err(Abort::limit(super::table::NEEDS_FORMAT_5));
         }
         let (probe, place) = (self.shard.prepare(&key), self.items.len());
-        let found = self.shard.read_newest(probe, &key, self.now);
+        let found = self.shard.pending().read_newest(probe, &key, self.now);
         let found = found.ok_or(Abort::Pending)?;
         if place >= UNINDEXED_ITEMS {
             self.places.insert(key, place);

@@ -1,48 +1,13 @@
 //! Turns records into the form in which they travel between hosts, and back. Also has the numbers
 //! in messages that have a special meaning.
 
-use proto::message::copies::{Ask, Copied, Entry, Reply};
+use proto::message::copies::{Ask, Entry, Reply};
 use proto::message::group::Mandate;
 use proto::message::stream::Streamed;
 
 use crate::store::Newest;
+pub use crate::store::copied::{copy_of, entry_of, record_of};
 use crate::store::record::Record;
-
-/// The entry of a record.
-#[must_use]
-pub const fn entry_of(record: &Record<'_>) -> Entry {
-    Entry {
-        key: record.key,
-        version: record.version,
-        end_ms: record.end_ms,
-    }
-}
-
-/// A copy of a record.
-#[must_use]
-pub fn copy_of(record: &Record<'_>) -> Copied {
-    Copied {
-        entry: entry_of(record),
-        expiry_ms: record.expiry_ms,
-        value: record.value.map(<[u8]>::to_vec),
-        name: record.name.map(<[u8]>::to_vec),
-        kind: record.kind,
-    }
-}
-
-/// The record that was copied.
-#[must_use]
-pub fn record_of(copied: &Copied) -> Record<'_> {
-    Record {
-        key: copied.entry.key,
-        version: copied.entry.version,
-        expiry_ms: copied.expiry_ms,
-        end_ms: copied.entry.end_ms,
-        value: copied.value.as_deref(),
-        name: copied.name.as_deref(),
-        kind: copied.kind,
-    }
-}
 
 /// The record that came in a stream.
 pub(super) const fn unstreamed<'a>(record: &Streamed<'a>) -> Record<'a> {

@@ -4,9 +4,7 @@
 use std::collections::BTreeMap;
 
 use proto::key::Key;
-use proto::slot::Slot;
 
-use super::Replica;
 use super::route::{Peers, Route};
 
 use crate::store::record::Record;
@@ -20,24 +18,8 @@ pub(super) struct Priming {
 }
 
 impl Priming {
-    /// Notes a write that is sent. Returns false if one of the hosts misses it.
-    #[cold]
-    pub(super) fn note(&mut self, record: &Record<'_>, route: &Route) -> bool {
-        if let Some(is_primed) = self.keys.get_mut(&record.key) {
-            *is_primed |= !record.is_delta();
-        }
-        self.peers.iter().all(|it| route.targets.contains(it))
-    }
-}
-
-impl Replica {
-    /// Whether all hosts that get the next write of a key should have its present value.
-    pub(crate) fn takes_delta(&mut self, slot: Slot, key: &Key) -> bool {
-        if !self.is_replicated(slot) {
-            return true;
-        }
-        let (_, peers) = self.split_targets(slot);
-        let priming = self.slots.get_mut(slot).stream.priming();
+    /// Whether `peers`, which are not in sync, have got the whole value of a key.
+    pub(super) fn takes_delta(priming: &mut Option<Box<Self>>, peers: Peers, key: &Key) -> bool {
         if peers.is_empty() {
             *priming = None;
             return true;
@@ -48,29 +30,18 @@ impl Replica {
             }
             _ => {
                 let keys = BTreeMap::from([(*key, false)]);
-                *priming = Some(Box::new(Priming { peers, keys }));
+                *priming = Some(Box::new(Self { peers, keys }));
                 false
             }
         }
     }
 
-    /// The number of other hosts that have all writes of a slot up to [`Replica::last_sent`] `upto`.
-    pub(crate) fn count_caught_up(&mut self, slot: Slot, upto: u64) -> usize {
-        if !self.is_replicated(slot) {
-            return 0;
+    /// Notes a write that is sent. Returns false if one of the hosts misses it.
+    #[cold]
+    pub(super) fn note(&mut self, record: &Record<'_>, route: &Route) -> bool {
+        if let Some(is_primed) = self.keys.get_mut(&record.key) {
+            *is_primed |= !record.is_delta();
         }
-        let (in_sync, _) = self.split_targets(slot);
-        let hosts = in_sync.iter().map(|it| self.host.outbox.senders.name(*it));
-        hosts.filter(|it| !self.is_lagging(it, upto)).count()
-    }
-
-    /// The hosts that get the writes of a slot: those whose copies are in sync, and the others.
-    fn split_targets(&mut self, slot: Slot) -> (Peers, Peers) {
-        let state = self.slots.get_mut(slot);
-        let targets = Peers::from_slice(&state.route(slot, &mut self.host).targets);
-        let senders = &self.host.outbox.senders;
-        targets
-            .into_iter()
-            .partition(|it| state.repair.is_in_sync(senders.name(*it)))
+        self.peers.iter().all(|it| route.targets.contains(it))
     }
 }

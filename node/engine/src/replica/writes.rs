@@ -1,6 +1,7 @@
 //! The way of a write or a probe from the serving host to the holders, and of its answer back. While
 //! nothing else happens to a slot, its machines take no step for that.
 
+use proto::key::Key;
 use proto::message::copies::Reply;
 use proto::message::group::GroupReply;
 use proto::message::probe::{Confirmed, Probes};
@@ -13,7 +14,8 @@ use proto::time::Now;
 
 use super::follower::Asker;
 use super::message::{NO_ROUND, unstreamed};
-use super::route::PeerId;
+use super::priming::Priming;
+use super::route::{PeerId, Peers};
 use super::senders::Sent;
 use super::slot::Loss;
 use super::{Copies, Replica};
@@ -21,6 +23,35 @@ use crate::store::record::Record;
 use crate::wal::names::Lsn;
 
 impl Replica {
+    /// Whether all hosts that get the next write of a key should have its present value.
+    pub(crate) fn takes_delta(&mut self, slot: Slot, key: &Key) -> bool {
+        if !self.is_replicated(slot) {
+            return true;
+        }
+        let (_, peers) = self.split_targets(slot);
+        Priming::takes_delta(self.slots.get_mut(slot).stream.priming(), peers, key)
+    }
+
+    /// The number of other hosts that have all writes of a slot up to [`Replica::last_sent`] `upto`.
+    pub(crate) fn count_caught_up(&mut self, slot: Slot, upto: u64) -> usize {
+        if !self.is_replicated(slot) {
+            return 0;
+        }
+        let (in_sync, _) = self.split_targets(slot);
+        let hosts = in_sync.iter().map(|it| self.host.outbox.senders.name(*it));
+        hosts.filter(|it| !self.is_lagging(it, upto)).count()
+    }
+
+    /// The hosts that get the writes of a slot: those whose copies are in sync, and the others.
+    fn split_targets(&mut self, slot: Slot) -> (Peers, Peers) {
+        let state = self.slots.get_mut(slot);
+        let targets = Peers::from_slice(&state.route(slot, &mut self.host).targets);
+        let senders = &self.host.outbox.senders;
+        targets
+            .into_iter()
+            .partition(|it| state.repair.is_in_sync(senders.name(*it)))
+    }
+
     /// This core's link to a host is up, and the host takes a stream for each of so many cores.
     pub fn handle_streams(&mut self, host: &NodeName, cores: u8) {
         self.host.outbox.senders.open(host, cores);

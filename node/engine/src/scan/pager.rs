@@ -74,7 +74,7 @@ impl Pager {
             let tally = store.tally_in(scan.database % ALL_DATABASES, slot);
             let to_list = if scan.count == 0 || tally.values == 0 {
                 0
-            } else if store.is_purging() {
+            } else if store.flushes.is_purging() {
                 store.records_in(slot)
             } else {
                 store.tally(slot).values as usize

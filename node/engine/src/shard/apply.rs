@@ -8,21 +8,58 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 use super::in_flight::{InFlight, Write};
+use super::replay::{end_replay, restore, restore_keeping};
 use super::standings::Standings;
 use super::{Applied, Backing, Shard, ShardCounters, WriteError, extended, pending};
-use crate::store::delta::BASE_BYTES_MIN;
+use crate::store::delta::{BASE_BYTES_MIN, Delta};
 use crate::store::record::Record;
 use crate::store::{
     Before, Newest, Origin, Place, Probe, Promise, PutError, Store, WARM_DISTANCE, check_length,
-    restore_keeping,
 };
+use crate::store::{flushes, replay};
 use crate::wal::disk::DiskDone;
 use crate::wal::entry::Entry;
 use crate::wal::log::{AppendError, Fate, Log};
-use crate::wal::names::{Lsn, SegmentNumber};
+use crate::wal::names::Lsn;
 use crate::wal::recovery::RecoveryError;
 
 impl Shard {
+    /// Keeps the value of the record that was just appended for readers of the newest value.
+    #[inline]
+    pub(crate) fn keep_value(&mut self, record: &Record<'_>) {
+        if let Some(value) = record.value.filter(|_| !record.is_delta()) {
+            self.in_flight
+                .keep_value((record.expiry_ms, record.kind), value);
+        }
+    }
+
+    /// The same for a delta.
+    pub(crate) fn keep_draft(&mut self, record: &Record<'_>, delta: &Delta<'_>) {
+        if !self.has_log() {
+            return;
+        }
+        let key = record.key;
+        let draft = match self.drafts.take(&key, delta.base) {
+            Some(mut draft) => {
+                delta.apply(&mut draft);
+                Some(draft)
+            }
+            None if self.pending().unchanged_value(&key, delta).is_some() => None,
+            None => self
+                .in_flight
+                .rebuild_value(&self.store, &key)
+                .and_then(|it| it.value),
+        };
+        if let Some(draft) = draft {
+            let (bytes, bytes_max) = (
+                draft.capacity(),
+                (self.store.memory_max() / 32).min(DRAFTS_BYTES_MAX),
+            );
+            self.drafts
+                .insert(key, record.version, (draft, bytes), bytes_max as usize);
+        }
+    }
+
     /// Applies a record that has a version already. `slot` is the slot of its key, if it was
     /// computed already.
     pub fn apply(
@@ -53,7 +90,7 @@ impl Shard {
             && let Some(promise) = self.store.renewal(&place, record, now)
             && !self.in_flight.contains(probe.hash(), &record.key)
             && !self.in_flight.has_marks()
-            && !self.store.is_purging()
+            && !self.store.flushes.is_purging()
         {
             self.append(probe, record, slot, Some(promise))
         } else {
@@ -105,8 +142,9 @@ impl Shard {
         now: Now,
     ) -> Result<Vec<Lsn>, WriteError> {
         records.retain_mut(|record| {
-            !self.is_flushed(record)
+            !self.pending().is_flushed(record)
                 && self
+                    .pending()
                     .newest(self.store.probe(&record.key), &record.key, now)
                     .is_none_or(|old| {
                         let is_newer = !is_stale(record, old);
@@ -165,7 +203,10 @@ impl Shard {
             return Err(WriteError::NotOpen);
         }
         for record in records {
-            if self.lacks_base(self.store.probe(&record.key), record) {
+            if self
+                .pending()
+                .lacks_base(self.store.probe(&record.key), record)
+            {
                 return Err(WriteError::NotOpen);
             }
             promises.push(self.promise(record, None)?);
@@ -191,7 +232,8 @@ impl Shard {
         check_length(record)?;
         let probe = self.store.probe(&record.key);
         let last = || {
-            self.last_write(probe, &record.key)
+            self.pending()
+                .last_write(probe, &record.key)
                 .map_or(Before::Held, |last| last.before)
         };
         let (place, before) = (
@@ -242,10 +284,10 @@ impl Shard {
         }
         check_length(record)?;
         let probe = self.store.probe_of(&place);
-        if self.is_flushed(record) {
+        if self.pending().is_flushed(record) {
             return Ok(Applied::Stale);
         }
-        let last = self.last_write(probe, &record.key);
+        let last = self.pending().last_write(probe, &record.key);
         let newest = match last {
             Some(last) => last.record(),
             None => {
@@ -266,7 +308,7 @@ impl Shard {
                 record = record.replacing(newest.end_ms, self.tombstone_age_ms);
             }
         }
-        if self.lacks_base(probe, &record) {
+        if self.pending().lacks_base(probe, &record) {
             return Err(WriteError::NotOpen);
         }
         if !self.has_log() {
@@ -439,7 +481,7 @@ impl Shard {
                         }
                     }
                     (Entry::Record(record), None) if record.is_forget() => {
-                        self.store.obey_mark(record);
+                        flushes::obey_mark(&mut self.store, record);
                         self.store.remove_older(&record.key, record.version);
                     }
                     (Entry::Record(record), None) => {
@@ -517,10 +559,13 @@ impl Shard {
                 if is_tight && std::mem::take(&mut self.keeps_expired) {
                     // The expired values make room. They are due within the next second.
                     let mono = now.mono + std::time::Duration::from_secs(1);
-                    store.save_expired(Now {
-                        wall_ms: now.wall_ms + 1_000,
-                        ..now
-                    });
+                    replay::save_expired(
+                        store,
+                        Now {
+                            wall_ms: now.wall_ms + 1_000,
+                            ..now
+                        },
+                    );
                     store.advance(Now { mono, ..now }, usize::MAX);
                     store.shrink_to_fit();
                     put = restore(store, stamp, segment, entries, now);
@@ -551,7 +596,7 @@ impl Shard {
             .take()
             .filter(|_| !self.standings.has_marks());
         let outcome = excess.map_or(outcome, |reason| Err(RecoveryError::Memory { reason }));
-        let replayed = self.store.end_replay(self.stamp, now);
+        let replayed = end_replay(&mut self.store, self.stamp, now);
         self.backing = match outcome.and_then(|start| replayed.map(|()| start)) {
             Ok(start) => {
                 self.store.shrink_to_fit();
@@ -590,17 +635,6 @@ fn warm(store: &Store, standings: &Standings, in_flight: &InFlight, at: usize) {
     }
 }
 
-/// Applies entries of a segment to a store. Call [`Store::end_replay`] after the last one of a log.
-pub fn restore(
-    store: &mut Store,
-    stamp: &mut u64,
-    segment: SegmentNumber,
-    entries: &[Entry<'_>],
-    now: Now,
-) -> Result<(), PutError> {
-    restore_keeping(store, stamp, segment, entries, false, now)
-}
-
 /// The reason why a record of the log does not fit into memory, for the operator.
 fn show_full(error: &PutError, memory_max: u64) -> String {
     match error {
@@ -631,3 +665,5 @@ impl ShardCounters {
 
 /// The most records that one [`Shard::drop_step`] removes.
 const DROP_RECORDS_MAX: usize = 8_192;
+
+const DRAFTS_BYTES_MAX: u64 = 64 << 20;

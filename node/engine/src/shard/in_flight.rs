@@ -15,8 +15,8 @@ use proto::rank::FORGET_END_MS;
 use proto::slot::Slot;
 use proto::version::Version;
 
-use crate::replica::message::{copy_of, record_of};
 use crate::rewind::pop_and_rewind;
+use crate::store::copied::{copy_of, record_of};
 use crate::store::record::Record;
 use crate::store::{Before, Newest, Probe, Promise, prefetch};
 use crate::values::ShortValue;

@@ -6,6 +6,7 @@ use proto::time::Now;
 
 use super::{Backing, Shard, WriteError, extended};
 use crate::store::Before;
+use crate::store::flushes;
 use crate::store::record::Record;
 use crate::wal::entry::Entry;
 
@@ -41,6 +42,7 @@ fn replace_within_cap(
     // The other copy has not seen these flushes, so they were never acknowledged.
     for mark in shard
         .store
+        .flushes
         .marks_above(record)
         .into_iter()
         .filter(|_| !record.is_forget())
@@ -52,7 +54,7 @@ fn replace_within_cap(
         shard.store.probe(&record.key),
     );
     if !shard.has_log() {
-        shard.store.obey_mark(&forget);
+        flushes::obey_mark(&mut shard.store, &forget);
         shard.store.remove_older(&forget.key, forget.version);
         return if record.is_forget() {
             Ok(())

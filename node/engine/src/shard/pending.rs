@@ -9,25 +9,31 @@ use proto::time::Now;
 
 use super::in_flight::{InFlight, Last};
 use super::{Backing, Shard};
-use crate::replica::message::copy_of;
+use crate::store::copied::copy_of;
 use crate::store::delta::Delta;
 use crate::store::record::{Record, RecordRef, is_expired};
 use crate::store::{Newest, Probe, Store};
 use crate::wal::log::Fate;
 
-impl Shard {
+/// A view of a shard that includes its writes in flight.
+#[derive(Clone, Copy)]
+pub(crate) struct Pending<'a> {
+    pub(super) shard: &'a Shard,
+}
+
+impl<'a> Pending<'a> {
     /// The last write of a key that waits for the disk, which may be a flush. A read has to wait for it.
     #[inline]
-    pub(crate) fn last_write(&self, probe: Probe, key: &Key) -> Option<Last> {
-        let last = self.in_flight.last(probe.hash(), key);
-        if !self.in_flight.has_marks() {
+    pub(crate) fn last_write(self, probe: Probe, key: &Key) -> Option<Last> {
+        let last = self.shard.in_flight.last(probe.hash(), key);
+        if !self.shard.in_flight.has_marks() {
             return last;
         }
-        let held = || self.store.record(key).map(|it| it.version);
+        let held = || self.shard.store.record(key).map(|it| it.version);
         let stamp = last.map_or_else(held, |it| it.record().map(|it| it.version));
         let mark = mark_above(
-            &self.in_flight,
-            &self.store,
+            &self.shard.in_flight,
+            &self.shard.store,
             key,
             stamp.map_or(0, |it| it.stamp),
         );
@@ -38,94 +44,68 @@ impl Shard {
 
     /// Whether a flush has deleted this record, or is about to.
     #[inline(always)]
-    pub(crate) fn is_flushed(&self, record: &Record<'_>) -> bool {
+    pub(crate) fn is_flushed(self, record: &Record<'_>) -> bool {
         let (key, stamp) = (&record.key, record.version.stamp);
-        self.store.is_flushed(key, stamp)
-            || self.in_flight.has_marks()
-                && mark_above(&self.in_flight, &self.store, key, stamp).is_some()
+        self.shard.store.is_flushed(key, stamp)
+            || self.shard.in_flight.has_marks()
+                && mark_above(&self.shard.in_flight, &self.shard.store, key, stamp).is_some()
     }
 
     /// The version and the end of a key's newest record, committed or not.
     #[inline(always)]
-    pub(crate) fn newest(&self, probe: Probe, key: &Key, now: Now) -> Option<Newest> {
-        let held = || self.store.newest(&self.store.place(probe, key), now);
+    pub(crate) fn newest(self, probe: Probe, key: &Key, now: Now) -> Option<Newest> {
+        let held = || {
+            self.shard
+                .store
+                .newest(&self.shard.store.place(probe, key), now)
+        };
         self.last_write(probe, key)
             .map_or_else(held, |last| last.record())
     }
 
     /// Whether `record` is a delta, and the newest record of its key is not the value that it changes.
     #[inline(always)]
-    pub(super) fn lacks_base(&self, probe: Probe, record: &Record<'_>) -> bool {
+    pub(super) fn lacks_base(self, probe: Probe, record: &Record<'_>) -> bool {
         Delta::of(record).is_some_and(|delta| match self.last_write(probe, &record.key) {
             Some(last) => last.is_delete || last.newest.version != delta.base,
             None => self
+                .shard
                 .store
-                .lacks_base(&self.store.place(probe, &record.key), record),
+                .lacks_base(&self.shard.store.place(probe, &record.key), record),
         })
-    }
-
-    /// Keeps the value of the record that was just appended for [`Shard::read_newest`].
-    #[inline]
-    pub(crate) fn keep_value(&mut self, record: &Record<'_>) {
-        if let Some(value) = record.value.filter(|_| !record.is_delta()) {
-            self.in_flight
-                .keep_value((record.expiry_ms, record.kind), value);
-        }
-    }
-
-    /// The same for a delta.
-    pub(crate) fn keep_draft(&mut self, record: &Record<'_>, delta: &Delta<'_>) {
-        if !self.has_log() {
-            return;
-        }
-        let key = record.key;
-        let draft = match self.drafts.take(&key, delta.base) {
-            Some(mut draft) => {
-                delta.apply(&mut draft);
-                Some(draft)
-            }
-            None if self.unchanged_value(&key, delta).is_some() => None,
-            None => self
-                .in_flight
-                .rebuild_value(&self.store, &key)
-                .and_then(|it| it.value),
-        };
-        if let Some(draft) = draft {
-            let (bytes, bytes_max) = (
-                draft.capacity(),
-                (self.store.memory_max() / 32).min(DRAFTS_BYTES_MAX),
-            );
-            self.drafts
-                .insert(key, record.version, (draft, bytes), bytes_max as usize);
-        }
     }
 
     /// The value that a key has after all writes in flight; `None` if only the disk has it now.
     #[inline]
     pub(crate) fn read_newest(
-        &self,
+        self,
         probe: Probe,
         key: &Key,
         now: Now,
-    ) -> Option<Option<RecordRef<'_>>> {
-        let (Some(last), Backing::Open(log)) = (self.last_write(probe, key), &self.backing) else {
-            return Some(self.read(probe, key, now));
+    ) -> Option<Option<RecordRef<'a>>> {
+        let (Some(last), Backing::Open(log)) = (self.last_write(probe, key), &self.shard.backing)
+        else {
+            return Some(self.shard.read(probe, key, now));
         };
         if last.is_delete {
             return Some(None);
         }
-        let mut record = match self.in_flight.value(last.lsn) {
+        let mut record = match self.shard.in_flight.value(last.lsn) {
             Some(((expiry_ms, kind), value)) => Record {
                 kind,
                 ..Record::new(*key, last.newest.version, expiry_ms, value)
             },
-            None => match self.in_flight.delta(last.lsn) {
+            None => match self.shard.in_flight.delta(last.lsn) {
                 Some(delta) => delta,
                 None => log.appended(last.lsn)?,
             },
         };
         if let Some(delta) = Delta::of(&record) {
-            let draft = self.drafts.get(key, record.version).map(Vec::as_slice);
+            let draft = self
+                .shard
+                .drafts
+                .get(key, record.version)
+                .map(Vec::as_slice);
             record = delta.whole(
                 &record,
                 draft.or_else(|| self.unchanged_value(key, &delta))?,
@@ -135,16 +115,24 @@ impl Shard {
     }
 
     /// The keys that have a write in flight.
-    pub(crate) fn written_keys(&self) -> impl Iterator<Item = Key> {
-        self.in_flight.keys()
+    pub(crate) fn written_keys(self) -> impl Iterator<Item = Key> {
+        self.shard.in_flight.keys()
     }
 
     /// The name of a key in a database of one slot, if the key has a value after all writes in flight.
-    pub(crate) fn newest_name(&self, key: &Key, now: Now) -> Option<&[u8]> {
-        let (name, expiry_ms) = match self.last_write(self.store.probe(key), key) {
-            Some(last) => self.in_flight.name(last.lsn).filter(|_| !last.is_delete)?,
+    pub(crate) fn newest_name(self, key: &Key, now: Now) -> Option<&'a [u8]> {
+        let (name, expiry_ms) = match self.last_write(self.shard.store.probe(key), key) {
+            Some(last) => self
+                .shard
+                .in_flight
+                .name(last.lsn)
+                .filter(|_| !last.is_delete)?,
             None => {
-                let record = self.store.record(key).filter(|it| it.value.is_some())?;
+                let record = self
+                    .shard
+                    .store
+                    .record(key)
+                    .filter(|it| it.value.is_some())?;
                 (record.name.unwrap_or_default(), record.expiry_ms)
             }
         };
@@ -152,8 +140,9 @@ impl Shard {
     }
 
     /// The committed value, if it is the base of a delta that changes only its expiry.
-    fn unchanged_value(&self, key: &Key, delta: &Delta<'_>) -> Option<&[u8]> {
+    pub(super) fn unchanged_value(self, key: &Key, delta: &Delta<'_>) -> Option<&'a [u8]> {
         let base = self
+            .shard
             .store
             .record(key)
             .filter(|it| it.version == delta.base)?;
@@ -192,7 +181,7 @@ fn mark_above(in_flight: &InFlight, store: &Store, key: &Key, stamp: u64) -> Opt
 
 impl InFlight {
     /// The record of a key after its last write, which is a delta. `None` if only the disk has its base.
-    fn rebuild_value(&self, store: &Store, key: &Key) -> Option<Copied> {
+    pub(super) fn rebuild_value(&self, store: &Store, key: &Key) -> Option<Copied> {
         let (whole, deltas) = self.deltas_of(key);
         let base = match whole {
             Some(lsn) => self.value(lsn)?.1,
@@ -214,5 +203,3 @@ impl InFlight {
         self.has_deltas() && self.deltas_of(key).0.is_none()
     }
 }
-
-const DRAFTS_BYTES_MAX: u64 = 64 << 20;

@@ -8,6 +8,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::delta::Delta;
 use super::digest::Outline;
+use super::flushes;
 use super::index::Index;
 use super::pins::Pins;
 use super::promise::Before;
@@ -66,7 +67,7 @@ impl Store {
     pub(crate) fn newest(&self, place: &Place, now: Now) -> Option<Newest> {
         let slot = self.slab.slot(place.handle?);
         let end_ms = slot.end_ms();
-        let is_hidden = self.is_purging && !self.shows(&slot.record());
+        let is_hidden = self.flushes.is_purging() && !self.flushes.shows(&slot.record());
         (!is_forgotten(end_ms, now.wall_ms) && !is_hidden).then(|| Newest {
             version: slot.version(),
             end_ms,
@@ -95,8 +96,9 @@ impl Store {
     pub(crate) fn lacks_base(&self, place: &Place, record: &Record<'_>) -> bool {
         Delta::of(record).is_some_and(|delta| {
             let held = place.handle.map(|it| self.slab.slot(it).record());
-            !held
-                .is_some_and(|it| it.version == delta.base && it.value.is_some() && self.shows(&it))
+            !held.is_some_and(|it| {
+                it.version == delta.base && it.value.is_some() && self.flushes.shows(&it)
+            })
         })
     }
 
@@ -136,7 +138,7 @@ impl Store {
         origin: Origin,
         now: Now,
     ) -> bool {
-        let Some(handle) = handle.filter(|_| !self.is_purging) else {
+        let Some(handle) = handle.filter(|_| !self.flushes.is_purging()) else {
             return false;
         };
         if self.slots.has_digests() {
@@ -215,7 +217,7 @@ impl Store {
     /// much memory, those that end first are dropped. If there is no memory for the new one either,
     /// the older record is removed without a tombstone, because a delete must always succeed.
     pub(crate) fn bury(&mut self, record: &Record<'_>, origin: Origin, now: Now) -> PutOutcome {
-        self.obey_mark(record);
+        flushes::obey_mark(self, record);
         let probe = self.probe(&record.key);
         if self.has_newer(&self.place(probe, &record.key), record, now) {
             return PutOutcome::Stale;
@@ -308,8 +310,8 @@ impl Store {
     /// Frees flushed records, or else drops tombstones, to make room for a value. Returns false if there are none.
     #[cold]
     fn drop_tombstones(&mut self) -> bool {
-        if self.is_purging {
-            self.purge(TOMBSTONES_PER_ATTEMPT);
+        if self.flushes.is_purging() {
+            flushes::purge(self, TOMBSTONES_PER_ATTEMPT);
             return true;
         }
         let dropped = (0..TOMBSTONES_PER_ATTEMPT).take_while(|_| self.drop_tombstone());
@@ -387,7 +389,7 @@ impl Store {
         if self.pins.is_some() && old_expiry_ms == 0 && record.expiry_ms != 0 {
             self.pin(record.key, now);
         }
-        self.note_gone(&record.key, old_stamp, old_counts);
+        self.flushes.note_gone(&record.key, old_stamp, old_counts);
         let at = self.rewrite(hash, handle, record, stays && old_expiry_ms != 0);
         if !stays {
             self.schedule(at, record, now);
@@ -500,7 +502,7 @@ impl Store {
         let (key, stamp, counts) = (record.key, record.version.stamp, counts(&record));
         let slot = key.slot();
         self.recount(key.database(), slot, counts, [0; 2]);
-        self.note_gone(&key, stamp, counts);
+        self.flushes.note_gone(&key, stamp, counts);
         self.payload_bytes -= payload;
         *self.count_mut(is_tombstone) -= 1;
         self.slots.unlink(&mut self.slab, slot, handle);

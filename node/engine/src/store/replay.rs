@@ -1,4 +1,4 @@
-//! Fills a store from the entries of a log.
+//! Fills a store from the records of a log.
 //!
 //! Two things make deltas harder than whole values. A base may have expired by now, although a later
 //! delta has prolonged it. And compaction may have freed a base, whose rewrite then follows.
@@ -12,14 +12,10 @@ use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::Version;
 
+use super::copied::{copy_of, record_of};
 use super::delta::{BASE_BYTES_MIN, Delta};
 use super::record::{Record, is_expired, is_forgotten};
-use super::{Origin, Probe, PutError, PutOutcome, ScanCursor, Store};
-use crate::replica::message::{copy_of, record_of};
-use crate::wal::disk::{DiskError, DiskErrorKind};
-use crate::wal::entry::Entry;
-use crate::wal::names::{FileName, SegmentNumber};
-use crate::wal::recovery::RecoveryError;
+use super::{Origin, Probe, PutError, PutOutcome, ScanCursor, Store, flushes};
 
 #[derive(Default)]
 pub(super) struct Replay {
@@ -34,235 +30,195 @@ pub(super) struct Replay {
 struct Orphan {
     version: Version,
     expiry_ms: u64,
-    segment: SegmentNumber,
+    segment: u64,
 }
 
-/// Applies entries of a segment. It prefetches for all of them first, so that their cache misses
-/// overlap. If it `keeps_expired` values, it does not trust the clock.
-pub(crate) fn restore_keeping(
+/// Ends a replay whose log has this greatest stamp. Returns a key whose value is missing although it
+/// has not expired, and the segment with its last delta.
+pub(crate) fn end(store: &mut Store, stamp: u64, now: Now) -> Option<(Key, u64)> {
+    let wall_ms = now.wall_ms.max(wall_ms(stamp));
+    let mut orphans = store.replay.take()?.orphans.into_iter();
+    let ((_, key), orphan) = orphans.find(|(_, it)| !is_expired(it.expiry_ms, wall_ms))?;
+    Some((key, orphan.segment))
+}
+
+/// Call this before expired values are swept in the middle of a log.
+pub(crate) fn save_expired(store: &mut Store, now: Now) {
+    let (mut cursor, mut saved) = (Some(ScanCursor::default()), Vec::new());
+    while let Some(at) = cursor {
+        cursor = store.scan(at, 0, |record| {
+            saved.extend(is_expired_base(record, now).then_some(record.key));
+        });
+    }
+    saved.iter().for_each(|key| save(store, key));
+}
+
+/// A value that has expired since it was written becomes a tombstone if it is still needed to
+/// hide older versions, and is left out otherwise.
+pub(crate) fn restore(
     store: &mut Store,
-    stamp: &mut u64,
-    segment: SegmentNumber,
-    entries: &[Entry<'_>],
+    mut record: Record<'_>,
+    (probe, origin): (Probe, Origin),
     keeps_expired: bool,
     now: Now,
 ) -> Result<(), PutError> {
-    let prepare = |entry: &Entry<'_>| {
-        let Entry::Record(record) = entry else {
-            return None;
-        };
-        let slot = record.key.slot();
-        store.warm_slot(slot);
-        Some((store.prepare(&record.key), slot))
-    };
-    let mut places: Vec<_> = entries.iter().map(prepare).collect();
-    for (probe, _) in places.iter_mut().flatten() {
-        store.warm(probe);
+    if planted::is(Bug::TtlFromRestart) && record.expiry_ms != 0 {
+        let age_ms = now.wall_ms.saturating_sub(record.version.wall_ms());
+        record.expiry_ms += age_ms;
+        record.end_ms += age_ms;
     }
-    for (entry, place) in entries.iter().zip(places) {
-        if let (Entry::Record(record), Some((probe, slot))) = (entry, place) {
-            *stamp = record.version.stamp.max(*stamp);
-            let origin = Origin::new(Some(slot), segment.0);
-            store.restore(*record, (probe, origin), keeps_expired, now)?;
-        } else if let Entry::DroppedSlot(slot) = entry {
-            store.drop_slot(*slot);
-            store.drop_orphans(*slot, |_, _| true);
+    if planted::takes(Shortcut::ReplayByVersion) && record.is_forget() {
+        return Ok(());
+    }
+    let is_void = record.version.stamp == 0;
+    let is_kept = keeps_expired && record.value.is_some() && !is_void;
+    let is_gone = !is_kept && is_expired(record.expiry_ms, now.wall_ms);
+    match Delta::of(&record) {
+        _ if is_void && !record.is_forget() => {}
+        Some(delta) => {
+            if !restore_delta(store, &record, &delta, (probe, origin), is_gone, now)? {
+                return Ok(());
+            }
         }
+        None => note_whole(store, &record, origin, is_gone, now),
     }
-    store.prune_expired(*stamp);
+    if !is_kept && is_forgotten(record.end_ms, now.wall_ms) {
+        store.remove_older(&record.key, record.version);
+        return Ok(());
+    }
+    if is_gone {
+        record = Record::tombstone(record.key, record.version, record.end_ms);
+    }
+    if store.put_prepared(probe, &record, origin, now)? == PutOutcome::Stale {
+        store.note_repeated(probe, &record, origin, now);
+    }
     Ok(())
 }
 
-impl Store {
-    /// Call this after the last entry of a log, with the greatest stamp in it. It fails if a value
-    /// that has not expired is missing, because the log has only deltas of it.
-    pub fn end_replay(&mut self, stamp: u64, now: Now) -> Result<(), RecoveryError> {
-        let wall_ms = now.wall_ms.max(wall_ms(stamp));
-        let orphans = self.replay.take().map(|it| it.orphans).unwrap_or_default();
-        let mut lost = orphans
-            .iter()
-            .filter(|(_, it)| !is_expired(it.expiry_ms, wall_ms));
-        lost.next().map_or(Ok(()), |((_, key), orphan)| {
-            let why = format!("it changes the value of key {key}, which no segment has");
-            Err(RecoveryError::Unreadable {
-                file: FileName::Segment(orphan.segment),
-                error: DiskError {
-                    kind: DiskErrorKind::Broken,
-                    reason: why,
-                },
-            })
-        })
+#[inline]
+fn note_whole(store: &mut Store, record: &Record<'_>, origin: Origin, is_gone: bool, now: Now) {
+    let slot = || origin.slot.unwrap_or_else(|| record.key.slot());
+    if record.key.flushed_database().is_some() && record.value.is_none() {
+        flushes::obey_mark(store, record);
+        flushes::purge(store, usize::MAX);
+        drop_orphans(store, slot(), |key, it| {
+            !record.is_forget() && record.key.flushes(key) && it.stamp < record.version.stamp
+        });
     }
-
-    /// Call this before expired values are swept in the middle of a log.
-    pub(crate) fn save_expired(&mut self, now: Now) {
-        let (mut cursor, mut saved) = (Some(ScanCursor::default()), Vec::new());
-        while let Some(at) = cursor {
-            cursor = self.scan(at, 0, |record| {
-                saved.extend(is_expired_base(record, now).then_some(record.key));
-            });
-        }
-        saved.iter().for_each(|key| self.save(key));
+    if let Some(replay) = &mut store.replay
+        && let Some(orphan) = replay.orphans.get(&(slot(), record.key))
+        && (orphan.version <= record.version || record.is_forget())
+    {
+        replay.orphans.remove(&(slot(), record.key));
     }
-
-    /// A value that has expired since it was written becomes a tombstone if it is still needed to
-    /// hide older versions, and is left out otherwise.
-    fn restore(
-        &mut self,
-        mut record: Record<'_>,
-        (probe, origin): (Probe, Origin),
-        keeps_expired: bool,
-        now: Now,
-    ) -> Result<(), PutError> {
-        if planted::is(Bug::TtlFromRestart) && record.expiry_ms != 0 {
-            let age_ms = now.wall_ms.saturating_sub(record.version.wall_ms());
-            record.expiry_ms += age_ms;
-            record.end_ms += age_ms;
-        }
-        if planted::takes(Shortcut::ReplayByVersion) && record.is_forget() {
-            return Ok(());
-        }
-        let is_void = record.version.stamp == 0;
-        let is_kept = keeps_expired && record.value.is_some() && !is_void;
-        let is_gone = !is_kept && is_expired(record.expiry_ms, now.wall_ms);
-        match Delta::of(&record) {
-            _ if is_void && !record.is_forget() => {}
-            Some(delta) => {
-                if !self.restore_delta(&record, &delta, (probe, origin), is_gone, now)? {
-                    return Ok(());
-                }
-            }
-            None => self.note_whole(&record, origin, is_gone, now),
-        }
-        if !is_kept && is_forgotten(record.end_ms, now.wall_ms) {
-            self.remove_older(&record.key, record.version);
-            return Ok(());
-        }
-        if is_gone {
-            record = Record::tombstone(record.key, record.version, record.end_ms);
-        }
-        if self.put_prepared(probe, &record, origin, now)? == PutOutcome::Stale {
-            self.note_repeated(probe, &record, origin, now);
-        }
-        Ok(())
+    if let Some(replay) = store.replay.as_mut().filter(|_| record.is_forget()) {
+        replay.expired.remove(&record.key);
     }
-
-    #[inline]
-    fn note_whole(&mut self, record: &Record<'_>, origin: Origin, is_gone: bool, now: Now) {
-        let slot = || origin.slot.unwrap_or_else(|| record.key.slot());
-        if record.key.flushed_database().is_some() && record.value.is_none() {
-            self.obey_mark(record);
-            self.purge(usize::MAX);
-            self.drop_orphans(slot(), |key, it| {
-                !record.is_forget() && record.key.flushes(key) && it.stamp < record.version.stamp
-            });
-        }
-        if let Some(replay) = &mut self.replay
-            && let Some(orphan) = replay.orphans.get(&(slot(), record.key))
-            && (orphan.version <= record.version || record.is_forget())
-        {
-            replay.orphans.remove(&(slot(), record.key));
-        }
-        if let Some(replay) = self.replay.as_mut().filter(|_| record.is_forget()) {
-            replay.expired.remove(&record.key);
-        }
-        if is_gone && is_expired_base(record, now) {
-            self.replay
-                .get_or_insert_default()
-                .save(record, origin.segment);
-        }
+    if is_gone && is_expired_base(record, now) {
+        store
+            .replay
+            .get_or_insert_default()
+            .save(record, origin.segment);
     }
+}
 
-    /// Returns whether the delta has yet to be stored like any other record.
-    fn restore_delta(
-        &mut self,
-        record: &Record<'_>,
-        delta: &Delta<'_>,
-        (probe, origin): (Probe, Origin),
-        is_gone: bool,
-        now: Now,
-    ) -> Result<bool, PutError> {
-        let (key, place) = (record.key, self.place(probe, &record.key));
-        if !self.lacks_base(&place, record) {
-            if !is_gone {
-                return Ok(true);
-            }
-            self.save(&key);
-        } else if self.has_newer(&place, record, now) {
-            return Ok(false);
+/// Returns whether the delta has yet to be stored like any other record.
+fn restore_delta(
+    store: &mut Store,
+    record: &Record<'_>,
+    delta: &Delta<'_>,
+    (probe, origin): (Probe, Origin),
+    is_gone: bool,
+    now: Now,
+) -> Result<bool, PutError> {
+    let (key, place) = (record.key, store.place(probe, &record.key));
+    if !store.lacks_base(&place, record) {
+        if !is_gone {
+            return Ok(true);
         }
-        let replay = self.replay.get_or_insert_default();
-        // The entries of a call come again after the cap was reached.
-        if replay.has_saved(record) {
-            return Ok(false);
-        }
-        let base = replay.expired.remove(&key);
-        let Some((base, segment)) = base.filter(|(it, _)| it.entry.version == delta.base) else {
-            let orphan = Orphan {
-                version: record.version,
-                expiry_ms: record.expiry_ms,
-                segment: SegmentNumber(origin.segment),
-            };
-            replay.orphans.insert((key.slot(), key), orphan);
-            return Ok(is_gone);
+        save(store, &key);
+    } else if store.has_newer(&place, record, now) {
+        return Ok(false);
+    }
+    let replay = store.replay.get_or_insert_default();
+    // The entries of a call come again after the cap was reached.
+    if replay.has_saved(record) {
+        return Ok(false);
+    }
+    let base = replay.expired.remove(&key);
+    let Some((base, segment)) = base.filter(|(it, _)| it.entry.version == delta.base) else {
+        let orphan = Orphan {
+            version: record.version,
+            expiry_ms: record.expiry_ms,
+            segment: origin.segment,
         };
-        let mut value = base.value.unwrap_or_default();
-        delta.apply(&mut value);
-        let mut whole = copy_of(&delta.whole(record, &[]));
-        whole.value = Some(value);
-        let origin = Origin::new(origin.slot, segment);
-        let put = match is_gone {
-            true => Ok(true),
-            false => self
-                .put_prepared(probe, &record_of(&whole), origin, now)
-                .map(|_| false),
+        replay.orphans.insert((key.slot(), key), orphan);
+        return Ok(is_gone);
+    };
+    let mut value = base.value.unwrap_or_default();
+    delta.apply(&mut value);
+    let mut whole = copy_of(&delta.whole(record, &[]));
+    whole.value = Some(value);
+    let origin = Origin::new(origin.slot, segment);
+    let put = match is_gone {
+        true => Ok(true),
+        false => store
+            .put_prepared(probe, &record_of(&whole), origin, now)
+            .map(|_| false),
+    };
+    // After an error, the entry comes again with a higher cap. A repeated delta changes nothing.
+    if put != Ok(false) {
+        whole.entry.version = if put.is_ok() {
+            record.version
+        } else {
+            delta.base
         };
-        // After an error, the entry comes again with a higher cap. A repeated delta changes nothing.
-        if put != Ok(false) {
-            whole.entry.version = if put.is_ok() {
-                record.version
-            } else {
-                delta.base
-            };
-            self.replay
-                .get_or_insert_default()
-                .expired
-                .insert(key, (whole, segment));
-        }
-        put
+        store
+            .replay
+            .get_or_insert_default()
+            .expired
+            .insert(key, (whole, segment));
     }
+    put
+}
 
-    /// Keeps a copy of the value of a key, which is about to be removed.
-    fn save(&mut self, key: &Key) {
-        if let Some(handle) = self.place(self.probe(key), key).handle {
-            let (held, replay) = (self.slab.slot(handle), self.replay.get_or_insert_default());
-            replay.save(&held.record(), held.segment().into());
-        }
+/// Keeps a copy of the value of a key, which is about to be removed.
+fn save(store: &mut Store, key: &Key) {
+    if let Some(handle) = store.place(store.probe(key), key).handle {
+        let (held, replay) = (
+            store.slab.slot(handle),
+            store.replay.get_or_insert_default(),
+        );
+        replay.save(&held.record(), held.segment().into());
     }
+}
 
-    fn drop_orphans(&mut self, slot: Slot, is_gone: impl Fn(&Key, Version) -> bool) {
-        let Some(replay) = &mut self.replay else {
-            return;
-        };
-        let [first, last] = [0, u8::MAX].map(|it| (slot, Key::from_bytes([it; KEY_BYTES])));
-        let orphans = replay.orphans.range(first..=last);
-        let gone = orphans.filter(|((_, key), it)| is_gone(key, it.version));
-        for place in Vec::from_iter(gone.map(|(place, _)| *place)) {
-            replay.orphans.remove(&place);
-        }
+pub(crate) fn drop_orphans(store: &mut Store, slot: Slot, is_gone: impl Fn(&Key, Version) -> bool) {
+    let Some(replay) = &mut store.replay else {
+        return;
+    };
+    let [first, last] = [0, u8::MAX].map(|it| (slot, Key::from_bytes([it; KEY_BYTES])));
+    let orphans = replay.orphans.range(first..=last);
+    let gone = orphans.filter(|((_, key), it)| is_gone(key, it.version));
+    for place in Vec::from_iter(gone.map(|(place, _)| *place)) {
+        replay.orphans.remove(&place);
     }
+}
 
-    /// No delta follows for a value that had expired long before the log got this stamp. A wrong clock
-    /// may have given the stamp, so it is trusted only if memory is at stake.
-    fn prune_expired(&mut self, stamp: u64) {
-        let bytes_max = (self.memory_max / 8).min(PRUNE_BYTES_MAX);
-        if let Some(replay) = self.replay.as_mut().filter(|it| it.added_bytes > bytes_max) {
-            let by_ms = wall_ms(stamp).saturating_sub(PRUNE_MARGIN_MS);
-            replay
-                .expired
-                .retain(|_, (it, _)| !is_expired(it.expiry_ms, by_ms));
-            replay.added_bytes = 0;
-        }
+/// No delta follows for a value that had expired long before the log got this stamp. A wrong clock
+/// may have given the stamp, so it is trusted only if memory is at stake.
+pub(crate) fn prune_expired(store: &mut Store, stamp: u64) {
+    let bytes_max = (store.memory_max / 8).min(PRUNE_BYTES_MAX);
+    if let Some(replay) = store
+        .replay
+        .as_mut()
+        .filter(|it| it.added_bytes > bytes_max)
+    {
+        let by_ms = wall_ms(stamp).saturating_sub(PRUNE_MARGIN_MS);
+        replay
+            .expired
+            .retain(|_, (it, _)| !is_expired(it.expiry_ms, by_ms));
+        replay.added_bytes = 0;
     }
 }
 

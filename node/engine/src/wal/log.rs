@@ -30,7 +30,7 @@ use super::recovery::RecoveryError;
 pub use super::report::{AppendError, Dropped, LogReport};
 use super::settings::{LogConfig, SEGMENT_BYTES_ANY, SEGMENT_BYTES_MIN};
 use super::syncs::Syncs;
-use crate::replica::message::record_of;
+use crate::store::copied::record_of;
 use crate::store::record::Record;
 use crate::store::{Segments, Store};
 

@@ -7,7 +7,7 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 use crate::data::standings::Standings;
-use crate::engine::shard::restore;
+use crate::engine::shard::{end_replay, restore};
 use crate::engine::store::record::Record;
 use crate::engine::store::{Store, StoreLimits};
 use crate::engine::wal::entry::Entry;
@@ -96,7 +96,7 @@ impl Survivors {
         let ends = self
             .stores
             .iter_mut()
-            .map(|it| it.end_replay(self.stamp, self.now));
+            .map(|it| end_replay(it, self.stamp, self.now));
         ends.fold(Ok(()), Result::and)
     }
 

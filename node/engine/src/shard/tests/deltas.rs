@@ -63,11 +63,18 @@ fn a_restart_finds_the_values_of_a_model_after_deltas_flushes_expiries_and_compa
             );
             model.retain(|_, (_, expiry_ms, _)| *expiry_ms == 0 || *expiry_ms > ms);
             // A draft that was pushed out of the cache lets the change wait for the disk.
-            while shard.read_newest(shard.prepare(&key), &key, now).is_none() {
+            while shard
+                .pending()
+                .read_newest(shard.prepare(&key), &key, now)
+                .is_none()
+            {
                 finish(&mut shard, &mut disk, &mut jobs, now);
                 jobs.extend(std::iter::from_fn(|| shard.poll_job(now)));
             }
-            let found = shard.read_newest(shard.prepare(&key), &key, now).unwrap();
+            let found = shard
+                .pending()
+                .read_newest(shard.prepare(&key), &key, now)
+                .unwrap();
             assert_eq!(
                 found.map(|it| it.value),
                 model.get(&key).map(|it| &it.2[..]),
