@@ -84,7 +84,9 @@ impl Survivors {
                 let end_ms = self.now.wall_ms + tombstone_age.as_secs() * 1_000;
                 let tombstone = Record::tombstone(record.key, record.version, end_ms);
                 // A later delta may prolong the value, and a flush mark has its effect however old it is.
-                self.apply(entry)?;
+                if record.value.is_some() || record.key.flushed_database().is_some() {
+                    self.apply(entry)?;
+                }
                 self.apply(&Entry::Record(tombstone))
             }
             _ => self.apply(entry),
