@@ -4,7 +4,7 @@ use super::Served;
 use super::commands::Command;
 use crate::engine::redis::program::{CROSS_SLOT, Outcome, Program};
 use crate::engine::redis::simple::{Simple, increment};
-use proto::key::Key;
+use proto::key::{DATABASES, Key};
 use proto::limits::VALUE_BYTES_MAX;
 use proto::message::{Action, Change, Expiry, Request};
 
@@ -96,34 +96,39 @@ fn in_one_step(turn: &mut Turn<'_>, step: usize, is_write: bool) -> Result<bool,
     }
     let is_strict = turn.core.has_ranks();
     let keys = (1..turn.words.len()).step_by(step);
-    let keys_max = if is_strict {
-        STRICT_KEYS_MAX
-    } else {
-        STEP_KEYS_MAX
-    };
-    if turn.session.next_word > 0 || !(2..=keys_max).contains(&keys.len()) {
+    if turn.session.next_word > 0 || keys.len() < 2 {
         return Ok(false);
     }
-    let record_bytes = if is_write { RECORD_BYTES } else { WORD_BYTES } * keys.len();
-    let bytes = (1..turn.words.len())
-        .map(|it| turn.word(it).len())
-        .sum::<usize>()
-        + record_bytes;
-    // The replies of MGET may be too long for a step. A short one in a pipeline does not wait to find out.
-    let may_overflow = turn.is(0, "MGET")
-        && (keys.len() > MGET_KEYS_MAX || turn.is_last && turn.queue.in_flight() == 0);
-    let (true, Ok(key)) = (
-        bytes <= turn.connections.value_max.max(VALUE_BYTES_MAX),
-        common_key(turn, keys),
-    ) else {
+    // Keys that share a slot by their hash tag are never split. In a database of one slot, a command
+    // may be as large as in any other.
+    let is_whole = is_strict && turn.session.database < DATABASES;
+    let count = keys.len();
+    if !is_whole && !fits_step(turn, count, is_write) {
+        return Ok(false);
+    }
+    let Ok(key) = common_key(turn, keys) else {
         return Ok(false);
     };
-    if !is_strict || may_overflow {
+    // The replies of MGET may be too long for a step. A short one in a pipeline does not wait to find out.
+    let may_overflow = turn.is(0, "MGET")
+        && (count > MGET_KEYS_MAX || turn.is_last && turn.queue.in_flight() == 0);
+    if !is_strict || !is_whole && may_overflow {
         return try_together(turn, key, step, is_write);
     }
     // Single writes after a failure could be seen one by one, and would repeat a step that may have
     // been applied.
     run_at_owner(turn, key, is_write).map(|()| true)
+}
+
+/// Whether a command on so many keys is within the limits of a step.
+fn fits_step(turn: &Turn<'_>, keys: usize, is_write: bool) -> bool {
+    let keys_max = match turn.core.has_ranks() {
+        true => STRICT_KEYS_MAX,
+        false => STEP_KEYS_MAX,
+    };
+    let own_bytes: usize = (1..turn.words.len()).map(|it| turn.word(it).len()).sum();
+    let bytes = own_bytes + keys * if is_write { RECORD_BYTES } else { WORD_BYTES };
+    keys <= keys_max && bytes <= turn.connections.value_max.max(VALUE_BYTES_MAX)
 }
 
 /// Tries a command as one step. Returns false if it has to go key by key: it is too large, or with
