@@ -162,13 +162,14 @@ impl Put {
                     .sign(&it, &client, self.key.signed_name(&key), &mut value)
             })
             .transpose()?;
-        if value.len() > plain_bytes {
-            check_length(value.len()).map_err(|it| {
-                it.and(&format!(
-                    "its envelope takes {} of them",
-                    value.len() - plain_bytes
-                ))
-            })?;
+        let envelope_bytes = value.len() - plain_bytes;
+        let explain =
+            |failure: Failure| match envelope_bytes > 0 && failure.message.contains("at most") {
+                true => failure.and(&format!("its envelope takes {envelope_bytes} of them")),
+                false => failure,
+            };
+        if envelope_bytes > 0 {
+            check_length(value.len()).map_err(explain)?;
         }
         let sha256 = self.sha256.then(|| Id::digest(&[&value]).to_string());
         let new = NewValue {
@@ -177,7 +178,7 @@ impl Put {
             ttl_s,
             value: &value,
         };
-        let Written { said, version } = client.put(&new)?;
+        let Written { said, version } = client.put(&new).map_err(explain)?;
 
         let more =
             serde_json::json!({ "version": version, "sequence": sequence, "sha256": sha256 });

@@ -439,8 +439,8 @@ const WRONG_LINES: &[(&str, &str)] = &[
          d; plain numbers are seconds)",
     ),
     (
-        "value_max = 2MiB",
-        "value_max = 2MiB: too large; allowed: a size from 1 to 1MiB (units KiB, MiB, GiB, \
+        "value_max = 17MiB",
+        "value_max = 17MiB: too large; allowed: a size from 1 to 16MiB (units KiB, MiB, GiB, \
          TiB; plain numbers are bytes)",
     ),
     (

@@ -136,8 +136,8 @@ fn a_long_record_may_be_replaced_by_one_as_long_at_the_cap() {
     let now = Now::default();
     let outcome = store.put(&record(3, 2, 0, &[1; 59_990]), now);
     assert_eq!(outcome, Ok(PutOutcome::Replaced));
-    let too_long = store.put(&record(3, 3, 0, &vec![1; 1_048_577]), now);
-    assert_eq!(too_long, Err(PutError::TooLong { bytes: 1_048_577 }));
+    let too_long = store.put(&record(3, 3, 0, &vec![1; 16_777_217]), now);
+    assert_eq!(too_long, Err(PutError::TooLong { bytes: 16_777_217 }));
 }
 
 /// Regression: the cap and the bytes that the old record gives back were added up beyond 64 bits.

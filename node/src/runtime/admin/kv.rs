@@ -13,7 +13,7 @@ use axum::routing::{self, MethodRouter};
 use http_body_util::BodyExt as _;
 use proto::id::Id;
 use proto::key::Key;
-use proto::limits::LONG_VALUE_BYTES_MAX;
+use proto::limits::VALUE_BYTES_MAX;
 use proto::message::{Action, Answer, Change, Condition, Edit, Expiry, Request, Stored};
 use proto::version::Version;
 use serde::Deserialize;
@@ -173,11 +173,12 @@ async fn receive(mut body: Body, value_max: u32) -> Result<Vec<u8>, Refusal> {
         );
         Refusal(StatusCode::REQUEST_TIMEOUT, why)
     };
-    if body.size_hint().lower() > LONG_VALUE_BYTES_MAX as u64 {
+    let bytes_max = VALUE_BYTES_MAX.max(value_max as usize);
+    if body.size_hint().lower() > bytes_max as u64 {
         return Err(too_long());
     }
     let (start, mut value) = (Instant::now(), Vec::new());
-    while value.len() <= LONG_VALUE_BYTES_MAX {
+    while value.len() <= bytes_max {
         let earned = time_earned(value.len()).min(start.elapsed());
         let frame = timeout_at(start + ADMIN_PEER_DEADLINE + earned, body.frame()).await;
         let Some(frame) = frame.map_err(too_slow)? else {

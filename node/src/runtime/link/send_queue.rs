@@ -152,6 +152,24 @@ mod tests {
     }
 
     #[test]
+    fn a_ping_overtakes_the_rest_of_a_long_frame() {
+        let (mut long, mut ping) = (Vec::new(), Vec::new());
+        let value = vec![7; 8 << 20];
+        let put = Request::put(Key::from_name("key"), 1, &value[..]);
+        codec::encode(&mut long, RequestId(1), &Message::Request(put));
+        codec::encode(&mut ping, RequestId(2), &Message::Ping);
+        let mut queue = SendQueue::default();
+        queue.push(long.clone());
+        let first = queue.pop();
+        queue.push(ping.clone());
+        assert!(queue.pop() == Some(ping));
+        let chunks = first.into_iter().chain(std::iter::from_fn(|| queue.pop()));
+        let bodies = Vec::from_iter(chunks.map(|it| it[proto::frame::HEADER_BYTES..].to_vec()));
+        assert!(bodies.iter().all(|it| it.len() <= LINK_CHUNK_BYTES));
+        assert!(bodies.concat() == long && queue.bytes() == 0);
+    }
+
+    #[test]
     fn a_large_backlog_is_cut_between_frames() {
         let mut frames = Vec::new();
         let put = Request::put(Key::from_name("key"), 1, &[7; 60_000][..]);
