@@ -105,7 +105,7 @@ fn served(run: &Run, healed: &[usize]) -> Result<BTreeSet<(Key, bool)>, String> 
         let owns = |key: &Key| ring.is_some_and(|it| it.view().owner_of(&key.position()).is_some());
         let values = held.iter().filter(|(_, it)| it.value.is_some());
         let is_object = |key: &Key| run.workload.has(key) || run.pipelines.has(key);
-        let objects = values.filter(|(key, _)| is_object(key) && owns(key));
+        let objects = values.filter(|(key, _)| key.database() == 0 && is_object(key) && owns(key));
         found.extend(objects.map(|(key, _)| (*key, true)));
     }
     Ok(found)

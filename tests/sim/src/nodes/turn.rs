@@ -227,10 +227,11 @@ impl World {
         let is_dialled = peer == Side::Acceptor;
         let peer = self.names[self.net.link(link).node(peer)].clone();
         let zone = self.setup.zone_of(&peer);
-        // Some links have no batches, or no streams either, as those to earlier releases.
+        // Some links have no batches, or no streams either, as those to earlier releases. Every
+        // program that can be in a ring with ranks has streams.
         let (cores, batches) = match (self.dice.below(8), self.work.is_charged) {
-            (0, false) => (0, 0),
-            (1, false) => (self.setup.cores, 0),
+            (0, false) if !self.setup.doubt.needs_majority => (0, 0),
+            (0 | 1, false) => (self.setup.cores, 0),
             _ => (self.setup.cores, FEATURE_BATCHES),
         };
         if let Some(seat) = self.seat(to) {
