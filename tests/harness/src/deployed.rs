@@ -32,12 +32,14 @@ pub fn settings(
     Ok(plan.settings)
 }
 
-/// The same for the build under test, each as `key=value`.
+/// The same for the build under test, each as `key=value`. It leaves out `value_max`, for which the
+/// small segments of tests have no room.
 #[must_use]
 pub fn lines(hosts: usize) -> Vec<String> {
     let settings = settings(&binaries::chordite(), hosts, &workdir::create("init"));
     let settings = settings.expect("init plans a ring").into_iter();
     settings
+        .filter(|(key, _)| key != "value_max")
         .map(|(key, value)| format!("{key}={value}"))
         .collect()
 }

@@ -25,7 +25,7 @@ fn wrong_lines_are_named_with_file_and_line() {
         ("stabilize_interval = soon", &["stabilize_interval", "soon"]),
         ("stabilize_interval = -1s", &["stabilize_interval", "-1s"]),
         ("memory_max = 12XB", &["memory_max", "12XB"]),
-        ("value_max = 1025KiB", &["value_max", "1025KiB"]),
+        ("value_max = 16385KiB", &["value_max", "16385KiB"]),
         ("io_driver = magic", &["io_driver", "magic", "epoll"]),
         ("log_level = loud", &["log_level", "loud"]),
         ("ttl_min = never", &["ttl_min", "never"]),

@@ -15,7 +15,7 @@ use proto::key::Key;
 use proto::limits::VALUE_BYTES_MAX;
 use proto::message::{Answer, Message, Request};
 use proto::peer::NodeName;
-use proto::resp::{COMMAND_BYTES_MAX, WORDS_MAX};
+use proto::resp::{COMMAND_BYTES_MAX, LONG_WORDS_MAX, WORDS_MAX};
 
 use super::pipeline::{OK, Pipeline, bulk, dial};
 
@@ -163,16 +163,16 @@ fn a_command_over_a_limit_is_refused_and_its_connection_goes_on() {
     let node = start(1, &["value_max = 1000"]);
     let before = usage::resident_bytes(node.process.pid()).expect("it runs");
     let too_long = "-ERR the command is too long: a value has at most 1000 bytes (value_max), and \
-                    a whole command 2096128\r\n";
+                    a whole command 134216704, within the room in buffers_max\r\n";
     let (mut pipeline, value) = (Pipeline::default(), "SET a 12\r\n".repeat(5_000_000));
     pipeline.add(&["SET", "a", &value[..4_000_000]], too_long);
     pipeline.add(&["SET", "a", &value, "NX"], too_long);
-    // Only the short words at the end make this one too long.
+    // A command may be longer than any of its words may be.
     let mut words = vec!["DEL", &value[..COMMAND_BYTES_MAX - 100]];
     words.resize(1_000, "");
-    pipeline.add(&words, too_long);
-    let too_many = "-ERR a command has at most 32768 words: split it\r\n";
-    pipeline.add(&vec!["DEL"; WORDS_MAX + 1], too_many);
+    pipeline.add(&words, ":0\r\n");
+    let too_many = "-ERR a command has at most 1048576 words: split it\r\n";
+    pipeline.add(&vec!["DEL"; LONG_WORDS_MAX + 1], too_many);
     let refused = "-ERR a value has at most 1000 bytes (value_max), this one has 1001\r\n";
     pipeline.add(&["MSET", "a", "1", "b", &value[..1_001]], refused);
     pipeline.add(&["EXISTS", "a", "b"], ":0\r\n");

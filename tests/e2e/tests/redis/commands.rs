@@ -99,7 +99,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("SET s v EX 0", "ERR invalid expire time in 'set' command"),
     ("SET s v EX", "ERR syntax error"),
     ("SELECT 0", "OK"),
-    ("SELECT 16", "ERR DB index is out of range"),
+    ("SELECT 32", "ERR DB index is out of range"),
     ("GET", "ERR wrong number of arguments for 'get' command"),
     ("CLIENT SETNAME me", "OK"),
     ("CLIENT GETNAME", "'me'"),
@@ -204,7 +204,7 @@ fn the_document_lists_all_commands() {
     let rows = page.lines().filter(|line| line.starts_with("| "));
     let rows = rows
         .skip_while(|line| !line.starts_with("| for |"))
-        .take(13);
+        .take(16);
     let words = rows.flat_map(|line| line.split('`').skip(1).step_by(2));
     let mut listed: Vec<String> = words.map(str::to_lowercase).collect();
     listed.sort();

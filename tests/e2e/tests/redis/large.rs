@@ -6,6 +6,8 @@ use std::thread;
 use harness::deadline::{self, secs};
 use harness::http;
 use harness::ring::Ring;
+use proto::key::Key;
+use proto::message::{Answer, Message, Request};
 use redis::{Commands as _, cmd};
 
 use super::collections::{LIKE_INIT, metric};
@@ -20,6 +22,13 @@ fn a_ring_takes_values_of_16_mib_and_commands_as_large_as_a_pipeline() {
     for client in &mut clients {
         assert!(client.get::<_, Vec<u8>>("long").expect("a value") == value);
     }
+    // The harness's client announces the features of a released one.
+    let get = Message::Request(Request::get(Key::from_name("long")));
+    let answer = ring.native(0).ask(&get, |it| match it {
+        Message::Answer(Answer::Failed(failed)) => failed.reason.clone(),
+        _ => String::new(),
+    });
+    assert!(answer.contains("use a newer client"), "{answer}");
     value.push(0);
     let refusal = clients[0]
         .set::<_, _, ()>("long", &value)

@@ -126,7 +126,7 @@ fn info_has_every_number_that_redis_cli_stat_reads() {
     assert_eq!(run(&mut client, "SET a 1"), "OK");
     assert_eq!(
         run(&mut client, "CONFIG GET databases"),
-        "['databases' '16']"
+        "['databases' '32']"
     );
     let info: String = redis::cmd("INFO").query(&mut client).expect("a text");
     for field in [

@@ -92,7 +92,7 @@ impl Hosts {
             manifest["format"] = 2.into();
             // Without a level, the node would refuse this manifest over a log of format 3.
             manifest["level"] = "compatible".into();
-            for field in ["founder", "virtual_nodes"] {
+            for field in ["founder", "virtual_nodes", "delta_level"] {
                 manifest.as_object_mut().expect("an object").remove(field);
             }
             fs::write(path, manifest.to_string()).expect("the folder is ours");

@@ -171,8 +171,10 @@ fn lose_a_manifest(settings: &[&str], key_flag: &str, misfit: &str) {
     expect(dir, rebuild, 3, "uses it");
     ring.stop(1);
     let read = || Manifest::read(&dir.join("data")).expect("valid");
+    // The log has no record of format 5, so the node learns that format from its peers.
     let lost = read().map(|it| Manifest {
         founder: false,
+        format: 3 + u32::from(settings.contains(&"minority=refuse")),
         ..it
     });
     expect(dir, rebuild, 2, "--force");
@@ -209,7 +211,7 @@ fn lose_a_manifest(settings: &[&str], key_flag: &str, misfit: &str) {
     for node in &ring.nodes {
         assert_eq!(
             http::send(node.admin, "GET /status", "\r\n").json()["format"],
-            3 + u8::from(settings.contains(&"minority=refuse"))
+            5
         );
         assert_eq!(run(&mut connect(node.resp), "HGET user name"), "'Ada'");
     }
