@@ -109,11 +109,7 @@ fn lines(
 ) -> impl Iterator<Item = (u64, io::Result<Vec<u8>>)> {
     let lines = std::iter::from_fn(|| {
         let mut line = Vec::new();
-        match file
-            .by_ref()
-            .take(LINE_BYTES_MAX)
-            .read_until(b'\n', &mut line)
-        {
+        match read_line(file, &mut line) {
             Ok(0) => None,
             Ok(bytes) if bytes as u64 == LINE_BYTES_MAX => Some(Err(io::Error::other(format!(
                 "a line is longer than the limit of {} MiB",
@@ -173,5 +169,22 @@ fn request(line: &[u8]) -> Result<Option<(String, Vec<u8>)>, String> {
     Ok(Some((path, decode(line.value)?)))
 }
 
-/// JSON takes up to six bytes for one, and encryption doubles them.
-const LINE_BYTES_MAX: u64 = 8 * LONG_VALUE_BYTES_MAX as u64;
+/// Reads at most [`LINE_BYTES_MAX`] bytes. A long line gets its memory at once, since doubling would take too much.
+fn read_line(file: &mut BufReader<File>, line: &mut Vec<u8>) -> io::Result<usize> {
+    let bytes = file
+        .by_ref()
+        .take(SHORT_LINE_BYTES)
+        .read_until(b'\n', line)? as u64;
+    if bytes == SHORT_LINE_BYTES && !line.ends_with(b"\n") {
+        line.reserve_exact((LINE_BYTES_MAX - bytes) as usize);
+        file.by_ref()
+            .take(LINE_BYTES_MAX - bytes)
+            .read_until(b'\n', line)?;
+    }
+    Ok(line.len())
+}
+
+const SHORT_LINE_BYTES: u64 = 1 << 20;
+
+/// A long value takes up to two bytes for one, and encryption doubles them.
+const LINE_BYTES_MAX: u64 = 5 * LONG_VALUE_BYTES_MAX as u64;

@@ -9,6 +9,7 @@ use std::io::{self, BufWriter, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
+use proto::limits::VALUE_BYTES_MAX;
 use proto::message::copies::Copied;
 use ring::aead::{Aad, Nonce};
 use serde::{Deserialize, Serialize};
@@ -47,6 +48,12 @@ pub enum Bytes {
 impl Bytes {
     fn of(bytes: Vec<u8>) -> Self {
         match String::from_utf8(bytes) {
+            // JSON takes six bytes for a control character, which would exceed the limit of a line.
+            Ok(text) if text.len() > VALUE_BYTES_MAX && text.contains(char::is_control) => {
+                Self::Other {
+                    hex: hex::encode(text),
+                }
+            }
             Ok(text) => Self::Text(text),
             Err(error) => Self::Other {
                 hex: hex::encode(error.as_bytes()),
