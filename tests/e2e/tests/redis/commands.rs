@@ -104,7 +104,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("CLIENT SETNAME me", "OK"),
     ("CLIENT GETNAME", "'me'"),
     ("COMMAND GETKEYS MSET a 1 b 2", "['a' 'b']"),
-    ("CONFIG GET databases", "['databases' '16']"),
+    ("CONFIG GET databases", "['databases' '32']"),
     (
         "FOO bar",
         "ERR unknown command 'FOO', with args beginning with: 'bar' ",

@@ -95,7 +95,7 @@ fn a_slot_of_500_mb_fails_over_and_catches_up_under_writes() {
             let has_all = || metric(ring.nodes[lost].admin, "chordite_store_records") == 250;
             let caught_up = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
                 deadline::until("the host has caught up", secs(240), || {
-                    (has_all() && ring.nodes.iter().all(|it| is_level(it.admin))).then_some(())
+                    (ring.nodes.iter().all(|it| is_level(it.admin)) && has_all()).then_some(())
                 });
             }));
             is_over.store(true, Ordering::Relaxed);

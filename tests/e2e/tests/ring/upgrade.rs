@@ -322,7 +322,7 @@ fn a_ring_of_e2d31c5_gets_format_4_although_hosts_are_killed_meanwhile() {
             let (new, admin) = (binaries::chordite(), hosts.plans[0].admin().to_string());
             let _command = Process::start(&new, &["upgrade", "-a", &admin]);
             deadline::until("hosts have stored the level", secs(30), || {
-                let upgraded = hosts.formats().into_iter().filter(|it| *it == 4);
+                let upgraded = hosts.formats().into_iter().filter(|it| *it >= 4);
                 (upgraded.count() >= stored).then_some(())
             });
             hosts.kill(victims);

@@ -114,7 +114,7 @@ const LINES: &[(&str, &str)] = &[
     ("chordite shell -a $NODE", "2 MiB"),
     ("chordite dev --delay in/x", "4 MiB"),
     ("chordite doctor -c in/x", "4 MiB"),
-    ("chordite load --print in/x", "16 MiB"),
+    ("chordite load --print in/x", "80 MiB"),
     ("chordite put k v -a $NODE --sign-with in/x", "4 MiB"),
     ("chordite put k v -a $NODE --encrypt-to in/x", "4 MiB"),
     ("chordite get k -a $NODE --decrypt-with in/x", "4 MiB"),

@@ -233,6 +233,11 @@ def normal(words, reply, queued=()):
     if name in ("HSCAN", "SSCAN", "ZSCAN"):
         is_single = {"NOVALUES", "NOSCORES"} & set(words) or name == "SSCAN"
         like = "HKEYS" if is_single else "HGETALL"
+        if name == "ZSCAN" and not is_single:
+            # Valkey prints the scores of a large set with 17 digits here.
+            members, scores = value[1].value[::2], value[1].value[1::2]
+            numbers = [float(it.value) for it in scores]
+            return kind, value[0], sorted(zip(members, numbers))
         return kind, value[0], normal([like], value[1])
     if name == "HGETALL":
         return kind, sorted(itertools.zip_longest(value[::2], value[1::2]))
