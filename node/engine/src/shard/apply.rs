@@ -86,7 +86,15 @@ impl Shard {
         let place = self.store.place(probe, &record.key);
         let probe = self.store.probe_of(&place);
         // Most writes renew a value, and need none of the other decisions.
-        let applied = if self.has_log()
+        let applied = if !self.has_log()
+            && self
+                .store
+                .renew_at(&place, record, Origin::new(slot, 0), now)
+        {
+            self.stamp = self.stamp.max(record.version.stamp);
+            self.committed = self.committed.next();
+            Ok(Applied::Now)
+        } else if self.has_log()
             && let Some(promise) = self.store.renewal(&place, record, now)
             && !self.in_flight.contains(probe.hash(), &record.key)
             && !self.in_flight.has_marks()
@@ -375,6 +383,15 @@ impl Shard {
             newest: Newest::of(record),
             promise,
         });
+        if record.has_label() || record.key.is_hashed() {
+            self.keep_details(record);
+        }
+        Ok(Applied::At(lsn))
+    }
+
+    /// Keeps the parts of an appended record that later requests need before it is committed.
+    #[inline(never)]
+    fn keep_details(&mut self, record: &Record<'_>) {
         if record.is_delta() {
             self.in_flight.keep_delta(record);
         }
@@ -382,7 +399,6 @@ impl Shard {
             self.in_flight
                 .keep_name(record.name.unwrap_or_default(), record.expiry_ms);
         }
-        Ok(Applied::At(lsn))
     }
 
     /// Removes all records of a slot, because other hosts have them. While a write of the slot is
@@ -476,7 +492,7 @@ impl Shard {
                         let moves = self.store.moves();
                         self.store
                             .put_promised(write.probe, record, promise, origin, now);
-                        if record.is_delta() && self.store.moves() != moves {
+                        if self.store.moves() != moves && record.is_delta() {
                             log.revisit(record.key);
                         }
                     }

@@ -23,12 +23,18 @@ pub(crate) struct Pending<'a> {
 
 impl<'a> Pending<'a> {
     /// The last write of a key that waits for the disk, which may be a flush. A read has to wait for it.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn last_write(self, probe: Probe, key: &Key) -> Option<Last> {
         let last = self.shard.in_flight.last(probe.hash(), key);
-        if !self.shard.in_flight.has_marks() {
-            return last;
+        match self.shard.in_flight.has_marks() {
+            true => self.or_flush(last, key),
+            false => last,
         }
+    }
+
+    /// The flush in flight that deletes a key, or else its `last` write.
+    #[cold]
+    fn or_flush(self, last: Option<Last>, key: &Key) -> Option<Last> {
         let held = || self.shard.store.record(key).map(|it| it.version);
         let stamp = last.map_or_else(held, |it| it.record().map(|it| it.version));
         let mark = mark_above(

@@ -148,6 +148,18 @@ impl Store {
         renew_record(slot, record, origin.segment as u16, now.wall_ms)
     }
 
+    /// Like [`Store::renew`], for the record at a place.
+    #[inline(always)]
+    pub(crate) fn renew_at(
+        &mut self,
+        place: &Place,
+        record: &Record<'_>,
+        origin: Origin,
+        now: Now,
+    ) -> bool {
+        self.renew(place.handle, record, origin, now)
+    }
+
     /// Like [`Store::renew`], in a store that keeps digests.
     #[inline(never)]
     fn renew_digested(
