@@ -4,6 +4,7 @@ mod api_floods;
 mod api_rows;
 mod api_time;
 mod bad_inputs;
+mod client_crate;
 mod every_front;
 mod http_api;
 mod http_semantics;

@@ -52,15 +52,23 @@ fn the_sources_follow_the_house_style() {
 #[test]
 fn crates_depend_on_each_other_only_as_the_design_allows() {
     // The criterion benches measure pieces of both, hence the development dependencies.
-    let arrows: [(&str, &[&str], &[&str]); 12] = [
+    let arrows: [(&str, &[&str], &[&str]); 13] = [
         ("node/input", &[], &[]),
         ("node/revision", &[], &[]),
         ("proto", &[], &[]),
+        ("node/client", &["proto"], &[]),
         ("node/http", &["input", "proto"], &[]),
         ("node/engine", &["proto"], &[]),
         (
             "node",
-            &["engine", "http_client", "input", "proto", "revision"],
+            &[
+                "chordite-client",
+                "engine",
+                "http_client",
+                "input",
+                "proto",
+                "revision",
+            ],
             &[],
         ),
         ("loadgen", &["http_client", "input", "proto"], &[]),
@@ -78,7 +86,11 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
             ],
             &[],
         ),
-        ("tests/e2e", &[], &["harness", "node", "proto", "sim"]),
+        (
+            "tests/e2e",
+            &[],
+            &["chordite-client", "harness", "node", "proto", "sim"],
+        ),
     ];
     for (package, normal, development) in arrows {
         let manifest = read(&format!("{package}/Cargo.toml"));
@@ -425,6 +437,7 @@ fn internal(manifest: &str, section: &str) -> Vec<&'static str> {
     [
         "bench",
         "checker",
+        "chordite-client",
         "engine",
         "harness",
         "http_client",

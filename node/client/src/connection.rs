@@ -1,0 +1,155 @@
+//! A connection to one node, without timeouts or retries. Most programs use [`crate::Client`] instead.
+
+use std::io;
+use std::sync::Arc;
+
+use proto::codec;
+use proto::link::{Link, LinkConfig, LinkError};
+use proto::message::level::FEATURE_FORMAT_3;
+use proto::message::{Answer, Failed, FailureCode, Hello, Message, RequestIds};
+use proto::peer::NodeName;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+
+/// An authenticated connection that carries one request at a time.
+#[derive(Debug)]
+pub struct Connection {
+    stream: TcpStream,
+    link: Link,
+    node: NodeName,
+    requests: RequestIds,
+}
+
+/// The connection is of no further use. A request that was sent on it may have been applied.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConnectionError {
+    /// The node cannot be reached.
+    #[error("cannot connect to {0}: {1}")]
+    Connect(NodeName, io::Error),
+    /// The connection broke.
+    #[error("connection to {0}: {1}")]
+    Io(NodeName, io::Error),
+    /// The node has ended the connection.
+    #[error("{0} closed the connection")]
+    Closed(NodeName),
+    /// One side has refused the other's certificate or frames.
+    #[error(transparent)]
+    Link(#[from] LinkError),
+    /// The node has sent something that is no answer.
+    #[error("unexpected answer from {0}: {1}")]
+    Protocol(NodeName, String),
+}
+
+impl Connection {
+    /// Connects to the node with this name, and completes the handshake.
+    pub async fn open(links: &Arc<LinkConfig>, node: &NodeName) -> Result<Self, ConnectionError> {
+        let link = Link::dial(links, Some(node))?;
+        let stream = TcpStream::connect(node.as_str()).await;
+        let stream = stream.map_err(|error| ConnectionError::Connect(node.clone(), error))?;
+        // Every request is a single write already; Nagle's algorithm would only delay it.
+        let _ = stream.set_nodelay(true);
+        let (node, requests) = (node.clone(), RequestIds::new(0, 0, 0));
+        let mut connection = Self {
+            stream,
+            link,
+            node,
+            requests,
+        };
+        while !connection.link.is_ready() {
+            connection.turn().await?;
+        }
+        Ok(connection)
+    }
+
+    /// The node's first message, with the name and the limits of its ring.
+    #[must_use]
+    pub fn hello(&self) -> &Hello {
+        self.link.peer_hello().expect("the handshake is complete")
+    }
+
+    /// Sends a `Request` or a `Lookup`, and waits for its answer. If you drop the future, drop the
+    /// connection too.
+    pub async fn ask(
+        &mut self,
+        mut message: Message<'_>,
+    ) -> Result<Answer<Vec<u8>>, ConnectionError> {
+        let params = self.hello().params.clone();
+        // A frame above the ring's limit would end the connection, and leave the outcome unknown.
+        if let Message::Request(request) = &message
+            && request.value_bytes() > params.value_max as usize
+        {
+            let (most, bytes) = (params.value_max, request.value_bytes());
+            let reason =
+                format!("a value has at most {most} bytes (value_max), this one has {bytes}");
+            return Ok(Answer::Failed(Failed {
+                code: FailureCode::Invalid,
+                reason,
+            }));
+        }
+        if self.hello().features & FEATURE_FORMAT_3 == 0 {
+            message.remove_names();
+        }
+        let request = self.requests.issue();
+        codec::encode(self.link.outbox(), request, &message);
+        loop {
+            while let Some(frame) = self.link.poll_frame() {
+                if frame.header.request == request {
+                    let why = match codec::decode(&params, frame.header.kind, frame.body) {
+                        Ok(Message::Answer(answer)) => return Ok(answer.into_owned()),
+                        Ok(_) => format!("a message of the kind {}", frame.header.kind),
+                        Err(error) => error.to_string(),
+                    };
+                    return Err(ConnectionError::Protocol(self.node.clone(), why));
+                }
+            }
+            self.turn().await?;
+        }
+    }
+
+    /// Whether an idle connection is still open. A write on a closed one would end as unknown.
+    pub(crate) fn is_open(&self) -> bool {
+        let read = self.stream.try_read(&mut [0]);
+        read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
+
+    /// Sends pending data, then waits for the next bytes from the node.
+    async fn turn(&mut self) -> Result<(), ConnectionError> {
+        if self.link.peer_has_closed() {
+            return Err(ConnectionError::Closed(self.node.clone()));
+        }
+        self.flush().await?;
+        let mut received = Vec::with_capacity(READ_BYTES);
+        let taken = match self.stream.read_buf(&mut received).await {
+            Ok(0) => {
+                self.link.receive_end()?;
+                return Err(ConnectionError::Closed(self.node.clone()));
+            }
+            Ok(_) => self.link.receive(&received),
+            Err(error) => return Err(ConnectionError::Io(self.node.clone(), error)),
+        };
+        // After an error this tells the node the reason, so that its operator sees it too.
+        let flushed = self.flush().await;
+        taken?;
+        flushed
+    }
+
+    async fn flush(&mut self) -> Result<(), ConnectionError> {
+        let mut out = Vec::new();
+        self.link.transmit(&mut out);
+        let written = self.stream.write_all(&out).await;
+        written.map_err(|error| ConnectionError::Io(self.node.clone(), error))
+    }
+}
+
+/// Closes the link properly, so that the node does not log a broken connection.
+impl Drop for Connection {
+    fn drop(&mut self) {
+        let mut out = Vec::new();
+        self.link.close();
+        self.link.transmit(&mut out);
+        let _ = self.stream.try_write(&out);
+    }
+}
+
+const READ_BYTES: usize = 16 * 1024;

@@ -1,0 +1,18 @@
+//! The client of the native API.
+//!
+#![doc = include_str!("../README.md")]
+#![warn(missing_docs)]
+
+mod client;
+pub mod connection;
+mod error;
+mod identity;
+mod routes;
+
+pub use proto::message::{FailureCode, LookupAnswer};
+pub use proto::peer::NodeName;
+pub use proto::version::Version;
+
+pub use self::client::{Client, Found};
+pub use self::error::{Error, SetupError};
+pub use self::identity::Identity;

@@ -1,0 +1,77 @@
+//! A client's knowledge of the ring: the nodes, the arcs that they own, and idle connections.
+
+use std::collections::BTreeMap;
+
+use proto::id::Id;
+use proto::message::LookupAnswer;
+use proto::peer::NodeName;
+
+use crate::connection::Connection;
+
+#[derive(Debug)]
+pub(crate) struct Routes {
+    /// Never empty. A node that fails moves to the end.
+    nodes: Vec<NodeName>,
+    /// For the last position of each arc, the position before its first one, and its owner.
+    arcs: BTreeMap<Id, (Id, NodeName)>,
+    idle: BTreeMap<NodeName, Vec<Connection>>,
+}
+
+impl Routes {
+    pub(crate) fn new(nodes: Vec<NodeName>) -> Option<Self> {
+        (!nodes.is_empty()).then(|| Self {
+            nodes,
+            arcs: BTreeMap::new(),
+            idle: BTreeMap::new(),
+        })
+    }
+
+    /// The node for requests whose owner is not known. Every node forwards them.
+    pub(crate) fn gateway(&self) -> NodeName {
+        self.nodes[0].clone()
+    }
+
+    pub(crate) fn owner(&self, position: &Id) -> Option<NodeName> {
+        let next = self.arcs.range(position..).next();
+        let (last, (after, owner)) = next.or(self.arcs.first_key_value())?;
+        (position == last || position.is_between(after, last)).then(|| owner.clone())
+    }
+
+    pub(crate) fn learn(&mut self, found: &LookupAnswer) {
+        let (last, owner) = (found.owner.id(), found.owner.name());
+        let after = found
+            .predecessor
+            .as_ref()
+            .map_or(last, proto::peer::Peer::id);
+        self.arcs.insert(last, (after, owner.clone()));
+        if !self.nodes.contains(owner) {
+            self.nodes.push(owner.clone());
+        }
+    }
+
+    /// A node has forwarded a request, so its arcs have changed.
+    pub(crate) fn forget_arcs(&mut self, node: &NodeName) {
+        self.arcs.retain(|_, (_, owner)| owner != node);
+    }
+
+    pub(crate) fn avoid(&mut self, node: &NodeName) {
+        self.forget_arcs(node);
+        self.idle.remove(node);
+        self.nodes.sort_by_key(|it| it == node);
+    }
+
+    pub(crate) fn take_idle(&mut self, node: &NodeName) -> Option<Connection> {
+        let idle = self.idle.get_mut(node)?;
+        std::iter::from_fn(|| idle.pop()).find(Connection::is_open)
+    }
+
+    pub(crate) fn keep_idle(&mut self, node: &NodeName, connection: Connection) {
+        let idle = self.idle.entry(node.clone()).or_default();
+        if idle.len() < IDLE_MAX {
+            idle.push(connection);
+        }
+    }
+}
+
+/// The most idle connections to one node.
+const IDLE_MAX: usize = 64;

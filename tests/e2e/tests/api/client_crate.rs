@@ -1,0 +1,91 @@
+//! The crate `chordite-client` and its examples, on a real ring.
+
+use std::time::Duration;
+
+use chordite_client::{Client, Error, FailureCode, Identity};
+use harness::binaries;
+use harness::deadline::{self, secs};
+use harness::process::Process;
+use harness::ring::Ring;
+use proto::key::Key;
+
+#[tokio::test]
+async fn a_client_and_its_examples_go_on_when_the_owner_is_killed() {
+    let ring = Ring::with(3, &["minority=refuse"]);
+    ring.wait_whole(&ring.all());
+    let owner = ring.owner(&ring.all(), Key::from_name("counter").as_bytes());
+    let (folder, seed) = (ring.dir.join("client"), ring.nodes[owner].p2p.as_str());
+    let other = ring.nodes[(owner + 1) % 3].p2p.as_str();
+    let client = Client::new(Identity::from_folder(&folder).unwrap(), [seed, other]).unwrap();
+
+    let name = "a name of more than thirty-two bytes";
+    let first = client.put(name, "1", Some(secs(600))).await.unwrap();
+    let found = client.get(name).await.unwrap().unwrap();
+    assert!(found.value == b"1" && found.version == first && found.expires.is_some());
+    assert_eq!(
+        client.compare_and_set(name, None, "2", None).await,
+        Ok(None)
+    );
+    let swap = || client.compare_and_set(name, Some(first), "2", None);
+    assert!(swap().await.unwrap() > Some(first));
+    assert_eq!(swap().await, Ok(None));
+    assert_eq!(client.delete(name).await, Ok(true));
+    assert_eq!(client.delete(name).await, Ok(false));
+    let too_long = client.put(name, vec![0; 2 << 20], None).await;
+    let code = Some(FailureCode::Invalid);
+    assert!(matches!(too_long, Err(Error::Failed { code: it, .. }) if it == code));
+    let found = client.lookup("counter").await.unwrap();
+    assert_eq!(found.owner.name().as_str(), seed);
+
+    let programs = binaries::chordite().with_file_name("");
+    let mut build = binaries::build_into(&programs);
+    assert!(
+        build
+            .args(["--quiet", "--workspace", "--examples"])
+            .status()
+            .unwrap()
+            .success()
+    );
+    let folder = folder.to_str().unwrap();
+    let tour = Process::finish(&programs.join("examples/tour"), &[folder, seed], secs(30));
+    assert!(
+        tour.code == Some(0) && tour.stdout.contains("read apple"),
+        "{tour:?}"
+    );
+    let counter = Process::start(
+        &programs.join("examples/counter"),
+        &[folder, "300", seed, other],
+    );
+    deadline::until("it counts", secs(30), || {
+        (!counter.stdout().is_empty()).then_some(())
+    });
+    ring.kill(owner);
+    let counted = counter.wait(secs(60));
+    assert!(
+        counted.stdout.ends_with("the counter is 300\n"),
+        "{counted:?}"
+    );
+    // Only a future that is `Send` can be spawned.
+    let reader = client.clone();
+    let found = tokio::spawn(async move { reader.get("counter").await }).await;
+    assert_eq!(found.unwrap().unwrap().unwrap().value, b"300");
+}
+
+#[tokio::test]
+async fn a_write_is_unknown_only_if_it_was_sent() {
+    let ring = Ring::start(1);
+    let identity = Identity::from_folder(ring.dir.join("client")).unwrap();
+    let client = Client::new(identity, [ring.nodes[0].p2p.as_str()]).unwrap();
+    client.put("key", "1", None).await.unwrap();
+    let client = client.with_timeout(Duration::from_millis(200));
+    ring.pause(0);
+    let sent = client.put("key", "2", None).await;
+    assert!(matches!(sent, Err(Error::Unknown { .. })), "{sent:?}");
+    // The paused node completes no new handshake.
+    let unsent = client.put("key", "3", None).await;
+    assert!(
+        matches!(unsent, Err(Error::Failed { code: None, .. })),
+        "{unsent:?}"
+    );
+    assert!(matches!(client.get("key").await, Err(Error::Failed { .. })));
+}
