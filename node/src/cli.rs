@@ -11,6 +11,7 @@ mod backup;
 mod bundle;
 mod ca;
 mod client;
+mod collection;
 mod dev;
 mod doctor;
 mod duration;
@@ -18,6 +19,7 @@ mod endpoint;
 mod failure;
 mod forget;
 mod found;
+mod help;
 mod http;
 mod init;
 mod install;
@@ -48,20 +50,21 @@ mod wal;
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use node::exit::Exit;
 
 use failure::Failure;
 
 pub(crate) fn run() -> ExitCode {
-    let cli = Cli::parse();
+    let matches = help::grouped(Cli::command()).get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     match cli.command.run() {
         Ok(exit) => exit.into(),
         Err(failure) => failure.report(),
     }
 }
 
-/// Chordite, a distributed hash table: a node of a ring, and the tools around it.
+/// Chordite, a replicated key-value store: a node of a ring, and the tools around it.
 #[derive(Parser, Debug)]
 #[command(name = "chordite", version, long_version = VERSION.as_str(), max_term_width = 100, after_help = EXIT_CODES)]
 struct Cli {

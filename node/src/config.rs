@@ -180,7 +180,7 @@ impl Config {
     }
 
     /// Whether the node takes another port if the address `key` is in use. This holds for the ports
-    /// of Redis, unless the operator has asked for them.
+    /// of Redis and of the admin server, unless the operator has asked for them.
     #[must_use]
     pub fn may_move(&self, key: &str) -> bool {
         relations::may_move(key, &self.settings)

@@ -9,6 +9,7 @@ use std::{fs::File, io::IsTerminal as _};
 
 use clap::Args;
 use node::config::whole_seconds;
+use node::engine::redis::packed::Type;
 use node::exit::Exit;
 use node::signed;
 use proto::id::Id;
@@ -19,12 +20,12 @@ use super::failure::Failure;
 use super::key::KeyArgs;
 use super::private::{self, DecryptArgs, EncryptArgs};
 use super::signing::{SignArgs, VerifyArgs};
-use super::{duration, print};
+use super::{collection, duration, print};
 
 /// Read a value and print it. Exit 1 when it is absent
 ///
 /// A pipe or a file gets the value unchanged. A terminal gets it in quotes and with escapes, unless
-/// it is plain text.
+/// it is plain text. A hash, a set or a sorted set gets one line for each member.
 #[derive(Args, Debug)]
 pub(crate) struct Get {
     #[command(flatten)]
@@ -116,20 +117,23 @@ impl Get {
             }
             got.value = identities.decrypt(&got.value)?;
         }
+        let is_string = got.of == Type::String;
         if self.json {
             print::text(&print::json(&serde_json::json!({
                 "schema": print::SCHEMA,
                 "found": true,
-                "value": str::from_utf8(&got.value).ok(),
-                "value_hex": hex::encode(&got.value),
+                "type": got.of.name(),
+                "value": str::from_utf8(&got.value).ok().filter(|_| is_string),
+                "value_hex": is_string.then(|| hex::encode(&got.value)),
+                "members": (!is_string).then(|| collection::json(got.of, &got.value)),
                 "version": got.version,
                 "expires": got.expires,
                 "sequence": sequence,
             }))?)?;
             return Ok(Exit::Ok);
         }
-        print::bytes(&print::value(&got.value))?;
-        if io::stdout().is_terminal() {
+        print::bytes(&got.shown())?;
+        if is_string && io::stdout().is_terminal() {
             print::text("\n")?;
         }
         eprintln!("{}{}", got.about(), mention("sequence", sequence));

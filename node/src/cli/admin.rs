@@ -68,7 +68,7 @@ impl AdminArgs {
         body: &[u8],
     ) -> Result<Result<(SocketAddr, Response), HttpError>, Failure> {
         let password = Bearer::from_environment().map_err(|it| Failure::usage(it.to_string()))?;
-        let (name, tls) = (&self.address.url.name, self.address.tls()?);
+        let (name, tls) = (&self.address.name(), self.address.tls()?);
         let ask = |address| {
             let client = Client::new(address, self.timeout).with_password(password.clone());
             let send = |client: &Client| http::ask(client, method, path, body);

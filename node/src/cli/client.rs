@@ -6,10 +6,12 @@ mod kv;
 mod native;
 mod socket;
 
+use std::borrow::Cow;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use node::engine::redis::packed::Type;
 use node::exit::Exit;
 use node::runtime::stored_line;
 use proto::key::Key;
@@ -18,11 +20,11 @@ use proto::peer::NodeName;
 use proto::version::Version;
 
 use super::admin::AdminArgs;
-use super::duration;
 use super::endpoint::{Endpoint, TlsArgs, Url};
 use super::failure::Failure;
 use super::key::Keys;
-use super::print::count;
+use super::print::{self, count};
+use super::{collection, duration};
 use dht::DhtClient;
 use kv::KvClient;
 pub(crate) use native::NativeClient;
@@ -33,7 +35,7 @@ pub(crate) struct ClientArgs {
     /// The node's admin or DHT API address, `https://HOST[:PORT]` for its TLS port, or with
     /// --identity its name; on the node's own host, any of its addresses [default: 127.0.0.1:7601,
     /// with --identity 127.0.0.1:7501]
-    #[arg(short = 'a', long = "node", visible_alias = "address", value_name = "HOST:PORT",
+    #[arg(short = 'a', long = "node", visible_alias = "address", value_name = "HOST[:PORT]",
           value_parser = Url::parse)]
     address: Option<Url>,
     #[command(flatten)]
@@ -62,7 +64,7 @@ pub(crate) struct NewValue<'a> {
     pub(crate) key: &'a Keys,
     /// Lifetime in seconds; 0 keeps the value until it is deleted.
     pub(crate) ttl_s: u32,
-    /// 1 to 1,048,576 bytes.
+    /// At most `value_max` bytes.
     pub(crate) value: &'a [u8],
     /// The hash that the answer has to carry, if the protocol has one.
     pub(crate) sha256: Option<&'a str>,
@@ -71,7 +73,9 @@ pub(crate) struct NewValue<'a> {
 /// A value that was read.
 #[derive(Debug)]
 pub(crate) struct Got {
+    /// A collection is in its packed form.
     pub(crate) value: Vec<u8>,
+    pub(crate) of: Type,
     pub(crate) version: String,
     /// The time of its expiry, or `never`.
     pub(crate) expires: String,
@@ -123,7 +127,7 @@ impl ClientArgs {
         };
         let name = match &self.address {
             Some(url) if url.is_https => admin.name()?,
-            Some(url) => url.name.clone(),
+            Some(url) => url.or_port(known(DEFAULT_PEER).port()),
             None => known(DEFAULT_PEER),
         };
         let mut node = admin;
@@ -165,7 +169,7 @@ impl Client {
         let ring = match self {
             Self::Kv(kv) => kv.ring(),
             Self::Dht(_) => None,
-            Self::Native(native) => native.ring(),
+            Self::Native(native) => Some(native.ring()),
         };
         ring.ok_or_else(|| {
             Failure::usage("this address does not tell the name of its ring: give --ring")
@@ -235,11 +239,23 @@ impl Client {
 }
 
 impl Got {
+    /// The value for standard output.
+    pub(crate) fn shown(&self) -> Cow<'_, [u8]> {
+        match self.of {
+            Type::String => print::value(&self.value),
+            of => collection::lines(of, &self.value).into_bytes().into(),
+        }
+    }
+
     /// Version, expiry and route of the value, on one line.
     pub(crate) fn about(&self) -> String {
         let (version, expires) = (&self.version, &self.expires);
         let route = self.route.iter().map(|route| format!(", {route}"));
-        format!("version {version}, expires {expires}") + &route.collect::<String>()
+        let of = match self.of {
+            Type::String => String::new(),
+            of => format!("{}, ", of.name()),
+        };
+        format!("{of}version {version}, expires {expires}") + &route.collect::<String>()
     }
 }
 

@@ -17,17 +17,19 @@ pub(crate) struct Endpoint {
     /// The node's admin address, or `https://HOST[:PORT]` for its TLS port; on the node's own host,
     /// any of its addresses
     #[arg(id = "address", short = 'a', long = "node", visible_alias = "admin",
-          value_name = "HOST:PORT", default_value = DEFAULT, value_parser = Url::parse)]
+          value_name = "HOST[:PORT]", default_value = DEFAULT, value_parser = Url::parse)]
     pub(crate) url: Url,
     #[command(flatten)]
     pub(crate) tls: TlsArgs,
 }
 
-/// `HOST:PORT`, with or without a scheme.
+/// `HOST[:PORT]`, with or without a scheme.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Url {
     pub(crate) name: NodeName,
     pub(crate) is_https: bool,
+    /// Without one, `name` has the usual port of the scheme.
+    has_port: bool,
 }
 
 #[derive(Args, Clone, Debug, Default)]
@@ -51,6 +53,13 @@ impl Endpoint {
         self.url.is_https || self.tls.tls_ca.is_some() || self.tls.tls_identity.is_some()
     }
 
+    pub(crate) fn name(&self) -> NodeName {
+        match self.has_tls() {
+            true => self.url.or_port(TLS_PORT),
+            false => self.url.name.clone(),
+        }
+    }
+
     pub(crate) fn tls(&self) -> Result<Option<Tls>, Failure> {
         let load = || self.tls.loaded.get_or_init(|| self.tls.load()).clone();
         self.has_tls().then(load).transpose()
@@ -60,21 +69,25 @@ impl Endpoint {
 impl From<NodeName> for Endpoint {
     fn from(name: NodeName) -> Self {
         let (is_https, tls) = (false, TlsArgs::default());
-        let url = Url { name, is_https };
+        let url = Url {
+            name,
+            is_https,
+            has_port: true,
+        };
         Self { url, tls }
     }
 }
 
 impl PartialEq for Endpoint {
     fn eq(&self, other: &Self) -> bool {
-        self.url == other.url
+        (self.name(), self.url.is_https) == (other.name(), other.url.is_https)
     }
 }
 
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = if self.has_tls() { "https://" } else { "" };
-        write!(f, "{scheme}{}", self.url.name)
+        write!(f, "{scheme}{}", self.name())
     }
 }
 
@@ -86,13 +99,30 @@ impl Url {
         if !is_https && !scheme.eq_ignore_ascii_case("http") || rest.contains(['/', '?', '@']) {
             return Err("give HOST:PORT or https://HOST[:PORT], without a path or a user".into());
         }
-        let name = if is_https && (!rest.contains(':') || rest.ends_with(']')) {
-            NodeName::parse(&format!("{rest}:{TLS_PORT}"))
-        } else {
-            NodeName::parse(rest)
+        let has_port = rest.contains(':') && !rest.ends_with(']');
+        if rest.bytes().all(|it| it.is_ascii_digit()) {
+            return Err("give HOST or HOST:PORT, such as 127.0.0.1:7601".into());
+        }
+        let name = match (has_port, is_https) {
+            (true, _) => NodeName::parse(rest),
+            (false, true) => NodeName::parse(&format!("{rest}:{TLS_PORT}")),
+            (false, false) => NodeName::parse(&format!("{rest}:{ADMIN_PORT}")),
         };
         let name = name.map_err(|error| error.to_string())?;
-        Ok(Self { name, is_https })
+        Ok(Self {
+            name,
+            is_https,
+            has_port,
+        })
+    }
+
+    /// The address, with this port if none was given.
+    pub(crate) fn or_port(&self, port: u16) -> NodeName {
+        let (host, _) = self.name.as_str().rsplit_once(':').unwrap_or_default();
+        let other = NodeName::parse(&format!("{host}:{port}")).ok();
+        other
+            .filter(|_| !self.has_port)
+            .unwrap_or_else(|| self.name.clone())
     }
 }
 
@@ -120,8 +150,25 @@ impl TlsArgs {
 
 /// The default of the setting `admin_address`.
 const DEFAULT: &str = "127.0.0.1:7601";
+const ADMIN_PORT: u16 = 7601;
 
 /// The port of `http_address` in the bundles of `init`.
 pub(crate) const TLS_PORT: u16 = 7801;
 
 const CA_VARIABLE: &str = "CHORDITE_TLS_CA";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_without_a_port_gets_the_usual_one() {
+        let names =
+            |text| Url::parse(text).map(|it| [it.name.to_string(), it.or_port(1).to_string()]);
+        assert_eq!(names("db1").unwrap(), ["db1:7601", "db1:1"]);
+        assert_eq!(names("[::1]").unwrap(), ["[::1]:7601", "[::1]:1"]);
+        assert_eq!(names("https://db1").unwrap(), ["db1:7801", "db1:1"]);
+        assert_eq!(names("db1:9").unwrap(), ["db1:9", "db1:9"]);
+        assert!(names("7601").is_err() && names("").is_err());
+    }
+}

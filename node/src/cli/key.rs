@@ -2,7 +2,7 @@
 //! becomes a key.
 
 use clap::Args;
-use proto::key::{KEY_BYTES, Key};
+use proto::key::{ALL_DATABASES, KEY_BYTES, Key};
 use proto::limits::NAME_BYTES_MAX;
 
 use super::failure::Failure;
@@ -15,6 +15,10 @@ pub(crate) struct KeyArgs {
     /// KEY is the 64 hexadecimal digits of the 32 bytes
     #[arg(long)]
     hex: bool,
+    /// The database, as in SELECT of Redis
+    #[arg(long, value_name = "N", default_value_t = 0, conflicts_with = "hex",
+          value_parser = clap::value_parser!(u8).range(..i64::from(ALL_DATABASES)))]
+    db: u8,
 }
 
 /// The keys under which the value of a name may be stored.
@@ -42,7 +46,7 @@ impl KeyArgs {
         if self.hex {
             parse_hex(&self.text)
         } else {
-            parse_text(&self.text)
+            in_database(self.db, &self.text)
         }
     }
 }
@@ -50,14 +54,18 @@ impl KeyArgs {
 /// The key for a name. An empty name is refused: it is far more often a forgotten argument than the
 /// key of 32 NUL bytes, which `--hex` can still name.
 pub(crate) fn parse_text(text: &str) -> Result<Keys, Failure> {
+    in_database(0, text)
+}
+
+fn in_database(database: u8, text: &str) -> Result<Keys, Failure> {
     if text.is_empty() {
         return Err(Failure::usage("the key is empty"));
     }
-    let current = Key::from_name(text);
+    let current = Key::in_database(database, text.as_bytes());
     Ok(Keys {
         current,
         name: (current.is_hashed() && text.len() <= NAME_BYTES_MAX).then(|| text.to_owned()),
-        former: (text.len() > KEY_BYTES).then(|| Key::from_text(text)),
+        former: (database == 0 && text.len() > KEY_BYTES).then(|| Key::from_text(text)),
     })
 }
 
@@ -83,6 +91,7 @@ mod tests {
     fn a_key_is_a_name_or_its_bytes() {
         let key = |text: &str, hex| {
             KeyArgs {
+                db: 0,
                 text: text.into(),
                 hex,
             }

@@ -66,6 +66,17 @@ impl ChangeArgs {
         if let Some(file) = &self.config {
             let config = serve::load(Some(file), &serve::SettingArgs::default())?;
             admin.address = address::of_own(config.admin_address);
+            // The node has taken another port if a second one has the default address.
+            if config.may_move("admin_address")
+                && let Ok(status) = admin.get("/status")
+                && let Ok(status) = serde_json::from_str::<serde_json::Value>(&status)
+                && status["name"] != config.advertise.as_str()
+            {
+                return Err(Failure::usage(format!(
+                    "another node has the address {}: give -a with the admin address in this node's log",
+                    admin.address
+                )));
+            }
         }
         let said = admin.post(path)?;
         print::done(said.trim_end(), self.json, serde_json::json!({}))

@@ -8,6 +8,7 @@ mod editor;
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 
 use clap::Args;
+use node::engine::redis::packed::Type;
 use node::exit::Exit;
 
 use super::access::check_length;
@@ -16,7 +17,7 @@ use super::client::{Client, ClientArgs, NewValue};
 use super::endpoint::Url;
 use super::failure::Failure;
 use super::key::Keys;
-use super::{key, lookup, print, ring, status};
+use super::{duration, key, lookup, print, ring, status};
 use editor::Editor;
 
 /// Read and write values interactively
@@ -36,6 +37,8 @@ enum Line<'a> {
     Nothing,
     Get(&'a str),
     Put(&'a str, &'a str),
+    /// A key, its lifetime and its value.
+    PutFor(&'a str, &'a str, &'a str),
     Delete(&'a str),
     Lookup(&'a str),
     Status,
@@ -145,7 +148,10 @@ impl Session<'_> {
             Line::Nothing | Line::Quit => String::new(),
             Line::Help => HELP.to_owned(),
             Line::Get(name) => return self.get(&key::parse_text(name)?),
-            Line::Put(name, value) => self.put(&key::parse_text(name)?, value)?,
+            Line::Put(name, value) => self.put(&key::parse_text(name)?, 0, value)? + hint(value),
+            Line::PutFor(name, lifetime, value) => {
+                self.put(&key::parse_text(name)?, seconds(lifetime)?, value)?
+            }
             Line::Delete(name) => return self.delete(&key::parse_text(name)?),
             Line::Lookup(name) => lookup::trace(&self.admin(), &key::parse_text(name)?.current)?,
             Line::Status => status::render(&self.admin().get("/status")?)?,
@@ -157,20 +163,17 @@ impl Session<'_> {
     fn get(&mut self, key: &Keys) -> Result<Option<Vec<u8>>, Failure> {
         let got = self.with(|client| client.get(key))?;
         Ok(got.map(|got| {
-            [
-                &print::value(&got.value),
-                format!("\n{}\n", got.about()).as_bytes(),
-            ]
-            .concat()
+            let end = if got.of == Type::String { "\n" } else { "" };
+            [&got.shown(), format!("{end}{}\n", got.about()).as_bytes()].concat()
         }))
     }
 
-    fn put(&mut self, key: &Keys, value: &str) -> Result<String, Failure> {
+    fn put(&mut self, key: &Keys, ttl_s: u32, value: &str) -> Result<String, Failure> {
         check_length(value.len())?;
         let new = NewValue {
             sha256: None,
             key,
-            ttl_s: 0,
+            ttl_s,
             value: value.as_bytes(),
         };
         Ok(self.with(|client| client.put(&new))?.said + "\n")
@@ -218,6 +221,9 @@ fn parse(line: &str) -> Result<Line<'_>, Failure> {
         ("", ..) => Line::Nothing,
         ("get", name, "") if !name.is_empty() => Line::Get(name),
         ("put", name, value) if !value.is_empty() => Line::Put(name, value),
+        ("putex", name, rest) if !split(rest).1.is_empty() => {
+            Line::PutFor(name, split(rest).0, split(rest).1)
+        }
         ("del", name, "") if !name.is_empty() => Line::Delete(name),
         ("lookup", name, "") if !name.is_empty() => Line::Lookup(name),
         ("status", "", _) => Line::Status,
@@ -233,6 +239,26 @@ fn parse(line: &str) -> Result<Line<'_>, Failure> {
     Ok(parsed)
 }
 
+fn seconds(lifetime: &str) -> Result<u32, Failure> {
+    let wrong = |why: &str| Failure::usage(format!("the lifetime `{lifetime:.60}` is {why}"));
+    let parsed = duration::parse(lifetime).map_err(|why| wrong(&why))?;
+    node::config::whole_seconds(parsed).ok_or_else(|| wrong("too long"))
+}
+
+/// The shells of other DHT programs take `put KEY VALUE SECONDS COPIES`.
+fn hint(value: &str) -> &'static str {
+    let numbers = value
+        .split_whitespace()
+        .skip(1)
+        .map(|it| it.parse::<u32>().is_ok());
+    match Vec::from_iter(numbers.take(3))[..] {
+        [true] | [true, true] => {
+            "hint: the numbers are part of the value; `putex KEY TIME VALUE` gives a lifetime\n"
+        }
+        _ => "",
+    }
+}
+
 fn split(text: &str) -> (&str, &str) {
     let (word, rest) = text.split_once(' ').unwrap_or((text, ""));
     (word, rest.trim_start())
@@ -245,12 +271,14 @@ const ABSENT: &str = "absent\n";
 
 /// The commands that the tab key completes.
 const COMMANDS: &[&str] = &[
-    "get ", "put ", "del ", "lookup ", "status", "ring", "help", "quit",
+    "get ", "put ", "putex ", "del ", "lookup ", "status", "ring", "help", "quit",
 ];
 
 const HELP: &str = "\
 get KEY            read a value
 put KEY VALUE      store a value; it runs to the end of the line
+putex KEY TIME VALUE
+                   the same with a lifetime, such as 60s or 12h
 del KEY            delete a value
 lookup KEY         the owner of a key, and the way to it
 status             the node: its members, neighbours and peers

@@ -8,6 +8,7 @@ use serde_json::{Map, Value};
 
 use super::admin::{self, AdminArgs};
 use super::failure::Failure;
+use super::print::count;
 use super::{print, ring, table};
 
 /// Show a node: its members, neighbours and peers
@@ -37,7 +38,7 @@ impl Status {
 pub(crate) fn render(answer: &str) -> Result<String, Failure> {
     let status: RingStatus = admin::parse(answer)?;
     let all: Map<String, Value> = admin::parse(answer)?;
-    let mut text = facts(&all);
+    let mut text = summary(&Value::Object(all.clone()), &status) + &facts(&all);
     text.push('\n');
     text.push_str(&ring::render_places(&status.members));
     if let Some(buckets) = all.get("kademlia").and_then(|it| it["buckets"].as_array()) {
@@ -63,6 +64,41 @@ pub(crate) fn render(answer: &str) -> Result<String, Failure> {
         text.push_str(&table::render(["PEER", "RTT_US", "RTO_US"], &rows));
     }
     Ok(text)
+}
+
+/// The answer to the first questions of an operator, and a line for each problem.
+fn summary(all: &Value, status: &RingStatus) -> String {
+    let text = |name: &str| all[name].as_str().unwrap_or("?");
+    let number = |group: &str, name: &str| all[group][name].as_u64().unwrap_or(0);
+    let state = if all["is_ready"] == true {
+        "ready"
+    } else {
+        "NOT ready"
+    };
+    let mut lines = vec![
+        format!("{} in the ring {} is {state}.", text("name"), text("ring")),
+        format!(
+            "It serves {}, stores {} in {} of {} MiB, and has measured {}.",
+            count(number("copies", "slots_served"), "slot"),
+            count(all["records"].as_u64().unwrap_or(0), "record"),
+            number("memory", "store_bytes") >> 20,
+            number("memory", "store_bytes_max") >> 20,
+            count(status.peers.len() as u64, "peer"),
+        ),
+    ];
+    for (slots, what) in [
+        (number("doubt", "slots"), "in doubt"),
+        (number("copies", "slots_unserved"), "not served yet"),
+        (
+            number("copies", "slots_lacking"),
+            "with replicas that are not in sync",
+        ),
+    ] {
+        lines.extend((slots > 0).then(|| format!("Slots {what}: {slots}.")));
+    }
+    let down = all["hosts_down"].as_object().into_iter().flatten();
+    lines.extend(down.map(|(host, _)| format!("{host} is down.")));
+    lines.join("\n") + "\n\n"
 }
 
 /// Every number and text in the response, also inside objects, one a line.
@@ -99,6 +135,10 @@ mod tests {
         let json = r#"{"name":"a:1","memory":{"store_bytes":7},"clients":2,"epoch":3,"members":[],
             "peers":[{"node":"b:1","rtt_us":5,"rto_us":6}]}"#;
         let text = render(json).unwrap();
+        assert!(
+            text.starts_with("a:1 in the ring ? is NOT ready.\n"),
+            "{text}"
+        );
         assert!(text.contains("memory.store_bytes      7\n"), "{text}");
         assert!(
             text.ends_with("PEER  RTT_US  RTO_US\nb:1   5       6\n"),

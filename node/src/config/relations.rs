@@ -138,7 +138,7 @@ pub(super) fn notes(config: &Config, settings: &Settings) -> Vec<String> {
 }
 
 pub(super) fn may_move(key: &str, settings: &Settings) -> bool {
-    matches!(key, "resp_address" | "cluster_address")
+    matches!(key, "resp_address" | "cluster_address" | "admin_address")
         && settings.get(key).is_some_and(Setting::is_default)
 }
 

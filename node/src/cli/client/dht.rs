@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use node::engine::redis::packed::Type;
 use node::exit::Exit;
 use proto::dht_api::{self, Answer, Parse};
 use proto::key::{KEY_BYTES, Key};
@@ -33,6 +34,7 @@ impl DhtClient {
     pub(super) fn get(&mut self, key: &Key) -> Result<Option<Got>, Failure> {
         Ok(self.read_after(Vec::new(), key)?.map(|value| Got {
             value,
+            of: Type::String,
             version: UNKNOWN.into(),
             expires: UNKNOWN.into(),
             route: None,

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use node::engine::redis::packed::Type;
 use node::exit::Exit;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::key::Key;
@@ -30,10 +31,11 @@ impl KvClient {
     }
 
     pub(super) fn get(&self, key: &Key) -> Result<Option<Got>, Failure> {
-        let answer = self.ask("GET", &path_of(key), &[])?;
+        let answer = self.ask("GET", &(path_of(key) + "&packed_hash=1"), &[])?;
         Ok(answer.map(|answer| Got {
             version: version(&answer),
             expires: header(&answer, "chordite-expires"),
+            of: Type::named(header(&answer, "chordite-type").as_bytes()).unwrap_or(Type::String),
             value: answer.body,
             route: None,
         }))
@@ -45,7 +47,10 @@ impl KvClient {
             seconds => format!("&ttl={seconds}s"),
         };
         let path = match &new.key.name {
-            Some(name) => format!("/kv/{}?hex=0", utf8_percent_encode(name, NON_ALPHANUMERIC)),
+            Some(name) => {
+                let name = utf8_percent_encode(name, NON_ALPHANUMERIC);
+                format!("/kv/{name}?hex=0&db={}", new.key.current.database())
+            }
             None => path_of(&new.key.current),
         };
         let stored = self.ask(

@@ -1,7 +1,7 @@
 //! A blocking TCP connection. All operations of a request share one deadline.
 
 use std::io::{self, Read as _, Write as _};
-use std::net::{Shutdown, TcpStream};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use node::exit::Exit;
@@ -73,12 +73,6 @@ impl Socket {
                 Err(error) => return Err(self.failure(&error)),
             }
         }
-    }
-
-    /// Tells the node that no more data will follow.
-    pub(super) fn finish(&self) {
-        // The node may have closed the connection already.
-        let _ = self.stream.shutdown(Shutdown::Write);
     }
 
     pub(super) fn closed(&self) -> Failure {

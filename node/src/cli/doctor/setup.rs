@@ -106,7 +106,7 @@ fn port(
             Finding::warn(
                 key,
                 format!("{address} is in use, so the node would take any free port"),
-                "set it if clients of Redis use this node",
+                "set it if clients or commands need a fixed port",
             )
         }
         Err(error) => {

@@ -22,6 +22,7 @@ use tokio::time::{Instant, timeout_at};
 use super::conditions::{Conditions, exactly};
 use super::{Refusal, bad, bad_query, is_on, name_in, parse_key, watch};
 use crate::config::{parse_duration, whole_seconds};
+use crate::engine::redis::packed::{self, Type};
 use crate::runtime::limits::{ADMIN_PEER_DEADLINE, UPLOAD_BYTES_PER_S_MIN, time_earned};
 use crate::runtime::node::control::Call;
 use crate::runtime::node::{NoAnswer, Node};
@@ -93,9 +94,18 @@ async fn read(
             }
             Ok((head, found.value).into_response())
         }
+        answer if answer.is_hash() && is_on(query.packed_hash.as_deref()) => {
+            let (kind, found) = answer.into_found().ok_or(NoAnswer::Late)?;
+            let head = [
+                (header::ETAG.as_str(), tag(found.version)),
+                ("chordite-expires", utc::show_expiry(found.expiry_ms)),
+                ("chordite-type", Type::of(kind, &found.value).name().to_owned()),
+            ];
+            Ok((head, packed::compacted(kind, &found.value).into_owned()).into_response())
+        }
         answer if answer.is_hash() => Err(Refusal(
             StatusCode::CONFLICT,
-            "WRONGTYPE the key has a hash or another collection: read it with a Redis client"
+            "WRONGTYPE the key has a hash or another collection: read it with a Redis client or `chordite get`"
                 .into(),
         )),
         Answer::Absent(_) => Err(absent()),

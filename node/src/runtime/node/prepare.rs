@@ -39,17 +39,21 @@ pub(crate) fn prepare(config: &Config) -> Result<Prepared, ServeError> {
     let connections_max = ConnectionsMax::of_process(shards);
     let api = bind(config, "api_address", config.api_address, shards)?;
     let p2p = bind(config, "p2p_address", config.p2p_address, shards)?;
-    let mut http = open(
-        config,
-        "admin_address",
-        config.admin_address,
-        Service::Admin,
-    )?;
-    if let Some(address) = config.http_address {
-        http.extend(open(config, "http_address", address, Service::Http)?);
-    }
-    let bind_resp = || bind_redis(config, "resp_address", config.resp_address, shards);
-    let bind_cluster = || bind_redis(config, "cluster_address", config.cluster_address, shards);
+    let open_http = |address| open(config, "http_address", address, Service::Http);
+    let for_others = config.http_address.map(open_http).transpose()?;
+    let open_admin = || {
+        open(
+            config,
+            "admin_address",
+            config.admin_address,
+            Service::Admin,
+        )
+    };
+    let admin = (!config.may_move("admin_address"))
+        .then(open_admin)
+        .transpose()?;
+    let bind_resp = || bind_or_move(config, "resp_address", config.resp_address, shards);
+    let bind_cluster = || bind_or_move(config, "cluster_address", config.cluster_address, shards);
     // A port that may move must not take the place of one that was asked for.
     let ((resp_address, resp), (cluster_address, cluster)) = if config.may_move("cluster_address") {
         (bind_resp()?, bind_cluster()?)
@@ -57,6 +61,8 @@ pub(crate) fn prepare(config: &Config) -> Result<Prepared, ServeError> {
         let cluster = bind_cluster()?;
         (bind_resp()?, cluster)
     };
+    let (admin_address, mut http) = admin.map_or_else(open_admin, Ok)?;
+    http.extend(for_others.into_iter().flat_map(|(_, listeners)| listeners));
     let doors = [
         ("api_address", &api),
         ("resp_address", &resp),
@@ -81,6 +87,7 @@ pub(crate) fn prepare(config: &Config) -> Result<Prepared, ServeError> {
     Ok(Prepared {
         current: Arc::new(Current {
             config: Config {
+                admin_address,
                 resp_address,
                 cluster_address,
                 virtual_nodes: data
@@ -108,19 +115,16 @@ fn open(
     key: &'static str,
     address: SocketAddr,
     service: Service,
-) -> Result<Vec<(Service, TcpListener)>, ServeError> {
-    let bound = bind(config, key, address, 1)?;
+) -> Result<(SocketAddr, Vec<(Service, TcpListener)>), ServeError> {
+    let (address, bound) = bind_or_move(config, key, address, 1)?;
     let opened = bound.iter().try_for_each(listen::open);
     opened.map_err(|error| ServeError::bind(config, key, error))?;
-    Ok(bound
-        .into_iter()
-        .map(|listener| (service, listener))
-        .collect())
+    Ok((address, bound.into_iter().map(|it| (service, it)).collect()))
 }
 
-/// Binds a port for clients of Redis. A default port that is taken is replaced by a free one, to
-/// which other nodes can still send clients of Redis Cluster.
-fn bind_redis(
+/// Binds a port. If it [may move](Config::may_move) and is taken, a free one replaces it, to which other
+/// nodes can still send clients of Redis Cluster.
+fn bind_or_move(
     config: &Config,
     key: &'static str,
     address: SocketAddr,

@@ -64,17 +64,55 @@ fn keys_may_be_long_or_hexadecimal() {
 }
 
 #[test]
+fn values_of_all_types_and_databases_are_shown() {
+    let node = Serve::single("types", &[]);
+    let admin = node.plan.admin().to_string();
+    let ask = |args: &[&str]| run(&[args, &["--db", "5", "-a", &admin]].concat());
+    expect(&ask(&["put", "text", "fifth"]), 0, &[]);
+    assert_eq!(run(&["get", "text", "-a", &admin]).code, Some(1));
+    let mut client = crate::redis::connect(node.plan.resp());
+    for (line, reply) in [
+        ("SELECT 5", "OK"),
+        ("KEYS *", "['text']"),
+        ("HSET hash b 2 a 1", "2"),
+        ("SADD set y x", "2"),
+        ("ZADD ranks 10 a 1.5 b", "2"),
+    ] {
+        assert_eq!(crate::redis::run(&mut client, line), reply);
+    }
+    for (key, shown) in [
+        ("text", "fifth"),
+        ("hash", "'a' '1'\n'b' '2'\n"),
+        ("set", "'x'\n'y'\n"),
+        ("ranks", "'b' '1.5'\n'a' '10'\n"),
+    ] {
+        assert_eq!(ask(&["get", key]).stdout, shown.replace('\'', "\""));
+    }
+    let found = json(&ask(&["get", "ranks", "--json"]));
+    assert!(
+        found["type"] == "zset" && found["members"][1][0] == "a",
+        "{found}"
+    );
+}
+
+#[test]
 fn the_shell_runs_what_it_is_told() {
     let node = Serve::single("shell", &[]);
     let api = node.plan.api().to_string();
     let input = workdir::create("shell-input").join("input");
-    fs::write(&input, "put colour blue\nget colour\nget nothing\n").expect("a file");
+    fs::write(
+        &input,
+        "put colour blue\nget colour\nget nothing\nput k v 60 2\nputex k 1h v\nget k\n",
+    )
+    .expect("a file");
     let shell = Process::start_with(&binaries::chordite(), &["shell", "-a", &api], |command| {
         command.stdin(File::open(&input).expect("it was written"));
     });
     let finished = shell.wait(secs(20));
     assert!(
-        finished.stdout.contains("blue"),
+        ["blue", "`putex KEY TIME VALUE`", "expires 20"]
+            .iter()
+            .all(|it| finished.stdout.contains(it)),
         "{}{}",
         finished.stdout,
         finished.stderr

@@ -58,8 +58,12 @@ fn add_command(words: &[&str], offered: &mut Lines) {
             offered.insert(format!("flag {command} {word}"));
         }
     }
-    let list = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    for name in list.map_while(|line| line.strip_prefix("  ")?.split(' ').next()) {
+    // The first page has a list for each task, and the others have one.
+    let is_list = |part: &&str| {
+        part.starts_with("Commands:") || words == ["chordite"] && !part.starts_with("Options:")
+    };
+    let list = help.split("\n\n").filter(is_list).flat_map(str::lines);
+    for name in list.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()) {
         if !matches!(name, "" | "help") {
             add_command(&[words, &[name]].concat(), offered);
         }
