@@ -125,7 +125,10 @@ impl Client {
             Instant::now() + self.timeout,
         );
         match self.repeat(&lookup, None, deadline).await? {
-            Answer::Owner(found) => Ok(*found),
+            Answer::Owner(found) => {
+                self.routes().learn(&found);
+                Ok(*found)
+            }
             _ => Err(unexpected(false)),
         }
     }
@@ -202,6 +205,13 @@ impl Client {
                 Some(connection) => connection,
                 None => within(soon, node, Connection::open(&self.identity.0, node), false).await?,
             };
+            // A write that left now would end as unknown at once.
+            if Instant::now() >= deadline {
+                return Err(Error::unanswered(
+                    "no node has answered in time".into(),
+                    false,
+                ));
+            }
             let by = if is_write { deadline } else { soon };
             let answer = within(by, node, connection.ask(message.clone()), is_write).await?;
             self.routes().keep_idle(node, connection);
@@ -212,7 +222,7 @@ impl Client {
             Answer::Failed(failed) => {
                 let error = Error::refused(failed, is_write);
                 if error.is_transient() {
-                    self.routes().avoid(node);
+                    self.routes().ask_last(node);
                 }
                 Err(error)
             }

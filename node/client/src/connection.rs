@@ -1,6 +1,7 @@
 //! A connection to one node, without timeouts or retries. Most programs use [`crate::Client`] instead.
 
 use std::io;
+use std::mem::MaybeUninit;
 use std::sync::Arc;
 
 use proto::codec;
@@ -8,6 +9,7 @@ use proto::link::{Link, LinkConfig, LinkError};
 use proto::message::level::FEATURE_FORMAT_3;
 use proto::message::{Answer, Failed, FailureCode, Hello, Message, RequestIds};
 use proto::peer::NodeName;
+use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -109,7 +111,8 @@ impl Connection {
 
     /// Whether an idle connection is still open. A write on a closed one would end as unknown.
     pub(crate) fn is_open(&self) -> bool {
-        let read = self.stream.try_read(&mut [0]);
+        // The runtime may not have noticed the end yet, so this asks the kernel.
+        let read = SockRef::from(&self.stream).peek(&mut [MaybeUninit::uninit()]);
         read.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
     }
 

@@ -44,8 +44,15 @@ impl Routes {
             .as_ref()
             .map_or(last, proto::peer::Peer::id);
         self.arcs.insert(last, (after, owner.clone()));
-        if !self.nodes.contains(owner) {
-            self.nodes.push(owner.clone());
+        for member in found
+            .path
+            .iter()
+            .chain(&found.predecessor)
+            .chain([&found.owner])
+        {
+            if !self.nodes.contains(member.name()) {
+                self.nodes.push(member.name().clone());
+            }
         }
     }
 
@@ -54,9 +61,14 @@ impl Routes {
         self.arcs.retain(|_, (_, owner)| owner != node);
     }
 
+    /// A connection to a node has failed, so the idle ones are probably dead too.
     pub(crate) fn avoid(&mut self, node: &NodeName) {
         self.forget_arcs(node);
         self.idle.remove(node);
+        self.ask_last(node);
+    }
+
+    pub(crate) fn ask_last(&mut self, node: &NodeName) {
         self.nodes.sort_by_key(|it| it == node);
     }
 

@@ -25,7 +25,7 @@ use super::{collection, duration, print};
 /// Read a value and print it. Exit 1 when it is absent
 ///
 /// A pipe or a file gets the value unchanged. A terminal gets it in quotes and with escapes, unless
-/// it is plain text. A hash, a set or a sorted set gets one line for each member.
+/// it is plain text. A hash, a set or a sorted set gets one line for each member, except with --identity.
 #[derive(Args, Debug)]
 pub(crate) struct Get {
     #[command(flatten)]

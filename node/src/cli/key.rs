@@ -34,9 +34,9 @@ pub(crate) struct Keys {
 }
 
 impl KeyArgs {
-    /// The name in a signature. With `--hex` it is the name that the key contains, or else the key.
+    /// The name in a signature. With `--hex` or `--db` it is the name that the key contains, or else the key.
     pub(crate) fn signed_name<'a>(&'a self, keys: &'a Keys) -> &'a [u8] {
-        match self.hex {
+        match self.hex || self.db != 0 {
             true => keys.current.name().unwrap_or(keys.current.as_bytes()),
             false => self.text.as_bytes(),
         }

@@ -11,7 +11,6 @@ use proto::codec;
 use proto::copy_rules::CopyRules;
 use proto::frame::Frame;
 use proto::link::{Link, LinkConfig};
-use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_5};
 use proto::message::{Hello, Message, RequestId, Role};
 use proto::peer::{NodeName, RingParams};
 
@@ -46,12 +45,6 @@ impl Own {
         } else {
             0
         };
-        // A client stands for a released program, and a node for one of this build.
-        let formats = if role == Role::Node {
-            FEATURE_FORMAT_3 | FEATURE_FORMAT_5
-        } else {
-            FEATURE_FORMAT_3
-        };
         let params = circle::params(ring);
         Self {
             pems,
@@ -60,7 +53,7 @@ impl Own {
                 name: name.clone(),
                 params,
                 copies: CopyRules::default(),
-                features: formats | routing,
+                features: proto::message::level::FEATURE_FORMAT_3 | routing,
             },
         }
     }
