@@ -241,9 +241,10 @@ fn a_version_names_the_node_and_the_write() {
 #[test]
 fn a_refusal_of_a_doubtful_write_leaves_its_end_unknown() {
     let mut rig = Rig::in_memory();
+    // The value is beyond the owner's budget for requests.
     let long = vec![1; proto::limits::LONG_VALUE_BYTES_MAX + 1];
     let put = rig.put(1, &long);
-    assert_eq!(rig.code(put), FailureCode::Invalid);
+    assert_eq!(rig.code(put), FailureCode::Overloaded);
     rig.is_doubtful = true;
     let put = rig.put(1, &long);
     assert_eq!(rig.code(put), FailureCode::Unknown);
