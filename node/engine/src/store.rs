@@ -453,6 +453,11 @@ impl Store {
         }
     }
 
+    /// The record of a slot that [`Store::take_records`] removes next.
+    pub(crate) fn first_in(&self, slot: Slot) -> Option<Record<'_>> {
+        Some(self.slab.slot(self.slots.first(slot)?).record())
+    }
+
     /// Removes expired records. It looks at no more than `budget` records.
     pub fn advance(&mut self, now: Now, budget: usize) -> Swept {
         self.advance_except(now, budget, Segments::NONE, |_, _| false)

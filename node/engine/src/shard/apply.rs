@@ -433,25 +433,18 @@ impl Shard {
         if self.store.records_in(slot) <= DROP_RECORDS_MAX {
             self.take_slot(slot, visit);
         } else if self.prepare_drop(slot) {
-            let mut long = Vec::new();
-            self.store.take_records(slot, DROP_RECORDS_MAX, |record| {
-                long.extend(
-                    record
-                        .value
-                        .filter(|it| it.len() >= BASE_BYTES_MIN)
-                        .map(|_| record.key),
-                );
-                visit(record);
-            });
-            // Compaction may free the base of a delta now, which a restart would take for damage.
-            for key in long {
-                let forget = Record::forget(key, self.stamp);
-                if self
-                    .append(self.store.probe(&key), &forget, Some(slot), None)
-                    .is_err()
-                {
-                    break;
+            for _ in 0..DROP_RECORDS_MAX {
+                let is_long =
+                    |it: &Record<'_>| it.value.is_some_and(|it| it.len() >= BASE_BYTES_MIN);
+                // Compaction may free the base of a delta once the value is gone. Without an entry that
+                // forgets the key, a restart would take that for damage.
+                if let Some(key) = self.store.first_in(slot).filter(is_long).map(|it| it.key) {
+                    let (probe, forget) = (self.store.probe(&key), Record::forget(key, self.stamp));
+                    if self.append(probe, &forget, Some(slot), None).is_err() {
+                        return;
+                    }
                 }
+                self.store.take_records(slot, 1, &mut visit);
             }
         }
     }
