@@ -463,6 +463,7 @@ impl Owner {
     }
 
     /// The event that makes the newest record of a key visible, if that is pending.
+    #[inline(always)]
     pub(super) fn pending(&self, probe: Probe, key: &Key) -> Option<Until> {
         let Some(last) = self.shard.pending().last_write(probe, key) else {
             return self.unconfirmed(key);

@@ -107,11 +107,11 @@ impl Stream {
         stamp
     }
 
-    #[inline]
     pub(super) const fn priming(&mut self) -> &mut Option<Box<Priming>> {
         &mut self.priming.0
     }
 
+    #[inline]
     pub(super) fn route(&self) -> Option<&Route> {
         self.route.0.as_deref()
     }

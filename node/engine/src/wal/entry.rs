@@ -108,6 +108,11 @@ impl<'a> Entry<'a> {
         if checksums.of(checked(record)?) != checksum {
             return None;
         }
+        // The padding of a valid entry is zero.
+        let padding = bytes.get(length..length.next_multiple_of(ALIGN_BYTES))?;
+        if padding.iter().any(|byte| *byte != 0) {
+            return None;
+        }
         Self::decode_checked(bytes, length)
     }
 
@@ -122,10 +127,6 @@ impl<'a> Entry<'a> {
     #[inline(always)]
     fn decode_checked(bytes: &'a [u8], length: usize) -> Option<Placed<'a>> {
         let padded = length.next_multiple_of(ALIGN_BYTES);
-        // The padding of a valid entry is zero.
-        if bytes.get(length..padded)?.iter().any(|byte| *byte != 0) {
-            return None;
-        }
         let body = bytes.get(HEAD_BYTES..length)?;
         let entry = match bytes.get(12..16)? {
             [KIND_COMMIT, 0, 0, 0] if matches!(length, COMMIT_BYTES | LONG_COMMIT_BYTES) => {
