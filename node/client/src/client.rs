@@ -6,13 +6,14 @@ use std::time::{Duration, SystemTime};
 use proto::id::Id;
 use proto::key::Key;
 use proto::message::{
-    Action, Answer, Change, Condition, Expiry, Lookup, LookupAnswer, LookupMode, Message, Request,
+    Action, Answer, Change, Condition, Expiry, FailureCode, Lookup, LookupAnswer, LookupMode,
+    Message, Request,
 };
 use proto::peer::NodeName;
 use proto::version::Version;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, ConnectionError};
 use crate::routes::Routes;
 use crate::{Error, Identity, SetupError};
 
@@ -74,6 +75,11 @@ impl Client {
                 }))
             }
             Answer::Absent(_) => Ok(None),
+            answer if answer.is_hash() => Err(Error::Failed {
+                code: Some(FailureCode::Invalid),
+                reason: "the key has a hash or another collection: read it with a Redis client"
+                    .into(),
+            }),
             _ => Err(unexpected(false)),
         }
     }
@@ -178,7 +184,11 @@ impl Client {
         loop {
             let node = owner.take().unwrap_or_else(|| self.routes().gateway());
             match self.attempt(&node, message, patience, deadline).await {
-                Err(error) if error.is_transient() && Instant::now() + pause < deadline => {
+                Err(error)
+                    if error.is_transient()
+                        && Instant::now() + pause < deadline
+                        && !self.routes().is_rejected_by_all() =>
+                {
                     sleep(pause).await;
                 }
                 ended => return ended,
@@ -203,7 +213,7 @@ impl Client {
             let idle = self.routes().take_idle(node);
             let mut connection = match idle {
                 Some(connection) => connection,
-                None => within(soon, node, Connection::open(&self.identity.0, node), false).await?,
+                None => within(soon, node, self.connect(node), false).await?,
             };
             // A write that left now would end as unknown at once.
             if Instant::now() >= deadline {
@@ -234,6 +244,13 @@ impl Client {
                 Ok(answer)
             }
         }
+    }
+
+    async fn connect(&self, node: &NodeName) -> Result<Connection, ConnectionError> {
+        let opened = Connection::open(&self.identity.0, node).await;
+        let is_rejected = opened.as_ref().is_err_and(ConnectionError::is_rejection);
+        self.routes().note_handshake(node, is_rejected);
+        opened
     }
 
     fn routes(&self) -> MutexGuard<'_, Routes> {

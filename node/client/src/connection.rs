@@ -7,13 +7,13 @@ use std::sync::Arc;
 use proto::codec;
 use proto::link::{Link, LinkConfig, LinkError};
 use proto::message::level::FEATURE_FORMAT_3;
-use proto::message::{Answer, Failed, FailureCode, Hello, Message, RequestIds};
+use proto::message::{Answer, Failed, FailureCode, Hello, Message, RequestId, RequestIds};
 use proto::peer::NodeName;
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// An authenticated connection that carries one request at a time.
+/// An authenticated connection.
 #[derive(Debug)]
 pub struct Connection {
     stream: TcpStream,
@@ -43,15 +43,32 @@ pub enum ConnectionError {
     Protocol(NodeName, String),
 }
 
+impl ConnectionError {
+    /// Whether the two sides do not accept each other, as opposed to a fault of the network.
+    pub(crate) const fn is_rejection(&self) -> bool {
+        matches!(self, Self::Link(error) if !matches!(error, LinkError::ClosedEarly | LinkError::BrokenOff))
+    }
+}
+
 impl Connection {
     /// Connects to the node with this name, and completes the handshake.
     pub async fn open(links: &Arc<LinkConfig>, node: &NodeName) -> Result<Self, ConnectionError> {
         let link = Link::dial(links, Some(node))?;
         let stream = TcpStream::connect(node.as_str()).await;
         let stream = stream.map_err(|error| ConnectionError::Connect(node.clone(), error))?;
+        Self::handshake(stream, link, node.clone()).await
+    }
+
+    /// Completes the handshake of a link that the caller has dialled or accepted. Errors call the
+    /// other side `node`.
+    pub async fn handshake(
+        stream: TcpStream,
+        link: Link,
+        node: NodeName,
+    ) -> Result<Self, ConnectionError> {
         // Every request is a single write already; Nagle's algorithm would only delay it.
         let _ = stream.set_nodelay(true);
-        let (node, requests) = (node.clone(), RequestIds::new(0, 0, 0));
+        let requests = RequestIds::new(0, 0, 0);
         let mut connection = Self {
             stream,
             link,
@@ -76,7 +93,7 @@ impl Connection {
         &mut self,
         mut message: Message<'_>,
     ) -> Result<Answer<Vec<u8>>, ConnectionError> {
-        let params = self.hello().params.clone();
+        let params = &self.hello().params;
         // A frame above the ring's limit would end the connection, and leave the outcome unknown.
         if let Message::Request(request) = &message
             && request.value_bytes() > params.value_max as usize
@@ -94,15 +111,37 @@ impl Connection {
         }
         let request = self.requests.issue();
         codec::encode(self.link.outbox(), request, &message);
+        let answer = self.receive(|id, message| {
+            (id == request).then(|| match message {
+                Message::Answer(answer) => Some(answer.clone().into_owned()),
+                _ => None,
+            })
+        });
+        answer.await?.ok_or_else(|| {
+            ConnectionError::Protocol(self.node.clone(), "the message is no answer".into())
+        })
+    }
+
+    /// Sends complete frames without waiting for answers, for example a pipeline of requests.
+    pub async fn send(&mut self, frames: &[u8]) -> Result<(), ConnectionError> {
+        self.link.write_frames(frames);
+        self.flush().await
+    }
+
+    /// Receives messages until `pick` returns a value for one of them.
+    pub async fn receive<T>(
+        &mut self,
+        mut pick: impl FnMut(RequestId, &Message<'_>) -> Option<T>,
+    ) -> Result<T, ConnectionError> {
+        let params = self.hello().params.clone();
         loop {
             while let Some(frame) = self.link.poll_frame() {
-                if frame.header.request == request {
-                    let why = match codec::decode(&params, frame.header.kind, frame.body) {
-                        Ok(Message::Answer(answer)) => return Ok(answer.into_owned()),
-                        Ok(_) => format!("a message of the kind {}", frame.header.kind),
-                        Err(error) => error.to_string(),
-                    };
-                    return Err(ConnectionError::Protocol(self.node.clone(), why));
+                let message =
+                    codec::decode(&params, frame.header.kind, frame.body).map_err(|error| {
+                        ConnectionError::Protocol(self.node.clone(), error.to_string())
+                    })?;
+                if let Some(picked) = pick(frame.header.request, &message) {
+                    return Ok(picked);
                 }
             }
             self.turn().await?;

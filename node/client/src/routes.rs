@@ -1,6 +1,6 @@
 //! A client's knowledge of the ring: the nodes, the arcs that they own, and idle connections.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::id::Id;
 use proto::message::LookupAnswer;
@@ -15,6 +15,8 @@ pub(crate) struct Routes {
     /// For the last position of each arc, the position before its first one, and its owner.
     arcs: BTreeMap<Id, (Id, NodeName)>,
     idle: BTreeMap<NodeName, Vec<Connection>>,
+    /// The nodes whose last handshake ended in a rejection, such as that of a certificate.
+    rejecting: BTreeSet<NodeName>,
 }
 
 impl Routes {
@@ -23,6 +25,7 @@ impl Routes {
             nodes,
             arcs: BTreeMap::new(),
             idle: BTreeMap::new(),
+            rejecting: BTreeSet::new(),
         })
     }
 
@@ -70,6 +73,18 @@ impl Routes {
 
     pub(crate) fn ask_last(&mut self, node: &NodeName) {
         self.nodes.sort_by_key(|it| it == node);
+    }
+
+    pub(crate) fn note_handshake(&mut self, node: &NodeName, is_rejected: bool) {
+        match is_rejected {
+            true => self.rejecting.insert(node.clone()),
+            false => self.rejecting.remove(node),
+        };
+    }
+
+    /// Whether further attempts are pointless until an operator acts.
+    pub(crate) fn is_rejected_by_all(&self) -> bool {
+        self.nodes.iter().all(|it| self.rejecting.contains(it))
     }
 
     pub(crate) fn take_idle(&mut self, node: &NodeName) -> Option<Connection> {

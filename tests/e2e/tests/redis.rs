@@ -2,7 +2,7 @@
 
 mod applications;
 mod budgets;
-mod collections;
+pub(crate) mod collections;
 mod commands;
 mod differential;
 mod flush;

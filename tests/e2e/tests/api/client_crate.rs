@@ -3,11 +3,17 @@
 use std::time::Duration;
 
 use chordite_client::{Client, Error, FailureCode, Identity};
-use harness::binaries;
+use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::ring::Ring;
+use harness::serve::Serve;
+use harness::{binaries, workdir};
 use proto::key::Key;
+
+use crate::redis::collections::metric;
+
+const FORWARDED: &str = "chordite_gateway_requests_total";
 
 #[tokio::test]
 async fn a_client_and_its_examples_go_on_when_the_owner_is_killed() {
@@ -36,6 +42,20 @@ async fn a_client_and_its_examples_go_on_when_the_owner_is_killed() {
     assert!(matches!(too_long, Err(Error::Failed { code: it, .. }) if it == code));
     let found = client.lookup("counter").await.unwrap();
     assert_eq!(found.owner.name().as_str(), seed);
+
+    let mut redis = crate::redis::connect(ring.nodes[0].resp);
+    assert_eq!(crate::redis::run(&mut redis, "SADD set x"), "1");
+    assert!(matches!(client.get("set").await, Err(Error::Failed { code: it, .. }) if it == code));
+
+    let forwarded = || Vec::from_iter(ring.nodes.iter().map(|it| metric(it.admin, FORWARDED)));
+    let before = forwarded();
+    for number in 0..50 {
+        client
+            .put(format!("key {number}"), "1", None)
+            .await
+            .unwrap();
+    }
+    assert_eq!(forwarded(), before, "each request goes to its owner");
 
     let programs = binaries::chordite().with_file_name("");
     let mut build = binaries::build_into(&programs);
@@ -88,4 +108,23 @@ async fn a_write_is_unknown_only_if_it_was_sent() {
         "{unsent:?}"
     );
     assert!(matches!(client.get("key").await, Err(Error::Failed { .. })));
+}
+
+#[tokio::test]
+async fn a_wrong_certificate_fails_without_waiting_for_the_timeout() {
+    let node = Serve::single("ours", &[]);
+    let (name, folder) = (node.plan.name(), workdir::create("stranger"));
+    Authority::create("theirs")
+        .issue(&Subject::client("ours", &name))
+        .write(&folder);
+    let client = Client::new(Identity::from_folder(folder).unwrap(), [name.as_str()]).unwrap();
+    let client = client.with_timeout(secs(3_600));
+    let error = tokio::time::timeout(secs(60), client.put("key", "1", None))
+        .await
+        .unwrap()
+        .unwrap_err();
+    assert!(
+        matches!(&error, Error::Failed { reason, .. } if reason.contains("certificate")),
+        "{error}"
+    );
 }

@@ -28,7 +28,7 @@ fn check(client: &mut Connection, transcript: &str) {
     }
 }
 
-pub(super) fn metric(admin: SocketAddr, name: &str) -> u64 {
+pub(crate) fn metric(admin: SocketAddr, name: &str) -> u64 {
     let text = http::get(admin, "/metrics", secs(10))
         .expect("metrics")
         .body;
