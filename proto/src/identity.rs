@@ -140,7 +140,9 @@ pub enum IdentityError {
     #[error("it is not a readable X.509 certificate")]
     NotACertificate,
     /// There is no `chordite://` SAN URI.
-    #[error("it has no SAN URI chordite://RING/HOST:PORT")]
+    #[error(
+        "it has no SAN URI chordite://RING/HOST:PORT: add that name to its subjectAltName, or make the certificate with `chordite ca issue`"
+    )]
     NoUri,
     /// There is more than one `chordite://` SAN URI.
     #[error("it has more than one SAN URI chordite://…")]

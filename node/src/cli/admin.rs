@@ -6,8 +6,8 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
-use http_client::Client;
 use http_client::password::Bearer;
+use http_client::{Client, Error};
 use node::engine::operators::member::RingMember;
 use node::exit::Exit;
 use proto::peer::NodeName;
@@ -52,7 +52,20 @@ impl AdminArgs {
         path: &str,
         body: &[u8],
     ) -> Result<(SocketAddr, Response), Failure> {
-        Ok(self.try_ask(method, path, body)??)
+        self.try_ask(method, path, body)?.map_err(|error| {
+            let was_sent = matches!(
+                error,
+                HttpError::NoResponse(_, Error::Deadline(_) | Error::Broken(_))
+            );
+            let failure = Failure::from(error);
+            match was_sent && matches!(method, "PUT" | "DELETE") {
+                true => Failure::new(
+                    failure.exit,
+                    format!("{}: the write may have been applied", failure.message),
+                ),
+                false => failure,
+            }
+        })
     }
 
     /// The reason why no admin server answers, if none does.

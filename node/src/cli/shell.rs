@@ -265,7 +265,7 @@ fn split(text: &str) -> (&str, &str) {
 }
 
 /// Room for the longest value and a key.
-const LINE_BYTES_MAX: usize = 2 * proto::limits::VALUE_BYTES_MAX;
+const LINE_BYTES_MAX: usize = 2 * proto::limits::LONG_VALUE_BYTES_MAX;
 
 const ABSENT: &str = "absent\n";
 

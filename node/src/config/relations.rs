@@ -25,7 +25,12 @@ pub(super) fn name_own_files(
 ) -> Result<(), ConfigError> {
     let Setting { text, at, .. } = settings["admission"].clone();
     if !text.eq_ignore_ascii_case("work") {
-        return Ok(());
+        let difficulty = &settings["difficulty"];
+        if difficulty.is_default() || settings.contains_key("hostcert") {
+            return Ok(());
+        }
+        return Err(ConfigError::Relation { at: difficulty.at.clone(), key: "difficulty", value: difficulty.text.clone(),
+why: "applies only to an open ring: add `admission = work`, and the node makes its own key and certificate".into() });
     }
     let (data_dir, port) = (
         &settings["data_dir"].text,

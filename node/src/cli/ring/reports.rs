@@ -57,7 +57,7 @@ impl Reports {
             .map(|host| match self.exclusion() {
                 Some(_) => format!("{host} is down for this node"),
                 None => format!(
-                    "{host} is down: start it; if it is gone for good, run `chordite forget {host}`"
+                    "{host} is down: start it; if it is gone for good, run `chordite forget {host}` and add a new host"
                 ),
             });
         let others = self

@@ -34,6 +34,12 @@ impl Startup {
         if self.data.is_none() {
             tracing::warn!("data_dir is not set: all records are lost when this process ends");
         }
+        let api = node.current().config.api_address;
+        if !api.ip().is_loopback() {
+            tracing::warn!(
+                "api_address = {api}: the DHT API has no password, so keep strangers out with a firewall"
+            );
+        }
         if let Some(data) = self.data.take() {
             self.data = Some(reshard::fit(node, data).await?);
         }

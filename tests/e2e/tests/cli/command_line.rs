@@ -1,6 +1,8 @@
 //! The commands of `chordite` against a live ring, with their exit codes and their output.
 
 use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::net::TcpListener;
 use std::path::Path;
 
 use harness::deadline::{self, secs};
@@ -34,6 +36,33 @@ fn put_get_and_del_over_both_apis() {
     expect(&run(&[&["get", "fruit"][..], &native].concat()), 1, &[]);
     expect(&run(&[&["del", "fruit"][..], &native].concat()), 1, &[]);
     expect(&run(&["get", "fruit", "-a", &api]), 1, &[]);
+    let mut redis = crate::redis::connect(ring.nodes[0].resp);
+    assert_eq!(crate::redis::run(&mut redis, "SADD set x"), "1");
+    let got = run(&[&["get", "set"][..], &native].concat());
+    assert_eq!(got.stdout, "\"x\"\n");
+}
+
+#[test]
+fn a_write_without_an_answer_may_have_been_applied() {
+    // The server answers the command's probe, and ends the connection of the write.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let server = std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let mut request = [0; 1024];
+            let read = stream.read(&mut request).unwrap();
+            if request[..read].starts_with(b"PUT") {
+                return;
+            }
+            stream.write_all(b"HTTP/1.0 200 OK\r\n\r\nalive\n").unwrap();
+        }
+    });
+    expect(
+        &run(&["put", "k", "v", "-a", &address]),
+        5,
+        &["the write may have been applied"],
+    );
+    server.join().unwrap();
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::{env, fs};
 
 use harness::certs::Authority;
 use harness::deadline::secs;
+use harness::namespace::{self, Switch};
 use harness::process::Process;
 use harness::serve::{Plan, Serve};
 use harness::{binaries, http, workdir};
@@ -201,6 +202,47 @@ fn a_file_of_another_module_starts_a_node() {
         node.plan.dir.join("keys").is_dir(),
         "data stays beside the file"
     );
+}
+
+#[test]
+fn a_difficulty_without_certificates_names_the_line_that_helps() {
+    let error = Config::load(None, [], &[Flag::named("difficulty", "3")]).unwrap_err();
+    assert!(
+        error.to_string().contains("add `admission = work`"),
+        "{error}"
+    );
+    let flags = [
+        Flag::named("difficulty", "3"),
+        Flag::named("admission", "work"),
+    ];
+    assert_eq!(Config::load(None, [], &flags).unwrap().work(), Some(3));
+}
+
+#[test]
+fn two_nodes_of_a_host_need_only_their_own_api_and_peer_addresses() {
+    if !namespace::are_available() {
+        return;
+    }
+    let (switch, authority) = (Switch::create(1), Authority::create("forms"));
+    let [_first, second] = [0, 1].map(|_| {
+        let plan = Plan::local("forms");
+        plan.write(&authority);
+        let is_kept = |line: &&str| {
+            !["admin_", "resp_", "cluster_"]
+                .iter()
+                .any(|it| line.starts_with(it))
+        };
+        fs::write(
+            plan.ini_path(),
+            Vec::from_iter(plan.ini().lines().filter(is_kept)).join("\n"),
+        )
+        .unwrap();
+        let node = plan.start_in(&switch.name(0));
+        node.wait_log(&["admin=127.0.0.1:"]);
+        switch.inside(0, || node.client().write(&harness::dht::key("k"), b"v"));
+        node
+    });
+    second.wait_log(&["127.0.0.1:7601 is in use", "set admin_address"]);
 }
 
 #[test]

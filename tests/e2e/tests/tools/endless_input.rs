@@ -111,7 +111,7 @@ const LINES: &[(&str, &str)] = &[
     ("chordite get k -a $NODE --identity in", "4 MiB"),
     ("chordite put k -a $NODE", "16777216 bytes"),
     ("chordite put k -a $NODE --file in/x", "16777216 bytes"),
-    ("chordite shell -a $NODE", "2 MiB"),
+    ("chordite shell -a $NODE", "32 MiB"),
     ("chordite dev --delay in/x", "4 MiB"),
     ("chordite doctor -c in/x", "4 MiB"),
     ("chordite load --print in/x", "80 MiB"),
