@@ -1,18 +1,19 @@
-//! A blocking client of the native API over [`proto::link`]. It sees what any node or client
-//! program would see, errors included.
+//! The native API for tests: a blocking wrapper around a connection of `chordite_client`. It can
+//! also pose as a node, and sees what any node or client program would see, errors included.
 
-use std::io::{ErrorKind, Write as _};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::io::{self, ErrorKind};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use chordite_client::connection::{Connection, ConnectionError};
 use proto::codec;
 use proto::copy_rules::CopyRules;
-use proto::frame::Frame;
 use proto::link::{Link, LinkConfig};
 use proto::message::{Hello, Message, RequestId, Role};
 use proto::peer::{NodeName, RingParams};
+use tokio::runtime::{Builder, Runtime};
 
 use crate::certs::Pems;
 use crate::circle;
@@ -20,9 +21,8 @@ use crate::deadline;
 
 /// One link to a node.
 pub struct Native {
-    stream: TcpStream,
-    link: Link,
-    params: RingParams,
+    connection: Connection,
+    runtime: Runtime,
     last: u64,
 }
 
@@ -86,12 +86,12 @@ impl Native {
     pub fn dial_with(
         addr: SocketAddr,
         config: &Arc<LinkConfig>,
-        params: &RingParams,
+        _params: &RingParams,
         to: Option<&NodeName>,
     ) -> Result<Self, String> {
         let link = Link::dial(config, to).map_err(|error| error.to_string())?;
         let stream = TcpStream::connect_timeout(&addr, LIMIT).map_err(|error| error.to_string())?;
-        Self::over(stream, link, params)
+        Self::over(stream, link)
     }
 
     /// Accepts one connection of `listener` and completes the handshake.
@@ -105,26 +105,25 @@ impl Native {
             Err(error) => panic!("accept: {error}"),
         };
         let stream = deadline::until("a peer connects", limit, accepted);
-        stream
-            .set_nonblocking(false)
-            .map_err(|error| error.to_string())?;
-        Self::over(stream, Link::accept(&own.config()), &own.hello.params)
+        Self::over(stream, Link::accept(&own.config()))
     }
 
-    fn over(stream: TcpStream, link: Link, params: &RingParams) -> Result<Self, String> {
-        let params = params.clone();
-        let mut native = Self {
-            stream,
-            link,
-            params,
-            last: 0,
+    fn over(stream: TcpStream, link: Link) -> Result<Self, String> {
+        let prepare = || -> io::Result<_> {
+            let runtime = Builder::new_current_thread().enable_all().build()?;
+            let peer =
+                NodeName::parse(&stream.peer_addr()?.to_string()).map_err(io::Error::other)?;
+            stream.set_nonblocking(true)?;
+            let stream = runtime.block_on(async { tokio::net::TcpStream::from_std(stream) })?;
+            Ok((runtime, stream, peer))
         };
-        native.flush()?;
-        let end = Instant::now() + LIMIT;
-        while native.link.peer().is_none() {
-            native.pump(end)?;
-        }
-        Ok(native)
+        let (runtime, stream, peer) = prepare().map_err(|error| error.to_string())?;
+        let connection = runtime.block_on(in_time(Connection::handshake(stream, link, peer)))?;
+        Ok(Self {
+            connection,
+            runtime,
+            last: 0,
+        })
     }
 
     /// Sends a message and returns its request id.
@@ -144,9 +143,8 @@ impl Native {
 
     /// Sends complete frames unchanged.
     pub fn send_bytes(&mut self, frames: &[u8]) {
-        self.link.write_frames(frames);
         // A node that has refused us may have closed the link. The next receive returns its reason.
-        let _ = self.flush();
+        let _ = self.runtime.block_on(self.connection.send(frames));
     }
 
     /// Sends `message` and returns what `read` makes of the answer.
@@ -159,20 +157,10 @@ impl Native {
     /// Receives messages until `pick` returns a value. Returns an error if the link ends first.
     pub fn receive<T>(
         &mut self,
-        mut pick: impl FnMut(RequestId, &Message<'_>) -> Option<T>,
+        pick: impl FnMut(RequestId, &Message<'_>) -> Option<T>,
     ) -> Result<T, String> {
-        let end = Instant::now() + LIMIT;
-        loop {
-            while let Some(frame) = self.link.poll_frame() {
-                let Frame { header, body, .. } = frame;
-                let message = codec::decode(&self.params, header.kind, body);
-                let message = message.map_err(|error| error.to_string())?;
-                if let Some(picked) = pick(header.request, &message) {
-                    return Ok(picked);
-                }
-            }
-            self.pump(end)?;
-        }
+        self.runtime
+            .block_on(in_time(self.connection.receive(pick)))
     }
 
     /// Waits until the other side ends the link and returns its reason.
@@ -182,43 +170,13 @@ impl Native {
             Ok(()) => unreachable!("nothing is picked"),
         }
     }
+}
 
-    /// Reads once and sends the replies that TLS needs.
-    fn pump(&mut self, end: Instant) -> Result<(), String> {
-        let left = end.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            return Err("silence until the deadline".into());
-        }
-        self.stream
-            .set_read_timeout(Some(left))
-            .map_err(|error| error.to_string())?;
-        let mut buffer = [0; 16 * 1024];
-        let received = match crate::socket::read(&mut self.stream, &mut buffer) {
-            Ok(0) => self
-                .link
-                .receive_end()
-                .and(Err(proto::link::LinkError::BrokenOff)),
-            Ok(read) => self.link.receive(&buffer[..read]),
-            Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
-            Err(error) => return Err(error.to_string()),
-        };
-        let flushed = self.flush();
-        if let Err(error) = received {
-            // Our last message is sent. Close only our sending side, so that the peer can still
-            // read it.
-            let _ = self.stream.shutdown(Shutdown::Write);
-            return Err(error.to_string());
-        }
-        flushed
-    }
-
-    fn flush(&mut self) -> Result<(), String> {
-        let mut out = Vec::new();
-        self.link.transmit(&mut out);
-        self.stream
-            .write_all(&out)
-            .map_err(|error| error.to_string())
-    }
+async fn in_time<T>(work: impl Future<Output = Result<T, ConnectionError>>) -> Result<T, String> {
+    let done = tokio::time::timeout(LIMIT, work)
+        .await
+        .map_err(|_| "silence until the deadline")?;
+    done.map_err(|error| error.to_string())
 }
 
 /// Longest wait for anything on a link.

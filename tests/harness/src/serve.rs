@@ -143,35 +143,29 @@ impl Plan {
 
     /// Like `start`; `prepare` may change the command.
     pub fn start_with(self, prepare: impl FnOnce(&mut Command)) -> Serve {
-        let ini = self.ini_path().display().to_string();
-        let args = ["serve", "-c", &ini];
-        let mut process = Process::start_with(&binaries::chordite(), &args, prepare);
-        process.watch_log(self.log_path());
-        Serve {
-            process,
-            plan: self,
-        }
+        self.launch(&binaries::chordite(), &[], prepare)
+    }
+
+    /// Starts the node with another build of `chordite`.
+    pub fn start_build(self, chordite: &Path) -> Serve {
+        self.launch(chordite, &[], |_| {})
     }
 
     /// Starts the node through `program`, whose `args` come before the node's command line.
     pub fn start_under(self, program: &Path, args: &[&str]) -> Serve {
         let chordite = binaries::chordite().display().to_string();
-        let ini = self.ini_path().display().to_string();
-        let own = [chordite.as_str(), "serve", "-c", &ini];
-        let mut process = Process::start(program, &[args, &own].concat());
-        process.watch_log(self.log_path());
-        Serve {
-            process,
-            plan: self,
-        }
+        self.launch(program, &[args, &[&chordite]].concat(), |_| {})
     }
 
     /// Starts the node inside a network namespace.
     pub fn start_in(self, namespace: &str) -> Serve {
-        let chordite = binaries::chordite().display().to_string();
+        self.start_under(Path::new("ip"), &["netns", "exec", namespace])
+    }
+
+    fn launch(self, program: &Path, args: &[&str], prepare: impl FnOnce(&mut Command)) -> Serve {
         let ini = self.ini_path().display().to_string();
-        let args = ["netns", "exec", namespace, &chordite, "serve", "-c", &ini];
-        let mut process = Process::start(Path::new("ip"), &args);
+        let mut process =
+            Process::start_with(program, &[args, &["serve", "-c", &ini]].concat(), prepare);
         process.watch_log(self.log_path());
         Serve {
             process,

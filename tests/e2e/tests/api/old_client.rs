@@ -63,10 +63,7 @@ fn its_client_is_served_and_its_node_is_refused() {
         .replace("\nresp_", "\n; ")
         .replace("\ncluster_", "\n; ");
     fs::write(plan.ini_path(), ini).expect("writable");
-    let node = Process::start(
-        &old,
-        &["serve", "-c", &plan.ini_path().display().to_string()],
-    );
+    let node = plan.start_build(&old).process;
     let words = ["you speak 1", "update the older program"];
     serve::wait_line("the refusal", || node.stderr(), &words);
 }

@@ -6,89 +6,44 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, TryRecvError};
 use std::{fs, thread};
 
-use harness::certs::Authority;
 use harness::counting::{Clients, Outcome};
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
-use harness::serve::{Plan, Serve};
-use harness::test_slots::Permit;
-use harness::{binaries, deployed, http, released, resp};
+use harness::{binaries, deployed, released, resp};
 use redis::Commands as _;
 use rustix::process::Signal;
 use serde_json::Value;
 
+use super::known::hosts::Hosts;
 use crate::redis::{connect, run};
 
-/// Three hosts, each with the program of its choice.
-struct Hosts {
-    plans: Vec<Plan>,
-    nodes: Vec<Option<Serve>>,
-    _permit: Permit,
+/// Three hosts that run this build of `chordite`.
+fn start(program: &Path, settings: &[String]) -> Hosts {
+    let mut hosts = Hosts::plan(
+        3,
+        &Vec::from_iter(settings.iter().map(String::as_str)),
+        None,
+    );
+    hosts.launch_all(program);
+    hosts
 }
 
+/// The steps of an upgrade.
 impl Hosts {
-    fn start(program: &Path) -> Self {
-        Self::start_with(program, &[])
-    }
-
-    fn start_with(program: &Path, settings: &[String]) -> Self {
-        let (authority, permit) = (Authority::create("test"), Permit::take(6));
-        let mut plans: Vec<_> = (0..3).map(|_| Plan::local("upgrade")).collect();
-        let names: Vec<_> = plans.iter().map(|plan| plan.name().to_string()).collect();
-        for plan in &mut plans {
-            plan.settings = ["shards = 2", "data_dir = data", "segment_bytes = 2MiB"]
-                .map(String::from)
-                .into();
-            plan.settings.extend_from_slice(settings);
-            plan.bootstrapper.clone_from(&names);
-            plan.write(&authority);
-        }
-        let mut hosts = Self {
-            plans,
-            nodes: vec![None, None, None],
-            _permit: permit,
-        };
-        hosts.launch_all(program);
-        hosts
-    }
-
     fn launch_all(&mut self, program: &Path) {
         (0..3).for_each(|host| self.launch(host, program));
         self.wait_whole();
     }
 
-    fn launch(&mut self, host: usize, program: &Path) {
-        let plan = self.plans[host].clone();
-        let mut process = Process::start(
-            program,
-            &["serve", "-c", &plan.ini_path().display().to_string()],
-        );
-        process.watch_log(plan.log_path());
-        self.nodes[host] = Some(Serve { process, plan });
-    }
-
     fn stop(&mut self, host: usize) {
-        let process = self.nodes[host].take().expect("it runs").process;
-        process.signal(Signal::TERM);
-        assert_eq!(process.wait(secs(40)).code, Some(0));
-    }
-
-    fn kill(&mut self, hosts: &[usize]) {
-        let taken = hosts
-            .iter()
-            .map(|host| self.nodes[*host].take().expect("it runs"));
-        let nodes = Vec::from_iter(taken);
-        nodes.iter().for_each(|it| it.process.signal(Signal::KILL));
-        for node in nodes {
-            node.process.wait(secs(20));
-        }
+        self.end([host], Signal::TERM);
     }
 
     /// Stops all hosts, and gives them the manifests of a ring that is not upgraded.
     fn stop_at_format_2(&mut self) {
         for host in 0..3 {
             self.stop(host);
-            let (path, mut manifest) = self.manifest(host);
+            let (path, mut manifest) = self.manifest_json(host);
             manifest["format"] = 2.into();
             // Without a level, the node would refuse this manifest over a log of format 3.
             manifest["level"] = "compatible".into();
@@ -105,33 +60,24 @@ impl Hosts {
         self.wait_whole();
     }
 
+    /// Like `wait_level`, with only the pages that all releases have.
     fn wait_whole(&self) {
-        let running: Vec<_> = self.nodes.iter().flatten().collect();
-        let is_whole = |node: &&Serve| {
-            let page = |path| {
-                http::get(node.plan.admin(), path, secs(10))
-                    .ok()
-                    .filter(|it| it.status == 200)
-            };
+        let is_whole = |host: &usize| {
+            let page = |path| self.page(*host, path).filter(|it| it.status == 200);
             let hosts = page("/ring").and_then(|ring| {
                 let members = ring.json();
                 let names = members.as_array()?.iter().map(|it| it["node"].as_str());
                 Some(names.collect::<BTreeSet<_>>().len())
             });
-            hosts == Some(running.len()) && page("/readyz?level").is_some()
+            hosts == Some(self.running.len()) && page("/readyz?level").is_some()
         };
         deadline::until("one ring with all copies", secs(90), || {
-            running.iter().all(is_whole).then_some(())
+            self.running.keys().all(is_whole).then_some(())
         });
     }
 
     fn upgrade(&self, more: &[&str]) -> Finished {
-        let admin = self.plans[0].admin().to_string();
-        Process::finish(
-            &binaries::chordite(),
-            &[&["upgrade", "-a", &admin], more].concat(),
-            secs(30),
-        )
+        self.attempt(0, &[&["upgrade"], more].concat())
     }
 
     fn assert_refused(&self, host: usize, why: &str) {
@@ -144,14 +90,18 @@ impl Hosts {
         assert_eq!(self.formats(), [2; 3]);
     }
 
-    fn manifest(&self, host: usize) -> (PathBuf, Value) {
+    fn manifest_json(&self, host: usize) -> (PathBuf, Value) {
         let path = self.plans[host].dir.join("data/manifest.json");
         let manifest = serde_json::from_slice(&fs::read(&path).expect("a manifest")).expect("JSON");
         (path, manifest)
     }
 
     fn formats(&self) -> [u64; 3] {
-        [0, 1, 2].map(|host| self.manifest(host).1["format"].as_u64().expect("a number"))
+        [0, 1, 2].map(|host| {
+            self.manifest_json(host).1["format"]
+                .as_u64()
+                .expect("a number")
+        })
     }
 
     fn run(&self, host: usize, line: &str) -> String {
@@ -193,7 +143,7 @@ fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
         return;
     };
     let new = binaries::chordite();
-    let mut hosts = Hosts::start(&old);
+    let mut hosts = start(&old, &[]);
     let addresses = [0, 1, 2].map(|host| hosts.plans[host].resp());
     let mut counts = Counts([(0, 0); 600]);
     counts.round(addresses[0]).expect("a round");
@@ -237,8 +187,9 @@ fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
     hosts.stop(2);
     hosts.launch(2, &old);
     assert_eq!(
-        hosts.nodes[2]
-            .take()
+        hosts
+            .running
+            .remove(&2)
             .expect("it ran")
             .process
             .wait(secs(20))
@@ -247,10 +198,7 @@ fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
     );
     fs::remove_dir_all(hosts.plans[2].dir.join("data")).expect("it is there");
     hosts.launch(2, &old);
-    hosts.nodes[2]
-        .as_ref()
-        .expect("it runs")
-        .wait_log(&["upgraded to format 5"]);
+    hosts.running[&2].wait_log(&["upgraded to format 5"]);
 }
 
 /// Each mix of the two programs also gets a kill, after which they have to agree on new owners.
@@ -263,7 +211,7 @@ fn a_ring_of_e2d31c5_is_upgraded_node_by_node_with_exact_counts() {
     let new = binaries::chordite();
     let mut settings = deployed::lines(3);
     settings.push("bootstrap_expect = 3".into());
-    let mut hosts = Hosts::start_with(&old, &settings);
+    let mut hosts = start(&old, &settings);
     let client = |number: usize| {
         let mut client = resp::Client::new(hosts.plans[number % 3].resp(), secs(20));
         move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))
@@ -280,7 +228,7 @@ fn a_ring_of_e2d31c5_is_upgraded_node_by_node_with_exact_counts() {
         hosts.replace(host, &new);
         expect_served(&format!("host {host} is upgraded"));
         for (victim, program) in [(0, &new), (2, if host == 2 { &new } else { &old })] {
-            hosts.kill(&[victim]);
+            hosts.end([victim], Signal::KILL);
             hosts.wait_whole();
             hosts.launch(victim, program);
             hosts.wait_whole();
@@ -301,11 +249,11 @@ fn a_ring_of_e2d31c5_gets_format_4_under_load_and_then_refuses_that_release() {
     });
     hosts.stop(2);
     hosts.launch(2, &old);
-    let process = hosts.nodes[2].take().expect("it ran").process;
+    let process = hosts.running.remove(&2).expect("it ran").process;
     assert_eq!(process.wait(secs(20)).code, Some(3));
     fs::remove_dir_all(hosts.plans[2].dir.join("data")).expect("it is there");
     hosts.launch(2, &old);
-    let node = hosts.nodes[2].as_ref().expect("it runs");
+    let node = &hosts.running[&2];
     node.wait_log(&["upgraded to format 4", "install the new one"]);
 }
 
@@ -325,7 +273,7 @@ fn a_ring_of_e2d31c5_gets_format_4_although_hosts_are_killed_meanwhile() {
                 let upgraded = hosts.formats().into_iter().filter(|it| *it >= 4);
                 (upgraded.count() >= stored).then_some(())
             });
-            hosts.kill(victims);
+            hosts.end(victims.iter().copied(), Signal::KILL);
             victims.iter().for_each(|host| hosts.launch(*host, &new));
             hosts.wait_whole();
             let said = hosts.upgrade(&[]);
@@ -340,7 +288,7 @@ fn upgrade_to_format_4(old: &Path, switch: impl FnOnce(&mut Hosts)) -> Hosts {
     let new = binaries::chordite();
     let mut settings = deployed::lines(3);
     settings.push("bootstrap_expect = 3".into());
-    let mut hosts = Hosts::start_with(old, &settings);
+    let mut hosts = start(old, &settings);
     let mut counts = Counts([(0, 0); 600]);
     counts.round(hosts.plans[0].resp()).expect("a round");
     let client = |number: usize| {
@@ -358,7 +306,7 @@ fn upgrade_to_format_4(old: &Path, switch: impl FnOnce(&mut Hosts)) -> Hosts {
     assert_eq!(hosts.formats(), [5; 3]);
     let before = clients.take();
     // The first claims by rank show whether the upgrade has left the copies whole.
-    hosts.kill(&[1]);
+    hosts.end([1], Signal::KILL);
     hosts.launch(1, &new);
     hosts.wait_whole();
     let are_served = clients.wait_all_keys(secs(60));
@@ -374,7 +322,7 @@ fn upgrade_to_format_4(old: &Path, switch: impl FnOnce(&mut Hosts)) -> Hosts {
 #[test]
 fn an_upgrade_waits_for_a_host_that_is_away() {
     let program = binaries::chordite();
-    let mut hosts = Hosts::start(&program);
+    let mut hosts = start(&program, &[]);
     assert_eq!(hosts.formats(), [5; 3], "a new ring starts upgraded");
     hosts.stop_at_format_2();
     hosts.launch_all(&program);
@@ -403,7 +351,7 @@ fn an_upgrade_waits_for_a_host_that_is_away() {
 #[test]
 fn hosts_that_have_lost_their_data_do_not_upgrade_their_ring() {
     let program = binaries::chordite();
-    let mut hosts = Hosts::start(&program);
+    let mut hosts = start(&program, &[]);
     hosts.stop_at_format_2();
     for host in [0, 1] {
         fs::remove_dir_all(hosts.plans[host].dir.join("data")).expect("it is there");

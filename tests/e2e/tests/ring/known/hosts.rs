@@ -17,7 +17,7 @@ use serde_json::Value;
 
 pub(crate) struct Hosts {
     pub(crate) plans: Vec<Plan>,
-    pub(super) running: BTreeMap<usize, Serve>,
+    pub(crate) running: BTreeMap<usize, Serve>,
     /// Gives each host a network namespace.
     pub(super) switch: Option<Switch>,
     /// The program `faketime`, for hosts whose clocks are set.
@@ -36,7 +36,7 @@ impl Hosts {
     }
 
     /// Hosts that do not run yet. The first three are the bootstrappers.
-    pub(super) fn plan(count: usize, settings: &[&str], switch: Option<Switch>) -> Self {
+    pub(crate) fn plan(count: usize, settings: &[&str], switch: Option<Switch>) -> Self {
         let _permit = Permit::take(2 * count);
         let mut plans: Vec<_> = (0..count).map(|_| Plan::local("known")).collect();
         for (host, plan) in plans.iter_mut().enumerate() {
@@ -87,6 +87,13 @@ impl Hosts {
         }
     }
 
+    /// Starts a host with this build of `chordite`.
+    pub(crate) fn launch(&mut self, host: usize, chordite: &Path) {
+        let plan = self.plans[host].clone();
+        plan.write(&self.authority);
+        self.running.insert(host, plan.start_build(chordite));
+    }
+
     /// Shifts the wall clock of a host, as in `+3h`. The first call has to come before its start.
     pub(super) fn set_clock(&self, host: usize, shift: &str) {
         let [new, path] = ["clock.new", "clock"].map(|name| self.plans[host].dir.join(name));
@@ -103,7 +110,7 @@ impl Hosts {
         self.end(hosts, Signal::KILL);
     }
 
-    pub(super) fn end(&mut self, hosts: impl IntoIterator<Item = usize>, signal: Signal) {
+    pub(crate) fn end(&mut self, hosts: impl IntoIterator<Item = usize>, signal: Signal) {
         let nodes = hosts
             .into_iter()
             .map(|host| self.running.remove(&host).expect("it runs"));
@@ -197,7 +204,7 @@ impl Hosts {
     }
 
     /// The same for a command that may fail.
-    pub(super) fn attempt(&self, host: usize, args: &[&str]) -> process::Finished {
+    pub(crate) fn attempt(&self, host: usize, args: &[&str]) -> process::Finished {
         let admin = self.plans[host].at(2);
         Process::finish(
             &binaries::chordite(),
@@ -206,7 +213,7 @@ impl Hosts {
         )
     }
 
-    fn page(&self, host: usize, path: &str) -> Option<http::Reply> {
+    pub(crate) fn page(&self, host: usize, path: &str) -> Option<http::Reply> {
         let admin = self.plans[host].admin();
         self.at(host, || http::get(admin, path, secs(20)).ok())
     }
