@@ -2,6 +2,8 @@
 //!
 //! Before a message is timed, the bench checks that it survives a round trip.
 
+#![allow(clippy::unwrap_used, reason = "a panic is how a benchmark fails")]
+
 use std::hint::black_box;
 
 use criterion::Criterion;

@@ -18,15 +18,13 @@ use proto::resp::{self, Parse, Words};
 use proto::time::Now;
 use proto::version::Version;
 
-#[path = "shared/cores.rs"]
-mod cores;
 #[path = "shared/disk.rs"]
 mod disk;
 #[path = "shared/ring.rs"]
 mod ring;
 
-use self::cores::Cores;
 use self::disk::{Disk, log_config};
+use self::ring::Ring;
 
 /// The same allocator as in the node.
 #[global_allocator]
@@ -173,8 +171,8 @@ fn put_logged(rounds: u64) {
 
 /// Sends requests to the first core of a node for keys of the second. The count has both cores.
 fn across_cores(rounds: u64, request: impl Fn(Key) -> Request<&'static [u8]>) {
-    let mut node = Cores::new(SHARD);
-    let keys = (0..).map(key).filter(Cores::is_across);
+    let mut node = Ring::of_two_cores(SHARD);
+    let keys = (0..).map(key).filter(|key| key.slot().core(2) == 1);
     let keys: Vec<_> = keys.take(REQUESTS).collect();
     for turn in keys.chunks(TURN) {
         node.ask(turn, put_request);
@@ -190,14 +188,14 @@ fn put_request(key: Key) -> Request<&'static [u8]> {
 
 /// Replaces values on three nodes, through the one that serves them or through another one.
 fn put_in_ring(rounds: u64, is_local: bool) {
-    let mut ring = ring::Ring::new(SHARD);
+    let mut ring = Ring::of_three(SHARD);
     let keys: Vec<_> = (0..)
         .map(key)
         .filter(|key| ring.is_local(key) == is_local)
         .take(REQUESTS)
         .collect();
     for turn in (0..rounds).flat_map(|_| keys.chunks(TURN)) {
-        ring.write(turn, &[7; VALUE_BYTES]);
+        ring.ask(turn, put_request);
     }
 }
 

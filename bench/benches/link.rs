@@ -3,6 +3,8 @@
 //! Identities come from the node's own certificate authority. Every opened record is checked for
 //! its number of frames.
 
+#![allow(clippy::unwrap_used, reason = "a panic is how a benchmark fails")]
+
 use std::hint::black_box;
 use std::path::Path;
 use std::sync::Arc;

@@ -6,6 +6,8 @@
 //!
 //! `cargo bench -p chordite-bench --bench store`
 
+#![allow(clippy::unwrap_used, reason = "a panic is how a benchmark fails")]
+
 use std::collections::HashMap;
 use std::hint::black_box;
 use std::time::{Duration, Instant};

@@ -13,6 +13,7 @@ pub(crate) mod histogram;
 pub mod hlog;
 pub mod html;
 mod judged;
+pub mod markdown;
 mod mode;
 pub mod plot;
 pub mod stats;

@@ -1,4 +1,4 @@
-//! Three cores in memory that form a ring with three copies and a log each, without sockets and TLS.
+//! Nodes in memory that form a ring, without sockets, TLS, mailboxes or threads.
 
 use std::time::Duration;
 
@@ -22,27 +22,20 @@ use proto::time::Now;
 use super::disk::{Disk, log_config};
 
 pub(crate) struct Ring {
+    /// The cores of one node, or one core of each node.
     cores: Vec<Core>,
     names: Vec<NodeName>,
     now: Now,
-    stored: usize,
+    /// Answers with a value, or that say that a quorum has stored one.
+    good: usize,
 }
 
 impl Ring {
-    /// A ring in which all copies are level.
-    pub(crate) fn new(shard: ShardConfig) -> Self {
-        let names: Vec<_> = (1..=NODES)
-            .map(|port| NodeName::parse(&format!("127.0.0.1:{port}")).expect("a name"))
-            .collect();
-        let cores = (0..NODES)
-            .map(|node| Core::new(config(&names, node, shard)))
-            .collect();
-        let mut ring = Self {
-            cores,
-            names,
-            now: Now::at_ms(1_000),
-            stored: 0,
-        };
+    /// Three nodes with three copies, which are in sync, and a log each.
+    pub(crate) fn of_three(shard: ShardConfig) -> Self {
+        let mut ring = Self::new(NODES, |names| {
+            (0..NODES).map(|node| config(names, node, shard)).collect()
+        });
         for node in 0..NODES {
             ring.cores[node].recover(&[], ring.now);
             ring.deliver();
@@ -56,15 +49,8 @@ impl Ring {
                     )
                     .expect("the same version");
             }
-            for _ in 0..500 {
-                ring.deliver();
-                ring.now = Now::at_ms(ring.now.wall_ms + 20);
-                ring.cores[..=node]
-                    .iter_mut()
-                    .for_each(|core| core.handle_timeout(ring.now));
-            }
+            ring.settle(node + 1);
         }
-        ring.deliver();
         assert!(
             ring.cores
                 .iter()
@@ -73,24 +59,61 @@ impl Ring {
         ring
     }
 
+    /// A lone node of two cores, without a log.
+    pub(crate) fn of_two_cores(shard: ShardConfig) -> Self {
+        let of_core = |names: &[NodeName], core| CoreConfig {
+            core,
+            cores: 2,
+            log: None,
+            ..config(names, 0, shard)
+        };
+        let mut ring = Self::new(1, |names| vec![of_core(names, 0), of_core(names, 1)]);
+        ring.cores.iter_mut().for_each(|core| core.start(ring.now));
+        ring.settle(2);
+        ring
+    }
+
+    fn new(nodes: usize, configs: impl Fn(&[NodeName]) -> Vec<CoreConfig>) -> Self {
+        let name = |port| NodeName::parse(&format!("127.0.0.1:{port}")).expect("a name");
+        let names = Vec::from_iter((1..=nodes).map(name));
+        Self {
+            cores: configs(&names).into_iter().map(Core::new).collect(),
+            names,
+            now: Now::at_ms(1_000),
+            good: 0,
+        }
+    }
+
     /// Whether the first node serves a key.
     pub(crate) fn is_local(&self, key: &Key) -> bool {
         self.cores[0].serves(key)
     }
 
-    /// Writes these keys in one turn of the first node, until all three nodes have them.
-    pub(crate) fn write(&mut self, keys: &[Key], value: &[u8]) {
+    /// Gives the first core a request for each key in one turn, and checks their answers.
+    pub(crate) fn ask<'a>(&mut self, keys: &[Key], request: impl Fn(Key) -> Request<&'a [u8]>) {
         for (ticket, key) in (0..).zip(keys) {
-            self.cores[0].handle_request(Ticket(ticket), Request::put(*key, 0, value), self.now);
+            self.cores[0].handle_request(Ticket(ticket), request(*key), self.now);
         }
         self.deliver();
-        assert_eq!(std::mem::take(&mut self.stored), keys.len());
+        assert_eq!(std::mem::take(&mut self.good), keys.len());
+    }
+
+    /// Lets ten seconds pass for the cores that have started.
+    fn settle(&mut self, started: usize) {
+        for _ in 0..500 {
+            self.deliver();
+            self.now = Now::at_ms(self.now.wall_ms + 20);
+            for core in &mut self.cores[..started] {
+                core.handle_timeout(self.now);
+            }
+        }
+        self.deliver();
     }
 
     fn deliver(&mut self) {
         let mut is_busy = true;
         while std::mem::take(&mut is_busy) {
-            for node in 0..NODES {
+            for node in 0..self.cores.len() {
                 while let Some(output) = self.cores[node].poll_output() {
                     self.carry_out(node, output);
                     is_busy = true;
@@ -100,12 +123,12 @@ impl Ring {
     }
 
     fn carry_out(&mut self, node: usize, output: Output) {
-        let (from, now) = (&self.names[node], self.now);
+        let (now, quorum) = (self.now, self.names.len() / 2 + 1);
         match output {
             Output::Send { to, frames } => {
                 self.cores[usize::from(to.port()) - 1].handle_frames(
                     node as u64,
-                    from,
+                    &self.names[node],
                     Role::Node,
                     codec::frames(&frames).flatten(),
                     now,
@@ -114,22 +137,26 @@ impl Ring {
             Output::Reply { link, frames } => {
                 for frame in codec::frames(&frames).flatten() {
                     self.cores[link as usize]
-                        .handle_answer(from, &frame, now)
+                        .handle_answer(&self.names[node], &frame, now)
                         .expect("a valid answer");
                 }
             }
+            Output::Mail { to, parcel } => self.cores[usize::from(to)].handle_mail(parcel, now),
             Output::Disk(job) => {
                 self.cores[node].handle_disk(Disk::that_forgets().carry_out(job), now);
             }
             Output::Answers(answers) => answers.each(|_, answer| {
-                self.stored += usize::from(matches!(answer, Answer::Stored(it) if it.hosts >= 2));
+                self.good += usize::from(match answer {
+                    Answer::Stored(it) => usize::from(it.hosts) >= quorum,
+                    other => matches!(other, Answer::Value(_)),
+                });
             }),
             _ => {}
         }
     }
 }
 
-pub(crate) fn config(names: &[NodeName], node: usize, shard: ShardConfig) -> CoreConfig {
+fn config(names: &[NodeName], node: usize, shard: ShardConfig) -> CoreConfig {
     let params = RingParams {
         ring: "bench".into(),
         successors: 4,

@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use loadgen::report::markdown;
+
 /// A head and rows of the same width.
 #[derive(Clone, Debug)]
 pub struct Table {
@@ -19,10 +21,7 @@ impl Table {
 
     /// Adds a row. Bars in the text are escaped, missing cells stay empty.
     pub fn row(&mut self, cells: impl IntoIterator<Item = String>) {
-        let mut row: Vec<String> = cells
-            .into_iter()
-            .map(|cell| cell.replace('|', "\\|"))
-            .collect();
+        let mut row = Vec::from_iter(cells);
         row.resize(self.rows[0].len(), String::new());
         self.rows.push(row);
     }
@@ -32,33 +31,11 @@ impl Table {
     pub fn is_empty(&self) -> bool {
         self.rows.len() == 1
     }
-
-    fn widths(&self) -> Vec<usize> {
-        let columns = self.rows[0].len();
-        let width = |column: usize| {
-            let cells = self.rows.iter().map(|row| row[column].chars().count());
-            cells.max().unwrap_or(0).max(3)
-        };
-        (0..columns).map(width).collect()
-    }
 }
 
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let widths = self.widths();
-        for (index, row) in self.rows.iter().enumerate() {
-            for (cell, width) in row.iter().zip(&widths) {
-                write!(f, "| {cell:width$} ")?;
-            }
-            writeln!(f, "|")?;
-            if index == 0 {
-                for width in &widths {
-                    write!(f, "|{}", "-".repeat(width + 2))?;
-                }
-                writeln!(f, "|")?;
-            }
-        }
-        Ok(())
+        markdown::table(f, &self.rows, |_| false)
     }
 }
 

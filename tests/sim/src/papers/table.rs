@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use loadgen::report::markdown;
+
 #[derive(Clone, PartialEq, Debug)]
 pub struct Table {
     name: String,
@@ -83,47 +85,20 @@ impl Table {
         let head = self.columns.iter().map(Column::head).collect();
         let rows = self.rows.iter();
         let rows = rows.map(|row| row.iter().map(ToString::to_string).collect());
-        let lines = std::iter::once(head).chain(rows);
-        let escape = |line: Vec<String>| line.iter().map(|cell| cell.replace('|', "\\|")).collect();
-        lines.map(escape).collect()
+        std::iter::once(head).chain(rows).collect()
     }
 }
 
 /// Markdown whose columns line up in a terminal too. Numbers are right-aligned.
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let lines = self.lines();
-        let width = |column: usize| {
-            let cells = lines.iter().map(|line| line[column].chars().count());
-            cells.max().unwrap_or(0).max(3)
+        let is_number = |column: usize| {
+            !self
+                .rows
+                .iter()
+                .any(|row| matches!(row[column], Cell::Text(_)))
         };
-        let widths: Vec<usize> = (0..self.columns.len()).map(width).collect();
-        for (index, line) in lines.iter().enumerate() {
-            for (column, cell) in line.iter().enumerate() {
-                let width = widths[column];
-                match self.is_text(column) {
-                    true => write!(f, "| {cell:width$} ")?,
-                    false => write!(f, "| {cell:>width$} ")?,
-                }
-            }
-            writeln!(f, "|")?;
-            if index == 0 {
-                for (column, width) in widths.iter().enumerate() {
-                    let end = if self.is_text(column) { '-' } else { ':' };
-                    write!(f, "|{}{end}", "-".repeat(width + 1))?;
-                }
-                writeln!(f, "|")?;
-            }
-        }
-        Ok(())
-    }
-}
-
-impl Table {
-    fn is_text(&self, column: usize) -> bool {
-        self.rows
-            .iter()
-            .any(|row| matches!(row[column], Cell::Text(_)))
+        markdown::table(f, &self.lines(), is_number)
     }
 }
 
