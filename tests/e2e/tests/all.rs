@@ -2,6 +2,8 @@
 //! subject: `cargo test --workspace ring::`. Heavy tests wait for a `Permit`, so that not too
 //! many run at once.
 
+#![allow(clippy::unwrap_used, reason = "a panic is how a test fails")]
+
 mod api;
 mod cli;
 mod hosts;

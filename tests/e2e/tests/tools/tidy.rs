@@ -1,8 +1,6 @@
 //! Checks the sources: dependencies between crates and folders, purity, cited paths, and code that
 //! must not occur.
-//!
-//! `ALLOWED` lists the exceptions and how often each occurs. An entry that is no longer needed
-//! fails the test, so that the list can only shrink.
+//! The rules that clippy has are in `Cargo.toml` and `clippy.toml`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
@@ -13,33 +11,17 @@ use harness::binaries::workspace_dir;
 
 use crate::tools::source::{self, Source};
 
-/// The exceptions: `(file, rule, times)`.
-const ALLOWED: &[(&str, &str, usize)] = &[];
-
 #[test]
 fn the_sources_follow_the_house_style() {
-    let mut found: BTreeMap<(String, &str), Vec<String>> = BTreeMap::new();
+    let mut complaints = Vec::new();
     for source in source::all() {
         for (rule, check) in RULES {
-            let broken = check(&source);
-            if !broken.is_empty() {
-                found.insert((source.path.clone(), rule), broken);
-            }
+            complaints.extend(
+                check(&source)
+                    .iter()
+                    .map(|what| format!("{}: {rule}: {what}", source.path)),
+            );
         }
-    }
-    let mut complaints = Vec::new();
-    for (file, rule, times) in ALLOWED {
-        let now = found
-            .remove(&((*file).to_owned(), *rule))
-            .map_or(0, |broken| broken.len());
-        if now != *times {
-            complaints.push(format!(
-                "{file}: {rule}: allowed {times} times, found {now}"
-            ));
-        }
-    }
-    for ((file, rule), broken) in &found {
-        complaints.extend(broken.iter().map(|what| format!("{file}: {rule}: {what}")));
     }
     assert!(
         complaints.is_empty(),
@@ -78,7 +60,11 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
             &["harness", "input", "loadgen"],
             &["node", "proto"],
         ),
-        ("tests/harness", &["http_client", "proto"], &[]),
+        (
+            "tests/harness",
+            &["chordite-client", "http_client", "proto"],
+            &[],
+        ),
         (
             "tests/sim",
             &[
@@ -249,14 +235,9 @@ const RULES: &[Rule] = &[
     ("cited documents exist", missing_documents),
     ("no file names that name nothing", empty_names),
     ("no unfinished work", unfinished),
-    ("no unwrap in production code", unwraps),
     ("no get_ in names", getters),
     ("no commented-out code", dead_comments),
-    ("an exception from a lint has a reason", bare_exceptions),
-    (
-        "unsafe has a SAFETY note and stays in its files",
-        unsafe_code,
-    ),
+    ("unsafe stays in its files", unsafe_code),
     (
         "pure code knows no clock, file, socket, thread or chance",
         impure,
@@ -295,21 +276,11 @@ fn empty_names(source: &Source) -> Vec<String> {
 
 fn unfinished(source: &Source) -> Vec<String> {
     let marks = [
-        concat!("to", "do!("),
-        concat!("unimple", "mented!("),
         concat!("FIX", "ME"),
         concat!("X", "XX"),
         concat!("TO", "DO"),
-        concat!("db", "g!("),
     ];
     source.numbered(|line| marks.iter().any(|mark| line.contains(mark)))
-}
-
-fn unwraps(source: &Source) -> Vec<String> {
-    if source.is_test() {
-        return Vec::new();
-    }
-    source.numbered_production(|code| code.contains(".unwrap()"))
 }
 
 fn getters(source: &Source) -> Vec<String> {
@@ -332,40 +303,9 @@ fn dead_comments(source: &Source) -> Vec<String> {
     })
 }
 
-fn bare_exceptions(source: &Source) -> Vec<String> {
-    let mut broken = Vec::new();
-    for (at, line) in source.lines.iter().enumerate() {
-        let line = line.trim_start();
-        let exception = ["allow(", "expect("].iter().any(|kind| {
-            line.starts_with(&format!("#[{kind}")) || line.starts_with(&format!("#![{kind}"))
-        });
-        let attribute = source.lines[at..].iter().take(6).map(String::as_str);
-        let text: Vec<_> = attribute
-            .take_while(|line| !line.trim_start().starts_with("fn "))
-            .collect();
-        if exception && !text.join(" ").contains("reason =") {
-            broken.push(format!("line {}", at + 1));
-        }
-    }
-    broken
-}
-
 fn unsafe_code(source: &Source) -> Vec<String> {
-    let opens = concat!("uns", "afe {");
-    let mut broken = Vec::new();
-    for (at, line) in source
-        .lines
-        .iter()
-        .enumerate()
-        .filter(|(_, line)| line.contains(opens))
-    {
-        let above = &source.lines[at.saturating_sub(6)..at];
-        let noted = above.iter().any(|line| line.contains("SAFETY:"));
-        if !noted || !UNSAFE_FILES.contains(&source.path.as_str()) {
-            broken.push(format!("line {}: {}", at + 1, line.trim()));
-        }
-    }
-    broken
+    let may = UNSAFE_FILES.contains(&source.path.as_str());
+    source.numbered(|line| !may && line.contains(concat!("uns", "afe {")))
 }
 
 fn impure(source: &Source) -> Vec<String> {
