@@ -20,7 +20,7 @@ pub(super) struct Evidence {
     asked: BTreeSet<NodeName>,
     /// Hosts with stale copies whose records the claimant has not taken.
     skipped: BTreeSet<NodeName>,
-    /// The newest mark in any answer, also in one that was removed, unless its group has no copy left.
+    /// The newest mark in any answer, also in one that was removed.
     newest: Option<Mark>,
     /// The rank in each answer, if the slot has ranks.
     ranks: BTreeMap<NodeName, Rank>,
@@ -58,15 +58,6 @@ impl Evidence {
             self.newest.clone_from(&holding.standing.mark);
         }
         self.answers.insert(host.clone(), holding);
-        // After a partition, a whole group can drop its copies for a host of the other side, whose
-        // mark is older. Nothing would ever make the slot known under the group's mark.
-        let has_dropped = |host| self.answers.get(host).is_some_and(|it| it.standing.is_void);
-        if self.group().all(has_dropped) {
-            let kept = self.answers.values().filter(|it| self.is_marked(it));
-            if let Some(mark) = kept.flat_map(|it| &it.standing.mark).max() {
-                self.newest = Some(mark.clone());
-            }
-        }
     }
 
     pub(super) fn has_ranks(&self) -> bool {
@@ -255,60 +246,5 @@ impl Evidence {
         } else {
             Verdict::InDoubt
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use proto::mark::{Standing, Term};
-
-    use super::*;
-    use crate::testnet::name;
-
-    /// The verdict on answers, each with its host, the term and group of its mark, and whether it is void.
-    fn verdict(answers: &[(usize, u64, &[usize], bool)]) -> Verdict {
-        let mut evidence = Evidence::default();
-        for &(host, counter, group, is_void) in answers {
-            let mark = Mark {
-                term: Term { counter, tie: 0 },
-                step: 0,
-                origin: 1,
-                group: group.iter().map(|it| name(*it)).collect(),
-            };
-            let standing = Standing {
-                mark: Some(mark),
-                is_void,
-                ..Standing::default()
-            };
-            evidence.add(
-                &name(host),
-                Holding {
-                    digest: 0,
-                    standing,
-                    is_live: false,
-                },
-            );
-        }
-        evidence.verdict(Patience {
-            rules: DoubtRules::standard(true),
-            waited: Duration::ZERO,
-            waited_with_half: Duration::ZERO,
-            accepts_loss: false,
-        })
-    }
-
-    /// Regression: such a slot stayed in doubt for ever, although all hosts were back.
-    #[test]
-    fn a_group_that_has_dropped_all_its_copies_gives_way_to_an_older_one() {
-        let (dropped, kept) = ((0, 5, &[0][..], true), (1, 4, &[1][..], false));
-        assert_eq!(verdict(&[dropped, kept]), Verdict::Known);
-        assert_eq!(verdict(&[kept, dropped]), Verdict::Known);
-        assert_eq!(verdict(&[dropped]), Verdict::InDoubt);
-        // Host 2 has not answered, and may have the newest copy.
-        assert_eq!(verdict(&[(0, 5, &[0, 2], true), kept]), Verdict::InDoubt);
-        assert_eq!(
-            verdict(&[dropped, (1, 4, &[1, 2], false)]),
-            Verdict::InDoubt
-        );
     }
 }

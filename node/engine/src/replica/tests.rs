@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use proto::chord::{OwnMember, RoutingView};
 use proto::key::Key;
+use proto::mark::{Mark, Standing, Term};
 use proto::message::RequestId;
+use proto::message::group::Mandate;
 use proto::peer::Peer;
 use proto::version::Version;
 
@@ -296,6 +298,43 @@ fn a_claimant_asks_a_host_that_is_back_for_its_copy() {
     holder.ask(0, ask);
     let asked = claimed(&mut holder.replica);
     assert_eq!(asked.first(), Some(&back));
+}
+
+/// Regression: the sender's log had failed, so it restarted with an older mark. The newest mark
+/// named only a host without a copy, and the slot stayed in doubt although all hosts were back.
+#[test]
+fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
+    let mut holder = Holder::new();
+    holder.replica.host.tie = Some(1);
+    let (me, term) = (holder.me.name().clone(), |counter| Term { counter, tie: 1 });
+    let mark = Mark {
+        term: term(4),
+        step: 1,
+        origin: 7,
+        group: [me.clone()].into(),
+    };
+    let stale = Standing {
+        term: term(4),
+        mark: Some(mark),
+        name: Some(me),
+        is_stale: true,
+        ..Standing::BLANK
+    };
+    holder.records.set_standing(holder.slot, stale);
+    let mandate = Mandate {
+        term: term(7),
+        clock: 0,
+        origin: Some(7),
+    };
+    let compare = Ask::Compare {
+        member: 0,
+        digest: 1,
+        at_ms: 0,
+    };
+    holder.ask(0, Ask::InTerm(mandate, Box::new(compare)));
+    let standing = holder.records.standing(holder.slot);
+    assert!(standing.is_void && standing.is_member(), "{standing:?}");
+    assert!(standing.mark.as_ref().unwrap().names(&holder.others[0]));
 }
 
 /// Records whose last write waits for the disk.

@@ -2,7 +2,7 @@
 //! machine that it concerns.
 
 use proto::id::Id;
-use proto::mark::Term;
+use proto::mark::{GROUP_HOSTS_MAX, Term};
 use proto::message::ReplyTo;
 use proto::message::copies::{Ask, Copied, Reply};
 use proto::message::group::{GroupAsk, GroupReply, Holding, Mandate, Progress};
@@ -70,7 +70,7 @@ impl SlotState {
                 let origin = cx.standing().mark.as_ref().map(|it| it.origin);
                 let is_foreign = origin.is_some() && origin != mandate.and_then(|it| it.origin);
                 // A mirror brings back no deleted value, so a stale copy may stay.
-                match !is_useless && (rank.is_some() || freshen(mandate, cx)) {
+                match !is_useless && (rank.is_some() || freshen(from, mandate, cx)) {
                     true => self.follower.defer(
                         asker,
                         Answer::Compared {
@@ -323,7 +323,9 @@ impl SlotState {
     ) {
         let is_stored = match expected {
             Some(expected) if number == PUSHED => self.follower.tip.mirror(records, expected, cx),
-            _ => self.is_willing(mandate, expected, cx) && self.follower.store(records, cx),
+            _ => {
+                self.is_willing(asker.0, mandate, expected, cx) && self.follower.store(records, cx)
+            }
         };
         if let Some(write) = records.last().filter(|_| is_stored && number != PUSHED) {
             self.follower.tip.note_write(write.entry.version.stamp);
@@ -351,7 +353,7 @@ impl SlotState {
         if !self.admit(asker, member, mandate, cx) {
             return false;
         }
-        let is_willing = self.is_willing(mandate, expected, cx);
+        let is_willing = self.is_willing(asker.0, mandate, expected, cx);
         if !is_willing {
             self.refuse_record(asker, cx);
         }
@@ -362,6 +364,7 @@ impl SlotState {
     /// changed.
     fn is_willing(
         &mut self,
+        from: &NodeName,
         mandate: Option<Mandate>,
         expected: Option<Rank>,
         cx: &mut Context<'_>,
@@ -371,7 +374,7 @@ impl SlotState {
             None => {
                 (!cx.host.is_leaving || cx.host.needs_majority())
                     && !has_rank(cx)
-                    && freshen(mandate, cx)
+                    && freshen(from, mandate, cx)
             }
         }
     }
@@ -629,7 +632,7 @@ fn has_rank(cx: &Context<'_>) -> bool {
 
 /// Sets a stale copy aside if the sender's slot is known without it. Returns whether the copy may
 /// be merged now.
-fn freshen(mandate: Option<Mandate>, cx: &mut Context<'_>) -> bool {
+fn freshen(from: &NodeName, mandate: Option<Mandate>, cx: &mut Context<'_>) -> bool {
     if !cx.standing().is_stale {
         return true;
     }
@@ -637,9 +640,27 @@ fn freshen(mandate: Option<Mandate>, cx: &mut Context<'_>) -> bool {
         return false;
     };
     if cx.standing().mark.iter().all(|mark| mark.origin == origin) {
+        point_to(from, cx);
         return cx.set_aside();
     }
     // The sender's copy does not stem from this one, which may be the only one of its values.
     cx.log(|standing| standing.is_stale = false);
     true
+}
+
+/// Adds the host whose copy replaces this one to the group of this host's mark. That host's own mark
+/// may never reach its disk, and a newest mark whose hosts have no copy leaves the slot in doubt.
+fn point_to(owner: &NodeName, cx: &mut Context<'_>) {
+    let standing = cx.standing();
+    let is_needed = standing.is_member() && !cx.host.needs_majority();
+    let mark = standing
+        .mark
+        .clone()
+        .filter(|it| is_needed && !it.names(owner) && it.group.len() < GROUP_HOSTS_MAX);
+    if let Some(mut mark) = mark {
+        let mut hosts = Vec::from_iter(mark.group.iter().chain([owner]).cloned());
+        hosts.sort();
+        mark.group = hosts.into();
+        cx.log_mark(&mut mark, false);
+    }
 }
