@@ -44,9 +44,22 @@ pub enum ConnectionError {
 }
 
 impl ConnectionError {
-    /// Whether the two sides do not accept each other, as opposed to a fault of the network.
-    pub(crate) const fn is_rejection(&self) -> bool {
-        matches!(self, Self::Link(error) if !matches!(error, LinkError::ClosedEarly | LinkError::BrokenOff))
+    /// Whether one side does not accept the other's certificate.
+    pub(crate) fn is_rejection(&self) -> bool {
+        match self {
+            // A refusal has only a text. The node may also have too many connections for the moment.
+            Self::Link(LinkError::Refused { reason }) => reason.contains("certificate"),
+            Self::Link(error) => matches!(
+                error,
+                LinkError::Certificate { .. }
+                    | LinkError::Identity(_)
+                    | LinkError::Work(_)
+                    | LinkError::WrongNode { .. }
+                    | LinkError::NotANode { .. }
+                    | LinkError::OtherRing { .. }
+            ),
+            _ => false,
+        }
     }
 }
 
