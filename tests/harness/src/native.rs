@@ -82,7 +82,8 @@ impl Native {
         Self::dial_with(addr, &own.config(), &own.hello.params, to)
     }
 
-    /// Like `dial`, with a prepared configuration, for tests that dial often.
+    /// Like `dial`, with a prepared configuration, for tests that dial often. Messages are
+    /// decoded with the parameters in the peer's Hello.
     pub fn dial_with(
         addr: SocketAddr,
         config: &Arc<LinkConfig>,

@@ -87,10 +87,12 @@ impl Hosts {
         }
     }
 
-    /// Starts a host with this build of `chordite`.
+    /// Starts a host with this build of `chordite`. It keeps its files from an earlier start.
     pub(crate) fn launch(&mut self, host: usize, chordite: &Path) {
         let plan = self.plans[host].clone();
-        plan.write(&self.authority);
+        if !plan.ini_path().exists() {
+            plan.write(&self.authority);
+        }
         self.running.insert(host, plan.start_build(chordite));
     }
 
