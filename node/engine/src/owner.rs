@@ -549,7 +549,11 @@ impl Owner {
         if self.settling.due().is_some_and(|at| at <= now.mono) {
             self.follow_view(now);
         }
-        if self.settling.poll_merged(now.mono) {
+        if self.settling.merged_at().is_some()
+            && self
+                .settling
+                .poll_merged(!self.replica.has_neighbours(), now.mono)
+        {
             self.replica.end_merge(&mut self.shard, now);
         }
         self.replica.handle_timeout(&mut self.shard, now);

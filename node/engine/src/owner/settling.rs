@@ -23,6 +23,8 @@ pub(super) struct Settling {
     rests_until: Duration,
     /// After a partition, the rings of both sides are one by then, or when a view has settled.
     merged_at: Option<Duration>,
+    /// A host that is still alone in its ring waits for the merge until then.
+    merge_deadline: Duration,
 }
 
 #[derive(Debug)]
@@ -68,6 +70,7 @@ impl Settling {
 
     pub(super) fn begin_merge(&mut self, now: Duration) {
         self.merged_at = Some(now + WAIT_MAX / 3);
+        self.merge_deadline = now + WAIT_MAX;
     }
 
     pub(super) const fn merged_at(&self) -> Option<Duration> {
@@ -75,7 +78,11 @@ impl Settling {
     }
 
     /// Whether the merge has just ended, and the copies follow its result.
-    pub(super) fn poll_merged(&mut self, now: Duration) -> bool {
+    pub(super) fn poll_merged(&mut self, is_alone: bool, now: Duration) -> bool {
+        // Alone, this host would serve its old copies again, and go on with them in the merged ring.
+        if is_alone && now < self.merge_deadline && self.merged_at.is_some_and(|at| at <= now) {
+            self.merged_at = Some(now + JOIN_PAUSE);
+        }
         self.wait.is_none() && self.merged_at.take_if(|at| *at <= now).is_some()
     }
 
@@ -128,6 +135,22 @@ mod tests {
         );
         assert_eq!(follows_at(Change::Neighbours, false, false), WAIT_MAX);
         assert_eq!(follows_at(Change::Urgent, true, false), Duration::ZERO);
+    }
+
+    /// Regression: the rings merged after 1.4 s, and a counter went back.
+    #[test]
+    fn a_merge_lasts_longer_while_the_host_is_alone() {
+        let ends_at = |alone_until: u64| {
+            let mut settling = Settling::default();
+            settling.begin_merge(Duration::ZERO);
+            (0..)
+                .step_by(50)
+                .find(|ms| settling.poll_merged(*ms < alone_until, Duration::from_millis(*ms)))
+        };
+        assert_eq!(
+            [0, 1_400, u64::MAX].map(ends_at),
+            [1_000, 1_450, 3_100].map(Some)
+        );
     }
 
     #[test]

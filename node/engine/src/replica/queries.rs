@@ -87,7 +87,11 @@ impl Replica {
     #[must_use]
     pub fn lacks_hosts(&self) -> bool {
         let is_idle = self.slots.known.is_empty() && self.slots.doubtful.is_empty();
-        !is_idle && self.places().neighbours().next().is_none()
+        !is_idle && !self.has_neighbours()
+    }
+
+    pub(crate) fn has_neighbours(&self) -> bool {
+        self.places().neighbours().next().is_some()
     }
 
     /// Whether this host answers for all slots that the ring names it for.
