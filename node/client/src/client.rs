@@ -6,8 +6,7 @@ use std::time::{Duration, SystemTime};
 use proto::id::Id;
 use proto::key::Key;
 use proto::message::{
-    Action, Answer, Change, Condition, Expiry, FailureCode, Lookup, LookupAnswer, LookupMode,
-    Message, Request,
+    Action, Answer, Change, Condition, Expiry, Lookup, LookupAnswer, LookupMode, Message, Request,
 };
 use proto::peer::NodeName;
 use proto::version::Version;
@@ -75,11 +74,6 @@ impl Client {
                 }))
             }
             Answer::Absent(_) => Ok(None),
-            answer if answer.is_hash() => Err(Error::Failed {
-                code: Some(FailureCode::Invalid),
-                reason: "the key has a hash or another collection: read it with a Redis client"
-                    .into(),
-            }),
             _ => Err(unexpected(false)),
         }
     }

@@ -61,7 +61,7 @@ impl AdminArgs {
             match was_sent && matches!(method, "PUT" | "DELETE") {
                 true => Failure::new(
                     failure.exit,
-                    format!("{}: the write may have been applied", failure.message),
+                    format!("{}; the write may have been applied", failure.message),
                 ),
                 false => failure,
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chordite_client::connection::{Connection, ConnectionError};
-use node::engine::redis::packed::{self, Type};
+use node::engine::redis::packed::Type;
 use node::exit::Exit;
 use node::trust::IdentityFiles;
 use node::utc;
@@ -59,17 +59,14 @@ impl NativeClient {
 
     pub(super) fn get(&mut self, key: &Key) -> Result<Option<Got>, Failure> {
         match self.ask(Request::get(*key))? {
+            Answer::Value(got) => Ok(Some(Got {
+                value: got.value,
+                of: Type::String,
+                version: got.version.to_string(),
+                expires: utc::show_expiry(got.expiry_ms),
+                route: Some(shown_route(&got.route)),
+            })),
             Answer::Absent(_) => Ok(None),
-            answer if answer.is_hash() || matches!(answer, Answer::Value(_)) => {
-                let (kind, got) = answer.into_found().ok_or_else(unexpected)?;
-                Ok(Some(Got {
-                    of: Type::of(kind, &got.value),
-                    value: packed::compacted(kind, &got.value).into_owned(),
-                    version: got.version.to_string(),
-                    expires: utc::show_expiry(got.expiry_ms),
-                    route: Some(shown_route(&got.route)),
-                }))
-            }
             other => Err(failure(&other)),
         }
     }
@@ -122,12 +119,8 @@ async fn within<T>(
 fn failure(answer: &Answer<Vec<u8>>) -> Failure {
     match answer {
         Answer::Failed(failed) => refused(failed),
-        _ => unexpected(),
+        _ => Failure::new(Exit::Network, "unexpected answer from the node"),
     }
-}
-
-fn unexpected() -> Failure {
-    Failure::new(Exit::Network, "unexpected answer from the node")
 }
 
 impl From<LinkError> for Failure {

@@ -39,7 +39,7 @@ fn put_get_and_del_over_both_apis() {
     let mut redis = crate::redis::connect(ring.nodes[0].resp);
     assert_eq!(crate::redis::run(&mut redis, "SADD set x"), "1");
     let got = run(&[&["get", "set"][..], &native].concat());
-    assert_eq!(got.stdout, "\"x\"\n");
+    assert!(got.stderr.contains("WRONGTYPE"), "{got:?}");
 }
 
 #[test]
@@ -57,10 +57,10 @@ fn a_write_without_an_answer_may_have_been_applied() {
             stream.write_all(b"HTTP/1.0 200 OK\r\n\r\nalive\n").unwrap();
         }
     });
-    expect(
-        &run(&["put", "k", "v", "-a", &address]),
-        5,
-        &["the write may have been applied"],
+    let put = run(&["put", "k", "v", "-a", &address]);
+    assert!(
+        put.code == Some(5) && put.stderr.contains("the write may have been applied"),
+        "{put:?}"
     );
     server.join().unwrap();
 }
