@@ -11,6 +11,7 @@ import pytest
 ERRORS = {
     r"unknown command": "Chordite does not have this command",
     r"unknown subcommand .* Try (CLIENT|COMMAND|CONFIG) HELP": "Chordite does not have this subcommand",
+    r"MEMORY has only the subcommand": "Chordite does not have this subcommand",
     r"hash to the same slot": "its keys have different slots",
     r"settings are in the node's configuration file": "clients cannot change settings",
     r"slowlog-log-slower-than": "clients cannot change settings",

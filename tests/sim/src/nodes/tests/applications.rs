@@ -20,6 +20,8 @@ struct Trial {
     world: World,
     dice: Dice,
     away: Option<usize>,
+    /// Whether the host that is away is paused. It takes the requests that wait for it when it resumes.
+    is_paused: bool,
 }
 
 fn name(number: usize) -> String {
@@ -48,6 +50,7 @@ fn trials(change: impl Fn(&mut Setup), run: impl Fn(&mut Trial)) {
             world,
             dice,
             away: None,
+            is_paused: false,
         });
     }
 }
@@ -56,7 +59,9 @@ impl Trial {
     fn fail(&mut self) {
         let (nodes, world) = (0..self.world.setup().nodes, &mut self.world);
         let node = *self.away.insert(self.dice.index(nodes.end));
-        match self.dice.below(4) {
+        let fault = self.dice.below(4);
+        self.is_paused = fault == 2;
+        match fault {
             0 => drop(world.kill(node)),
             1 => drop(world.cut_power(node)),
             2 => drop(world.pause(node)),

@@ -6,6 +6,9 @@ use proto::message::{Action, Change, Condition, Edit, Expiry};
 
 use super::*;
 
+/// The most that one change adds to a collection.
+const MEMBER_BYTES_MAX: usize = 128;
+
 /// One small change of a long value. Each tag has one key of each type.
 fn change(dice: &mut Dice) -> Request<Vec<u8>> {
     let (tag, kind) = (dice.index(TAGS), dice.index(4));
@@ -58,10 +61,18 @@ fn all_copies_have_the_same_bytes_after_deltas_and_no_flushed_value_returns() {
     trials(
         |_| {},
         |trial| {
-            let mut long_values = 0;
+            let (mut long_values, mut late) = (0, Vec::new());
             for round in 0..18 {
                 let changes = Vec::from_iter((0..400).map(|_| change(&mut trial.dice)));
+                let keys = Vec::from_iter(changes.iter().map(|it| it.key));
                 let answers = trial.ask(changes, round % 6 == 2);
+                if round % 6 == 2 {
+                    let waiting = keys
+                        .into_iter()
+                        .zip(&answers)
+                        .filter(|(_, it)| trial.is_paused && it.is_none());
+                    late = waiting.map(|(key, _)| key).collect();
+                }
                 let is_refused = |it: &&Option<Answer<_>>| !matches!(it, Some(Answer::Changed(_)));
                 assert!(
                     trial.away.is_some() || answers.iter().find(is_refused).is_none(),
@@ -72,18 +83,27 @@ fn all_copies_have_the_same_bytes_after_deltas_and_no_flushed_value_returns() {
                 }
                 let tag = trial.dice.index(TAGS);
                 let mark = Key::flush_mark(key(tag).slot(), [0, ALL_DATABASES][round % 4 / 2]);
-                let is_flushed = matches!(
-                    trial.ask([Request::delete(mark)], false)[0],
-                    Some(Answer::Stored(_))
-                );
+                let flushed = match trial.ask([Request::delete(mark)], false).remove(0) {
+                    Some(Answer::Stored(it)) => Some(it.version),
+                    _ => None,
+                };
                 trial.heal();
                 for number in 0..4 * TAGS {
                     let copies = copies(&trial.world, key(number));
                     assert!(copies.iter().all(|it| *it == copies[0]), "{copies:?}");
-                    assert!(
-                        !is_flushed || number % TAGS != tag || copies.is_empty(),
-                        "{copies:?}"
-                    );
+                    if let (Some(flushed), Some(copy)) = (flushed, copies.first())
+                        && number % TAGS == tag
+                    {
+                        // Only changes that have waited in a paused host may have made the value anew.
+                        let changes = late.iter().filter(|it| **it == copy.key).count();
+                        let is_string = number / TAGS == 3;
+                        let is_new =
+                            is_string || copy.value.unwrap().len() <= changes * MEMBER_BYTES_MAX;
+                        assert!(
+                            changes > 0 && copy.version > flushed && is_new,
+                            "{changes}: {copy:?}"
+                        );
+                    }
                     long_values +=
                         usize::from(copies.len() >= 3 && copies[0].value.unwrap().len() > 1024);
                 }
