@@ -9,8 +9,8 @@
 //! try it. A *witness* that reaches the peer carries the frames for it from then on, in a tunnel.
 //! Without a witness the peer is down: frames for it fail at once, and only pings go there.
 //!
-//! After any call that takes `&mut self`, call [`Peers::poll_output`] until it returns `None`, then
-//! [`Peers::poll_timeout`].
+//! After any call that takes `&mut self`, call `Peers::poll_output` until it returns `None`, then
+//! `Peers::poll_timeout`.
 
 mod peer;
 pub(crate) mod tunnels;
