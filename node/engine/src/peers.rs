@@ -262,6 +262,11 @@ impl Peers {
         }
     }
 
+    /// The features of a peer, while this core has a link to it.
+    pub(crate) fn features(&self, host: &NodeName) -> Option<u64> {
+        self.table.get(host)?.features
+    }
+
     pub(crate) fn is_refused(&self, host: &NodeName) -> bool {
         self.table.get(host).is_some_and(|it| it.is_refused)
     }
