@@ -178,6 +178,7 @@ fn a_certificate_without_or_with_a_wrong_uri() {
     let authority = Authority::new();
     let a = config(&authority, A, Role::Node);
     for (uri, why) in [
+        (None, "no SAN URI"),
         (None, "make the certificate with `chordite ca issue`"),
         (Some("https://example.org/"), "no SAN URI"),
         (Some("chordite://test"), "no / after the ring"),
