@@ -29,8 +29,14 @@ pub(super) fn name_own_files(
         if difficulty.is_default() || settings.contains_key("hostcert") {
             return Ok(());
         }
-        return Err(ConfigError::Relation { at: difficulty.at.clone(), key: "difficulty", value: difficulty.text.clone(),
-why: "applies only to an open ring: add `admission = work`, and the node makes its own key and certificate".into() });
+        return Err(ConfigError::Relation {
+            at: difficulty.at.clone(),
+            key: "difficulty",
+            value: difficulty.text.clone(),
+            why: "applies only to an open ring: add `admission = work`, and the node makes its \
+                  own key and certificate"
+                .into(),
+        });
     }
     let (data_dir, port) = (
         &settings["data_dir"].text,
