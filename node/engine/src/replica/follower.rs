@@ -222,13 +222,15 @@ impl Follower {
     /// such virtual node.
     pub(super) fn follow(&mut self, host: &NodeName, member: u16, cx: &Context<'_>) -> bool {
         let soon = cx.now.mono + RETRY;
-        if self.followed() != Some(host) {
-            let Some(distance) = cx.host.placement.distance(cx.slot, host, member) else {
-                return false;
-            };
+        let Some(distance) = cx.host.placement.distance(cx.slot, host, member) else {
+            return false;
+        };
+        // An offer only guesses the distance. With that guess, a further host could win a claim here.
+        let before = self.followed.replace((host.clone(), distance));
+        if before.is_none_or(|(it, _)| it != *host) {
             // Perhaps no other host knows of this copy, and this one stops to serve before it has
             // the records.
-            (self.followed, self.offer_at) = (Some((host.clone(), distance)), Some(soon));
+            self.offer_at = Some(soon);
         } else if self.is_offered {
             self.offer_again(cx.now.mono);
         } else if self.offers == 0 {

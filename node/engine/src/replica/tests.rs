@@ -403,6 +403,43 @@ fn a_claimant_hears_that_a_host_does_not_follow_it_any_longer() {
     assert_eq!(answers(replica), [(to, Reply::Follows { host })]);
 }
 
+/// Regression: a holder kept the distance that it had guessed for its offer. A further host won a claim
+/// there, and the serving host learned of that only when a write failed.
+#[test]
+fn a_holder_follows_the_member_that_the_serving_host_names() {
+    let mut holder = Holder::new();
+    let distance = |host: &NodeName, member| {
+        let placement = &holder.replica.host.placement;
+        placement.distance(holder.slot, host, member)
+    };
+    let pairs = (0..2).flat_map(|owner| (0..16).map(move |it| (owner, it / 4, it % 4)));
+    let (owner, member, rival_member) = { pairs }
+        .find(|(owner, member, rival_member)| {
+            let (owner, rival) = (&holder.others[*owner], &holder.others[1 - owner]);
+            let rival = distance(rival, *rival_member);
+            distance(owner, *member) < rival && rival < distance(owner, 0)
+        })
+        .unwrap();
+    let at_ms = holder.now.wall_ms;
+    let compare = |member| Ask::Compare {
+        member,
+        digest: 0,
+        at_ms,
+    };
+    holder.ask(owner, compare(0));
+    holder.ask(owner, compare(member));
+    holder.ask(
+        1 - owner,
+        Ask::Claim {
+            member: rival_member,
+            clock: 1,
+            at_ms,
+        },
+    );
+    let followed = holder.replica.slots.get_mut(holder.slot).followed();
+    assert_eq!(followed, Some(&holder.others[owner]));
+}
+
 /// Regression, found by seed 11680: a host that had claimed a slot kept the longer time until a
 /// holder compares its copy, and missed for four intervals that another copy lacked a record.
 #[test]
