@@ -465,9 +465,14 @@ impl Replica {
     /// A client waits for a slot, so its next step needs no credit.
     pub(crate) fn hurry(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {
         if self.host.scheduler.is_waiting(slot) && !self.is_serving(slot) {
-            self.host.scheduler.hurried = Some(slot);
-            self.step(slot, copies, now, |_, _| {});
+            self.step_hurried(slot, copies, now);
         }
+    }
+
+    #[cold]
+    fn step_hurried(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {
+        self.host.scheduler.hurried = Some(slot);
+        self.step(slot, copies, now, |_, _| {});
     }
 
     /// Whether a slot has become known since the last call.

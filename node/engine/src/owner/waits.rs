@@ -108,8 +108,9 @@ impl Owner {
         now: Now,
     ) -> Option<u32> {
         self.must_confirm(is_write).then(|| {
-            let ticket = self.confirmations.begin();
-            self.replica.confirm_read(slot(), ticket, &self.shard, now);
+            let (ticket, slot) = (self.confirmations.begin(), slot());
+            self.replica.confirm_read(slot, ticket, &self.shard, now);
+            self.replica.hurry_read(slot, &mut self.shard, now);
             ticket
         })
     }

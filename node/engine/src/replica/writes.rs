@@ -406,6 +406,21 @@ impl Replica {
         self.expect(Some(now.mono + self.host.urgent_patience()));
     }
 
+    /// Call this after [`Replica::confirm_read`]. If too few hosts count for a majority, their
+    /// comparisons must not wait for the sweep or for credit.
+    #[inline]
+    pub(crate) fn hurry_read(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {
+        if self.host.scheduler.is_waiting(slot)
+            && !self
+                .slots
+                .get_mut(slot)
+                .route(slot, &mut self.host)
+                .is_majority(|_| true)
+        {
+            self.step_hurried(slot, copies, now);
+        }
+    }
+
     /// The ticket of the next request that waits no longer, and whether it is confirmed.
     #[inline]
     pub fn poll_verdict(&mut self) -> Option<(u32, bool)> {

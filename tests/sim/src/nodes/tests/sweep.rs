@@ -10,9 +10,9 @@ use proto::slot::Slot;
 
 use super::{Setup, World, ring, seconds};
 
-/// Three hosts of one core with `minority = refuse`, and the slots of these keys.
-fn three_hosts(keys: &[Key]) -> World {
-    let mut setup = Setup::new(1, 3);
+/// Hosts of one core with `minority = refuse`, and the slots of these keys.
+fn hosts(count: usize, keys: &[Key]) -> World {
+    let mut setup = Setup::new(1, count);
     (setup.cores, setup.doubt.needs_majority) = (1, true);
     setup.slots = keys.iter().map(Key::slot).collect();
     setup.slots.sort_unstable();
@@ -40,7 +40,7 @@ fn step_until(world: &mut World, holds: impl Fn(&World) -> bool) {
 
 #[test]
 fn a_host_that_loses_its_majority_stops_serving_all_slots_at_once() {
-    let mut world = three_hosts(&keys());
+    let mut world = hosts(3, &keys());
     let serves = |world: &World| Slot::all().any(|it| core(world, 0).replica().is_serving(it));
     world.kill(1);
     world.run_for(seconds(5));
@@ -56,7 +56,7 @@ fn a_host_that_loses_its_majority_stops_serving_all_slots_at_once() {
 #[test]
 fn the_heir_holds_the_request_of_another_gateway_until_it_serves() {
     let keys = keys();
-    let mut world = three_hosts(&keys);
+    let mut world = hosts(3, &keys);
     let inherited = |world: &World, heir: usize| {
         let core = core(world, heir);
         let is_due = |it: &&Key| core.router().owns(&it.slot().position()) && !core.serves(it);
@@ -92,4 +92,29 @@ fn the_heir_holds_the_request_of_another_gateway_until_it_serves() {
     let answer = super::answer(&mut world, ticket);
     assert!(matches!(answer, Some(Answer::Stored(_))), "{answer:?}");
     assert_eq!(counts(&world), (asked + 1, refused));
+}
+
+/// Regression: the read waited until the sweep had reached its slot.
+#[test]
+fn a_read_hurries_the_comparisons_that_its_confirmation_needs() {
+    let keys = keys();
+    let mut world = hosts(4, &keys);
+    let mut own = Vec::from_iter(keys.iter().filter(|it| core(&world, 0).serves(it)));
+    own.sort_by_key(|it| it.slot());
+    // Each replica has to be compared again once its frames go through the fourth host.
+    world.partition(0, 1);
+    world.partition(0, 2);
+    step_until(&mut world, |world| {
+        let peers = core(world, 0).peers().states();
+        peers.filter(|(_, it)| *it == PeerState::Relayed).count() == 2
+    });
+    for key in own.into_iter().rev().step_by(10).take(10) {
+        let began = world.now();
+        let ticket = world.ask(0, 0, super::Asked::Key(Request::get(*key)));
+        let answer = super::answer(&mut world, ticket.unwrap());
+        assert!(matches!(answer, Some(Answer::Absent(_))), "{answer:?}");
+        let wait = world.now() - began;
+
+        assert!(wait < Duration::from_millis(15), "{wait:?}");
+    }
 }
