@@ -78,6 +78,8 @@ pub(crate) struct Shell {
     pub(crate) busy: Notify,
     turned: Notify,
     turns: Cell<u64>,
+    /// The format that the diagnostic log has named last.
+    logged_format: Cell<u8>,
     /// The disk of the core's log; `None` without a log.
     pub(crate) disk: Option<Disk>,
     data_dir: Option<PathBuf>,
@@ -173,6 +175,7 @@ impl Shell {
             busy: Notify::default(),
             turned: Notify::default(),
             turns: Cell::default(),
+            logged_format: Cell::new(0),
             log_limit: RefCell::default(),
             transport: OnceCell::new(),
             ending: Gate::default(),
@@ -513,7 +516,10 @@ impl Shell {
             (later, core.format())
         });
         if self.number == 0 && level.refuses_old() {
-            tracing::info!("the ring writes format {format}");
+            // Each of the three levels is stored by itself.
+            if self.logged_format.replace(format) != format {
+                tracing::info!("the ring writes format {format}");
+            }
         } else if self.number == 0 && level == Level::Compatible {
             tracing::warn!(
                 "the ring has hosts of format 2: it stores no long names until `chordite upgrade`"
