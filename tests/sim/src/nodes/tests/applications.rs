@@ -22,6 +22,8 @@ struct Trial {
     away: Option<usize>,
     /// Whether the host that is away is paused. It takes the requests that wait for it when it resumes.
     is_paused: bool,
+    /// Whether that host is cut off and goes on serving, as with `minority = serve`.
+    is_split: bool,
 }
 
 fn name(number: usize) -> String {
@@ -51,6 +53,7 @@ fn trials(change: impl Fn(&mut Setup), run: impl Fn(&mut Trial)) {
             dice,
             away: None,
             is_paused: false,
+            is_split: false,
         });
     }
 }
@@ -61,6 +64,7 @@ impl Trial {
         let node = *self.away.insert(self.dice.index(nodes.end));
         let fault = self.dice.below(4);
         self.is_paused = fault == 2;
+        self.is_split = fault == 3 && !world.setup().doubt.needs_majority;
         match fault {
             0 => drop(world.kill(node)),
             1 => drop(world.cut_power(node)),

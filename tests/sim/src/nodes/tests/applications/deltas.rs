@@ -3,6 +3,8 @@
 use engine::store::record::Record;
 use proto::key::ALL_DATABASES;
 use proto::message::{Action, Change, Condition, Edit, Expiry};
+use proto::peer::Peer;
+use proto::version::{VersionClock, WriteId};
 
 use super::*;
 
@@ -56,6 +58,14 @@ fn copies(world: &World, key: Key) -> Vec<Record<'_>> {
     records.filter(|it| it.value.is_some()).collect()
 }
 
+/// The number by which versions name a node.
+fn host_of_versions(world: &World, node: usize) -> u64 {
+    let member = Peer::derive(&world.setup().params, &Setup::name(node), 0).unwrap();
+    VersionClock::new(member.id().high())
+        .next(0, WriteId(0))
+        .host()
+}
+
 #[test]
 fn all_copies_have_the_same_bytes_after_deltas_and_no_flushed_value_returns() {
     trials(
@@ -87,12 +97,16 @@ fn all_copies_have_the_same_bytes_after_deltas_and_no_flushed_value_returns() {
                     Some(Answer::Stored(it)) => Some(it.version),
                     _ => None,
                 };
+                let rival = trial.away.filter(|_| trial.is_split);
+                let rival = rival.map(|it| host_of_versions(&trial.world, it));
                 trial.heal();
                 for number in 0..4 * TAGS {
                     let copies = copies(&trial.world, key(number));
                     assert!(copies.iter().all(|it| *it == copies[0]), "{copies:?}");
                     if let (Some(flushed), Some(copy)) = (flushed, copies.first())
                         && number % TAGS == tag
+                        // The other side of a partition may have the newer write of a key.
+                        && Some(copy.version.host()) != rival.filter(|_| copy.version > flushed)
                     {
                         // Only changes that have waited in a paused host may have made the value anew.
                         let changes = late.iter().filter(|it| **it == copy.key).count();
