@@ -187,9 +187,7 @@ impl Peers {
         } else if self.retry(host, now) {
             // A host that has started again needs the answers of all others to find its place.
             self.tell_cores(host, Finding::Reached(features));
-            for other in self.witnesses(host) {
-                self.tell(&other, host, Finding::Reached(features));
-            }
+            self.tell_witnesses(host, Finding::Reached(features));
         }
     }
 
@@ -209,6 +207,21 @@ impl Peers {
         {
             silence.has_spoken = true;
         }
+    }
+
+    /// A peer wants to keep its place in the ring. Returns whether it must lose that place, because it
+    /// dials this host but has stayed down: its port is closed, or its name leads elsewhere.
+    pub(crate) fn shuts_out(&mut self, host: &NodeName, now: Duration) -> bool {
+        let is_down = |it: &Peer| it.absence.is_some() || it.path == Path::Down;
+        if !self.table.get(host).is_some_and(is_down) {
+            return false;
+        }
+        let peer = self.expect(host, now);
+        if peer.knocked_at.is_none() {
+            peer.knocked_at = Some(now);
+            self.dial_again(host, now);
+        }
+        self.table[host].is_shut_out(self.reach_timeout, now)
     }
 
     /// The time by which this core's lateness and the slowest peer stretch the deadlines of progress.
@@ -422,11 +435,12 @@ impl Peers {
     }
 
     fn hear(&mut self, host: &NodeName, is_pong: bool, now: Duration) -> bool {
-        let may_reroute = is_pong && now >= self.reroute_at;
+        let (may_reroute, reach_timeout) = (is_pong && now >= self.reroute_at, self.reach_timeout);
         let peer = self.entry(host, now);
         if peer.via().is_some() && !may_reroute {
             return false;
         }
+        let was_shut_out = peer.is_shut_out(reach_timeout, now);
         let was_suspect = peer.end_silence(now);
         let (path, is_back) = peer.revive();
         let (host, features) = (host.clone(), peer.features.unwrap_or_default());
@@ -440,6 +454,12 @@ impl Peers {
                 .push_back(PeersOutput::Suspect(host.clone(), false));
         }
         self.testify(&host);
+        if was_shut_out {
+            // It has lost no link, and would serve its old copies while the rings merge.
+            self.tell(&host, &host, Finding::Down);
+            // For the same reason it dials no other host, which would make that one try again.
+            self.tell_witnesses(&host, Finding::Reached(features));
+        }
         if is_back {
             self.notice_at = now + self.reach_timeout * 2;
             self.tell_cores(&host, Finding::Reached(features));
@@ -532,6 +552,12 @@ impl Peers {
         if !self.is_open && (to == about || self.is_linked(to)) {
             self.outputs
                 .push_back(PeersOutput::Tell(to.clone(), Rumour { host, finding }));
+        }
+    }
+
+    fn tell_witnesses(&mut self, about: &NodeName, finding: Finding) {
+        for witness in self.witnesses(about) {
+            self.tell(&witness, about, finding);
         }
     }
 

@@ -274,11 +274,7 @@ impl Ring {
             }
         }
         let Some(member) = self.members.get_mut(usize::from(vnode)) else {
-            if let (Some(first), false) = (self.members.first(), is_one_way(message)) {
-                let message = not_member(first.me());
-                self.outputs
-                    .push_back(ChordOutput::Answer { reply, message });
-            }
+            self.refuse(reply, message);
             return Ok(());
         };
         let is_of_ring = reply.request.tag() == member.asks.next_id().tag();
@@ -298,6 +294,23 @@ impl Ring {
         };
         self.settle(now);
         verdict
+    }
+
+    /// Whether a member takes or keeps its place with this request. Crawls and the polls of a host that
+    /// looks for a ring only ask.
+    #[must_use]
+    pub fn is_upkeep(&self, request: RequestId, message: &Message<'_>) -> bool {
+        is_one_way(message)
+            || request.tag() == self.members[0].asks.next_id().tag() && !Founding::is_poll(request)
+    }
+
+    /// Answers a request as if it were for no member of the ring.
+    pub fn refuse(&mut self, reply: ReplyTo, message: &Message<'_>) {
+        if !is_one_way(message) {
+            let message = not_member(self.members[0].me());
+            self.outputs
+                .push_back(ChordOutput::Answer { reply, message });
+        }
     }
 
     /// Handles the answer to a request of a virtual node.

@@ -479,6 +479,8 @@ impl Core {
                     .handle_evict(from, reply.request.core(), evict, now);
             }
             Message::Leaving => self.take_leaving(reply, from),
+            Message::GetNeighbours(_) | Message::Notify(_) | Message::Join(_)
+                if paths::shuts_out(self, sender, &message) => {}
             // The ring also refuses answers: they belong on the links that this node has dialled.
             Message::GetNeighbours(_)
             | Message::Notify(_)

@@ -205,6 +205,19 @@ fn take_relayed(core: &mut Core, via: &Via, frames: &[u8]) -> Result<(), BrokenR
         .try_for_each(|frame| core.take_answer_frame(&host, &frame, is_path))
 }
 
+/// Refuses a request of the ring if its sender cannot be reached. Otherwise that host would win back
+/// its place after each verdict, and nobody would serve its slots.
+pub(super) fn shuts_out(core: &mut Core, sender: &Sender<'_>, message: &Message<'_>) -> bool {
+    let mut ring = core.ring.iter();
+    let is_shut_out = ring.any(|it| it.is_upkeep(sender.reply.request, message))
+        && core.peers.shuts_out(sender.name, core.now.mono);
+    drain(core);
+    if let Some(ring) = core.ring.as_mut().filter(|_| is_shut_out) {
+        ring.refuse(sender.reply, message);
+    }
+    is_shut_out
+}
+
 /// Lets the detector judge, if that is due.
 pub(super) fn handle_timeout(core: &mut Core) {
     if core.peers.is_due(core.now.mono) {

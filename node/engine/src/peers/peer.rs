@@ -21,6 +21,8 @@ pub(super) struct Peer {
     pub(super) is_connected: bool,
     /// Whether it was declared down since its last answer.
     pub(super) absence: Option<Absence>,
+    /// When it first asked for a place in the ring although it was down.
+    pub(super) knocked_at: Option<Duration>,
     /// Whether its settings or certificates allow no link.
     pub(super) is_refused: bool,
     /// The hosts that wait for this core's finding about it.
@@ -113,6 +115,7 @@ impl Peer {
             has_answered: false,
             is_connected: false,
             absence: None,
+            knocked_at: None,
             is_refused: false,
             askers: Vec::new(),
             dropped_at: None,
@@ -152,6 +155,11 @@ impl Peer {
     /// Whether it was down when the core stopped to probe it.
     pub(super) fn is_dormant(&self) -> bool {
         self.absence.is_some() && !self.is_watched()
+    }
+
+    /// Whether it has stayed down although it has asked for a place in the ring, and was dialled again.
+    pub(super) fn is_shut_out(&self, reach_timeout: Duration, now: Duration) -> bool {
+        self.knocked_at.is_some_and(|at| now >= at + reach_timeout)
     }
 
     /// Whether the core may stop to probe the peer.
@@ -233,7 +241,7 @@ impl Peer {
     /// although it may have run.
     pub(super) fn revive(&mut self) -> (Path, bool) {
         self.hasten_probe();
-        self.is_connected = true;
+        (self.is_connected, self.knocked_at) = (true, None);
         let path = std::mem::replace(&mut self.path, Path::Direct);
         (path, self.absence.take() == Some(Absence::Silent))
     }
@@ -241,7 +249,7 @@ impl Peer {
     /// Makes a tunnel the path. Returns whether the peer was down although it may have run.
     pub(super) fn take_tunnel(&mut self, via: Via) -> bool {
         (self.silence, self.last_via) = (None, Some(via.clone()));
-        self.path = Path::Tunnel(via);
+        (self.path, self.knocked_at) = (Path::Tunnel(via), None);
         self.absence.take() == Some(Absence::Silent)
     }
 

@@ -21,7 +21,7 @@ pub(super) struct Failover {
     #[arg(long)]
     kademlia: bool,
     /// Only these events.
-    #[arg(long, value_parser = ["stop", "kill", "pause", "isolate", "link", "bridge", "join", "full"])]
+    #[arg(long, value_parser = ["stop", "kill", "pause", "isolate", "link", "bridge", "join", "full", "close"])]
     only: Vec<String>,
     /// Print all inputs and outputs from this simulated second on.
     #[arg(long)]

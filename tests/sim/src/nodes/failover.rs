@@ -53,6 +53,8 @@ enum Promise {
     Unnoticed,
     /// Only requests in progress at the event may fail.
     Failover,
+    /// The same after the grace of a host that still sends requests.
+    LateFailover,
 }
 
 type Events = fn(&mut Failover, usize);
@@ -157,6 +159,20 @@ impl Failover {
             self.clients.gateways.push(victim);
             self.cut("bridge", &[(1, 3), (1, 4), (2, 3), (2, 4)]);
         }
+    }
+
+    /// A host can dial the others, but none can dial it, as behind a firewall or with a new address.
+    fn close_port(&mut self, victim: usize) {
+        self.observe("close", Promise::LateFailover, |it| {
+            it.world.close_to(victim, it.clients.gateways.clone());
+            it.run_for(GRACE * 2)?;
+            it.last()
+        });
+        self.observe("open", Promise::Unnoticed, |it| {
+            it.world.close_to(victim, Vec::new());
+            it.run_for(Duration::from_secs(3))?;
+            it.settle()
+        });
     }
 
     fn join(&mut self, _: usize) {
@@ -292,6 +308,7 @@ impl Failover {
         let (wait_max, errors_until) = match promise {
             Promise::Unnoticed => (UNNOTICED_WAIT_MAX, None),
             Promise::Failover => (FAILOVER_WAIT_MAX, Some(FAILOVER_WAIT_MAX)),
+            Promise::LateFailover => (FAILOVER_WAIT_MAX + GRACE, Some(FAILOVER_WAIT_MAX + GRACE)),
         };
         let failure = ended.err().or_else(|| {
             if let Some((_, error)) = errors.iter().find(|(at, _)| Some(*at) > errors_until) {
@@ -334,7 +351,7 @@ impl fmt::Display for Failover {
 }
 
 /// The events come in pairs, of which the second one undoes the first.
-const EVENTS: [(&str, Events); 8] = [
+const EVENTS: [(&str, Events); 9] = [
     ("stop", Failover::restart),
     ("kill", Failover::kill),
     ("pause", Failover::pause),
@@ -343,10 +360,13 @@ const EVENTS: [(&str, Events); 8] = [
     ("bridge", Failover::bridge),
     ("join", Failover::join),
     ("full", Failover::fill_disk),
+    ("close", Failover::close_port),
 ];
 
 const VIRTUAL_NODES: u16 = 32;
 /// The longest waits of a client, in simulated time.
 const UNNOTICED_WAIT_MAX: Duration = Duration::from_millis(300);
 const FAILOVER_WAIT_MAX: Duration = Duration::from_millis(1_400);
+/// The failure detector waits so much longer for a silent host that still sends requests.
+const GRACE: Duration = Duration::from_secs(2);
 const SETTLE_MAX: Duration = Duration::from_secs(60);

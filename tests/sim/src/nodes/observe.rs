@@ -67,6 +67,7 @@ impl World {
                 && !self.is_paused(other)
                 && !self.is_cut(node, other)
                 && !self.is_cut(other, node)
+                && !self.hosts[other].closed_to.contains(&node)
         };
         let live = down.filter(|(host, _)| is_live(Setup::node_of(host)));
         self.work.live_given_up += live.count() as u64;

@@ -4,7 +4,7 @@ use engine::core::Core;
 use proto::slot::Slot;
 use proto::time::Now;
 
-use super::{Setup, World, ring, seconds};
+use super::{Setup, World, ring, seconds, settle};
 use crate::nodes::host::Input;
 
 fn rings(nodes: usize) -> impl Iterator<Item = World> {
@@ -78,5 +78,29 @@ fn a_host_that_was_off_learns_of_a_forgotten_one_which_may_return_and_fail_again
         world.kill(2);
         world.run_for(seconds(20));
         assert_eq!([down(&world, 0), down(&world, 1)], [[2], [2]]);
+    }
+}
+
+/// Regression: each `Notify` of such a host won back its place, and nobody served its slots.
+#[test]
+fn a_host_that_cannot_be_dialled_stays_out_of_the_ring_and_learns_why() {
+    for mut world in rings(3) {
+        world.close_to(2, vec![0, 1]);
+        world.run_for(seconds(10));
+        for _ in 0..100 {
+            world.run_for(seconds(1) / 10);
+            let states = world.member_states();
+            assert!(
+                states[..2]
+                    .iter()
+                    .all(|it| it.predecessor != Some(states[2].id))
+            );
+        }
+        assert_eq!([down(&world, 0), down(&world, 1)], [[2], [2]]);
+        let roster = world.core(2, 0).unwrap().roster().unwrap();
+        let cause = roster.exclusion(world.clocks(2).mono).unwrap();
+        assert!(cause.contains("the port is closed"), "{cause}");
+        world.close_to(2, Vec::new());
+        settle(&mut world, 3);
     }
 }
