@@ -44,6 +44,8 @@ pub struct Peers {
     heard: Option<(NodeName, Duration)>,
     /// Whether any ping may be unanswered.
     has_pinged: bool,
+    /// Whether any peer may be shut out.
+    has_knocked: bool,
     /// No tunnel gives way to a link before this time, and no notice counts before the other one.
     reroute_at: Duration,
     notice_at: Duration,
@@ -93,6 +95,8 @@ pub(crate) enum PeersOutput {
     },
     /// Another host has taken this one for down.
     GivenUp(NodeName),
+    /// Another host had taken this one for down, and has reached it again.
+    Readmitted(NodeName),
 }
 
 impl Peers {
@@ -107,6 +111,7 @@ impl Peers {
             tick_at: None,
             heard: None,
             has_pinged: false,
+            has_knocked: false,
             reroute_at: Duration::ZERO,
             notice_at: Duration::ZERO,
             tunnels_opened: 0,
@@ -209,8 +214,8 @@ impl Peers {
         }
     }
 
-    /// A peer wants to keep its place in the ring. Returns whether it must lose that place, because it
-    /// dials this host but has stayed down: its port is closed, or its name leads elsewhere.
+    /// A peer wants to take part in the ring or in the copies. Returns whether it must not, because it
+    /// has stayed down: links between the two hosts can be dialled in only one direction.
     pub(crate) fn shuts_out(&mut self, host: &NodeName, now: Duration) -> bool {
         let is_down = |it: &Peer| it.absence.is_some() || it.path == Path::Down;
         if !self.table.get(host).is_some_and(is_down) {
@@ -219,9 +224,21 @@ impl Peers {
         let peer = self.expect(host, now);
         if peer.knocked_at.is_none() {
             peer.knocked_at = Some(now);
+            self.has_knocked = true;
             self.dial_again(host, now);
         }
-        self.table[host].is_shut_out(self.reach_timeout, now)
+        self.is_shut_out(host, now)
+    }
+
+    /// The same without a new attempt to reach the peer.
+    #[inline]
+    pub(crate) fn is_shut_out(&self, host: &NodeName, now: Duration) -> bool {
+        let is_over = |at| now >= at + self.reach_timeout + self.slack(now);
+        self.has_knocked
+            && self
+                .table
+                .get(host)
+                .is_some_and(|it| it.knocked_at.is_some_and(is_over))
     }
 
     /// The time by which this core's lateness and the slowest peer stretch the deadlines of progress.
@@ -319,6 +336,9 @@ impl Peers {
             if finding == Finding::Down {
                 self.notice_at = now + self.reach_timeout * 2;
                 self.outputs.push_back(PeersOutput::GivenUp(from.clone()));
+            } else if finding == Finding::Unreached {
+                self.outputs
+                    .push_back(PeersOutput::Readmitted(from.clone()));
             }
             return;
         }
@@ -390,6 +410,7 @@ impl Peers {
         }
         let mut silences = self.table.values().flat_map(|it| &it.silence);
         self.has_pinged = silences.any(|it| it.pinged_at.is_some());
+        self.has_knocked = self.table.values().any(|it| it.knocked_at.is_some());
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Duration> {
@@ -435,12 +456,12 @@ impl Peers {
     }
 
     fn hear(&mut self, host: &NodeName, is_pong: bool, now: Duration) -> bool {
-        let (may_reroute, reach_timeout) = (is_pong && now >= self.reroute_at, self.reach_timeout);
+        let may_reroute = is_pong && now >= self.reroute_at;
         let peer = self.entry(host, now);
         if peer.via().is_some() && !may_reroute {
             return false;
         }
-        let was_shut_out = peer.is_shut_out(reach_timeout, now);
+        let (was_absent, has_knocked) = (peer.absence.is_some(), peer.knocked_at.is_some());
         let was_suspect = peer.end_silence(now);
         let (path, is_back) = peer.revive();
         let (host, features) = (host.clone(), peer.features.unwrap_or_default());
@@ -454,10 +475,12 @@ impl Peers {
                 .push_back(PeersOutput::Suspect(host.clone(), false));
         }
         self.testify(&host);
-        if was_shut_out {
-            // It has lost no link, and would serve its old copies while the rings merge.
-            self.tell(&host, &host, Finding::Down);
-            // For the same reason it dials no other host, which would make that one try again.
+        // A peer that was shut out has lost no link. So it does not notice that the rings merge, and
+        // dials no other host, which would then try it again.
+        if (was_absent || has_knocked) && self.is_linked(&host) {
+            self.tell(&host, &host, Finding::Unreached);
+        }
+        if has_knocked {
             self.tell_witnesses(&host, Finding::Reached(features));
         }
         if is_back {

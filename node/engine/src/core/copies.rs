@@ -11,6 +11,7 @@ use proto::slot::Slot;
 
 use super::exchange::for_ring;
 use super::frames::{BrokenRule, Sender};
+use super::paths;
 use super::{Core, TAG_COPIES};
 use crate::mail::Mail;
 use crate::replica::{Effect, NO_ROUND, ReplicaOutput};
@@ -106,12 +107,25 @@ pub(super) fn admit_ask(
     ask: (Ask, Option<Rank>),
     bytes: usize,
 ) {
-    if core.clock.state() != ClockState::Comparing {
-        take_ask(core, sender.name, sender.reply, ask);
-    } else if !core.hold.push(sender.name, sender.reply, ask, bytes) {
-        core.outbox
-            .reply(sender.reply, &Message::CopiesReply(Reply::Failed));
-    }
+    let refusal = if paths::shuts_out(core, sender.name) {
+        // These answers let the sender go on without this host, whereas `Follows` would stop it.
+        match ask.0.bare() {
+            Ask::Spare { .. } | Ask::Group(GroupAsk::Offer { .. }) => Reply::Keep {
+                is_serving: false,
+                has_all: false,
+                are_level: false,
+            },
+            _ => Reply::Failed,
+        }
+    } else if core.clock.state() != ClockState::Comparing {
+        return take_ask(core, sender.name, sender.reply, ask);
+    } else if core.hold.push(sender.name, sender.reply, ask, bytes) {
+        return;
+    } else {
+        Reply::Failed
+    };
+    core.outbox
+        .reply(sender.reply, &Message::CopiesReply(refusal));
 }
 
 /// Handles a request of another host. One that catches up, or whose claim is refused, passes its

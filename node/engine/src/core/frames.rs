@@ -480,7 +480,17 @@ impl Core {
             }
             Message::Leaving => self.take_leaving(reply, from),
             Message::GetNeighbours(_) | Message::Notify(_) | Message::Join(_)
-                if paths::shuts_out(self, sender, &message) => {}
+                if self
+                    .ring
+                    .iter()
+                    .any(|it| it.is_upkeep(reply.request, &message))
+                    && paths::shuts_out(self, from) =>
+            {
+                // Otherwise it would win back its place after each verdict, and nobody would serve its slots.
+                if let Some(ring) = &mut self.ring {
+                    ring.refuse(reply, &message);
+                }
+            }
             // The ring also refuses answers: they belong on the links that this node has dialled.
             Message::GetNeighbours(_)
             | Message::Notify(_)
@@ -626,6 +636,9 @@ impl Core {
             Message::Late {
                 at_ms: self.now.wall_ms,
             }
+        } else if self.peers.is_shut_out(sender.name, self.now.mono) {
+            // The two hosts are in different rings, although the sender's caches may not know that.
+            Message::NotOwner
         } else if sender.relays(header) {
             return self.take_request(&self.terms(Asker::Gateway(reply)), request, probe, None);
         } else {

@@ -205,16 +205,10 @@ fn take_relayed(core: &mut Core, via: &Via, frames: &[u8]) -> Result<(), BrokenR
         .try_for_each(|frame| core.take_answer_frame(&host, &frame, is_path))
 }
 
-/// Refuses a request of the ring if its sender cannot be reached. Otherwise that host would win back
-/// its place after each verdict, and nobody would serve its slots.
-pub(super) fn shuts_out(core: &mut Core, sender: &Sender<'_>, message: &Message<'_>) -> bool {
-    let mut ring = core.ring.iter();
-    let is_shut_out = ring.any(|it| it.is_upkeep(sender.reply.request, message))
-        && core.peers.shuts_out(sender.name, core.now.mono);
+/// Whether this core refuses to work with a host that sends requests, but cannot be reached.
+pub(super) fn shuts_out(core: &mut Core, host: &NodeName) -> bool {
+    let is_shut_out = core.peers.shuts_out(host, core.now.mono);
     drain(core);
-    if let Some(ring) = core.ring.as_mut().filter(|_| is_shut_out) {
-        ring.refuse(sender.reply, message);
-    }
     is_shut_out
 }
 
@@ -313,6 +307,14 @@ fn carry_out(core: &mut Core, output: PeersOutput) {
                 ring.handle_return(&host, now);
             }
         }
+        // For a host that is alone, this is the end of a partition.
+        PeersOutput::Readmitted(by) if core.replica().lacks_hosts() => {
+            core.owner.handle_up(&by, true, now);
+            if let Some(ring) = core.ring.as_mut().filter(|_| by != core.config.name) {
+                ring.handle_return(&by, now);
+            }
+        }
+        PeersOutput::Readmitted(_) => {}
         PeersOutput::GivenUp(by) => {
             core.owner.handle_given_up(now);
             core.pager.forget();

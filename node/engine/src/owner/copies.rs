@@ -110,9 +110,6 @@ impl Owner {
 
     /// Other hosts have taken this one for down.
     pub(crate) fn handle_given_up(&mut self, now: Now) {
-        if self.replica.lacks_hosts() && self.replica.begin_merge(&mut self.shard, now) {
-            self.settling.begin_merge(now.mono);
-        }
         self.replica.handle_given_up(&mut self.shard, now);
         self.look_around();
     }

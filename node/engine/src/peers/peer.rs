@@ -21,7 +21,7 @@ pub(super) struct Peer {
     pub(super) is_connected: bool,
     /// Whether it was declared down since its last answer.
     pub(super) absence: Option<Absence>,
-    /// When it first asked for a place in the ring although it was down.
+    /// When it first wanted to take part in the ring or in the copies although it was down.
     pub(super) knocked_at: Option<Duration>,
     /// Whether its settings or certificates allow no link.
     pub(super) is_refused: bool,
@@ -155,11 +155,6 @@ impl Peer {
     /// Whether it was down when the core stopped to probe it.
     pub(super) fn is_dormant(&self) -> bool {
         self.absence.is_some() && !self.is_watched()
-    }
-
-    /// Whether it has stayed down although it has asked for a place in the ring, and was dialled again.
-    pub(super) fn is_shut_out(&self, reach_timeout: Duration, now: Duration) -> bool {
-        self.knocked_at.is_some_and(|at| now >= at + reach_timeout)
     }
 
     /// Whether the core may stop to probe the peer.

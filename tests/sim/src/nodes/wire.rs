@@ -42,8 +42,11 @@ impl World {
         let Some(link) = seat.dialled[node] else {
             return;
         };
-        let held = &mut self.net.link_mut(link).way_mut(Side::Acceptor).held;
-        if std::mem::take(held).is_empty() {
+        let it = self.net.link_mut(link);
+        let is_unanswered = it.status(Side::Dialler) == Status::Opening && it.acceptor.is_none();
+        let way = it.way_mut(Side::Acceptor);
+        let is_dropped = is_unanswered && way.under_way() == 0;
+        if std::mem::take(&mut way.held).is_empty() && !is_dropped {
             return;
         }
         if self.net.link(link).status(Side::Dialler) == Status::Opening {

@@ -104,3 +104,25 @@ fn a_host_that_cannot_be_dialled_stays_out_of_the_ring_and_learns_why() {
         settle(&mut world, 3);
     }
 }
+
+#[test]
+fn a_host_that_cannot_dial_stops_no_slot_of_the_others_when_it_returns() {
+    for mut world in rings(3) {
+        (0..2).for_each(|node| world.close_to(node, vec![2]));
+        world.run_for(seconds(20));
+        let served = |world: &World| {
+            let cores = (0..2).flat_map(|node| (0..2).map(move |core| (node, core)));
+            let reports = cores.map(|(node, core)| world.core(node, core).unwrap().copies_report());
+            reports.map(|it| it.served).sum::<u64>()
+        };
+        let all = world.setup().slots.len() as u64;
+        assert_eq!(served(&world), all);
+        (0..2).for_each(|node| world.close_to(node, Vec::new()));
+        let is_alone = |world: &World| world.core(2, 0).unwrap().replica().lacks_hosts();
+        while is_alone(&world) {
+            assert_eq!(served(&world), all);
+            world.run_for(seconds(1) / 200);
+        }
+        settle(&mut world, 3);
+    }
+}
