@@ -234,10 +234,20 @@ impl Router {
         let Some(search) = self.searches.get(&lookup) else {
             return;
         };
+        let is_traced = matches!(search.mode, LookupMode::Traced | LookupMode::Iterative);
+        // The view may have changed since the last attempt, so that this node now owns the
+        // position.
+        if let Some(own) = self
+            .view
+            .owner_of(&search.target)
+            .filter(|_| search.via.is_none())
+        {
+            let found = own_found(lookup, &own.me, own.predecessor.as_ref(), is_traced);
+            return self.search_found(found);
+        }
         if search.mode == LookupMode::Iterative {
             return self.first_step(lookup, first, now);
         }
-        let is_traced = search.mode == LookupMode::Traced;
         let find = FindSuccessor {
             target: search.target,
             origin: self.origin.clone(),
@@ -252,12 +262,7 @@ impl Router {
         if !self.view.is_serving() {
             return self.fail_search(lookup, LookupFailure::NotMember);
         }
-        // The view may have changed since the last attempt, so that this node now owns the
-        // position.
-        if let Some(own) = self.view.owner_of(&find.target) {
-            let found = own_found(lookup, &own.me, own.predecessor.as_ref(), is_traced);
-            return self.search_found(found);
-        }
+
         match first {
             Some(hop) => {
                 self.send_hop(
@@ -329,22 +334,48 @@ mod tests {
     use crate::chord::{OwnMember, RouterConfig, RoutingView};
     use crate::message::{Message, RequestIds};
 
+    /// The view of the first member in a ring of these members.
+    fn view(peers: &[Peer]) -> Arc<RoutingView> {
+        let others = peers[1..].to_vec();
+        let own = OwnMember {
+            me: peers[0].clone(),
+            predecessor: others.last().cloned(),
+            successors: others.clone(),
+            serving: true,
+        };
+        Arc::new(RoutingView::new(1, vec![own], others))
+    }
+
+    fn router(peers: &[Peer]) -> Router {
+        let config = RouterConfig::new(params(3), peers[0].name().clone());
+        let mut router = Router::new(config, RequestIds::new(0, 2, 0), 1);
+        router.set_view(view(peers));
+        router
+    }
+
+    /// Regression: an iterative lookup never asks its own node, and ran until its deadline.
+    #[test]
+    fn a_lookup_ends_when_its_origin_has_become_the_owner() {
+        for mode in [LookupMode::Recursive, LookupMode::Iterative] {
+            let peers = sorted_peers(&params(3), 2);
+            let (mut router, now) = (router(&peers), Now::default());
+            router.lookup(1, peers[1].id(), mode, None, Duration::from_secs(5), now);
+            router.handle_unreachable(peers[1].name(), now);
+            router.set_view(view(&peers[..1]));
+            router.retry_lookups(true, now);
+            router.handle_timeout(now);
+            let owner = std::iter::from_fn(|| router.poll_output()).find_map(|it| match it {
+                RouterOutput::Done { result, .. } => Some(result.unwrap().owner),
+                _ => None,
+            });
+            assert_eq!(owner.as_ref(), Some(&peers[0]), "{mode:?}");
+        }
+    }
+
     /// The milliseconds at which a lookup is sent within its first 1.5 s, if no result comes.
     fn attempts(paths_changed: bool) -> Vec<u128> {
         let peers = sorted_peers(&params(3), 2);
-        let config = RouterConfig::new(params(3), peers[0].name().clone());
-        let mut router = Router::new(config, RequestIds::new(0, 2, 0), 1);
-        let own = OwnMember {
-            me: peers[0].clone(),
-            predecessor: Some(peers[1].clone()),
-            successors: vec![peers[1].clone()],
-            serving: true,
-        };
-        router.set_view(Arc::new(RoutingView::new(
-            1,
-            vec![own],
-            peers[1..].to_vec(),
-        )));
+        let mut router = router(&peers);
         let (mut now, mut sent) = (Now::default(), Vec::new());
         let deadline = Duration::from_secs(5);
         router.lookup(1, peers[1].id(), LookupMode::Recursive, None, deadline, now);
