@@ -292,11 +292,6 @@ impl Peers {
         }
     }
 
-    /// The features of a peer, while this core has a link to it.
-    pub(crate) fn features(&self, host: &NodeName) -> Option<u64> {
-        self.table.get(host)?.features
-    }
-
     pub(crate) fn is_refused(&self, host: &NodeName) -> bool {
         self.table.get(host).is_some_and(|it| it.is_refused)
     }
@@ -465,6 +460,7 @@ impl Peers {
         let was_suspect = peer.end_silence(now);
         let (path, is_back) = peer.revive();
         let (host, features) = (host.clone(), peer.features.unwrap_or_default());
+        self.report_dropped(&host);
         if matches!(path, Path::Tunnel(_)) {
             // The copies take a new path for a broken link, and a slot must not lose two at once.
             self.reroute_at = now + self.reach_timeout;
@@ -493,7 +489,7 @@ impl Peers {
             }
         }
         self.heard = Some((host.clone(), now));
-        if was_suspect || path != Path::Direct || is_back {
+        if was_suspect || path != Path::Direct || was_absent {
             self.outputs.push_back(PeersOutput::Up {
                 host,
                 features,
@@ -511,13 +507,23 @@ impl Peers {
         if !peer.is_dormant() && !matches!(peer.path, Path::Failing | Path::Down) {
             return false;
         }
-        if std::mem::take(&mut peer.has_dropped) {
-            self.outputs.push_back(PeersOutput::Dropped(host.clone()));
-        }
         (peer.path, peer.silence) = (Path::Direct, None);
+        self.report_dropped(host);
         self.expect(host, now).owe_answer(now).is_suspect = true;
         self.dial_again(host, now);
         true
+    }
+
+    /// Passes on the news of dropped frames that `route` has held back. It must not follow `Up`: it would
+    /// end the streams of the new path, and nothing would open them again.
+    fn report_dropped(&mut self, host: &NodeName) {
+        if self
+            .table
+            .get_mut(host)
+            .is_some_and(|it| std::mem::take(&mut it.has_dropped))
+        {
+            self.outputs.push_back(PeersOutput::Dropped(host.clone()));
+        }
     }
 
     fn dial_again(&mut self, host: &NodeName, now: Duration) {
@@ -556,9 +562,7 @@ impl Peers {
     fn look_after(&mut self, host: &NodeName, now: Duration) {
         let peer = self.entry(host, now);
         let (path, is_slow) = (peer.path.clone(), peer.is_probed_seldom());
-        if std::mem::take(&mut peer.has_dropped) {
-            self.outputs.push_back(PeersOutput::Dropped(host.clone()));
-        }
+        self.report_dropped(host);
         let is_probed = path != Path::Direct && self.probe(host, now);
         if path != Path::Down {
             return self.judge(host, now);

@@ -335,10 +335,6 @@ fn lose(core: &mut Core, host: &NodeName) {
     formats::steer(core, |levels| levels.handle_unreachable(host));
     if let Some(roster) = &mut core.roster {
         roster.handle_unreachable(host);
-        // Frames may have been dropped before the present link came up. No further Hello follows then.
-        if let Some(features) = core.peers.features(host) {
-            roster.handle_hello(host, features);
-        }
     }
     core.scans.handle_unreachable(host, now);
     core.router.handle_unreachable(host, now);

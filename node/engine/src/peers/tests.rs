@@ -197,3 +197,25 @@ fn only_repeated_late_answers_give_a_peer_much_more_time() {
     let verdicts = [(); 4].map(|()| is_given_up_within_1_3_s(&mut rig));
     assert_eq!(verdicts, [true, true, false, false]);
 }
+
+/// Regression: the news came after `Up`. The roster then forgot the peer, its streams stayed closed, and
+/// the slots with transactions never got in sync.
+#[test]
+fn the_news_of_dropped_frames_comes_before_the_peer_is_up() {
+    let mut rig = Rig::new();
+    rig.peers.handle_unreachable(&rig.peer, false, rig.now);
+    rig.testify(Finding::Down);
+    assert_eq!([rig.ask(), rig.ask()], [Path::Down, Path::Down]);
+    rig.peers
+        .handle_hello(&rig.peer, FEATURE_PEERS, true, rig.now);
+    rig.peers.handle_answer(&rig.peer, true, rig.now);
+    rig.ask();
+    let outputs = rig.wait(200, 0);
+    let is_dropped = |it: &PeersOutput| matches!(it, PeersOutput::Dropped(_));
+    let up = outputs
+        .iter()
+        .position(|it| matches!(it, PeersOutput::Up { .. }));
+    let (before, after) = outputs.split_at(up.unwrap());
+    assert_eq!(before.iter().filter(|it| is_dropped(it)).count(), 2);
+    assert!(!after.iter().any(is_dropped), "{after:?}");
+}

@@ -103,6 +103,7 @@ impl Peers {
         let number = self.tunnels_opened;
         let via = Via { witness, number };
         let is_back = self.entry(host, now).take_tunnel(via.clone());
+        self.report_dropped(host);
         self.testify(host);
         let host = host.clone();
         self.outputs.extend([
