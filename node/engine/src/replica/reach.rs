@@ -79,6 +79,13 @@ impl Reach {
         self.retry_at.get_or_insert(now + RETRY);
     }
 
+    /// A host has answered a new claim of a slot, so what it has refused before counts no longer.
+    pub(super) fn end_refusal(&mut self, slot: Slot, host: &NodeName) {
+        if !self.refusing.is_empty() {
+            self.refusing.remove(&(slot, host.clone()));
+        }
+    }
+
     /// A host has sent something. Returns whether it was away before.
     pub(super) fn hear(&mut self, host: &NodeName) -> bool {
         let was_away = self.away.remove(host);

@@ -300,6 +300,21 @@ fn a_claimant_asks_a_host_that_is_back_for_its_copy() {
     assert_eq!(asked.first(), Some(&back));
 }
 
+/// Regression: a host was shut out, so the others refused its requests. It claimed its slots again
+/// afterwards, but went on to refuse writes for lack of hosts.
+#[test]
+fn a_refusal_does_not_outlast_the_next_claim() {
+    let mut holder = Holder::at(0);
+    holder.answer_claims();
+    let (slot, other, now) = (holder.slot, holder.others[0].clone(), holder.now);
+    let (replica, records) = (&mut holder.replica, &mut holder.records);
+    replica.handle_reply(&other, slot, NO_ROUND, Reply::Failed, records, now);
+    assert!(replica.host.reach.is_away(slot, &other));
+    replica.handle_given_up(records, now);
+    holder.answer_claims();
+    assert!(!holder.replica.host.reach.is_away(slot, &other));
+}
+
 /// Regression: the sender's log had failed, so it restarted with an older mark. The newest mark
 /// named only a host without a copy, and the slot stayed in doubt although all hosts were back.
 #[test]

@@ -185,6 +185,7 @@ impl SlotState {
             None => self.repair.has_merged(from, None),
         };
         if is_current {
+            cx.host.reach.end_refusal(cx.slot, from);
             cx.copies.observe(clock);
             self.repair.note_digest(from, holding.digest);
             return self.leadership.handle_held(from, holding, rank, clock);
