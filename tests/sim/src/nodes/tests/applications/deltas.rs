@@ -1,12 +1,14 @@
 //! Long values that change by deltas, and flushes, while one host at a time fails.
 
 use engine::store::record::Record;
+use engine::wal::settings::SEGMENT_BYTES_LEAST;
 use proto::key::ALL_DATABASES;
 use proto::message::{Action, Change, Condition, Edit, Expiry};
 use proto::peer::Peer;
 use proto::version::{VersionClock, WriteId};
 
 use super::*;
+use crate::nodes::LogSetup;
 
 /// The most that one change adds to a collection.
 const MEMBER_BYTES_MAX: usize = 128;
@@ -68,8 +70,15 @@ fn host_of_versions(world: &World, node: usize) -> u64 {
 
 #[test]
 fn all_copies_have_the_same_bytes_after_deltas_and_no_flushed_value_returns() {
+    // A round fills shorter segments faster than a disk makes them, and then replicas refuse writes.
+    let segment_bytes = SEGMENT_BYTES_LEAST;
     trials(
-        |_| {},
+        |setup| {
+            setup.log = setup.log.map(|it| LogSetup {
+                segment_bytes,
+                ..it
+            })
+        },
         |trial| {
             let (mut long_values, mut late) = (0, Vec::new());
             for round in 0..18 {
