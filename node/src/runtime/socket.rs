@@ -184,6 +184,35 @@ impl Closer {
         u64::try_from(bytes).unwrap_or(0)
     }
 
+    /// Whether the kernel has bytes that no receive has taken.
+    pub(crate) fn has_unread(&self) -> bool {
+        rustix::io::ioctl_fionread(&*self.0).is_ok_and(|bytes| bytes > 0)
+    }
+
+    /// The time since the other side has connected or last sent bytes. It is zero if unread bytes
+    /// wait, or if the kernel does not tell.
+    #[expect(unsafe_code, reason = "no safe interface has this call")]
+    pub(crate) fn silence(&self) -> Duration {
+        if self.has_unread() {
+            return Duration::ZERO;
+        }
+        let mut length = size_of::<libc::tcp_info>() as libc::socklen_t;
+        // SAFETY: the structure has only numbers, so zeros are valid. The descriptor is open as long
+        // as `self`, and the call writes at most `length` bytes. If it fails, it leaves the zeros.
+        let info = unsafe {
+            let mut info: libc::tcp_info = std::mem::zeroed();
+            libc::getsockopt(
+                self.0.as_raw_fd(),
+                libc::IPPROTO_TCP,
+                libc::TCP_INFO,
+                (&raw mut info).cast(),
+                &raw mut length,
+            );
+            info
+        };
+        Duration::from_millis(info.tcpi_last_data_recv.into())
+    }
+
     /// Gives a client `more` than the usual time to read its answers.
     pub(crate) fn extend_timeout(&self, more: Duration) {
         let _ = SockRef::from(&*self.0).set_tcp_user_timeout(Some(API_USER_TIMEOUT + more));
@@ -207,6 +236,7 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
+    use crate::runtime::limits::SILENCE_MIN;
 
     fn connected() -> (StdStream, StdStream) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -232,6 +262,23 @@ mod tests {
         }
         socket.finish();
         assert!(matches!(in_a_turn(), Some(Err(_))));
+    }
+
+    #[test]
+    fn silence_counts_from_before_the_accept_and_not_beside_unread_bytes() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let [mut early, _silent] = [(); 2].map(|()| StdStream::connect(address).expect("a port"));
+        early.write_all(b"GET").expect("room for a request");
+        let clock = Closer::of(connected().1);
+        let deadline = Instant::now() + Duration::from_secs(10);
+        while clock.silence() < SILENCE_MIN {
+            assert!(Instant::now() < deadline, "the silence does not grow");
+            thread::yield_now();
+        }
+        let accept = || Closer::of(listener.accept().expect("a connection").0);
+        assert_eq!(accept().silence(), Duration::ZERO);
+        assert!(accept().silence() >= SILENCE_MIN);
     }
 
     #[test]

@@ -9,9 +9,13 @@ pub(super) struct AnswerBytes(pub(super) usize);
 
 impl AnswerBytes {
     pub(super) fn learn(&mut self, bytes: usize) {
-        let is_first = self.0 == MESSAGE_BYTES_MAX;
-        let last = if is_first { 0 } else { self.0 - self.0 / 4 };
+        let last = self.known().map_or(0, |it| it - it / 4);
         self.0 = bytes.max(last);
+    }
+
+    /// The estimate, if there has been an answer.
+    pub(super) fn known(&self) -> Option<usize> {
+        (self.0 != MESSAGE_BYTES_MAX).then_some(self.0)
     }
 }
 

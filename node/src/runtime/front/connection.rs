@@ -55,7 +55,7 @@ pub(crate) struct ApiConnection {
     /// When the client last sent or received anything, in monotonic time.
     pub(super) moved: Cell<Duration>,
     /// Whether the client has not sent anything yet.
-    is_silent: Cell<bool>,
+    pub(super) is_silent: Cell<bool>,
     /// Whether the reader waits for the client, or for memory to receive more.
     pub(crate) is_receiving: Cell<bool>,
     pub(super) awaits_memory: Cell<bool>,

@@ -219,7 +219,14 @@ impl ApiConnections {
         };
         let number = places.insert(make);
         bump(&self.counts.connections, 1);
-        Rc::clone(places.get(number).expect("the place was just taken"))
+        let connection = places.get(number).expect("the place was just taken");
+        if places.len() > shell.connections_max.api / 2 {
+            // Silence in the kernel's queue counts. Otherwise a new client would wait there until
+            // all silent connections before it have had their time.
+            let silence = connection.watchdog.closer().silence();
+            connection.moved(connection.moved.get().saturating_sub(silence));
+        }
+        Rc::clone(connection)
     }
 
     /// Call this when a connection has ended. Its place stays in use until the core has answered
@@ -296,6 +303,11 @@ impl ApiConnections {
         let Some(longest) = resting.min_by_key(|it| it.moved.get()) else {
             return false;
         };
+        if longest.is_silent.get() && longest.watchdog.closer().has_unread() {
+            // Its first request has just arrived.
+            longest.moved(now);
+            return false;
+        }
         longest.watchdog.closer().discard();
         longest.end();
         bump(&self.counts.displaced, 1);

@@ -124,10 +124,14 @@ fn get(slice: &mut Slice<'_>, core: &mut Core, key: &Key, located: &Located) -> 
     match core.read_local(located.prepared, key, slice.now) {
         LocalRead::Value(found) => {
             queue.answer_now(|out| write_value(out, key, found.value));
+            queue.note_local_read(found.value.len());
             bump(&slice.connections.counts.hits, 1);
             *slice.work += found.value.len() / BYTES_PER_WORK;
         }
-        LocalRead::Absent => queue.answer_now(|out| dht_api::encode_failure(out, key)),
+        LocalRead::Absent => {
+            queue.answer_now(|out| dht_api::encode_failure(out, key));
+            queue.note_local_read(0);
+        }
         LocalRead::Elsewhere(_) if queue.must_leave_wait(key) => return Err(Served::Paused),
         LocalRead::Pending | LocalRead::Near(_) | LocalRead::Elsewhere(_) => {
             let load = queue.read_load(slice.connections.answer_bytes.get());

@@ -73,6 +73,8 @@ pub(crate) struct ApiQueue {
     /// Bytes of the values of PUTs in progress.
     write_bytes: usize,
     answer_bytes: AnswerBytes,
+    /// The length of the last value that was read at once.
+    local_bytes: Option<usize>,
     is_finished: bool,
     /// Only for Redis clients.
     pub(super) meter: Option<Meter>,
@@ -202,7 +204,8 @@ impl ApiQueue {
     /// The load that one more GET adds. `usual_bytes` is the average length of answers to all
     /// clients.
     pub(crate) fn read_load(&self, usual_bytes: usize) -> usize {
-        load(self.answer_bytes.0.min(usual_bytes))
+        let own = self.answer_bytes.known().or(self.local_bytes);
+        load(own.unwrap_or(self.answer_bytes.0).min(usual_bytes))
     }
 
     fn bytes_under_way(&self) -> usize {
@@ -310,6 +313,13 @@ impl ApiQueue {
                 encode(&mut self.output);
             }
         }
+    }
+
+    /// Notes that a read was answered at once, with a value of this length. A read that has waited
+    /// in line often ends so. If it told nothing, the client's next read would have to wait again.
+    #[inline(always)]
+    pub(crate) const fn note_local_read(&mut self, value_bytes: usize) {
+        self.local_bytes = Some(value_bytes);
     }
 
     /// Adds a plain read that is about to start.

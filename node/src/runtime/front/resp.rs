@@ -673,9 +673,13 @@ impl<'a> Turn<'a> {
                     reply.write_found(found.value, found.expiry_ms, now.wall_ms, out);
                 };
                 self.queue.answer_now(write);
+                self.queue.note_local_read(found.value.len());
                 return Ok(());
             }
-            LocalRead::Absent => return self.answer(|out| reply.write_absent(out)),
+            LocalRead::Absent => {
+                self.queue.note_local_read(0);
+                return self.answer(|out| reply.write_absent(out));
+            }
             LocalRead::Pending => None,
             LocalRead::Near(slot) | LocalRead::Elsewhere(slot) => Some(slot),
         };

@@ -240,6 +240,20 @@ fn few_large_answers_are_awaited_at_once_and_many_small_ones() {
     assert!(queue.is_full(), "one was large");
 }
 
+/// Regression: beside clients with long values, each read of such a client waited in line.
+#[test]
+fn a_client_whose_reads_were_answered_at_once_is_judged_by_its_own_values() {
+    let (mut queue, usual_bytes) = (ApiQueue::default(), 60_000);
+    assert_eq!(queue.read_load(usual_bytes), load(usual_bytes));
+    queue.note_local_read(5);
+    assert_eq!(queue.read_load(usual_bytes), 1);
+    let numbers = [(); 17].map(|()| start_read(&mut queue, 1));
+    assert!(queue.is_full(), "other nodes may have long values");
+    queue.end(numbers[0], |_, _, out| out.resize(usual_bytes, 0));
+    queue.note_local_read(5);
+    assert_eq!(queue.read_load(usual_bytes), load(usual_bytes));
+}
+
 #[test]
 fn numbers_wrap_around() {
     let mut queue = ApiQueue {
