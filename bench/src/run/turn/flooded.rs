@@ -34,7 +34,7 @@ impl Turns<'_> {
         // Choose the targets now: during the flood the nodes may not tell which of them owns the
         // least.
         let run = self.run(running, load, given)?;
-        let length = self.length() + FLOOD_AHEAD;
+        let length = run.warmup + self.length() + FLOOD_AHEAD;
         let mut flood = Program::new(&self.binaries.bench)
             .args(["flood", kind.name(), "--target"])
             .arg(running.flood_targets(kind, load.through)?.join(","))
