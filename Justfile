@@ -17,8 +17,8 @@ test:
     cargo test --workspace
 
 # The long tier: papers, tuned build, planted bugs, browser, instruction counts, long runs (needs root)
-test-long:
-    .ci/long
+test-long *parts:
+    .ci/long {{parts}}
 
 # Replay one seed of the simulator: a readable trace (--until, --since, --node, --key narrow it)
 sim seed *options:
