@@ -273,11 +273,11 @@ impl Ring {
                 member.unbury_with_host(who);
             }
         }
+        let is_of_ring = self.is_of_ring(reply.request);
         let Some(member) = self.members.get_mut(usize::from(vnode)) else {
             self.refuse(reply, message);
             return Ok(());
         };
-        let is_of_ring = reply.request.tag() == member.asks.next_id().tag();
         let verdict = match (message, self.old_hosts.get(from)) {
             // The sender of a poll is no member, so this is no sign of life of a predecessor.
             (Message::GetNeighbours(_), _) if Founding::is_poll(reply.request) => {
@@ -300,8 +300,12 @@ impl Ring {
     /// looks for a ring only ask.
     #[must_use]
     pub fn is_upkeep(&self, request: RequestId, message: &Message<'_>) -> bool {
-        is_one_way(message)
-            || request.tag() == self.members[0].asks.next_id().tag() && !Founding::is_poll(request)
+        is_one_way(message) || self.is_of_ring(request) && !Founding::is_poll(request)
+    }
+
+    /// Whether a request comes from the ring of its host, and not from a crawl.
+    fn is_of_ring(&self, request: RequestId) -> bool {
+        request.tag() == self.members[0].asks.next_id().tag()
     }
 
     /// Answers a request as if it were for no member of the ring.

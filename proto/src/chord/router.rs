@@ -455,12 +455,11 @@ impl Router {
     /// The owner of `target`, if the routing view or the arc cache knows it.
     pub(super) fn known(&self, target: &Id, mode: LookupMode) -> Option<LookupResult> {
         if let Some(own) = self.view.owner_of(target) {
-            let is_traced = matches!(mode, LookupMode::Traced | LookupMode::Iterative);
             return Some(Ok(LookupFound {
                 owner: own.me.clone(),
                 predecessor: own.predecessor.clone(),
                 route: Route::default(),
-                path: if is_traced {
+                path: if mode.is_traced() {
                     vec![own.me.clone()]
                 } else {
                     Vec::new()

@@ -234,7 +234,7 @@ impl Router {
         let Some(search) = self.searches.get(&lookup) else {
             return;
         };
-        let is_traced = matches!(search.mode, LookupMode::Traced | LookupMode::Iterative);
+        let is_traced = search.mode.is_traced();
         // The view may have changed since the last attempt, so that this node now owns the
         // position.
         if let Some(own) = self

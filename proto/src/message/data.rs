@@ -513,6 +513,13 @@ pub enum LookupMode {
     Iterative,
 }
 
+impl LookupMode {
+    /// Whether the answer has the path of the lookup.
+    pub(crate) const fn is_traced(self) -> bool {
+        matches!(self, Self::Traced | Self::Iterative)
+    }
+}
+
 /// The result of a lookup.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LookupAnswer {

@@ -26,7 +26,8 @@ pub enum Finding {
     Down,
     /// The host has answered, and has these `Hello::features`.
     Reached(u64),
-    /// The sender has no link of its own to the host.
+    /// The sender has no link of its own to the host. Sent to that host itself, it says that this
+    /// was so until now.
     Unreached,
 }
 

@@ -310,18 +310,22 @@ fn carry_out(core: &mut Core, output: PeersOutput) {
         // For a host that is alone, this is the end of a partition.
         PeersOutput::Readmitted(by) if core.replica().lacks_hosts() => {
             core.owner.handle_up(&by, true, now);
-            if let Some(ring) = core.ring.as_mut().filter(|_| by != core.config.name) {
-                ring.handle_return(&by, now);
-            }
+            rejoin(core, &by);
         }
         PeersOutput::Readmitted(_) => {}
         PeersOutput::GivenUp(by) => {
             core.owner.handle_given_up(now);
             core.pager.forget();
-            if let Some(ring) = core.ring.as_mut().filter(|_| by != core.config.name) {
-                ring.handle_return(&by, now);
-            }
+            rejoin(core, &by);
         }
+    }
+}
+
+/// Lets the ring merge with that of a host which has gone on without this one. A notice that another
+/// core has passed on has the name of this host.
+fn rejoin(core: &mut Core, host: &NodeName) {
+    if let Some(ring) = core.ring.as_mut().filter(|_| *host != core.config.name) {
+        ring.handle_return(host, core.now);
     }
 }
 

@@ -21,7 +21,7 @@ pub(super) struct Failover {
     #[arg(long)]
     kademlia: bool,
     /// Only these events.
-    #[arg(long, value_parser = ["stop", "kill", "pause", "isolate", "link", "bridge", "join", "full", "close"])]
+    #[arg(long, value_parser = failover::event_names())]
     only: Vec<String>,
     /// Print all inputs and outputs from this simulated second on.
     #[arg(long)]

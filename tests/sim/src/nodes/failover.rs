@@ -350,6 +350,11 @@ impl fmt::Display for Failover {
     }
 }
 
+/// The names that [`Failover::run`] offers.
+pub(crate) fn event_names() -> [&'static str; EVENTS.len()] {
+    EVENTS.map(|(name, _)| name)
+}
+
 /// The events come in pairs, of which the second one undoes the first.
 const EVENTS: [(&str, Events); 9] = [
     ("stop", Failover::restart),
