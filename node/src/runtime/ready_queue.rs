@@ -59,6 +59,9 @@ pub(crate) enum Want {
     Client,
     /// The same, when too many requests are in progress.
     Request,
+    /// The same for a client that has not taken any answer yet. Such clients get every second turn
+    /// of that line, so thousands that never read do not hold up the others.
+    FirstRequest,
     /// Memory for a larger buffer.
     Memory,
     /// A turn for a step of a link's TLS handshake, which costs as much as hundreds of requests.
@@ -67,10 +70,13 @@ pub(crate) enum Want {
     ClientHandshake,
 }
 
-/// A first-in, first-out queue.
+/// Connections that wait in the order of their arrival.
 #[derive(Default)]
 struct Line {
     waiting: RefCell<VecDeque<Rc<Notify>>>,
+    /// Those with [`Want::FirstRequest`], which take turns with the others.
+    newcomers: RefCell<VecDeque<Rc<Notify>>>,
+    is_newcomer_next: Cell<bool>,
     /// Connections that were woken but found the turn's time used up: they come first in the next
     /// turn.
     called: RefCell<VecDeque<Rc<Notify>>>,
@@ -127,12 +133,15 @@ impl ReadyQueue {
     /// connection ends.
     pub(crate) async fn turn(&self, want: Want, reader: &Rc<Notify>) {
         let line = self.line(want);
-        line.push(&line.waiting, reader);
+        match want {
+            Want::FirstRequest => line.push(&line.newcomers, reader),
+            _ => line.push(&line.waiting, reader),
+        }
         self.joined.notify();
         reader.notified().await;
         // Connections that waited for requests or memory go on at once: only a few are woken at a
         // time, and one that has ended must not wait again.
-        let is_timed = !matches!(want, Want::Request | Want::Memory);
+        let is_timed = !matches!(want, Want::Request | Want::FirstRequest | Want::Memory);
         while is_timed && self.is_turn_over() {
             line.push(&line.called, reader);
             self.joined.notify();
@@ -191,7 +200,7 @@ impl ReadyQueue {
         match want {
             Want::Peer => &self.peers,
             Want::Client => &self.clients,
-            Want::Request => &self.requests,
+            Want::Request | Want::FirstRequest => &self.requests,
             Want::Memory => &self.memory,
             Want::Handshake => &self.handshakes,
             Want::ClientHandshake => &self.client_handshakes,
@@ -260,10 +269,13 @@ impl Line {
         if count == 0 {
             return;
         }
-        let (mut called, mut waiting) = (self.called.borrow_mut(), self.waiting.borrow_mut());
         self.len.set(self.len.get() - count);
         for _ in 0..count {
-            let next = called.pop_front().or_else(|| waiting.pop_front());
+            let order = match self.is_newcomer_next.replace(!self.is_newcomer_next.get()) {
+                true => [&self.called, &self.newcomers, &self.waiting],
+                false => [&self.called, &self.waiting, &self.newcomers],
+            };
+            let next = order.iter().find_map(|it| it.borrow_mut().pop_front());
             next.iter().for_each(|reader| reader.notify());
         }
     }
@@ -328,10 +340,28 @@ const TICK: Duration = Duration::from_millis(1);
 #[cfg(test)]
 mod tests {
     use std::io::Write as _;
+    use std::task::{Context, Waker};
 
     use super::*;
     use crate::config::IoDriver;
     use crate::runtime::driver;
+
+    #[test]
+    fn clients_that_have_taken_no_answer_take_turns_with_the_others() {
+        let queue = ReadyQueue::default();
+        let wants = [[Want::FirstRequest; 3], [Want::Request; 3]].concat();
+        let readers = Vec::from_iter(wants.iter().map(|_| Rc::default()));
+        let turns = wants.iter().zip(&readers);
+        let turns = turns.map(|(want, reader)| Box::pin(queue.turn(*want, reader)));
+        let mut turns = Vec::from_iter(turns.enumerate());
+        let (mut context, mut served) = (Context::from_waker(Waker::noop()), Vec::new());
+        for _ in 0..=wants.len() {
+            let ended = turns.extract_if(.., |it| it.1.as_mut().poll(&mut context).is_ready());
+            served.extend(ended.map(|(number, _)| number));
+            queue.serve_next(REQUESTS_PER_SLICE, 0);
+        }
+        assert_eq!(served, [3, 0, 4, 1, 5, 2]);
+    }
 
     #[test]
     fn a_wake_takes_in_events_even_while_tasks_are_busy() {

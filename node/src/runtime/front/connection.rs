@@ -56,6 +56,8 @@ pub(crate) struct ApiConnection {
     pub(super) moved: Cell<Duration>,
     /// Whether the client has not sent anything yet.
     pub(super) is_silent: Cell<bool>,
+    /// Whether a send of answers has been completed.
+    pub(super) has_taken: Cell<bool>,
     /// Whether the reader waits for the client, or for memory to receive more.
     pub(crate) is_receiving: Cell<bool>,
     pub(super) awaits_memory: Cell<bool>,
@@ -120,6 +122,7 @@ impl ApiConnection {
             is_extended: Cell::default(),
             moved: Cell::new(shell.now().mono),
             is_silent: Cell::new(true),
+            has_taken: Cell::default(),
             is_receiving: Cell::default(),
             awaits_memory: Cell::default(),
             is_paid: Cell::default(),
@@ -318,6 +321,9 @@ impl ApiConnection {
                 return 0;
             };
             self.moved(shell.last_turn());
+            if sent == output.len() {
+                self.has_taken.set(true);
+            }
             shell.ready.note_room();
             sent
         });

@@ -333,7 +333,8 @@ async fn serve_received(
                 connection.watchdog.disarm();
                 is_called = served == Served::Full;
                 let want = match served {
-                    Served::Full => Want::Request,
+                    Served::Full if connection.has_taken.get() => Want::Request,
+                    Served::Full => Want::FirstRequest,
                     _ => Want::Client,
                 };
                 shell.ready.turn(want, &connection.reader).await;
@@ -407,6 +408,7 @@ async fn write_answers(
                 let (result, emptied) = writer.send(std::mem::take(&mut buffer), taken).await;
                 buffer = emptied;
                 connection.sending(0);
+                connection.has_taken.set(true);
                 connection.resume();
                 shell.ready.note_room();
                 if result.is_err() {
