@@ -77,7 +77,7 @@ fn all_copies_have_the_same_bytes_after_deltas_and_no_flushed_value_returns() {
             setup.log = setup.log.map(|it| LogSetup {
                 segment_bytes,
                 ..it
-            })
+            });
         },
         |trial| {
             let (mut long_values, mut late) = (0, Vec::new());
