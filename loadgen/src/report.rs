@@ -13,8 +13,12 @@ pub(crate) mod histogram;
 pub mod hlog;
 pub mod html;
 mod judged;
+#[doc(hidden)]
+pub mod latency;
 pub mod markdown;
 mod mode;
+#[doc(hidden)]
+pub mod outcomes;
 pub mod plot;
 pub mod stats;
 pub mod table;

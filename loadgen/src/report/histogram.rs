@@ -2,9 +2,9 @@
 
 use hdrhistogram::Histogram;
 
-/// Covers up to ten minutes in nanoseconds, with three significant digits.
+/// Covers up to a day in nanoseconds, with three significant digits.
 pub(crate) fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, VALUE_NS_MAX, 3).expect("the bounds are valid")
 }
 
-const VALUE_NS_MAX: u64 = 600 * 1_000_000_000;
+const VALUE_NS_MAX: u64 = 86_400 * 1_000_000_000;

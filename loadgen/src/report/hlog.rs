@@ -2,11 +2,15 @@
 //! interval. HistogramLogAnalyzer and the Python and Java tools read it.
 //!
 //! The histogram of all requests has no tag, because the tools show only lines without a tag unless
-//! they are asked for others. The tag of the other lines names a kind of request or of time.
+//! they are asked for others. The tag of the other lines names a kind of request or of time. If
+//! some requests of a line had no answer, the next line has these alone, tagged `unanswered` or
+//! `TAG-unanswered`.
+//!
 //! Values are in nanoseconds. The column for the largest value is in milliseconds, as the Java
 //! tools write it. This file writes header and legend; the crate `hdrhistogram` writes the lines of
 //! the histograms.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Read as _, Write};
 use std::time::{Duration, SystemTime};
@@ -20,6 +24,9 @@ use hdrhistogram::serialization::interval_log::{
     LogEntry, LogIteratorError, Tag,
 };
 use hdrhistogram::serialization::{Deserializer, V2DeflateSerializer};
+
+use super::latency::Latencies;
+use super::outcomes::UNANSWERED;
 
 pub struct HistogramLog<W> {
     out: W,
@@ -74,6 +81,23 @@ impl<W: Write> HistogramLog<W> {
         self.out.write_all(&text[line..])
     }
 
+    /// Appends the line of all these requests, and that of those without an answer.
+    #[doc(hidden)]
+    pub fn append_latencies(
+        &mut self,
+        tag: Option<&str>,
+        latencies: &Latencies,
+        start: Duration,
+        length: Duration,
+    ) -> io::Result<()> {
+        self.append(tag, &latencies.ranked(), start, length)?;
+        if latencies.unanswered() == 0 {
+            return Ok(());
+        }
+        let tag = unanswered_tag(tag);
+        self.append(Some(&tag), &latencies.bounds(), start, length)
+    }
+
     /// Flushes the log and returns its writer.
     pub fn finish(mut self) -> io::Result<W> {
         self.out.flush()?;
@@ -102,6 +126,71 @@ pub fn read(log: &[u8]) -> impl Iterator<Item = io::Result<Logged>> {
             "the line at byte {offset} is not one of a histogram log"
         )))),
     })
+}
+
+/// The requests of one tag in one interval of a log.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Entry {
+    /// `None` for all requests.
+    pub tag: Option<String>,
+    pub start: Duration,
+    pub length: Duration,
+    pub latencies: Latencies,
+}
+
+/// Like [`read`], but joins each line with the one that has its requests without an answer.
+#[doc(hidden)]
+pub fn entries(log: &[u8]) -> impl Iterator<Item = io::Result<Entry>> {
+    let mut lines = read(log).peekable();
+    std::iter::from_fn(move || {
+        Some(lines.next()?.map(|line| {
+            let tag = Some(unanswered_tag(line.tag.as_deref()));
+            let part = lines.next_if(|next| next.as_ref().is_ok_and(|next| next.tag == tag));
+            let unanswered = part.and_then(Result::ok).map_or(0, |it| it.histogram.len());
+            Entry {
+                latencies: Latencies::split(&line.histogram, unanswered),
+                tag: line.tag,
+                start: line.start,
+                length: line.length,
+            }
+        }))
+    })
+}
+
+/// The sum of all intervals of a log, by tag.
+#[doc(hidden)]
+pub fn sums(log: &[u8]) -> io::Result<BTreeMap<Option<String>, Latencies>> {
+    let mut sums = BTreeMap::<_, Latencies>::new();
+    for entry in entries(log) {
+        let entry = entry?;
+        sums.entry(entry.tag).or_default().add(&entry.latencies);
+    }
+    Ok(sums)
+}
+
+/// Ranks the requests without an answer above the answers of all intervals, not only of their own.
+/// A tool that adds up the lines of one tag then gets the percentiles of the report.
+#[doc(hidden)]
+pub fn rank(log: &[u8]) -> io::Result<Vec<u8>> {
+    let sums = sums(log)?;
+    let lines = log.split_inclusive(|byte| *byte == b'\n');
+    let head = lines.take_while(|line| matches!(line.first(), Some(b'#' | b'"')));
+    let mut ranked = HistogramLog {
+        out: head.flatten().copied().collect::<Vec<u8>>(),
+        serializer: V2DeflateSerializer::new(),
+    };
+    for entry in entries(log) {
+        let mut entry = entry?;
+        entry.latencies.raise(sums[&entry.tag].answers().max());
+        let tag = entry.tag.as_deref();
+        ranked.append_latencies(tag, &entry.latencies, entry.start, entry.length)?;
+    }
+    ranked.finish()
+}
+
+fn unanswered_tag(tag: Option<&str>) -> String {
+    tag.map_or(UNANSWERED.to_owned(), |tag| format!("{tag}-{UNANSWERED}"))
 }
 
 fn decode(
@@ -222,6 +311,27 @@ mod tests {
         ];
         assert!(lines.eq(want), "{log}");
         assert_eq!(logged[1].start, Duration::from_secs(1));
+    }
+
+    #[test]
+    fn the_sum_of_a_ranked_log_has_refusals_above_the_answers_of_all_seconds() {
+        let mut log = HistogramLog::begin(Vec::new(), SystemTime::UNIX_EPOCH).unwrap();
+        let [mut refused, mut slow] = <[Latencies; 2]>::default();
+        refused.record_answers(200, 1);
+        refused.record_waits(100, 3);
+        slow.record_answers(900, 1);
+        for (start, second) in [(0, &refused), (1, &slow)] {
+            let (start, length) = (Duration::from_secs(start), Duration::from_secs(1));
+            log.append_latencies(None, second, start, length).unwrap();
+        }
+        let log = rank(&log.finish().unwrap()).unwrap();
+        assert!(log.starts_with(b"#[Logged with loadgen"));
+        let lines = read(&log).map(Result::unwrap);
+        let lines = lines.map(|it| (it.tag, it.histogram.len(), it.histogram.max()));
+        let tag = Some("unanswered".to_owned());
+        assert!(lines.eq([(None, 4, 900), (tag, 3, 900), (None, 1, 900)]));
+        let sum = &sums(&log).unwrap()[&None];
+        assert_eq!((sum.answers().len(), sum.unanswered()), (2, 3));
     }
 
     #[test]
