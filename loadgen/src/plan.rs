@@ -4,7 +4,7 @@ pub(crate) mod credentials;
 pub(crate) mod homes;
 pub(crate) mod owners;
 
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,6 +55,8 @@ pub struct Plan {
     pub(crate) is_incr: bool,
     /// Whether every key is written before the run.
     pub preload: bool,
+    /// Whether the written keys stay after the run. Otherwise they get a lifetime.
+    pub(crate) keeps_keys: bool,
     /// How writes over the DHT API are confirmed, since a PUT has no answer.
     pub confirm: Confirm,
     /// Time an answer may take, counted from the send.
@@ -108,17 +110,27 @@ impl Target {
     /// A target from its name, `HOST:PORT`. The error is one sentence for the operator.
     pub(crate) fn parse(name: &str, is_native: bool) -> Result<Self, String> {
         let node = NodeName::parse(name).map_err(|error| error.to_string())?;
-        let address = (node.host(), node.port())
-            .to_socket_addrs()
-            .map_err(|error| format!("`{name}`: {error}"))?
-            .next()
-            .ok_or_else(|| format!("`{name}` has no address"))?;
+        let addresses = (node.host(), node.port()).to_socket_addrs();
+        let addresses = addresses.map_err(|error| format!("`{name}`: {error}"))?;
+        let address = choose(addresses.collect());
+        let address = address.ok_or_else(|| format!("`{name}` has no address"))?;
         Ok(Self {
             name: name.to_owned(),
             address,
             node: is_native.then_some(node),
         })
     }
+}
+
+/// The first of a name's addresses that accepts a connection. If none does, it is the first one of
+/// IPv4, on which a node listens by default.
+fn choose(addresses: Vec<SocketAddr>) -> Option<SocketAddr> {
+    let accepts = |it: &SocketAddr| TcpStream::connect_timeout(it, PROBE_MAX).is_ok();
+    let open = addresses
+        .iter()
+        .copied()
+        .find(|it| addresses.len() == 1 || accepts(it));
+    open.or_else(|| addresses.into_iter().min_by_key(SocketAddr::is_ipv6))
 }
 
 impl Protocol {
@@ -197,5 +209,25 @@ impl Plan {
         let (threads, thread) = (u64::from(self.threads), u64::from(thread));
         self.requests
             .map(|all| all / threads + u64::from(thread < all % threads))
+    }
+}
+
+const PROBE_MAX: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv6Addr, TcpListener};
+
+    use super::*;
+
+    #[test]
+    fn a_name_with_several_addresses_gets_the_one_that_listens() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let open = listener.local_addr().unwrap();
+        let [six, other] = [Ipv6Addr::LOCALHOST.into(), [127, 0, 0, 2].into()]
+            .map(|host| SocketAddr::new(host, open.port()));
+        assert_eq!(choose(vec![six, other, open]), Some(open));
+        assert_eq!(choose(vec![six, other]), Some(other));
+        assert_eq!(choose(vec![six]), Some(six));
     }
 }

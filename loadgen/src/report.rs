@@ -3,6 +3,9 @@
 //! The name of every figure contains its unit. The flat list `metrics` repeats the headline figures
 //! as name, unit and value, for programs that read many results. The schema number grows when a
 //! field changes its meaning or is removed, but not when a field is added.
+//!
+//! The file has two more objects, which are computed from the [`Summary`]: `outcomes` accounts for
+//! each request that was due, and `lower_bounds` names the latencies that are only lower bounds.
 
 pub mod bottleneck;
 pub mod chord_paper;
@@ -23,6 +26,7 @@ pub mod plot;
 pub mod stats;
 pub mod table;
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::Path;
@@ -32,6 +36,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::judged::Judged;
 pub use self::mode::RingMode;
+use self::outcomes::Outcomes;
 
 /// The version of the schema that this build writes.
 pub const SCHEMA: u32 = 1;
@@ -68,7 +73,8 @@ pub struct Summary {
     pub metrics: Vec<Metric>,
     pub counts: Counts,
     /// Latency of all requests. It counts from the planned start in an open loop, and from the
-    /// moment the connection had room for the request in a closed loop.
+    /// moment the connection had room for the request in a closed loop. Requests without an answer
+    /// rank above every answer, so a percentile among them is only a lower bound.
     pub latency: Percentiles,
     /// Time from the actual send to the answer.
     pub service: Percentiles,
@@ -181,7 +187,8 @@ pub struct Counts {
     /// Requests that were due.
     pub intended: u64,
     pub sent: u64,
-    /// Requests answered with a result, including "absent". Failed requests are among the errors.
+    /// Requests answered in time with a result, including "absent". Failed and late requests are
+    /// among the errors.
     pub completed: u64,
     /// Values read that match what was written.
     pub verified: u64,
@@ -199,12 +206,13 @@ pub struct Counts {
     pub absent: u64,
     /// Those of `absent` whose key had a confirmed write and does not expire.
     pub lost: u64,
-    /// With churn: reads of a value that a confirmed write had replaced.
+    /// Reads of a value that a confirmed write had replaced.
     #[serde(default)]
     pub old: u64,
     /// Requests that were due but never sent.
     pub unsent: u64,
-    /// Answers that arrived after their deadline. Their requests count as timeouts.
+    /// Answers that arrived after their deadline. Their requests count as timeouts, and with their
+    /// true latency.
     pub late: u64,
     /// Attempts to reopen a connection.
     pub reconnects: u64,
@@ -329,7 +337,7 @@ pub struct IntervalStats {
     /// Reads of a key without a value, although a write of it was confirmed.
     #[serde(default)]
     pub lost: u64,
-    /// With churn: reads of a value that a confirmed write had replaced.
+    /// Reads of a value that a confirmed write had replaced.
     #[serde(default)]
     pub old: u64,
     /// Values read that were never written to their key.
@@ -561,7 +569,8 @@ impl Summary {
     #[must_use]
     pub fn lookups(&self) -> u64 {
         let lookups = self.operations.iter().find(|it| it.kind == "lookup");
-        lookups.map_or(0, |it| it.latency.count)
+        let figures = lookups.map(|it| self.figures_of(it)).unwrap_or_default();
+        figures.percentiles.count.saturating_sub(figures.unanswered)
     }
 
     /// Names the protocol and the number of targets.
@@ -595,6 +604,8 @@ impl Summary {
         let kept = churn.map(|it| it.kept).unwrap_or_default();
         let judged = churn.and_then(|it| it.judged.clone()).unwrap_or_default();
         let only_if = |is_counted: bool, count: u64| if is_counted { count } else { 0 };
+        let is_linearizable =
+            RingMode::of(self).is_some_and(|it| it.refuses_minority && it.confirms_reads);
         let all = [
             (counts.wrong, "answers with a value that was never written"),
             // While nodes are away, values may be missing for a moment. The lost ones are those that are
@@ -602,6 +613,11 @@ impl Summary {
             (
                 only_if(churn.is_none(), counts.lost),
                 "reads that missed a confirmed write",
+            ),
+            // Other rings, and servers that tell no mode, may be allowed to return them.
+            (
+                only_if(is_linearizable || is_strict, counts.old),
+                "reads of an old value",
             ),
             (kept.lost, "values lost after the run"),
             (kept.wrong, "values wrong after the run"),
@@ -643,7 +659,24 @@ impl Summary {
     }
 
     pub fn write(&self, path: &Path) -> io::Result<()> {
-        let mut text = serde_json::to_vec_pretty(self)?;
+        #[derive(Serialize)]
+        struct File<'a> {
+            #[serde(flatten)]
+            summary: &'a Summary,
+            outcomes: Outcomes,
+            /// For `latency` and each kind of request.
+            lower_bounds: BTreeMap<&'a str, Vec<&'static str>>,
+        }
+        let kinds = self
+            .operations
+            .iter()
+            .map(|it| (&*it.kind, self.figures_of(it)));
+        let all = kinds.chain([("latency", self.figures())]);
+        let mut text = serde_json::to_vec_pretty(&File {
+            summary: self,
+            outcomes: Outcomes::of(self),
+            lower_bounds: all.map(|(name, it)| (name, it.lower_bounds())).collect(),
+        })?;
         text.push(b'\n');
         fs::write(path, text)
     }

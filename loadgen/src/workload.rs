@@ -8,6 +8,7 @@ pub(crate) mod inserts;
 pub mod keyspace;
 pub mod payload;
 pub mod schedule;
+mod writes;
 pub mod ycsb;
 
 use std::sync::Arc;
@@ -115,7 +116,7 @@ impl Workload {
             writes: mix.ycsb.map_or(Writes::Update, Ycsb::writes),
             data: data.clone(),
             echo_bytes,
-            sequence: u64::from(thread) << THREAD_SHIFT,
+            sequence: u64::from(thread) << THREAD_SHIFT | data.first_count,
             lookups: 0,
         }
     }
@@ -202,8 +203,7 @@ mod tests {
         let mut next = || {
             let request = workload.draw();
             if request.kind == Kind::Put {
-                data.begin_write(request.key);
-                data.end_write(request.key, request.sequence, true);
+                data.inserts.end(request.key);
             }
             request
         };

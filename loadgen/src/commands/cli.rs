@@ -75,12 +75,17 @@ const WORDS: &str = "\
 Words of the report:
   verified    values read that match what was written
   wrong       values read that were never written to their key: torn, foreign or invented
+  old         values read that a confirmed write had replaced
   absent      reads answered with \"absent\"
   lost        absent keys that were written before and do not expire
   superseded  writes whose confirming read found the value of another write
-  late        answers that arrived after their deadline
-  unsent      requests that were due but never sent
+  late        answers that arrived after their deadline; they count with their true latency
+  failed      requests that were refused, or whose connection broke
+  timed out   requests that had no answer at their deadline, nor later
+  never sent  requests that were due, but found no connection with room
   latency     time from the moment a request was due to its answer
+  ≥           a lower bound: the percentile falls among the requests without an answer
+  hop         a node that a request contacted, including the owner
   service     time from the actual send to the answer
   repeated    with churn: reads and lookups sent again, because they failed or named a wrong owner
   wrong owner with churn: lookups that still named a wrong owner after one second of repeats
@@ -125,7 +130,7 @@ whole runs differ, too. Then repeat both builds in turns, and compare all runs a
   loadgen compare old-1,old-2,old-3,old-4 new-1,new-2,new-3,new-4
 
 Exit status: 0 if nothing is slower, 1 if something is slower or fails more often, 2 if the runs
-cannot be compared or are too short
+cannot be compared, are too short, or both have only lower bounds
 ";
 
 #[derive(Debug, Args)]
@@ -233,7 +238,7 @@ struct PaceArgs {
     /// Distribution of the arrivals of an open loop
     #[arg(long, value_enum, default_value_t = ArrivalArg::Poisson)]
     arrivals: ArrivalArg,
-    /// Number of connections, over all targets
+    /// Number of connections, over all targets; each target gets at least one
     #[arg(short, long, value_parser = count, default_value = "8")]
     connections: u64,
     /// Requests in flight on one connection: exactly this many in a closed loop [default: 1], at
@@ -297,6 +302,10 @@ struct DataArgs {
     /// Lifetime of values in seconds; 0: the node decides
     #[arg(long, default_value_t = 0, value_name = "SECONDS")]
     ttl: u16,
+    /// Keep the written keys. Otherwise they expire an hour after the run, unless --ttl or the DHT
+    /// API has given them a lifetime
+    #[arg(long)]
+    keep: bool,
     /// Has no effect: the ring's setting `replication` holds for all values
     #[arg(long = "replication", value_name = "R")]
     _replication: Option<u8>,
@@ -308,7 +317,7 @@ struct DataArgs {
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Limits")]
 struct LimitArgs {
-    /// Time an answer may take
+    /// Time after which a request counts as an error. A later answer still counts for the latency
     #[arg(long, value_parser = duration, default_value = "5s")]
     deadline: Duration,
     /// Sleep until this long before an arrival, then spin
@@ -454,7 +463,8 @@ impl LoadArgs {
             return Err("--mix needs keys, and --protocol echo has none".to_owned());
         }
         let pace = &self.pace;
-        let connections = bounded("--connections", pace.connections, CONNECTIONS_MAX)?;
+        let connections = pace.connections.max(names.len() as u64);
+        let connections = bounded("--connections", connections, CONNECTIONS_MAX)?;
         let threads = bounded("--threads", pace.threads, connections.into())?;
         let load = self.load();
         let depth_default = if load == Load::Closed { 1 } else { OPEN_DEPTH };
@@ -480,6 +490,7 @@ impl LoadArgs {
             is_incr: false,
             homes: None,
             preload: self.data.preload && !matches!(protocol, Protocol::Echo { .. }),
+            keeps_keys: self.data.keep,
             protocol,
             tls_ca: None,
             credentials: None,
@@ -624,6 +635,14 @@ mod tests {
         assert_eq!(names, ["127.0.0.1:1", "127.0.0.1:2", "[::1]:3"]);
         assert_eq!((plan.load, plan.depth), (Load::Closed, 1));
         assert_eq!(plan.duration, Some(Duration::from_secs(10)));
+    }
+
+    #[test]
+    fn every_target_gets_a_connection() {
+        let targets = "127.0.0.1:1,127.0.0.1:2,127.0.0.1:3,127.0.0.1:4,127.0.0.1:5";
+        let plan = plan(&format!("-t {targets} -c 2 --threads 2")).unwrap();
+        let asked = (0..2).flat_map(|thread| plan.connections_of(thread));
+        assert!(asked.eq(0..5));
     }
 
     #[test]

@@ -15,6 +15,8 @@ use crate::report::RingMode;
 use crate::report::Summary;
 use crate::report::conditions::differences;
 use crate::report::folder::{Folder, FolderError};
+use crate::report::latency::Time;
+use crate::report::outcomes::Outcomes;
 use change::Change;
 use samples::{Figure, MEASURES, Samples};
 use verdict::Verdict;
@@ -38,8 +40,13 @@ struct Build {
     rate_per_s: f64,
     /// Sum of the runs.
     errors: u64,
-    /// The errors as a share of all requests.
-    error_share: f64,
+    /// The share of all requests that had no answer in time.
+    failed_share: f64,
+    /// The share of the time in which a closed loop got no answers. It sends hardly any requests
+    /// then, so they do not show it.
+    idle_share: f64,
+    /// The mean number of hops for each way of routing.
+    hops: BTreeMap<String, f64>,
     /// Whether the generator has limited one of the runs.
     is_limited: bool,
 }
@@ -48,8 +55,8 @@ struct Build {
 #[derive(Debug)]
 struct Kind {
     name: String,
-    /// The [`MEASURES`] of each build in microseconds.
-    us: Vec<[f64; MEASURES.len()]>,
+    /// The [`MEASURES`] of each build.
+    times: Vec<[Time; MEASURES.len()]>,
     /// The changes from the first build to each other one.
     changes: Vec<[Change; MEASURES.len()]>,
     verdicts: Vec<Verdict>,
@@ -124,20 +131,45 @@ pub fn compare(builds: &[Vec<PathBuf>], anyway: bool) -> Result<Comparison, Comp
 }
 
 impl Comparison {
-    /// Whether some build is worse than the first one: slower, or with more errors. `None` if the
-    /// runs are too short to tell.
+    /// Whether some build is worse than the first one: slower, or with more failures. `None` if the
+    /// runs are too short to tell, or if both have only lower bounds.
     #[must_use]
     pub fn is_worse(&self) -> Option<bool> {
         let verdicts = || self.kinds.iter().flat_map(|kind| &kind.verdicts);
-        let is_slower = verdicts().any(|verdict| matches!(verdict, Verdict::Slower(_)));
-        let is_worse = is_slower || self.builds.iter().any(|build| self.fails_more(build));
-        let is_known = is_worse || !verdicts().any(|verdict| *verdict == Verdict::Unknown);
+        let is_slower = verdicts().any(|verdict| verdict.is_worse() == Some(true));
+        let is_worse = is_slower
+            || self
+                .builds
+                .iter()
+                .any(|build| self.failures(build).is_some());
+        let is_known = is_worse || verdicts().all(|verdict| verdict.is_worse().is_some());
         is_known.then_some(is_worse)
     }
 
-    /// Whether a build has clearly more errors than the first one.
-    fn fails_more(&self, build: &Build) -> bool {
-        build.error_share > self.builds[0].error_share + ERRORS_MORE
+    /// How a build has failed, if it has done so clearly more than the first one.
+    fn failures(&self, build: &Build) -> Option<String> {
+        let first = &self.builds[0];
+        let shares = [
+            (
+                build.failed_share,
+                first.failed_share,
+                "of its requests failed",
+            ),
+            (
+                build.idle_share,
+                first.idle_share,
+                "of its time failed to get answers",
+            ),
+        ];
+        let more = shares
+            .into_iter()
+            .filter(|(own, first, _)| *own > first + ERRORS_MORE);
+        let (own, first, what) = more.max_by(|a, b| a.0.total_cmp(&b.0))?;
+        Some(format!(
+            "{:.1} % {what} (A: {:.1} %)",
+            own * 100.0,
+            first * 100.0
+        ))
     }
 }
 
@@ -158,8 +190,14 @@ impl Run {
                 samples.add(part.min(parts - 1), &logged.histogram);
             }
         }
-        let kinds = kinds.into_iter();
-        let kinds = kinds.filter_map(|(kind, samples)| Some((kind, samples?.figures())));
+        let kinds = folder.summary.operations.iter().filter_map(|operation| {
+            let mut figures = kinds.remove(&operation.kind)??.figures();
+            let latency = folder.summary.figures_of(operation);
+            for (figure, (_, quantile)) in figures.iter_mut().zip(MEASURES) {
+                figure.is_lower_bound = latency.is_lower_bound(quantile);
+            }
+            Some((operation.kind.clone(), figures))
+        });
         Ok(Self {
             kinds: kinds.collect(),
             path: folder.path,
@@ -174,7 +212,15 @@ impl Build {
             .iter()
             .filter_map(|run| run.summary.metric("throughput"));
         let errors: u64 = runs.iter().map(|run| run.summary.errors_total()).sum();
-        let requests: u64 = runs.iter().map(|run| run.summary.counts.intended).sum();
+        let mean = |of: fn(&Summary) -> f64| {
+            runs.iter().map(|run| of(&run.summary)).sum::<f64>() / runs.len() as f64
+        };
+        let mut hops = BTreeMap::<String, (f64, f64)>::new();
+        for way in runs.iter().flat_map(|run| &run.summary.hops) {
+            let (sum, count) = hops.entry(way.way.clone()).or_default();
+            *sum += way.rpcs_mean * way.count() as f64;
+            *count += way.count() as f64;
+        }
         Self {
             folders: runs.iter().map(|run| run.path.clone()).collect(),
             modes: runs
@@ -183,10 +229,26 @@ impl Build {
                 .collect(),
             rate_per_s: rates.sum::<f64>() / runs.len() as f64,
             errors,
-            error_share: errors as f64 / requests.max(1) as f64,
+            failed_share: mean(|summary| Outcomes::of(summary).failed_share()),
+            idle_share: mean(idle_share),
+            hops: hops
+                .into_iter()
+                .map(|(way, (sum, count))| (way, sum / count))
+                .collect(),
             is_limited: runs.iter().any(|run| run.summary.bottleneck.limited),
         }
     }
+}
+
+/// The share of a closed loop's time in which its targets were out of reach or silent.
+fn idle_share(summary: &Summary) -> f64 {
+    if summary.workload.rate_per_s.is_some() {
+        return 0.0;
+    }
+    let outages_s: f64 = summary.outages.iter().map(|outage| outage.length_s).sum();
+    let silent = summary.intervals.iter().filter(|it| it.completed == 0);
+    let silent_s: f64 = silent.map(|second| second.length_s).sum();
+    (outages_s / summary.targets.len().max(1) as f64).max(silent_s) / summary.wall_s
 }
 
 impl Kind {
@@ -197,9 +259,13 @@ impl Kind {
             runs.iter().map(|figures| figures[at]).collect()
         };
         // The geometric mean of the runs, because the ratio is one of geometric means, too.
-        let mean_us = |runs: &Vec<_>, at| {
-            let logs = column(runs, at).into_iter().map(|figure| figure.log_ns);
-            (logs.sum::<f64>() / runs.len() as f64).exp() / 1e3
+        let mean = |runs: &Vec<_>, at| {
+            let figures = column(runs, at);
+            let logs = figures.iter().map(|figure| figure.log_ns);
+            Time {
+                us: (logs.sum::<f64>() / runs.len() as f64).exp() / 1e3,
+                is_lower_bound: figures.iter().any(|figure| figure.is_lower_bound),
+            }
         };
         let change =
             |runs: &Vec<_>, at| Change::between(&column(&builds[0], at), &column(runs, at));
@@ -209,9 +275,9 @@ impl Kind {
             .collect();
         Self {
             name: name.to_owned(),
-            us: builds
+            times: builds
                 .iter()
-                .map(|runs| std::array::from_fn(|at| mean_us(runs, at)))
+                .map(|runs| std::array::from_fn(|at| mean(runs, at)))
                 .collect(),
             verdicts: changes.iter().map(|it| Verdict::of(it, judged)).collect(),
             changes,

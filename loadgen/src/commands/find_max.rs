@@ -12,6 +12,8 @@ use crate::driver::run::{Outcome, RunError, run};
 use crate::plan::{Load, Plan};
 use crate::quantity::duration;
 use crate::report::RingMode;
+use crate::report::latency::Time;
+use crate::report::outcomes::Outcomes;
 use crate::report::plot::{Axis, Plot, Series};
 
 /// A limit of the latency, such as `p99<2ms`.
@@ -32,8 +34,8 @@ struct Search {
 struct Step {
     /// Answers a second.
     answered: f64,
-    latency: Duration,
-    /// The share of requests without an answer.
+    latency: Time,
+    /// The share of requests without an answer in time.
     failed: f64,
     is_good: bool,
 }
@@ -51,18 +53,16 @@ impl Limit {
         Ok(Self { percentile, below })
     }
 
-    /// Judges whether a run has kept the limit. Requests without an answer count as late.
+    /// Judges whether a run has kept the limit. A lower bound keeps none.
     fn judge(&self, outcome: &Outcome) -> Step {
-        let latency = outcome.latency.value_at_percentile(self.percentile);
-        let latency = Duration::from_nanos(latency);
-        let counts = &outcome.summary.counts;
-        let failed = counts.intended.saturating_sub(counts.completed);
-        let failed = failed as f64 / counts.intended.max(1) as f64;
+        let latency = outcome.latencies().at(self.percentile / 100.0);
+        let summary = &outcome.summary;
+        let is_below = !latency.is_lower_bound && latency.us < self.below.as_secs_f64() * 1e6;
         Step {
-            answered: counts.completed as f64 / outcome.summary.wall_s,
+            answered: summary.counts.completed as f64 / summary.wall_s,
             latency,
-            failed,
-            is_good: latency < self.below && failed <= 1.0 - self.percentile / 100.0,
+            failed: Outcomes::of(summary).failed_share(),
+            is_good: is_below && summary.failure.is_none(),
         }
     }
 }
@@ -128,12 +128,13 @@ pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Fo
         let step = limit.judge(&outcome);
         let (answered, latency, is_good) = (step.answered, step.latency, step.is_good);
         let (percent, verdict) = (step.failed * 100.0, if is_good { "good" } else { "bad" });
-        println!("{rate:>10.0} {answered:>10.0} {latency:>10.1?} {percent:>9.1} %  {verdict}");
+        let time = latency.text(|us| format!("{:.1?}", Duration::from_secs_f64(us / 1e6)));
+        println!("{rate:>10.0} {answered:>10.0} {time:>10} {percent:>9.1} %  {verdict}");
         if let Some(why) = &outcome.summary.failure {
             eprintln!("loadgen: {why}");
         }
         if answered > 0.0 {
-            points.push((answered, latency.as_secs_f64() * 1e6));
+            points.push((answered, latency));
         }
         if !is_good && was_bad != Some(rate) {
             was_bad = Some(rate);
@@ -157,7 +158,7 @@ pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Fo
 }
 
 /// Draws the latency in microseconds over the rate that the targets have answered.
-fn write_curve(path: &Path, limit: Limit, mut points: Vec<(f64, f64)>) -> std::io::Result<()> {
+fn write_curve(path: &Path, limit: Limit, mut points: Vec<(f64, Time)>) -> std::io::Result<()> {
     points.sort_by(|a, b| a.0.total_cmp(&b.0));
     let latency = format!("p{} in microseconds", limit.percentile);
     let across = Axis::linear("answered requests a second");
@@ -167,7 +168,16 @@ fn write_curve(path: &Path, limit: Limit, mut points: Vec<(f64, f64)>) -> std::i
         across,
         Axis::logarithmic(&latency),
     );
-    let plot = plot.with(Series::measured("measured", points));
+    let part = |is_lower_bound: bool| {
+        let part = points
+            .iter()
+            .filter(move |it| it.1.is_lower_bound == is_lower_bound);
+        part.map(|(rate, latency)| (*rate, latency.us))
+    };
+    let mut plot = plot.with(Series::measured("measured", part(false)));
+    if part(true).next().is_some() {
+        plot = plot.with(Series::points("lower bound", part(true)));
+    }
     fs::write(path, plot.svg().map_err(std::io::Error::other)?)
 }
 
@@ -182,6 +192,9 @@ const CURVE_FILE: &str = "curve.svg";
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::report::latency::Latencies;
+    use crate::report::outcomes::UNANSWERED;
+    use crate::report::{Metric, Summary};
 
     #[test]
     fn a_limit_has_a_percentile_and_a_time() {
@@ -191,6 +204,21 @@ mod tests {
         for text in ["p99", "99<2ms", "p101<2ms", "p99<0s", "p99<fast", "max<2ms"] {
             assert!(Limit::parse(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_lower_bound_keeps_no_limit() {
+        let mut latencies = Latencies::default();
+        latencies.record_answers(1_000, 98);
+        latencies.record_waits(1_000, 2);
+        let mut summary = Summary::default();
+        summary
+            .metrics
+            .push(Metric::new(UNANSWERED, "requests", 2.0));
+        let latency = latencies.ranked();
+        let outcome = Outcome { summary, latency };
+        let is_good = |limit| Limit::parse(limit).unwrap().judge(&outcome).is_good;
+        assert_eq!(["p98<1s", "p99<1s"].map(is_good), [true, false]);
     }
 
     #[test]

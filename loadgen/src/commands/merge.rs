@@ -83,7 +83,7 @@ pub fn merge(out: &Path, runs: &[PathBuf], command: Vec<String>) -> Result<Outco
     for part in &parts {
         part.count(&mut totals, &mut seconds);
     }
-    let latency = totals.latency_all();
+    let latency = totals.latency_all().ranked();
     let summaries: Vec<&Summary> = parts.iter().map(|part| &part.folder.summary).collect();
     let mut summary = Summary {
         schema: SCHEMA,
@@ -110,7 +110,7 @@ pub fn merge(out: &Path, runs: &[PathBuf], command: Vec<String>) -> Result<Outco
         failure: summaries.iter().find_map(|it| it.failure.clone()),
         outages: outages::join(parts.iter().flat_map(Part::outages)),
     };
-    summary.metrics = digest::metrics(&summary);
+    summary.metrics = digest::metrics(&summary, &totals);
     let mode = summaries.iter().find_map(|it| RingMode::of(it));
     summary
         .metrics
@@ -159,7 +159,7 @@ fn end_ms(summary: &Summary) -> f64 {
 
 /// Adds the histograms of all runs, second by second, so that only one second is in memory.
 fn add_seconds(parts: &[Part], timeline: &mut Timeline, out: &Path) -> Result<(), MergeError> {
-    let logs = parts.iter().map(|part| part.folder.histograms().peekable());
+    let logs = parts.iter().map(|part| part.folder.entries().peekable());
     let mut logs: Vec<_> = logs.collect();
     let ends = parts.iter().map(Part::end_s);
     for index in 0..ends.max().unwrap_or_default() {
@@ -170,8 +170,7 @@ fn add_seconds(parts: &[Part], timeline: &mut Timeline, out: &Path) -> Result<()
                 Err(_) => true,
             }) {
                 let logged = logged?;
-                let added = interval.add_histogram(logged.tag.as_deref(), &logged.histogram);
-                added.map_err(|error| part.folder.damaged(error))?;
+                interval.add_logged(logged.tag.as_deref(), &logged.latencies);
             }
             let added = timeline.add(interval);
             added.map_err(|error| output(Some(out), HLOG_FILE, error))?;

@@ -5,6 +5,9 @@
 //!
 //! The reader parses every complete answer of a receive. The writer sends everything that has
 //! queued up with one write.
+//!
+//! A connection whose target stays silent is *retired*: a new one takes its place, while it keeps
+//! waiting for late answers.
 
 use std::cell::{Cell, RefCell};
 use std::net::SocketAddr;
@@ -33,6 +36,8 @@ pub(crate) enum Status {
     Up,
     /// The connection failed or broke and is retried.
     Down,
+    /// The connection gets no more requests, and is not opened again.
+    Retired,
 }
 
 pub(crate) struct Connection<D: Dialect> {
@@ -51,6 +56,10 @@ pub(crate) struct Connection<D: Dialect> {
     silent_since_ns: Cell<Option<u64>>,
     /// A request has timed out or broken since the last answer. Outlasts a reconnect.
     is_failing: Cell<bool>,
+    /// It replaces a silent connection, and has had no answer either. A third one would not help.
+    is_second_try: Cell<bool>,
+    /// Since when the connection could take no requests.
+    down_since_ns: Cell<Option<u64>>,
 }
 
 /// State that exists only while the socket is open.
@@ -61,7 +70,7 @@ struct Wire<D> {
 }
 
 impl<D: Dialect> Connection<D> {
-    pub(crate) fn new(number: usize, target: Target) -> Self {
+    pub(crate) fn new(number: usize, target: Target, now_ns: u64) -> Self {
         Self {
             number,
             target,
@@ -73,6 +82,8 @@ impl<D: Dialect> Connection<D> {
             ending: Cell::new(false),
             silent_since_ns: Cell::new(None),
             is_failing: Cell::new(false),
+            is_second_try: Cell::new(false),
+            down_since_ns: Cell::new(Some(now_ns)),
         }
     }
 
@@ -99,7 +110,21 @@ impl<D: Dialect> Connection<D> {
             .map_or(0, |wire| wire.window.live())
     }
 
-    /// Keeps the connection open, reconnecting if needed, until the lane closes.
+    /// Whether an answer may still arrive, perhaps a late one.
+    pub(crate) fn awaits_answer(&self) -> bool {
+        self.under_way() > 0 || self.overdue_since_ns().is_some()
+    }
+
+    fn overdue_since_ns(&self) -> Option<u64> {
+        self.wire.borrow().as_ref()?.window.overdue_since_ns()
+    }
+
+    /// Whether the connection is retired, and its socket is closed.
+    pub(crate) fn is_gone(&self) -> bool {
+        self.status() == Status::Retired && self.wire.borrow().is_none()
+    }
+
+    /// Keeps the connection open, reconnecting if needed, until the lane closes or it is retired.
     pub(crate) async fn keep(self: Rc<Self>, lane: Rc<Lane<D>>) {
         let mut backoff = BACKOFF_MIN;
         while !lane.closing.get() {
@@ -111,12 +136,13 @@ impl<D: Dialect> Connection<D> {
                 Ok(stream) => self.clone().live(&lane, Rc::new(stream)).await,
                 Err(fault) => fault,
             };
-            if lane.closing.get() {
+            if lane.closing.get() || self.status() == Status::Retired {
                 break;
             }
             let was_up = self.status.replace(Status::Down) == Status::Up;
             if was_up {
                 backoff = BACKOFF_MIN;
+                self.down_since_ns.set(Some(lane.clock.now_ns()));
             }
             if self.is_spare.get() {
                 continue;
@@ -161,7 +187,10 @@ impl<D: Dialect> Connection<D> {
     /// Sends as many requests as the window has room for. Called whenever there may be room or
     /// work.
     pub(crate) fn fill(&self, lane: &Lane<D>, now_ns: u64) {
-        if self.status.get() != Status::Up || self.is_spare.get() {
+        if self.is_spare.get() {
+            return self.down_since_ns.set(Some(now_ns));
+        }
+        if self.status.get() != Status::Up {
             return;
         }
         let mut wire = self.wire.borrow_mut();
@@ -169,16 +198,32 @@ impl<D: Dialect> Connection<D> {
             return;
         };
         let mut source = lane.source.borrow_mut();
-        let mut asked = false;
+        let (mut asked, since_ns) = (false, self.down_since_ns.take().unwrap_or(now_ns));
         while wire.window.live() < source.depth()
-            && let Some(due) = source.take(now_ns, self.number)
+            && let Some(due) = source.take(now_ns, since_ns, self.number)
         {
             wire.ask(lane, &due, source.is_held(self.number));
             asked = true;
         }
         if asked {
+            lane.recorder.borrow_mut().counts().intended += std::mem::take(&mut source.drawn);
             self.to_write.raise();
         }
+    }
+
+    /// At the end of a closed loop: counts the requests that have waited for this connection.
+    pub(crate) fn strand(&self, lane: &Lane<D>, now_ns: u64) {
+        let is_unused = self.is_spare.get() || self.status() == Status::Retired;
+        let Some(since_ns) = self.down_since_ns.get().filter(|_| !is_unused) else {
+            return;
+        };
+        let (mut source, mut recorder) = (lane.source.borrow_mut(), lane.recorder.borrow_mut());
+        for _ in 0..source.depth() {
+            if let Some(due) = source.take_stranded(since_ns, self.number) {
+                recorder.unsent(&due, now_ns);
+            }
+        }
+        recorder.counts().intended += std::mem::take(&mut source.drawn);
     }
 
     pub(crate) fn has_room(&self, depth: usize) -> bool {
@@ -186,22 +231,49 @@ impl<D: Dialect> Connection<D> {
         self.status.get() == Status::Up && self.wire.borrow().as_ref().is_some_and(has_room)
     }
 
-    /// Times out old requests. Cuts the connection if the target sends nothing for another deadline
-    /// after the first timeout.
-    pub(crate) fn sweep(&self, lane: &Lane<D>, now_ns: u64) {
+    /// Times out old requests. Returns the successor of the connection, if it is retired: when the
+    /// target sends nothing for another deadline after the first timeout, or owes an answer for too
+    /// long.
+    pub(crate) fn sweep(&self, lane: &Lane<D>, now_ns: u64) -> Option<Self> {
         let deadline_ns = lane.plan.deadline.as_nanos() as u64;
         if let Some(wire) = self.wire.borrow_mut().as_mut() {
             let limit_ns = now_ns.saturating_sub(deadline_ns);
             wire.window.expire(limit_ns, |pending| {
-                lane.fail(pending, ErrorKind::Timeout);
+                lane.time_out(pending, now_ns);
                 self.is_failing.set(true);
                 let since = self.silent_since_ns.get().unwrap_or(now_ns);
                 self.silent_since_ns.set(Some(since));
             });
         }
-        match self.silent_since_ns.get() {
-            Some(since_ns) if now_ns.saturating_sub(since_ns) > deadline_ns => self.cut(),
+        let is_older = |since_ns: Option<u64>, age_ns: u64| {
+            since_ns.is_some_and(|since_ns| now_ns.saturating_sub(since_ns) > age_ns)
+        };
+        let is_silent = is_older(self.silent_since_ns.get(), deadline_ns);
+        let is_hopeless = is_older(self.overdue_since_ns(), deadline_ns + LATE_NS_MAX);
+        match self.status() {
+            Status::Up if is_hopeless || is_silent && !self.is_second_try.get() => {
+                return Some(self.retire(lane, now_ns));
+            }
+            Status::Retired if !self.awaits_answer() || is_hopeless && self.under_way() == 0 => {
+                self.cut();
+            }
             _ => self.fill(lane, now_ns),
+        }
+        None
+    }
+
+    fn retire(&self, lane: &Lane<D>, now_ns: u64) -> Self {
+        self.status.set(Status::Retired);
+        lane.recorder.borrow_mut().counts().reconnects += 1;
+        let connections = lane.connections.borrow();
+        if lane.plan.is_direct || connections.iter().all(|it| it.status() != Status::Up) {
+            lane.source.borrow_mut().hold(self.number);
+        }
+        Self {
+            is_spare: self.is_spare.clone(),
+            is_failing: true.into(),
+            is_second_try: true.into(),
+            ..Self::new(self.number, self.target.clone(), now_ns)
         }
     }
 
@@ -229,7 +301,7 @@ impl<D: Dialect> Connection<D> {
         };
         let wire = Wire {
             dialect,
-            window: Window::new(D::BY_ID),
+            window: Window::default(),
             out: Vec::new(),
         };
         *self.wire.borrow_mut() = Some(wire);
@@ -253,11 +325,16 @@ impl<D: Dialect> Connection<D> {
         }
         self.cut();
         self.stream.borrow_mut().take();
-        if let Some(mut wire) = self.wire.borrow_mut().take() {
-            wire.window.abandon(|pending| {
-                lane.fail(pending, ErrorKind::Broken);
-                self.is_failing.set(true);
-            });
+        let wire = self.wire.borrow_mut().take();
+        // At the end of a run, the connection has waited a whole deadline for its last answers.
+        let kind = match lane.closing.get() {
+            true => ErrorKind::Timeout,
+            false => ErrorKind::Broken,
+        };
+        let now_ns = lane.clock.now_ns();
+        for pending in wire.into_iter().flat_map(|wire| wire.window.abandon()) {
+            lane.fail(&pending, kind, now_ns);
+            self.is_failing.set(true);
         }
         fault
     }
@@ -301,14 +378,14 @@ impl<D: Dialect> Connection<D> {
             let window = &mut wire.window;
             let used = wire.dialect.receive(bytes, |answer| {
                 self.is_failing.set(false);
+                self.is_second_try.set(false);
                 lane.settle(window, &answer, now_ns)
             })?;
-            if wire.dialect.is_ready() {
-                if self.status.replace(Status::Up) != Status::Up {
-                    lane.outages.borrow_mut().end(self.number, now_ns);
-                }
-            } else {
+            if !wire.dialect.is_ready() {
                 self.to_write.raise();
+            } else if matches!(self.status(), Status::Opening | Status::Down) {
+                self.status.set(Status::Up);
+                lane.outages.borrow_mut().end(self.number, now_ns);
             }
             used
         };
@@ -366,16 +443,16 @@ impl<D: Dialect> Wire<D> {
         pending.is_repeat = due.is_repeat;
         pending.is_asking = due.is_asking;
         pending.is_held = is_held;
-        if due.request.kind == Kind::Get {
-            pending.stored_before = lane.data.must_exist(due.request.key);
-            pending.last_write = lane.data.last_write(due.request.key);
-        }
-        if due.request.kind == Kind::Put {
-            lane.data.begin_write(due.request.key);
-        }
-        if due.request.kind == Kind::Incr {
-            pending.last_write = lane.data.counters.lock(due.request.key).begin();
-        }
+        let (key, data) = (due.request.key, &lane.data);
+        pending.stored_before = due.request.kind == Kind::Get && data.must_exist(key);
+        pending.tick = match due.request.kind {
+            Kind::Get => data.writes(key).map_or(0, |it| it.floor()),
+            Kind::Put => data
+                .writes(key)
+                .map_or(0, |mut it| it.begin(due.request.sequence)),
+            Kind::Incr => data.counters.lock(key).begin(),
+            Kind::Lookup(_) | Kind::Echo => 0,
+        };
         if due.measured {
             lane.recorder.borrow_mut().counts().sent += 1;
         }
@@ -400,6 +477,9 @@ async fn dial(address: SocketAddr, driver: IoDriver) -> Result<Socket, Fault> {
 }
 
 const READ_BYTES: usize = 64 * 1024;
+
+/// How long a connection waits for an answer after its deadline.
+const LATE_NS_MAX: u64 = 60_000_000_000;
 
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 

@@ -12,11 +12,11 @@ use crate::plan::credentials::PASSWORD_VARIABLE;
 use crate::plan::{Load, Plan};
 use crate::protocol::error_kind::ErrorKind;
 use crate::report::bottleneck::{Signs, judge};
+use crate::report::outcomes::UNANSWERED;
 use crate::report::{
-    Counts, ErrorCount, Generator, Hops, IntervalStats, Metric, OperationStats, Percentiles,
-    SCHEMA, Summary, Workload,
+    ErrorCount, Generator, Hops, IntervalStats, Metric, OperationStats, Percentiles, SCHEMA,
+    Summary, Workload,
 };
-use crate::workload::Kind;
 
 pub(crate) struct Digest<'a> {
     pub(crate) plan: &'a Plan,
@@ -36,7 +36,7 @@ impl Digest<'_> {
             .max()
             .unwrap_or_default();
         let wall_s = wall.as_secs_f64();
-        let counts = self.counts();
+        let counts = self.totals.counts;
         let generator = generator(self.findings, counts.completed);
         let is_open = matches!(self.plan.load, Load::Open { .. });
         let lag = Percentiles::of(&self.totals.lag);
@@ -50,7 +50,7 @@ impl Digest<'_> {
             busy: generator.busy,
             lag_p99: (is_open && is_whole).then(|| Duration::from_secs_f64(lag.p99_us / 1e6)),
             lag_max: self.plan.lag_max,
-            unsent: if is_whole { unsent } else { 0 },
+            unsent: if is_open && is_whole { unsent } else { 0 },
             intended: counts.intended,
         });
         let epoch = self
@@ -88,17 +88,8 @@ impl Digest<'_> {
             outages,
         };
         summary.failure = abandoned.or_else(|| unanswered(&summary));
-        summary.metrics = metrics(&summary);
+        summary.metrics = metrics(&summary, self.totals);
         summary
-    }
-
-    /// In a closed loop every request that was sent counts as intended, but only once.
-    fn counts(&self) -> Counts {
-        let mut counts = self.totals.counts;
-        if self.plan.load == Load::Closed {
-            counts.intended = counts.sent.saturating_sub(counts.redirected);
-        }
-        counts
     }
 }
 
@@ -180,12 +171,11 @@ fn generator(findings: &[Finding], completed: u64) -> Generator {
 }
 
 pub(crate) fn operations(totals: &Interval) -> Vec<OperationStats> {
-    let named = Kind::NAMES.iter().zip(&totals.latency);
-    let occurred = named.filter(|(_, latency)| !latency.is_empty());
-    occurred
+    let kinds = totals.kinds();
+    kinds
         .map(|(kind, latency)| OperationStats {
-            kind: (*kind).to_owned(),
-            latency: Percentiles::of(latency),
+            kind: kind.to_owned(),
+            latency: latency.figures().percentiles,
         })
         .collect()
 }
@@ -217,7 +207,7 @@ pub(crate) fn errors(totals: &Interval) -> Vec<ErrorCount> {
         .collect()
 }
 
-pub(crate) fn metrics(summary: &Summary) -> Vec<Metric> {
+pub(crate) fn metrics(summary: &Summary, totals: &Interval) -> Vec<Metric> {
     let latency = &summary.latency;
     let mut metrics = vec![
         Metric::new(
@@ -243,6 +233,14 @@ pub(crate) fn metrics(summary: &Summary) -> Vec<Metric> {
             summary.generator.cpu_per_request_us,
         ),
     ];
+    let unanswered = |name: &str, count: u64| Metric::new(name, "requests", count as f64);
+    metrics.push(unanswered(UNANSWERED, totals.latency_all().unanswered()));
+    for (kind, latency) in totals.kinds() {
+        metrics.push(unanswered(
+            &format!("{UNANSWERED}_{kind}"),
+            latency.unanswered(),
+        ));
+    }
     for hops in &summary.hops {
         metrics.push(Metric::new(
             &format!("hops_{}_mean", hops.way),

@@ -58,10 +58,10 @@ fn next_of(schedule: &mut Schedule) -> u64 {
 
 fn arrive<D: Dialect>(lane: &Lane<D>, due_ns: u64, now_ns: u64) -> Option<Arrival> {
     let arrival = lane.source.borrow_mut().arrive(due_ns, now_ns)?;
-    if arrival.measured {
-        let mut recorder = lane.recorder.borrow_mut();
-        recorder.counts().intended += 1;
-        recorder.counts().unsent += u64::from(!arrival.kept);
+    let mut recorder = lane.recorder.borrow_mut();
+    recorder.counts().intended += u64::from(arrival.due.measured);
+    if !arrival.kept {
+        recorder.unsent(&arrival.due, now_ns);
     }
     Some(arrival)
 }

@@ -89,11 +89,8 @@ impl<D: Dialect> Lane<D> {
             None => window.complete_next(|pending| self.end_silent(&pending, now_ns)),
         };
         match found {
-            Match::Waiting(pending) => self.judge(&pending, &answer.body, now_ns),
-            Match::Late => {
-                self.recorder.borrow_mut().counts().late += 1;
-                Ok(())
-            }
+            Match::Request(pending) => self.judge(&pending, &answer.body, now_ns),
+            Match::Answered => Ok(()),
             Match::Nobody => Err(Fault::violation("an answer without a request")),
         }
     }
@@ -114,7 +111,7 @@ impl<D: Dialect> Lane<D> {
     fn repeat(&self, pending: &Pending, now_ns: u64) -> bool {
         let is_in_time = now_ns.saturating_sub(pending.intended_ns) < REPEAT_NS_MAX;
         let is_write = !matches!(pending.request.kind, Kind::Get | Kind::Lookup(_));
-        if self.plan.owners.is_none() || !is_in_time || is_write {
+        if self.plan.owners.is_none() || !is_in_time || is_write || pending.is_overdue {
             return false;
         }
         let is_taken = self.source.borrow_mut().again(Due {
@@ -152,7 +149,8 @@ impl<D: Dialect> Lane<D> {
             is_repeat: true,
             is_asking: to.is_ask && target.is_some(),
         };
-        let is_taken = age < self.plan.deadline && self.source.borrow_mut().redirect(due, target);
+        let is_in_time = age < self.plan.deadline && !pending.is_overdue;
+        let is_taken = is_in_time && self.source.borrow_mut().redirect(due, target);
         if target.is_some() {
             self.forwarded.set(true);
         }
@@ -160,36 +158,71 @@ impl<D: Dialect> Lane<D> {
         is_taken
     }
 
-    /// Records a failed request. A failed preload write is retried.
-    pub(crate) fn fail(&self, pending: &Pending, kind: ErrorKind) {
+    /// Counts a timeout. The request keeps waiting for a late answer, unless it is sent again.
+    pub(crate) fn time_out(&self, pending: &mut Pending, now_ns: u64) {
+        if self.repeat_or_count(pending, ErrorKind::Timeout, now_ns) {
+            pending.measured = false;
+        }
+    }
+
+    /// Ends a request without a result. An overdue one has been counted as a timeout already.
+    pub(crate) fn fail(&self, pending: &Pending, kind: ErrorKind, now_ns: u64) {
+        if pending.is_overdue || !self.repeat_or_count(pending, kind, now_ns) {
+            self.recorder.borrow_mut().given_up(pending, now_ns);
+        }
+    }
+
+    /// Returns whether the request is sent again. Otherwise it counts as an error.
+    fn repeat_or_count(&self, pending: &Pending, kind: ErrorKind, now_ns: u64) -> bool {
         if let Some(tracker) = &self.tracker
             && kind.suggests_partition()
         {
             tracker.refresh(None);
         }
-        if self.repeat(pending, self.clock.now_ns()) {
-            return;
+        if self.repeat(pending, now_ns) {
+            return true;
         }
         if pending.measured {
-            let mut recorder = self.recorder.borrow_mut();
-            recorder.failed(kind);
-            let is_lookup = matches!(pending.request.kind, Kind::Lookup(_));
-            recorder.counts().unanswered_lookups += u64::from(is_lookup);
+            self.recorder.borrow_mut().failed(kind);
         }
-        if pending.request.kind == Kind::Put {
-            self.end_write(&pending.request, false);
-        }
+        self.end_write(pending, Stored::Unknown);
+        false
     }
 
-    fn end_write(&self, put: &Request, is_stored: bool) {
-        self.data.end_write(put.key, put.sequence, is_stored);
-        self.source.borrow_mut().preloaded(put.key, is_stored);
+    /// Notes what is known about a request, if it is a write. A failed preload write is retried.
+    fn end_write(&self, pending: &Pending, stored: Stored) {
+        let Request {
+            kind,
+            key,
+            sequence,
+            ..
+        } = pending.request;
+        if !matches!(kind, Kind::Put | Kind::Incr) {
+            return;
+        }
+        match stored {
+            Stored::Confirmed | Stored::Something => self.data.mark_stored(key),
+            Stored::Unknown => self.data.mark_maybe_stored(key),
+        }
+        if let Some(mut writes) = self.data.writes(key) {
+            match stored {
+                Stored::Confirmed => writes.confirm(sequence, pending.tick),
+                Stored::Something | Stored::Unknown => writes.doubt(sequence),
+            }
+        }
+        if !pending.is_overdue {
+            self.data.inserts.end(key);
+            self.source
+                .borrow_mut()
+                .preloaded(key, stored != Stored::Unknown);
+        }
     }
 
     /// Completes a write that has no answer of its own, because the answer to a later request
     /// arrived.
     fn end_silent(&self, pending: &Pending, now_ns: u64) {
-        self.finish(pending, now_ns, None);
+        self.end_write(pending, Stored::Something);
+        self.record(pending, now_ns, None);
     }
 
     fn judge(&self, pending: &Pending, body: &Body<'_>, now_ns: u64) -> Result<(), Fault> {
@@ -202,24 +235,28 @@ impl<D: Dialect> Lane<D> {
                 let seen = verified.unwrap_or(0);
                 if request.kind == Kind::Put {
                     self.count_confirmed(pending, seen);
-                } else if self.data.has_missed(request.key, pending.last_write, seen) {
+                } else if self.data.observe(request.key, pending.tick, seen) {
                     self.recorder.borrow_mut().counts().old += 1;
                 }
-                self.finish(pending, now_ns, route);
+                self.record(pending, now_ns, route);
                 self.write_after(pending, now_ns);
             }
             (Kind::Get | Kind::Put, Body::Absent { key, route }) => {
                 if key.is_some_and(|key| key != self.data.key(request.key)) {
-                    return Err(Fault::violation("an answer for another key"));
+                    return Err(self.reject(pending, "an answer for another key"));
                 }
                 self.count_absent(pending);
                 self.record(pending, now_ns, route);
                 self.write_after(pending, now_ns);
             }
-            (Kind::Put, Body::Stored(route)) => self.finish(pending, now_ns, route),
+            (Kind::Put, Body::Stored(route)) => {
+                self.end_write(pending, Stored::Confirmed);
+                self.record(pending, now_ns, route);
+            }
             (Kind::Incr, Body::Count(count)) => {
                 let counters = &self.data.counters;
-                let right = counters.lock(request.key).verify(pending.last_write, count);
+                let right = counters.lock(request.key).verify(pending.tick, count);
+                self.end_write(pending, Stored::Confirmed);
                 self.count_value(pending, right);
                 self.record(pending, now_ns, None);
             }
@@ -243,35 +280,30 @@ impl<D: Dialect> Lane<D> {
                 if self.redirect(pending, reason, now_ns) {
                     return Ok(());
                 }
-                self.fail(pending, kind);
+                self.fail(pending, kind, now_ns);
                 self.recorder.borrow_mut().explain(kind, reason);
             }
-            _ => return Err(Fault::violation("an answer that does not fit its request")),
+            _ => return Err(self.reject(pending, "an answer that does not fit its request")),
         }
         Ok(())
     }
 
-    /// Makes the write due that belongs to an answered read. It counts as a request of its own.
-    fn write_after(&self, read: &Pending, now_ns: u64) {
-        let Some(request) = read.request.write_after() else {
-            return;
-        };
-        let is_taken = self.source.borrow_mut().follow(Due {
-            request,
-            intended_ns: now_ns,
-            measured: read.measured,
-            is_repeat: false,
-            is_asking: false,
-        });
-        self.recorder.borrow_mut().counts().intended += u64::from(is_taken && read.measured);
+    /// Ends a request whose answer breaks the connection.
+    fn reject(&self, pending: &Pending, why: &str) -> Fault {
+        self.fail(pending, ErrorKind::Broken, self.clock.now_ns());
+        Fault::violation(why)
     }
 
-    /// Records a successful read or a confirmed write.
-    fn finish(&self, pending: &Pending, now_ns: u64, route: Option<proto::message::Route>) {
-        if pending.request.kind == Kind::Put {
-            self.end_write(&pending.request, true);
-        }
-        self.record(pending, now_ns, route);
+    /// Makes the write due that belongs to an answered read. It counts as a request of its own.
+    fn write_after(&self, read: &Pending, now_ns: u64) {
+        let Some(request) = read.request.write_after().filter(|_| !read.is_overdue) else {
+            return;
+        };
+        let is_taken = self
+            .source
+            .borrow_mut()
+            .follow(Due::new(request, now_ns, read.measured));
+        self.recorder.borrow_mut().counts().intended += u64::from(is_taken && read.measured);
     }
 
     fn record(&self, pending: &Pending, now_ns: u64, route: Option<proto::message::Route>) {
@@ -294,10 +326,19 @@ impl<D: Dialect> Lane<D> {
     /// `seen` is the number of the write whose value the confirming read found, or 0 if the value
     /// is too short to hold a number.
     fn count_confirmed(&self, pending: &Pending, seen: u64) {
+        let is_own = seen == pending.request.sequence;
+        self.end_write(
+            pending,
+            if is_own {
+                Stored::Confirmed
+            } else {
+                Stored::Something
+            },
+        );
         if !pending.measured {
             return;
         }
-        let is_other = seen != 0 && seen != pending.request.sequence;
+        let is_other = seen != 0 && !is_own;
         let mut recorder = self.recorder.borrow_mut();
         let counts = recorder.counts();
         counts.confirmed += 1;
@@ -309,15 +350,25 @@ impl<D: Dialect> Lane<D> {
     fn count_absent(&self, pending: &Pending) {
         let is_put = pending.request.kind == Kind::Put;
         let preloading = self.source.borrow().is_preload();
-        if is_put {
-            self.end_write(&pending.request, false);
-        }
+        self.end_write(pending, Stored::Unknown);
         let mut recorder = self.recorder.borrow_mut();
         let counts = recorder.counts();
         counts.absent += u64::from(pending.measured);
         let lost = pending.stored_before || (is_put && self.data.lasting && !preloading);
         counts.lost += u64::from(lost);
     }
+}
+
+/// What the end of a write tells about its key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stored {
+    /// The write has taken effect.
+    Confirmed,
+    /// The key has a value, perhaps of another write. A PUT of the DHT API has no answer that
+    /// would tell more.
+    Something,
+    /// The write may take effect at any later time, or never.
+    Unknown,
 }
 
 /// How long a request is repeated, from the time when it was due.

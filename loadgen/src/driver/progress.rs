@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
+use crate::driver::timeline::Second;
 use crate::plan::Plan;
-use crate::report::IntervalStats;
 
 pub(crate) struct Progress {
     show: Show,
@@ -60,15 +60,21 @@ impl Progress {
     }
 
     /// A second of the measured part is complete.
-    pub(crate) fn second(&mut self, second: &IntervalStats) {
+    pub(crate) fn second(
+        &mut self,
+        Second {
+            stats: second,
+            latency,
+        }: &Second,
+    ) {
         let rate = second.completed as f64 / second.length_s;
+        let [p50, _, p99, .., max] = latency.times().map(|time| match latency.percentiles.count {
+            0 => "-".to_owned(),
+            _ => time.text(|us| format!("{us:.1}")),
+        });
         self.news = format!(
-            "{:>4.0} s  {:>10.0} req/s  p50 {:>9.1} us  p99 {:>9.1} us  max {:>9.1} us  errors {}",
+            "{:>4.0} s  {rate:>10.0} req/s  p50 {p50:>9} us  p99 {p99:>9} us  max {max:>9} us  errors {}",
             second.start_s + second.length_s,
-            rate,
-            second.p50_us,
-            second.p99_us,
-            second.max_us,
             second.errors,
         );
         self.tick();

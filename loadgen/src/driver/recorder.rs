@@ -2,18 +2,20 @@
 //!
 //! An [`Interval`] holds the counters and histograms of one second and is handed over when the
 //! second ends; `timeline` merges the threads. Only requests of the measured part are recorded.
-//! Answers that arrive after its end count for its last second.
+//! A request counts for the second in which it ends, or for the last one if it ends later.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::Sender;
 
-use hdrhistogram::{AdditionError, Histogram};
+use hdrhistogram::Histogram;
 use proto::message::{LookupMode, Route};
 
+use crate::driver::source::Due;
 use crate::driver::window::Pending;
 use crate::protocol::dialect::Fault;
 use crate::protocol::error_kind::ErrorKind;
 use crate::report::histogram::histogram;
+use crate::report::latency::Latencies;
 use crate::report::{Counts, Hops};
 use crate::workload::Kind;
 
@@ -80,7 +82,7 @@ pub(crate) struct Interval {
     /// Number of the second within the measured part.
     pub(crate) index: u64,
     /// Indexed by [`Kind::index`].
-    pub(crate) latency: [Histogram<u64>; 4],
+    pub(crate) latency: [Latencies; 4],
     /// Time from the send to the answer.
     pub(crate) service: Histogram<u64>,
     /// Time from the planned start to the send; empty in a closed loop.
@@ -98,7 +100,7 @@ impl Interval {
     pub(crate) fn new(index: u64) -> Self {
         Self {
             index,
-            latency: std::array::from_fn(|_| histogram()),
+            latency: Default::default(),
             service: histogram(),
             lag: histogram(),
             hops: std::array::from_fn(|_| HopTable::default()),
@@ -109,12 +111,14 @@ impl Interval {
     }
 
     pub(crate) fn merge(&mut self, other: &Self) {
-        let pairs = self.latency.iter_mut().zip(&other.latency);
+        for (mine, theirs) in self.latency.iter_mut().zip(&other.latency) {
+            mine.add(theirs);
+        }
         let more = [
             (&mut self.service, &other.service),
             (&mut self.lag, &other.lag),
         ];
-        for (mine, theirs) in pairs.chain(more) {
+        for (mine, theirs) in more {
             mine.add(theirs)
                 .expect("all histograms have the same bounds");
         }
@@ -144,40 +148,38 @@ impl Interval {
     }
 
     /// Latency of all kinds together.
-    pub(crate) fn latency_all(&self) -> Histogram<u64> {
-        let mut all = histogram();
-        for latency in &self.latency {
-            all.add(latency)
-                .expect("all histograms have the same bounds");
-        }
+    pub(crate) fn latency_all(&self) -> Latencies {
+        let mut all = Latencies::default();
+        self.latency.iter().for_each(|latency| all.add(latency));
         all
     }
 
-    /// Adds a histogram that the log names `tag`. Ignores the histogram of all requests, which has
-    /// no tag.
-    pub(crate) fn add_histogram(
-        &mut self,
-        tag: Option<&str>,
-        histogram: &Histogram<u64>,
-    ) -> Result<(), AdditionError> {
-        if let Some((way, rpcs)) = tag.and_then(Hops::parse_tag)
-            && let Some(way) = Way::NAMES.iter().position(|name| *name == way)
-        {
-            return self.hops[way].latency_mut(rpcs).add(histogram);
-        }
+    /// Adds the times that the log names `tag`. Ignores those of all requests, which have no tag.
+    pub(crate) fn add_logged(&mut self, tag: Option<&str>, logged: &Latencies) {
         let kind = Kind::NAMES.iter().position(|name| tag == Some(name));
-        let times = match (kind, tag) {
-            (Some(kind), _) => &mut self.latency[kind],
-            (None, Some(SERVICE)) => &mut self.service,
-            (None, Some(SEND_LAG)) => &mut self.lag,
-            (None, _) => return Ok(()),
+        let hops = tag
+            .and_then(Hops::parse_tag)
+            .and_then(|(way, rpcs)| Some((Way::NAMES.iter().position(|name| *name == way)?, rpcs)));
+        let times = match (kind, hops, tag) {
+            (Some(kind), ..) => return self.latency[kind].add(logged),
+            (_, Some((way, rpcs)), _) => self.hops[way].latency_mut(rpcs),
+            (.., Some(SERVICE)) => &mut self.service,
+            (.., Some(SEND_LAG)) => &mut self.lag,
+            _ => return,
         };
-        times.add(histogram)
+        times
+            .add(logged.answers())
+            .expect("all histograms have the same bounds");
     }
 
-    /// The histograms that have samples, with their names in the histogram log.
+    /// The kinds of request that occurred, with their names.
+    pub(crate) fn kinds(&self) -> impl Iterator<Item = (&'static str, &Latencies)> {
+        let named = Kind::NAMES.into_iter().zip(&self.latency);
+        named.filter(|(_, latency)| !latency.is_empty())
+    }
+
+    /// The other histograms that have samples, with their names in the histogram log.
     pub(crate) fn histograms(&self) -> impl Iterator<Item = (String, &Histogram<u64>)> {
-        let kinds = Kind::NAMES.into_iter().zip(&self.latency);
         let more = [(SERVICE, &self.service), (SEND_LAG, &self.lag)];
         let hops = Way::NAMES
             .into_iter()
@@ -188,9 +190,7 @@ impl Interval {
                     .iter()
                     .map(|(rpcs, times)| (Hops::tag(way, *rpcs), times))
             });
-        let named = kinds
-            .chain(more)
-            .map(|(tag, times)| (tag.to_owned(), times));
+        let named = more.into_iter().map(|(tag, times)| (tag.to_owned(), times));
         named.chain(hops).filter(|(_, times)| !times.is_empty())
     }
 
@@ -227,6 +227,7 @@ impl Counts {
 struct Times {
     kind: Kind,
     is_excused: bool,
+    is_late: bool,
     intended_ns: u64,
     sent_ns: u64,
     now_ns: u64,
@@ -252,6 +253,7 @@ impl Recorder {
         let none = Times {
             kind: Kind::Get,
             is_excused: false,
+            is_late: false,
             intended_ns: 0,
             sent_ns: 0,
             now_ns: 0,
@@ -307,10 +309,27 @@ impl Recorder {
         &mut self.current.counts
     }
 
-    /// Counts requests that were not sent, and the lookups among them.
-    pub(crate) fn unsent(&mut self, requests: u64, lookups: u64) {
-        self.current.counts.unsent += requests;
-        self.current.counts.unanswered_lookups += lookups;
+    /// Records a request that was due and will never be sent.
+    pub(crate) fn unsent(&mut self, due: &Due, now_ns: u64) {
+        if due.measured {
+            self.current.counts.unsent += 1;
+            self.unanswered(due.request.kind, now_ns.saturating_sub(due.intended_ns));
+        }
+    }
+
+    /// Records a request that was sent and will get no result.
+    pub(crate) fn given_up(&mut self, pending: &Pending, now_ns: u64) {
+        if pending.measured {
+            self.unanswered(
+                pending.request.kind,
+                now_ns.saturating_sub(pending.intended_ns),
+            );
+        }
+    }
+
+    fn unanswered(&mut self, kind: Kind, waited_ns: u64) {
+        self.current.latency[kind.index()].record_waits(waited_ns, 1);
+        self.current.counts.unanswered_lookups += u64::from(matches!(kind, Kind::Lookup(_)));
     }
 
     /// Records that a request was answered at `now_ns`.
@@ -321,6 +340,7 @@ impl Recorder {
         let times = Times {
             kind: pending.request.kind,
             is_excused: pending.is_repeat || pending.is_held,
+            is_late: pending.is_overdue,
             intended_ns: pending.intended_ns,
             sent_ns: pending.sent_ns,
             now_ns,
@@ -349,9 +369,12 @@ impl Recorder {
         }
         self.alike.1 = 0;
         let interval = &mut *self.current;
-        interval.counts.completed += count;
+        match times.is_late {
+            true => interval.counts.late += count,
+            false => interval.counts.completed += count,
+        }
         let latency = times.now_ns.saturating_sub(times.intended_ns);
-        interval.latency[times.kind.index()].saturating_record_n(latency, count);
+        interval.latency[times.kind.index()].record_answers(latency, count);
         let service = times.now_ns.saturating_sub(times.sent_ns);
         interval.service.saturating_record_n(service, count);
         if self.with_lag && !times.is_excused {
@@ -442,13 +465,14 @@ mod tests {
         recorder.answered(&pending(1_000, 51_000), 61_000, Some(route));
         recorder.finish();
         let interval = intervals.recv().unwrap();
-        assert!(interval.latency[0].equivalent(interval.latency[0].max(), 60_000));
+        let latency = interval.latency[0].answers();
+        assert!(latency.equivalent(latency.max(), 60_000));
         assert!(interval.service.equivalent(interval.service.max(), 10_000));
         assert!(interval.lag.equivalent(interval.lag.max(), 50_000));
         assert_eq!(interval.hops[0].rpcs[2], 1);
         let mut logged = Interval::new(0);
         for (tag, histogram) in interval.histograms() {
-            logged.add_histogram(Some(&tag), histogram).unwrap();
+            logged.add_logged(Some(&tag), &Latencies::split(histogram, 0));
         }
         assert_eq!(logged.hops[0].latency[&2].len(), 1);
         assert_eq!(logged.hops[0].latency, interval.hops[0].latency);

@@ -13,7 +13,7 @@ use hdrhistogram::Histogram;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
-use super::mode;
+use super::{expiry, mode, open_files};
 use crate::driver::digest::Digest;
 use crate::driver::lane::Clock;
 use crate::driver::progress::Progress;
@@ -33,14 +33,16 @@ use crate::protocol::tls::Tls;
 use crate::report::RingMode;
 use crate::report::folder::write_page;
 use crate::report::hgrm;
-use crate::report::hlog::HistogramLog;
+use crate::report::hlog::{self, HistogramLog};
+use crate::report::latency::Latencies;
 use crate::report::{HGRM_FILE, HLOG_FILE, HTML_FILE, SUMMARY_FILE, Summary};
 use crate::workload::dataset::Dataset;
 
 #[derive(Clone, Debug)]
 pub struct Outcome {
     pub summary: Summary,
-    /// Latency of all requests in nanoseconds, three significant digits.
+    /// Latency of all requests in nanoseconds, three significant digits. The highest samples are
+    /// lower bounds for the requests without an answer, if there are any.
     pub latency: Histogram<u64>,
 }
 
@@ -75,13 +77,16 @@ pub enum RunError {
 }
 
 /// Executes `plan`. If `interrupt` becomes true, the run ends early with the figures measured so
-/// far.
+/// far. Afterwards the written keys get a lifetime, unless the command line keeps them.
 pub fn run(plan: Plan, interrupt: &Arc<AtomicBool>) -> Result<Outcome, RunError> {
     let data = Arc::new(match plan.is_incr {
         true => Dataset::with_counters(&plan.data),
+        false if plan.mix.put_ratio > 0.0 => Dataset::watching(&plan.data, WATCHED_KEYS_MAX),
         false => Dataset::new(&plan.data),
     });
-    run_on(plan, &data, interrupt, |_| {})
+    let outcome = run_on(plan.clone(), &data, interrupt, |_| {});
+    expiry::expire_keys(&plan, &data);
+    outcome
 }
 
 /// Like [`run`], on data that the caller keeps. `begin` gets the time at which the measured part
@@ -111,6 +116,7 @@ fn run_with<D: Dialect>(
     interrupt: &Arc<AtomicBool>,
     begin: impl FnOnce(SystemTime),
 ) -> Result<Outcome, RunError> {
+    open_files::reserve(plan)?;
     let setup = D::prepare(plan, data)?;
     let plan = &match plan.is_direct {
         true => Arc::new(survey::spread::<D>(plan, &setup, interrupt)?),
@@ -228,9 +234,7 @@ fn follow(
                 let merged = timeline
                     .add(interval)
                     .map_err(|error| output(out, HLOG_FILE, error));
-                merged?
-                    .into_iter()
-                    .for_each(|second| progress.second(&second));
+                merged?.iter().for_each(|second| progress.second(second));
             }
             Err(RecvTimeoutError::Timeout) => progress.tick(),
             Err(RecvTimeoutError::Disconnected) => return Ok(timeline),
@@ -253,7 +257,7 @@ fn conclude(
     let (totals, intervals) = timeline
         .finish(wall)
         .map_err(|error| output(out, HLOG_FILE, error))?;
-    let latency = totals.latency_all();
+    let latency = totals.latency_all().ranked();
     let digest = Digest {
         plan,
         totals: &totals,
@@ -272,12 +276,22 @@ fn conclude(
 }
 
 impl Outcome {
-    /// Writes the summary, the percentiles and the page for browsers.
+    pub(crate) fn latencies(&self) -> Latencies {
+        Latencies::split(&self.latency, self.summary.figures().unanswered)
+    }
+
+    /// Writes the summary, the percentiles and the page for browsers, beside the finished log.
     pub(crate) fn write(&self, out: Option<&Path>) -> Result<(), RunError> {
         let Some(dir) = out else { return Ok(()) };
         let written = self.summary.write(&dir.join(SUMMARY_FILE));
         written.map_err(|error| output(out, SUMMARY_FILE, error))?;
-        let text = hgrm::render(&self.latency, HGRM_UNIT_NS);
+        let latencies = self.latencies();
+        if latencies.unanswered() > 0 {
+            let log = dir.join(HLOG_FILE);
+            let ranked = fs::read(&log).and_then(|lines| fs::write(&log, hlog::rank(&lines)?));
+            ranked.map_err(|error| output(out, HLOG_FILE, error))?;
+        }
+        let text = hgrm::render_latencies(&latencies, HGRM_UNIT_NS);
         let written = fs::write(dir.join(HGRM_FILE), text);
         written.map_err(|error| output(out, HGRM_FILE, error))?;
         let written = write_page(dir, &self.summary, &self.latency);
@@ -310,6 +324,9 @@ pub(crate) fn output(dir: Option<&Path>, file: &str, error: io::Error) -> RunErr
         error,
     }
 }
+
+/// The check for old values costs the generator memory and cache misses for each key.
+const WATCHED_KEYS_MAX: u64 = 16_384;
 
 /// Time between the last thread's readiness and the start of the warm-up.
 const START_DELAY: Duration = Duration::from_millis(20);

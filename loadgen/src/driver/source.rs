@@ -8,7 +8,7 @@ use crate::driver::slot_map::SlotMap;
 use crate::plan::homes::Homes;
 use crate::plan::{Load, Plan};
 use crate::workload::dataset::Dataset;
-use crate::workload::{Kind, Request, Workload};
+use crate::workload::{Request, Workload};
 
 /// A request that is ready to be sent.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +22,19 @@ pub(crate) struct Due {
     pub(crate) is_repeat: bool,
     /// Whether it follows an ASK redirection.
     pub(crate) is_asking: bool,
+}
+
+impl Due {
+    /// A request that has not been sent before.
+    pub(crate) const fn new(request: Request, intended_ns: u64, measured: bool) -> Self {
+        Self {
+            request,
+            intended_ns,
+            measured,
+            is_repeat: false,
+            is_asking: false,
+        }
+    }
 }
 
 pub(crate) struct Source {
@@ -38,6 +51,8 @@ pub(crate) struct Source {
     connections_each: usize,
     /// Measured requests that were never sent because of an outage.
     pub(crate) unsent_held: u64,
+    /// Measured requests that a closed loop has made due, until the caller takes the count.
+    pub(crate) drawn: u64,
     depth_max: usize,
     depth: usize,
 }
@@ -83,6 +98,13 @@ pub(crate) struct Span {
 }
 
 impl Span {
+    /// How long after the end a request that was due may still be sent. A request should not count
+    /// as unsent only because it was due at the last moment, but a target that is behind should not
+    /// get much more time than the run has.
+    pub(crate) fn grace_ns(&self) -> u64 {
+        ((self.end_ns - self.begin_ns) / 100).clamp(GRACE_NS_MIN, GRACE_NS_MAX)
+    }
+
     /// Takes one request, due at `at_ns`, out of the span. Returns whether it is measured, or
     /// `None` if the span is over.
     pub(crate) fn take(&mut self, at_ns: u64) -> Option<bool> {
@@ -109,6 +131,7 @@ impl Source {
             connections_each: plan.connections_each(),
             later: Vec::new(),
             unsent_held: 0,
+            drawn: 0,
             depth_max: plan.depth as usize,
             depth: plan.depth as usize,
         }
@@ -203,9 +226,10 @@ impl Source {
         }
     }
 
-    /// The next request for a connection that has room, to the target with this number.
+    /// The next request for a connection that has room, to the target with this number. In a
+    /// closed loop, a request has been due `since_ns`, when the connection could not take it.
     #[inline(always)]
-    pub(crate) fn take(&mut self, now_ns: u64, target: usize) -> Option<Due> {
+    pub(crate) fn take(&mut self, now_ns: u64, since_ns: u64, target: usize) -> Option<Due> {
         let queue = self.queue_for(target);
         if let Some(due) = self.backlogs[queue].due.pop_front() {
             if due.is_repeat {
@@ -216,30 +240,43 @@ impl Source {
             return Some(due);
         }
         self.backlogs[queue].is_held = false;
-        let (request, measured) = match &self.phase {
-            Phase::Idle | Phase::Drain | Phase::Open(_) => return None,
+        match &self.phase {
+            Phase::Idle | Phase::Drain | Phase::Open(_) => None,
             // A target that redirects everything would otherwise pile up requests without bound.
-            _ if self.backlogs[queue].redirected > self.connections_each * self.depth => {
-                return None;
-            }
-            Phase::Preload(_) => (self.next_stored(queue, now_ns)?, false),
-            Phase::Closed(span) => {
-                let mut span = *span;
-                let measured = span.take(now_ns)?;
-                let request = self.draw_for(queue)?;
-                if span.left.is_some() {
-                    self.phase = Phase::Closed(span);
-                }
-                (request, measured)
-            }
+            _ if self.backlogs[queue].redirected > self.connections_each * self.depth => None,
+            Phase::Preload(_) => Some(Due::new(self.next_stored(queue, now_ns)?, now_ns, false)),
+            Phase::Closed(_) => self.draw_closed(now_ns, since_ns, queue),
+        }
+    }
+
+    /// A request of a closed loop that has been due `since_ns`, when its connection went down.
+    pub(crate) fn take_stranded(&mut self, since_ns: u64, target: usize) -> Option<Due> {
+        let Phase::Closed(span) = &self.phase else {
+            return None;
         };
-        Some(Due {
+        self.draw_closed(
+            since_ns.max(span.begin_ns),
+            since_ns,
+            self.queue_for(target),
+        )
+    }
+
+    #[inline(always)]
+    fn draw_closed(&mut self, now_ns: u64, since_ns: u64, queue: usize) -> Option<Due> {
+        let Phase::Closed(mut span) = self.phase else {
+            return None;
+        };
+        let measured = span.take(now_ns)?;
+        let request = self.draw_for(queue)?;
+        if span.left.is_some() {
+            self.phase = Phase::Closed(span);
+        }
+        self.drawn += u64::from(measured);
+        Some(Due::new(
             request,
-            intended_ns: now_ns,
+            since_ns.max(span.begin_ns).min(now_ns),
             measured,
-            is_repeat: false,
-            is_asking: false,
-        })
+        ))
     }
 
     /// The next write of the preload in this queue. Those before it go to the other queues.
@@ -254,13 +291,8 @@ impl Source {
             if home == queue {
                 return Some(request);
             }
-            self.backlogs[home].due.push_back(Due {
-                request,
-                intended_ns: now_ns,
-                measured: false,
-                is_repeat: false,
-                is_asking: false,
-            });
+            let due = Due::new(request, now_ns, false);
+            self.backlogs[home].due.push_back(due);
         }
         None
     }
@@ -301,27 +333,20 @@ impl Source {
         };
     }
 
-    /// Ends the current phase. Returns how many measured requests were due but not sent, and how
-    /// many of these are lookups.
-    pub(crate) fn end(&mut self) -> (u64, u64) {
+    /// Ends the current phase, and calls `unsent` for each request that was still waiting.
+    pub(crate) fn end(&mut self, mut unsent: impl FnMut(&Due)) {
         self.phase = Phase::Idle;
         self.resume();
         let held = self.backlogs.iter().filter(|it| it.is_held);
         let held = held.flat_map(|it| &it.due).filter(|due| due.measured);
         self.unsent_held += held.count() as u64;
-        let unsent = self
-            .backlogs
-            .iter_mut()
-            .flat_map(|it| std::mem::take(it).due);
-        let unsent = unsent.filter(|due| due.measured);
-        unsent.fold((0, 0), |(requests, lookups), due| {
-            let is_lookup = matches!(due.request.kind, Kind::Lookup(_));
-            (requests + 1, lookups + u64::from(is_lookup))
-        })
+        for backlog in &mut self.backlogs {
+            std::mem::take(backlog).due.iter().for_each(&mut unsent);
+        }
     }
 
     /// Like [`Source::end`], but keeps the redirected requests, which are under way.
-    pub(crate) fn begin_drain(&mut self) -> (u64, u64) {
+    pub(crate) fn begin_drain(&mut self, unsent: impl FnMut(&Due)) {
         self.resume();
         let mut kept = vec![Backlog::default(); self.backlogs.len()];
         for (old, new) in self.backlogs.iter_mut().zip(&mut kept) {
@@ -329,9 +354,8 @@ impl Source {
                 (new.due, old.due) = old.due.drain(..).partition(|due| due.is_repeat);
             }
         }
-        let unsent = self.end();
+        self.end(unsent);
         (self.phase, self.backlogs) = (Phase::Drain, kept);
-        unsent
     }
 
     /// Records the result of a preload write. A failed write is retried.
@@ -363,9 +387,14 @@ impl Source {
         matches!(&self.phase, Phase::Closed(span) | Phase::Open(span) if span.left == Some(0))
     }
 
+    /// Whether no request waits to be sent.
+    pub(crate) fn is_sent(&self) -> bool {
+        self.later.is_empty() && self.backlogs.iter().all(|it| it.due.is_empty())
+    }
+
     /// Whether all measured requests have been taken; false during a load of unlimited number.
     pub(crate) fn is_spent(&self) -> bool {
-        let is_sent = self.later.is_empty() && self.backlogs.iter().all(|it| it.due.is_empty());
+        let is_sent = self.is_sent();
         match &self.phase {
             Phase::Closed(span) | Phase::Open(span) => span.left == Some(0) && is_sent,
             Phase::Drain => is_sent,
@@ -379,39 +408,29 @@ impl Source {
         let Phase::Open(span) = &mut self.phase else {
             return None;
         };
-        let (measured, end_ns) = (span.take(at_ns)?, span.end_ns);
+        let measured = span.take(at_ns)?;
+        let is_over = now_ns >= span.end_ns.saturating_add(span.grace_ns());
+        let due = Due::new(self.workload.draw(), at_ns, measured);
         let waiting: usize = self.backlogs.iter().map(|it| it.due.len()).sum();
-        if waiting >= BACKLOG_MAX || now_ns >= end_ns {
+        let (queue, kept) = (
+            self.queue_of(due.request.key),
+            waiting < BACKLOG_MAX && !is_over,
+        );
+        if kept {
+            self.backlogs[queue].due.push_back(due);
+        } else {
             let is_held = self.backlogs.iter().any(|it| it.is_held);
             self.unsent_held += u64::from(measured && is_held);
-            return Some(Arrival {
-                measured,
-                kept: false,
-                target: None,
-            });
         }
-        let request = self.workload.draw();
-        let queue = self.queue_of(request.key);
-        self.backlogs[queue].due.push_back(Due {
-            request,
-            intended_ns: at_ns,
-            measured,
-            is_repeat: false,
-            is_asking: false,
-        });
-        Some(Arrival {
-            measured,
-            kept: true,
-            target: self.homes.as_ref().map(|_| queue),
-        })
+        let target = self.homes.as_ref().map(|_| queue);
+        Some(Arrival { due, kept, target })
     }
 }
 
 /// How a request that became due was handled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Arrival {
-    /// Whether it belongs to the measured part.
-    pub(crate) measured: bool,
+    pub(crate) due: Due,
     /// Whether it waits to be sent. Otherwise the backlog is full or the time is over, and the
     /// request counts as unsent.
     pub(crate) kept: bool,
@@ -429,6 +448,9 @@ impl Preload {
 
 /// At least this many requests may be in flight on one connection during the preload.
 const PRELOAD_DEPTH: usize = 32;
+
+const GRACE_NS_MIN: u64 = 20_000_000;
+const GRACE_NS_MAX: u64 = 100_000_000;
 
 /// The search for a key of a target is repeated a moment later.
 const DRAWS_MAX: u32 = 1_000;

@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use hdrhistogram::Histogram;
-
 use crate::driver::digest;
 use crate::driver::recorder::{INTERVAL_NS, Interval};
 use crate::report::hlog::HistogramLog;
+use crate::report::latency::Figures;
 use crate::report::{ErrorCount, IntervalStats};
 
 pub(crate) struct Timeline {
@@ -21,8 +20,13 @@ pub(crate) struct Timeline {
     /// The latest complete second. It waits here, because the last second may be shorter and only
     /// the end of the run shows which one is the last.
     last: Option<Box<Interval>>,
-    stats: Vec<IntervalStats>,
+    seconds: Vec<Second>,
     log: Option<HistogramLog<Box<dyn Write>>>,
+}
+
+pub(crate) struct Second {
+    pub(crate) stats: IntervalStats,
+    pub(crate) latency: Figures,
 }
 
 impl Timeline {
@@ -32,13 +36,13 @@ impl Timeline {
             open: BTreeMap::new(),
             totals: Interval::new(0),
             last: None,
-            stats: Vec::new(),
+            seconds: Vec::new(),
             log,
         }
     }
 
     /// Adds a second of one thread. Returns the figures of the seconds that are now complete.
-    pub(crate) fn add(&mut self, interval: Box<Interval>) -> io::Result<Vec<IntervalStats>> {
+    pub(crate) fn add(&mut self, interval: Box<Interval>) -> io::Result<&[Second]> {
         let index = interval.index;
         match self.open.get_mut(&index) {
             Some((threads, merged)) => {
@@ -49,14 +53,14 @@ impl Timeline {
                 self.open.insert(index, (1, interval));
             }
         }
-        let before = self.stats.len();
+        let before = self.seconds.len();
         while let Some(entry) = self.open.first_entry()
             && entry.get().0 == self.threads
         {
             let (_, complete) = entry.remove();
             self.push(complete)?;
         }
-        Ok(self.stats[before..].to_vec())
+        Ok(&self.seconds[before..])
     }
 
     /// Ends the measured part after `wall`. Returns the totals and the figures of every second.
@@ -74,7 +78,8 @@ impl Timeline {
         if let Some(log) = self.log.take() {
             log.finish()?;
         }
-        Ok((self.totals, self.stats))
+        let stats = self.seconds.into_iter().map(|second| second.stats);
+        Ok((self.totals, stats.collect()))
     }
 
     fn push(&mut self, interval: Box<Interval>) -> io::Result<()> {
@@ -88,24 +93,28 @@ impl Timeline {
         let latency = interval.latency_all();
         let start = Duration::from_nanos(interval.index * INTERVAL_NS);
         if let Some(log) = &mut self.log {
-            log.append(None, &latency, start, length)?;
+            log.append_latencies(None, &latency, start, length)?;
+            for (kind, latency) in interval.kinds() {
+                log.append_latencies(Some(kind), latency, start, length)?;
+            }
             for (tag, histogram) in interval.histograms() {
                 log.append(Some(&tag), histogram, start, length)?;
             }
         }
-        self.stats.push(IntervalStats {
+        let latency = latency.figures();
+        let stats = IntervalStats {
             start_s: start.as_secs_f64(),
             length_s: length.as_secs_f64(),
             ..figures(interval, &latency)
-        });
+        };
+        self.seconds.push(Second { stats, latency });
         self.totals.merge(interval);
         Ok(())
     }
 }
 
 /// The figures of a second, without its times.
-fn figures(interval: &Interval, latency: &Histogram<u64>) -> IntervalStats {
-    let us = |ns: u64| ns as f64 / 1e3;
+fn figures(interval: &Interval, latency: &Figures) -> IntervalStats {
     let bars = || interval.hops.iter().flat_map(|table| table.rpcs.iter());
     let routed: u64 = bars().sum();
     let rpcs = (0u64..=255).cycle().zip(bars());
@@ -117,9 +126,9 @@ fn figures(interval: &Interval, latency: &Histogram<u64>) -> IntervalStats {
     IntervalStats {
         completed: interval.counts.completed,
         errors: interval.errors_total(),
-        p50_us: us(latency.value_at_quantile(0.5)),
-        p99_us: us(latency.value_at_quantile(0.99)),
-        max_us: us(latency.max()),
+        p50_us: latency.percentiles.p50_us,
+        p99_us: latency.percentiles.p99_us,
+        max_us: latency.percentiles.max_us,
         error_kinds: digest::errors(interval)
             .into_iter()
             .map(without_example)
@@ -155,7 +164,7 @@ mod tests {
         assert!(timeline.add(second(0, 2)).unwrap().is_empty());
         let closed = timeline.add(second(1, 20)).unwrap();
         assert_eq!(closed.len(), 1);
-        assert_eq!(closed[0].completed, 3);
+        assert_eq!(closed[0].stats.completed, 3);
         let (totals, stats) = timeline.finish(Duration::from_millis(1_500)).unwrap();
         assert_eq!(totals.counts.completed, 33);
         assert_eq!(stats[1].completed, 30);

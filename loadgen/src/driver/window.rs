@@ -1,10 +1,9 @@
 //! The requests in flight on one connection, in the order they were sent.
 //!
 //! Without request ids, answers arrive in that order; with ids, in any order. A request that times
-//! out frees its slot at once. Without ids its entry stays in the queue, because its answer may
-//! still arrive and must not be matched with another request.
+//! out frees its slot at once and becomes *overdue*, because its answer may still arrive.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use crate::workload::Request;
 
@@ -25,18 +24,14 @@ pub(crate) struct Pending {
     pub(crate) is_held: bool,
     /// Whether a write of the key was confirmed before, so that "absent" means lost.
     pub(crate) stored_before: bool,
-    /// With churn: the write that a read has to find, or 0. For an increment: its floor.
-    pub(crate) last_write: u64,
+    /// For a read or an increment: its floor. For a write: its start on the clock of its key.
+    pub(crate) tick: u64,
     /// Whether the request gets its own answer. Otherwise the next answer completes it too.
     pub(crate) answered: bool,
-    state: State,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum State {
-    Waiting,
-    TimedOut,
-    Done,
+    /// Whether it has timed out.
+    pub(crate) is_overdue: bool,
+    /// Whether it still takes a slot.
+    is_waiting: bool,
 }
 
 impl Pending {
@@ -50,9 +45,10 @@ impl Pending {
             is_asking: false,
             is_held: false,
             stored_before: false,
-            last_write: 0,
+            tick: 0,
             answered: true,
-            state: State::Waiting,
+            is_overdue: false,
+            is_waiting: true,
         }
     }
 }
@@ -60,10 +56,10 @@ impl Pending {
 /// The request that an answer belongs to.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Match {
-    /// A request that was waiting for its answer.
-    Waiting(Pending),
-    /// A request that had already timed out.
-    Late,
+    /// A request that was waiting for its answer, or was overdue.
+    Request(Pending),
+    /// A request that has had its answer.
+    Answered,
     /// No request was sent for this answer.
     Nobody,
 }
@@ -77,22 +73,18 @@ pub(crate) struct Window {
     live: usize,
     /// Ids below this were handed to the kernel.
     sent: u64,
-    /// Ids below this were checked by `expire`.
-    swept: u64,
-    /// Whether answers carry ids.
-    by_id: bool,
+    /// By id. All of them were sent before the first slot.
+    overdue: BTreeMap<u64, Pending>,
 }
 
 impl Window {
-    pub(crate) fn new(by_id: bool) -> Self {
-        Self {
-            by_id,
-            ..Self::default()
-        }
-    }
-
     pub(crate) const fn live(&self) -> usize {
         self.live
+    }
+
+    /// When the oldest overdue request was sent.
+    pub(crate) fn overdue_since_ns(&self) -> Option<u64> {
+        self.overdue.values().next().map(|it| it.sent_ns)
     }
 
     /// Adds a request and returns its id, which the answer repeats.
@@ -121,25 +113,25 @@ impl Window {
     /// Without ids: takes the next request that has its own answer. Requests before it without one
     /// are completed too and passed to `with_it`.
     pub(crate) fn complete_next(&mut self, mut with_it: impl FnMut(Pending)) -> Match {
-        while let Some(pending) = self.slots.pop_front() {
-            self.base += 1;
-            let waiting = pending.state == State::Waiting;
-            self.live -= usize::from(waiting);
-            match (pending.answered, waiting) {
-                (true, true) => return Match::Waiting(pending),
-                (true, false) => return Match::Late,
-                (false, true) => with_it(pending),
-                (false, false) => {}
+        loop {
+            let overdue = self.overdue.pop_first().map(|(_, pending)| pending);
+            let Some(pending) = overdue.or_else(|| self.pop()) else {
+                return Match::Nobody;
+            };
+            if pending.answered {
+                return Match::Request(pending);
             }
+            with_it(pending);
         }
-        Match::Nobody
     }
 
-    /// With ids: takes the request `id`. An id that is no longer in the window belongs to a request
-    /// that timed out.
+    /// With ids: takes the request `id`.
     pub(crate) fn complete(&mut self, id: u64) -> Match {
         let Some(index) = id.checked_sub(self.base) else {
-            return Match::Late;
+            return self
+                .overdue
+                .remove(&id)
+                .map_or(Match::Answered, Match::Request);
         };
         let Some(slot) = usize::try_from(index)
             .ok()
@@ -147,52 +139,43 @@ impl Window {
         else {
             return Match::Nobody;
         };
-        let found = match slot.state {
-            State::Waiting => Match::Waiting(*slot),
-            State::TimedOut | State::Done => return Match::Late,
-        };
-        slot.state = State::Done;
+        if !std::mem::take(&mut slot.is_waiting) {
+            return Match::Answered;
+        }
+        let found = Match::Request(*slot);
         self.live -= 1;
         self.trim();
         found
     }
 
-    /// Times out every request sent before `limit_ns`, frees its slot and calls `each` for it.
-    pub(crate) fn expire(&mut self, limit_ns: u64, mut each: impl FnMut(&Pending)) {
-        let from = self.swept.saturating_sub(self.base) as usize;
-        let mut swept = self.base + from as u64;
-        for pending in self.slots.range_mut(from.min(self.slots.len())..) {
-            if pending.sent_ns >= limit_ns {
-                break;
-            }
-            swept += 1;
-            if pending.state == State::Waiting {
-                pending.state = State::TimedOut;
-                self.live -= 1;
-                each(pending);
-            }
+    /// Makes every request overdue that was sent before `limit_ns`, after `each` has seen it.
+    pub(crate) fn expire(&mut self, limit_ns: u64, mut each: impl FnMut(&mut Pending)) {
+        while self.slots.front().is_some_and(|it| it.sent_ns < limit_ns)
+            && let Some(mut pending) = self.pop()
+        {
+            each(&mut pending);
+            pending.is_overdue = true;
+            self.overdue.insert(self.base - 1, pending);
+            self.trim();
         }
-        self.swept = swept;
-        self.trim();
     }
 
-    /// Clears the window after the connection broke, and calls `each` for every request that was
-    /// waiting.
-    pub(crate) fn abandon(&mut self, mut each: impl FnMut(&Pending)) {
-        self.slots
-            .iter()
-            .filter(|pending| pending.state == State::Waiting)
-            .for_each(&mut each);
-        *self = Self::new(self.by_id);
+    /// The requests that will get no answer, because the connection has ended.
+    pub(crate) fn abandon(self) -> impl Iterator<Item = Pending> {
+        let waiting = self.slots.into_iter().filter(|it| it.is_waiting);
+        self.overdue.into_values().chain(waiting)
+    }
+
+    /// Takes the first slot, which is always waiting.
+    fn pop(&mut self) -> Option<Pending> {
+        let pending = self.slots.pop_front()?;
+        self.base += 1;
+        self.live -= 1;
+        Some(pending)
     }
 
     fn trim(&mut self) {
-        let over = |pending: &Pending| match pending.state {
-            State::Waiting => false,
-            State::TimedOut => self.by_id,
-            State::Done => true,
-        };
-        while self.slots.front().is_some_and(over) {
+        while self.slots.front().is_some_and(|it| !it.is_waiting) {
             self.slots.pop_front();
             self.base += 1;
         }
@@ -216,14 +199,18 @@ mod tests {
 
     fn key(found: Match) -> Option<u64> {
         match found {
-            Match::Waiting(pending) => Some(pending.request.key),
-            Match::Late | Match::Nobody => None,
+            Match::Request(pending) => Some(pending.request.key).filter(|_| !pending.is_overdue),
+            Match::Answered | Match::Nobody => None,
         }
     }
 
+    fn is_late(found: Match, key: u64) -> bool {
+        matches!(found, Match::Request(it) if it.is_overdue && it.request.key == key)
+    }
+
     #[test]
-    fn answers_in_order_skip_what_timed_out() {
-        let mut window = Window::new(false);
+    fn answers_in_order_go_to_overdue_requests_first() {
+        let mut window = Window::default();
         for number in 0..3 {
             window.push(pending(number));
             window.mark_sent(number * 100);
@@ -231,8 +218,8 @@ mod tests {
         let mut expired = Vec::new();
         window.expire(150, |pending| expired.push(pending.request.key));
         assert_eq!((expired, window.live()), (vec![0, 1], 1));
-        assert!(matches!(window.complete_next(|_| ()), Match::Late));
-        assert!(matches!(window.complete_next(|_| ()), Match::Late));
+        assert!(is_late(window.complete_next(|_| ()), 0));
+        assert!(is_late(window.complete_next(|_| ()), 1));
         assert_eq!(key(window.complete_next(|_| ())), Some(2));
         assert!(matches!(window.complete_next(|_| ()), Match::Nobody));
         assert_eq!(window.live(), 0);
@@ -240,7 +227,7 @@ mod tests {
 
     #[test]
     fn an_answer_ends_the_requests_before_it_that_have_none() {
-        let mut window = Window::new(false);
+        let mut window = Window::default();
         for number in 0..3 {
             let mut pending = pending(number);
             pending.answered = false;
@@ -257,26 +244,27 @@ mod tests {
 
     #[test]
     fn answers_by_id_come_in_any_order_and_only_once() {
-        let mut window = Window::new(true);
+        let mut window = Window::default();
         let ids: Vec<_> = (0..4).map(|number| window.push(pending(number))).collect();
         assert_eq!(key(window.complete(ids[2])), Some(2));
-        assert!(matches!(window.complete(ids[2]), Match::Late));
+        assert!(matches!(window.complete(ids[2]), Match::Answered));
         assert_eq!(key(window.complete(ids[0])), Some(0));
         assert_eq!(key(window.complete(ids[1])), Some(1));
-        assert!(matches!(window.complete(ids[1]), Match::Late));
+        assert!(matches!(window.complete(ids[1]), Match::Answered));
         assert!(matches!(window.complete(99), Match::Nobody));
         assert_eq!(window.live(), 1);
     }
 
     #[test]
     fn timed_out_ids_give_their_slots_back() {
-        let mut window = Window::new(true);
+        let mut window = Window::default();
         let first = window.push(pending(0));
         let second = window.push(pending(1));
         window.mark_sent(10);
         window.expire(11, |_| ());
         assert!(window.slots.is_empty());
-        assert!(matches!(window.complete(first), Match::Late));
+        assert!(is_late(window.complete(first), 0));
+        assert_eq!(window.overdue_since_ns(), Some(10));
         let third = window.push(pending(2));
         assert_eq!(third, second + 1);
         assert_eq!(key(window.complete(third)), Some(2));
@@ -284,23 +272,21 @@ mod tests {
 
     #[test]
     fn sent_times_are_those_of_the_hand_over() {
-        let mut window = Window::new(false);
+        let mut window = Window::default();
         window.push(pending(0));
         window.mark_sent(5);
         window.push(pending(1));
         window.expire(u64::MAX, |_| ());
         window.mark_sent(7);
-        let sent: Vec<_> = window.slots.iter().map(|pending| pending.sent_ns).collect();
-        assert_eq!(sent, [5, 7]);
         assert_eq!(window.live(), 1);
+        assert!(window.abandon().map(|pending| pending.sent_ns).eq([5, 7]));
     }
 
     #[test]
     fn an_abandoned_window_tells_what_was_waiting() {
-        let mut window = Window::new(false);
-        window.push(pending(3));
-        let mut lost = 0;
-        window.abandon(|_| lost += 1);
-        assert_eq!((lost, window.live()), (1, 0));
+        let mut window = Window::default();
+        let ids = [3, 4].map(|number| window.push(pending(number)));
+        window.complete(ids[1]);
+        assert!(window.abandon().map(|it| it.request.key).eq([3]));
     }
 }

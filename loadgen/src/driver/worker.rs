@@ -23,7 +23,7 @@ use crate::driver::recorder::{INTERVAL_NS, Interval, Recorder};
 use crate::driver::run::RunError;
 use crate::driver::runtime::{IoDriver, Runtime};
 use crate::driver::slot_map::{SlotMap, Tracker};
-use crate::driver::source::{Source, Span};
+use crate::driver::source::{Due, Source, Span};
 use crate::plan::{Load, Plan};
 use crate::protocol::dialect::Dialect;
 use crate::report::Outage;
@@ -99,7 +99,7 @@ impl Worker {
         let connections = self.plan.connections_of(self.thread);
         let connections = connections.map(|number| {
             let target = self.plan.targets[number].clone();
-            Rc::new(Connection::new(number, target))
+            Rc::new(Connection::new(number, target, 0))
         });
         Lane {
             plan: self.plan.clone(),
@@ -171,7 +171,7 @@ impl Worker {
                 stored,
             });
             if stored >= share {
-                lane.source.borrow_mut().end();
+                lane.source.borrow_mut().end(|_| {});
                 return Ok(());
             }
             if lane.halted.get() {
@@ -261,12 +261,7 @@ async fn measure<D: Dialect>(
             .flatten()
             .map_err(RunError::Runtime)?;
     }
-    let (unsent, lookups) = lane.source.borrow_mut().begin_drain();
-    lane.recorder.borrow_mut().unsent(unsent, lookups);
-    let is_drained = || under_way(lane) == 0 && lane.source.borrow().is_spent();
-    pause_until(plan.deadline + SWEEP * 5, is_drained).await;
-    let (unsent, lookups) = lane.source.borrow_mut().end();
-    lane.recorder.borrow_mut().unsent(unsent, lookups);
+    drain(lane, Duration::from_nanos(span.grace_ns())).await;
     if ended_ns <= begin_ns {
         return Err(RunError::Interrupted);
     }
@@ -287,6 +282,20 @@ async fn measure<D: Dialect>(
         unsent_held: lane.source.borrow().unsent_held,
         abandoned,
     })
+}
+
+/// Sends what the targets still take within `grace`, and waits a deadline for the last answers.
+async fn drain<D: Dialect>(lane: &Lane<D>, grace: Duration) {
+    let unsent = |now_ns| move |due: &Due| lane.recorder.borrow_mut().unsent(due, now_ns);
+    pause_until(grace, || lane.source.borrow().is_sent()).await;
+    let now_ns = lane.clock.now_ns();
+    for connection in lane.connections.borrow().iter() {
+        connection.strand(lane, now_ns);
+    }
+    lane.source.borrow_mut().begin_drain(unsent(now_ns));
+    let is_drained = || !awaits_answer(lane) && lane.source.borrow().is_sent();
+    pause_until(lane.plan.deadline + SWEEP * 5, is_drained).await;
+    lane.source.borrow_mut().end(unsent(lane.clock.now_ns()));
 }
 
 /// Waits until the time is over or, with a limited number of requests, until none is left.
@@ -335,15 +344,21 @@ async fn sweep<D: Dialect>(lane: Rc<Lane<D>>, interrupt: Arc<AtomicBool>) {
             adopt(&lane, &map, &mut added);
         }
         tokio::time::sleep(SWEEP).await;
+        if lane.closing.get() {
+            break;
+        }
         if interrupt.load(Ordering::Relaxed) {
             lane.halted.set(true);
         }
         let now_ns = lane.clock.now_ns();
         lane.full.set(false);
         lane.source.borrow_mut().resume();
-        for connection in lane.connections.borrow().iter() {
-            connection.sweep(&lane, now_ns);
-        }
+        let sweep = |connection: &Rc<Connection<D>>| connection.sweep(&lane, now_ns);
+        let successors = Vec::from_iter(lane.connections.borrow().iter().filter_map(sweep));
+        let mut connections = lane.connections.borrow_mut();
+        connections.retain(|connection| !connection.is_gone());
+        connections.extend(successors.into_iter().map(|it| open(&lane, it, &mut added)));
+        drop(connections);
         lane.recorder.borrow_mut().advance(now_ns);
     }
     join_all(added).await;
@@ -355,11 +370,10 @@ fn adopt<D: Dialect>(lane: &Rc<Lane<D>>, map: &SlotMap, tasks: &mut Vec<JoinHand
     lane.source.borrow_mut().reroute(map);
     let mut connections = lane.connections.borrow_mut();
     for (number, target) in map.targets.iter().enumerate() {
-        let present = connections.iter().filter(|it| it.number == number).count();
-        for _ in present..each {
-            let connection = Rc::new(Connection::new(number, target.clone()));
-            tasks.push(spawn_local(connection.clone().keep(lane.clone())));
-            connections.push(connection);
+        let present = connections.iter().filter(|it| it.number == number);
+        for _ in present.filter(|it| it.status() != Status::Retired).count()..each {
+            let connection = Connection::new(number, target.clone(), lane.clock.now_ns());
+            connections.push(open(lane, connection, tasks));
         }
         let is_spare = !map.homes.has_slots(number) && !map.importers.contains(&number);
         for connection in connections.iter().filter(|it| it.number == number) {
@@ -369,6 +383,16 @@ fn adopt<D: Dialect>(lane: &Rc<Lane<D>>, map: &SlotMap, tasks: &mut Vec<JoinHand
             lane.outages.borrow_mut().end(number, lane.clock.now_ns());
         }
     }
+}
+
+fn open<D: Dialect>(
+    lane: &Rc<Lane<D>>,
+    connection: Connection<D>,
+    tasks: &mut Vec<JoinHandle<()>>,
+) -> Rc<Connection<D>> {
+    let connection = Rc::new(connection);
+    tasks.push(spawn_local(connection.clone().keep(lane.clone())));
+    connection
 }
 
 async fn join_all(tasks: Vec<JoinHandle<()>>) {
@@ -385,6 +409,11 @@ fn under_way<D: Dialect>(lane: &Lane<D>) -> usize {
         .iter()
         .map(|connection| connection.under_way())
         .sum()
+}
+
+fn awaits_answer<D: Dialect>(lane: &Lane<D>) -> bool {
+    let connections = lane.connections.borrow();
+    connections.iter().any(|it| it.awaits_answer())
 }
 
 async fn sleep_until<D: Dialect>(lane: &Lane<D>, at_ns: u64) {

@@ -31,8 +31,6 @@ pub(crate) struct DhtSetup {
 impl Dialect for Dht {
     type Setup = DhtSetup;
 
-    const BY_ID: bool = false;
-
     fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<DhtSetup, SetupError> {
         Ok(DhtSetup {
             data: data.clone(),

@@ -20,9 +20,6 @@ pub(crate) trait Dialect: Sized + 'static {
     /// State shared by all connections of a run.
     type Setup: Clone + Send + 'static;
 
-    /// Whether answers carry the ids of their requests.
-    const BY_ID: bool;
-
     fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<Self::Setup, SetupError>;
 
     /// Asks `target` for the hosts of its ring and the slots that each serves.
@@ -57,6 +54,11 @@ pub(crate) trait Dialect: Sized + 'static {
     /// Appends a request to `out`, or keeps it for [`Dialect::flush`]. Returns whether the request
     /// gets its own answer.
     fn ask(&mut self, id: u64, request: &Request, out: &mut Vec<u8>) -> bool;
+
+    /// Like [`Dialect::ask`], for a request that gives a key a lifetime. It gets its own answer.
+    fn expire(&mut self, _id: u64, _key: u64, _ttl_s: u16, _out: &mut Vec<u8>) {
+        unreachable!("this protocol stores no value without a lifetime")
+    }
 
     /// Announces that the next request, `id`, follows an ASK redirection.
     fn announce(&mut self, _id: u64, _out: &mut Vec<u8>) {}

@@ -23,8 +23,6 @@ pub(crate) struct EchoSetup {
 impl Dialect for Echo {
     type Setup = EchoSetup;
 
-    const BY_ID: bool = false;
-
     fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<EchoSetup, SetupError> {
         match plan.protocol {
             Protocol::Echo { frame_bytes } => Ok(EchoSetup {

@@ -9,7 +9,7 @@ use rustls::{ClientConnection, Stream};
 
 use crate::plan::Target;
 use crate::plan::homes::Served;
-use crate::protocol::dialect::{Dialect, Fault};
+use crate::protocol::dialect::{Answer, Dialect, Fault};
 
 /// Slots with the name of the host that serves them.
 pub(crate) type HostOfSlots = (String, Served);
@@ -27,26 +27,55 @@ pub(crate) fn ask<D: Dialect>(
 pub(crate) struct Call {
     stream: TcpStream,
     tls: Option<ClientConnection>,
+    timeout: Duration,
 }
 
 impl Call {
     pub(crate) fn dial(target: &Target) -> Result<Self, Fault> {
-        let stream = TcpStream::connect_timeout(&target.address, ANSWER_MAX).and_then(|stream| {
-            stream.set_read_timeout(Some(ANSWER_MAX))?;
+        Self::dial_within(target, ANSWER_MAX)
+    }
+
+    /// `timeout` limits the dial, and each wait for the target.
+    pub(crate) fn dial_within(target: &Target, timeout: Duration) -> Result<Self, Fault> {
+        let stream = TcpStream::connect_timeout(&target.address, timeout).and_then(|stream| {
+            stream.set_read_timeout(Some(timeout))?;
+            stream.set_nodelay(true)?;
             Ok(stream)
         });
         let stream = stream.map_err(|error| Fault::Io(error.to_string()))?;
-        Ok(Self { stream, tls: None })
+        Ok(Self {
+            stream,
+            tls: None,
+            timeout,
+        })
     }
 
     pub(crate) fn encrypt(&mut self, tls: ClientConnection) {
         self.tls = Some(tls);
     }
 
-    /// Sends the last bytes of a connection without TLS of its own. The answer is known already, so a
-    /// failure does not matter.
-    pub(crate) fn end(mut self, bytes: &[u8]) {
-        let _ = self.stream.write_all(bytes);
+    /// Sends the dialect's closing message. All answers are known, so a failure does not matter.
+    pub(crate) fn end(mut self, dialect: &mut impl Dialect) {
+        let mut out = Vec::new();
+        dialect.close();
+        dialect.flush(&mut out);
+        let _ = self.stream.write_all(&out);
+    }
+
+    /// Sends `out` and what the dialect has queued, and passes on the next answers that arrive.
+    /// `input` keeps the bytes of an incomplete answer.
+    pub(crate) fn converse(
+        &mut self,
+        dialect: &mut impl Dialect,
+        mut out: Vec<u8>,
+        input: &mut Vec<u8>,
+        each: impl FnMut(Answer<'_>) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        dialect.flush(&mut out);
+        input.append(&mut self.exchange(&out)?);
+        let used = dialect.receive(input, each)?;
+        input.drain(..used);
+        Ok(())
     }
 
     /// Sends these bytes, and returns the next ones that arrive.
@@ -60,7 +89,7 @@ impl Call {
             Ok(0) => return Err(Fault::Closed),
             Ok(read) => received.truncate(read),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                let seconds = ANSWER_MAX.as_secs();
+                let seconds = self.timeout.as_secs();
                 return Err(Fault::Io(format!("no answer within {seconds} s")));
             }
             Err(error) => return Err(Fault::Io(error.to_string())),

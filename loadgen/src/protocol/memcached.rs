@@ -30,8 +30,6 @@ pub(crate) struct MemcachedSetup {
 impl Dialect for Memcached {
     type Setup = MemcachedSetup;
 
-    const BY_ID: bool = false;
-
     fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<MemcachedSetup, SetupError> {
         Ok(MemcachedSetup {
             data: data.clone(),
@@ -73,6 +71,13 @@ impl Dialect for Memcached {
         }
         out.extend_from_slice(LINE_END);
         true
+    }
+
+    fn expire(&mut self, _id: u64, key: u64, ttl_s: u16, out: &mut Vec<u8>) {
+        out.extend_from_slice(b"touch ");
+        digits(out, self.setup.data.key(key).as_bytes());
+        // Writing into memory cannot fail.
+        let _ = write!(out, " {ttl_s}\r\n");
     }
 
     fn flush(&mut self, out: &mut Vec<u8>) -> bool {
@@ -128,8 +133,8 @@ fn parse(bytes: &[u8]) -> Result<Option<(Body<'_>, usize)>, Fault> {
         .and_then(|line| std::str::from_utf8(line).ok());
     let line = line.ok_or_else(|| Fault::violation("a line that is not text ending with CR LF"))?;
     let body = match line {
-        "STORED" => Body::Stored(None),
-        "END" => Body::Absent {
+        "STORED" | "TOUCHED" => Body::Stored(None),
+        "END" | "NOT_FOUND" => Body::Absent {
             key: None,
             route: None,
         },

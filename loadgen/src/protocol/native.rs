@@ -8,7 +8,10 @@ use std::sync::Arc;
 use proto::codec;
 use proto::frame::Frame;
 use proto::link::{Link, LinkConfig, LinkPems};
-use proto::message::{self, Failed, FailureCode, Lookup, LookupMode, Message, RequestId};
+use proto::message::{
+    self, Action, Change, Condition, Edit, Expiry, Failed, FailureCode, Lookup, LookupMode,
+    Message, RequestId,
+};
 use proto::peer::RingParams;
 use proto::slot::Slot;
 
@@ -37,8 +40,6 @@ pub(crate) struct NativeSetup {
 
 impl Dialect for Native {
     type Setup = NativeSetup;
-
-    const BY_ID: bool = true;
 
     fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<NativeSetup, SetupError> {
         let Protocol::Native { identity } = &plan.protocol else {
@@ -103,10 +104,7 @@ impl Dialect for Native {
             .link
             .peer_hello()
             .map(|it| RingMode::from_features(it.features));
-        let mut out = Vec::new();
-        node.close();
-        node.flush(&mut out);
-        call.end(&out);
+        call.end(&mut node);
         Ok(mode)
     }
 
@@ -145,6 +143,20 @@ impl Dialect for Native {
         };
         codec::encode(self.link.outbox(), RequestId(id), &message);
         true
+    }
+
+    fn expire(&mut self, id: u64, key: u64, ttl_s: u16, _out: &mut Vec<u8>) {
+        let expiry = Expiry::After(u64::from(ttl_s) * 1_000);
+        let change = Change {
+            edit: Edit::Keep,
+            ..Change::put(Condition::Always, expiry, &[][..])
+        };
+        let request = message::Request::new(self.setup.data.key(key), Action::Change(change));
+        codec::encode(
+            self.link.outbox(),
+            RequestId(id),
+            &Message::Request(request),
+        );
     }
 
     fn flush(&mut self, out: &mut Vec<u8>) -> bool {
@@ -194,10 +206,7 @@ impl Native {
         call: &mut Call,
         each: impl FnMut(Answer<'_>) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let mut out = Vec::new();
-        self.flush(&mut out);
-        let received = call.exchange(&out)?;
-        self.receive(&received, each).map(|_| ())
+        call.converse(self, Vec::new(), &mut Vec::new(), each)
     }
 }
 

@@ -36,8 +36,6 @@ pub(crate) struct RespSetup {
 impl Dialect for Resp {
     type Setup = RespSetup;
 
-    const BY_ID: bool = false;
-
     fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<RespSetup, SetupError> {
         Ok(RespSetup {
             data: data.clone(),
@@ -96,6 +94,12 @@ impl Dialect for Resp {
             }
         }
         true
+    }
+
+    fn expire(&mut self, _id: u64, key: u64, ttl_s: u16, out: &mut Vec<u8>) {
+        out.extend_from_slice(b"*3\r\n$6\r\nEXPIRE\r\n");
+        bulk(out, self.setup.data.key(key).as_bytes());
+        bulk(out, ttl_s.to_string().as_bytes());
     }
 
     fn announce(&mut self, id: u64, out: &mut Vec<u8>) {

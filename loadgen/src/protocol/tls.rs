@@ -35,8 +35,6 @@ pub(crate) struct TlsSetup<S> {
 impl<D: Dialect> Dialect for Tls<D> {
     type Setup = TlsSetup<D::Setup>;
 
-    const BY_ID: bool = D::BY_ID;
-
     fn prepare(plan: &Plan, data: &Arc<Dataset>) -> Result<Self::Setup, SetupError> {
         let Some(authority) = &plan.tls_ca else {
             return Err(SetupError("the plan is not for TLS".to_owned()));
@@ -87,6 +85,10 @@ impl<D: Dialect> Dialect for Tls<D> {
 
     fn ask(&mut self, id: u64, request: &Request, _out: &mut Vec<u8>) -> bool {
         self.inner.ask(id, request, &mut self.asked)
+    }
+
+    fn expire(&mut self, id: u64, key: u64, ttl_s: u16, _out: &mut Vec<u8>) {
+        self.inner.expire(id, key, ttl_s, &mut self.asked);
     }
 
     fn announce(&mut self, id: u64, _out: &mut Vec<u8>) {

@@ -94,6 +94,12 @@ impl Folder {
         FolderError::of(&self.path, HLOG_FILE, error)
     }
 
+    /// The requests of every second, tag by tag.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = Result<hlog::Entry, FolderError>> {
+        let wrong = |error| FolderError::of(&self.path, HLOG_FILE, error);
+        hlog::entries(&self.log).map(move |entry| entry.map_err(wrong))
+    }
+
     /// The histograms of every second, one by one.
     pub(crate) fn histograms(&self) -> impl Iterator<Item = Result<Logged, FolderError>> {
         let wrong = |error| FolderError::of(&self.path, HLOG_FILE, error);

@@ -5,6 +5,8 @@ use std::fmt::Write as _;
 
 use hdrhistogram::Histogram;
 
+use super::latency::Latencies;
+
 /// Every value is divided by `unit`: 1,000 prints nanoseconds as microseconds. The distribution has
 /// five steps for each halving of the distance to 100 %.
 #[must_use]
@@ -19,6 +21,20 @@ pub fn render(histogram: &Histogram<u64>, unit: f64) -> String {
     }
     footer(&mut text, histogram, unit);
     text
+}
+
+/// Like [`render`]. A last comment says which values are only lower bounds.
+#[doc(hidden)]
+#[must_use]
+pub fn render_latencies(latencies: &Latencies, unit: f64) -> String {
+    let text = render(&latencies.ranked(), unit);
+    let answers = latencies.answers().len();
+    match latencies.unanswered() {
+        0 => text,
+        count => format!(
+            "{text}#[Unanswered = {count}: the values beyond total count {answers} are lower bounds]\n"
+        ),
+    }
 }
 
 fn line(text: &mut String, value: f64, quantile: f64, total: u64) {

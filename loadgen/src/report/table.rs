@@ -1,13 +1,15 @@
 //! Renders the result of a run as text: figures, a latency histogram, hop counts and errors.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use hdrhistogram::Histogram;
 
 use super::RingMode;
 use crate::report::chord_paper;
-use crate::report::{Churn, Hops, Kept, Percentiles, Summary};
+use crate::report::latency::{Figures, Latencies};
+use crate::report::outcomes::Outcomes;
+use crate::report::{Churn, Hops, Kept, Summary};
 
 /// `latency` is the histogram behind the summary, in nanoseconds.
 #[must_use]
@@ -15,7 +17,7 @@ pub fn render(summary: &Summary, latency: &Histogram<u64>) -> String {
     let mut page = Page::default();
     page.head(summary);
     page.figures(summary);
-    page.histogram(latency);
+    page.latencies(&Latencies::split(latency, summary.figures().unanswered));
     for hops in &summary.hops {
         page.hops(hops);
     }
@@ -91,17 +93,27 @@ impl Page {
             summary.wall_s,
             round(throughput),
         );
+        line!(self, "{}", Outcomes::of(summary));
         line!(self);
         self.percentile_head();
-        self.percentiles("latency", &summary.latency);
+        self.percentiles("latency", &summary.figures());
         if summary.operations.len() > 1 {
             for operation in &summary.operations {
-                self.percentiles(&format!("  {}", operation.kind), &operation.latency);
+                self.percentiles(
+                    &format!("  {}", operation.kind),
+                    &summary.figures_of(operation),
+                );
             }
         }
-        self.percentiles("service", &summary.service);
+        self.percentiles("service", &summary.service.into());
         if summary.send_lag.count > 0 {
-            self.percentiles("send lag", &summary.send_lag);
+            self.percentiles("send lag", &summary.send_lag.into());
+        }
+        if summary.figures().unanswered > 0 {
+            line!(
+                self,
+                "≥ marks a lower bound: requests without an answer rank above all answers"
+            );
         }
         line!(self);
     }
@@ -122,43 +134,36 @@ impl Page {
         );
     }
 
-    fn percentiles(&mut self, name: &str, p: &Percentiles) {
-        line!(
-            self,
-            "{name:<10} {:>11} {:>9} {:>9} {:>9} {:>9} {:>9} {:>9} {:>9}",
-            p.count,
-            micros(p.mean_us),
-            micros(p.p50_us),
-            micros(p.p90_us),
-            micros(p.p99_us),
-            micros(p.p99_9_us),
-            micros(p.p99_99_us),
-            micros(p.max_us),
-        );
+    fn percentiles(&mut self, name: &str, figures: &Figures) {
+        let times = std::iter::once(figures.mean()).chain(figures.times());
+        let cells = String::from_iter(times.map(|time| format!(" {:>9}", time.text(micros))));
+        line!(self, "{name:<10} {:>11}{cells}", figures.percentiles.count);
     }
 
     /// Bars on a logarithmic scale with three steps a decade, from the first to the last step that
     /// holds a sample.
     pub fn histogram(&mut self, latency: &Histogram<u64>) {
-        let total = latency.len();
-        if total == 0 {
+        self.latencies(&Latencies::split(latency, 0));
+    }
+
+    /// Like [`Self::histogram`]. The requests without an answer have the last bar.
+    #[doc(hidden)]
+    pub fn latencies(&mut self, latencies: &Latencies) {
+        let (steps, total) = (steps(latencies), latencies.len());
+        let Some(most) = steps.values().copied().max() else {
             return;
-        }
-        let bars = bars(latency);
-        let most = bars.iter().map(|bar| bar.count).max().unwrap_or(1).max(1);
+        };
         let mut below = 0;
-        for bar in &bars {
-            below += bar.count;
-            let width = (bar.count as f64 / most as f64 * BAR_WIDTH).round() as usize;
-            let mark = if bar.count > 0 && width == 0 { "." } else { "" };
+        for (step, &count) in &steps {
+            below += count;
+            let width = (count as f64 / most as f64 * BAR_WIDTH).round() as usize;
             line!(
                 self,
-                "{:>8} .. {:<8} {:>6.2} % {:>8.3} % |{}{mark}",
-                time(bar.from_ns),
-                time(bar.to_ns),
-                percent(bar.count, total),
+                "{:<20} {:>6.2} % {:>8.3} % |{}",
+                step.label(),
+                percent(count, total),
                 percent(below, total),
-                "#".repeat(width),
+                bar(count, width),
             );
         }
         line!(self);
@@ -166,32 +171,30 @@ impl Page {
 
     /// Several histograms side by side, on the same steps.
     pub fn histograms(&mut self, title: &str, columns: &[(&str, &Histogram<u64>)]) {
-        let all = Vec::from_iter(columns.iter().map(|(_, latency)| bars(latency)));
-        let steps = all.iter().flatten().map(|bar| (bar.from_ns, bar.to_ns));
+        let split = columns
+            .iter()
+            .map(|(name, it)| (*name, Latencies::split(it, 0)));
+        let split = Vec::from_iter(split);
+        self.latency_columns(title, &Vec::from_iter(split.iter().map(|it| (it.0, &it.1))));
+    }
+
+    /// Like [`Self::histograms`]. The requests without an answer have the last row.
+    #[doc(hidden)]
+    pub fn latency_columns(&mut self, title: &str, columns: &[(&str, &Latencies)]) {
+        let all = Vec::from_iter(columns.iter().map(|(_, latencies)| steps(latencies)));
         let mut head = format!("{title:<21}");
         for (name, _) in columns {
             let _ = write!(head, "{name:>8}{:COLUMN_BAR_WIDTH$}  ", "");
         }
         line!(self, "{}", head.trim_end());
-        for (from_ns, to_ns) in BTreeSet::from_iter(steps) {
-            let mut row = format!("{:>8} .. {:<9}", time(from_ns), time(to_ns));
-            for (bars, (_, latency)) in all.iter().zip(columns) {
-                let count = bars
-                    .iter()
-                    .find(|bar| bar.to_ns == to_ns)
-                    .map_or(0, |bar| bar.count);
-                let most = bars.iter().map(|bar| bar.count).max().unwrap_or(1);
-                let width = (count * COLUMN_BAR_WIDTH as u64 / most) as usize;
-                let bar = if count > 0 && width == 0 {
-                    ".".to_owned()
-                } else {
-                    "#".repeat(width)
-                };
-                let _ = write!(
-                    row,
-                    "{:>6.2} % |{bar:COLUMN_BAR_WIDTH$}",
-                    percent(count, latency.len())
-                );
+        for step in BTreeSet::from_iter(all.iter().flat_map(BTreeMap::keys)) {
+            let mut row = format!("{:<21}", step.label());
+            for (steps, (_, latencies)) in all.iter().zip(columns) {
+                let count = steps.get(step).copied().unwrap_or_default();
+                let most = steps.values().copied().max().unwrap_or(1);
+                let bar = bar(count, (count * COLUMN_BAR_WIDTH as u64 / most) as usize);
+                let share = percent(count, latencies.len());
+                let _ = write!(row, "{share:>6.2} % |{bar:COLUMN_BAR_WIDTH$}");
             }
             line!(self, "{}", row.trim_end());
         }
@@ -199,14 +202,14 @@ impl Page {
     }
 
     pub fn hops(&mut self, hops: &Hops) {
-        let total: u64 = hops.rpcs.iter().map(|entry| entry.count).sum();
+        let total = hops.count();
+        let name =
+            |count: u64| format!("{count:>3} {:<4}", if count == 1 { "hop" } else { "hops" });
         line!(
             self,
-            "hops of {}: mean {:.3} rpcs, {:.3} forwards; {:.1} % from the arc cache; \
-             {} dead nodes met",
+            "hops of {}: mean {:.3}; {:.1} % from the arc cache; {} dead nodes met",
             hops.way,
             hops.rpcs_mean,
-            hops.forwards_mean,
             percent(hops.cached, total),
             hops.dead_met,
         );
@@ -214,9 +217,8 @@ impl Page {
             let width = (entry.count as f64 / total.max(1) as f64 * BAR_WIDTH).round() as usize;
             line!(
                 self,
-                "{:>8} {:<4} {:>11} {:>8.3} % |{}",
-                entry.hops,
-                if entry.hops == 1 { "rpc" } else { "rpcs" },
+                "{:>13} {:>11} {:>8.3} % |{}",
+                name(entry.hops),
                 entry.count,
                 percent(entry.count, total),
                 "#".repeat(width),
@@ -226,8 +228,7 @@ impl Page {
             self.percentile_head();
         }
         for row in &hops.latency {
-            let unit = if row.rpcs == 1 { "rpc" } else { "rpcs" };
-            self.percentiles(&format!("{:>3} {unit}", row.rpcs), &row.latency);
+            self.percentiles(&name(row.rpcs), &row.latency.into());
         }
         line!(self);
     }
@@ -300,10 +301,13 @@ impl Page {
             );
         }
         for error in &summary.errors {
-            let example = error
-                .example
-                .as_ref()
-                .map_or(String::new(), |text| format!(" ({text})"));
+            let example = match &error.example {
+                _ if error.kind == "timeout" && counts.late > 0 => {
+                    format!(" ({} of them were answered late)", counts.late)
+                }
+                Some(text) => format!(" ({text})"),
+                None => String::new(),
+            };
             line!(self, "  {} {}{example}", error.count, error.kind);
         }
         if counts.redirected > 0 {
@@ -349,6 +353,38 @@ impl Page {
     }
 }
 
+/// A row of a histogram.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Step {
+    /// The answers from one number of nanoseconds to the next.
+    Answers(u64, u64),
+    NoAnswer,
+}
+
+impl Step {
+    fn label(&self) -> String {
+        match self {
+            Self::Answers(from_ns, to_ns) => format!("{:>8} .. {}", time(*from_ns), time(*to_ns)),
+            Self::NoAnswer => format!("{:>14}", "no answer"),
+        }
+    }
+}
+
+fn steps(latencies: &Latencies) -> BTreeMap<Step, u64> {
+    let answers = bars(latencies.answers()).into_iter();
+    let answers = answers.map(|bar| (Step::Answers(bar.from_ns, bar.to_ns), bar.count));
+    let rest = Some((Step::NoAnswer, latencies.unanswered())).filter(|it| it.1 > 0);
+    answers.chain(rest).collect()
+}
+
+/// A dot stands for a count that is too small for a bar.
+fn bar(count: u64, width: usize) -> String {
+    match (count, width) {
+        (1.., 0) => ".".to_owned(),
+        _ => "#".repeat(width),
+    }
+}
+
 pub(crate) struct Bar {
     pub(crate) from_ns: u64,
     pub(crate) to_ns: u64,
@@ -379,9 +415,9 @@ pub(crate) fn bars(latency: &Histogram<u64>) -> Vec<Bar> {
     bars.split_off(first)
 }
 
-/// 1, 2 and 5 of every decade, from 1 µs to 500 s.
+/// 1, 2 and 5 of every decade, from 1 µs to beyond a day.
 fn edges() -> impl Iterator<Item = u64> {
-    (3..12).flat_map(|decade| [1, 2, 5].map(|step| step * 10u64.pow(decade)))
+    (3..15).flat_map(|decade| [1, 2, 5].map(|step| step * 10u64.pow(decade)))
 }
 
 fn targets(targets: &[String]) -> String {
@@ -433,7 +469,7 @@ const COLUMN_BAR_WIDTH: usize = 10;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::report::{ErrorCount, HopCount};
+    use crate::report::{ErrorCount, HopCount, Percentiles};
 
     #[test]
     fn thousands_are_set_apart() {
@@ -482,7 +518,7 @@ mod tests {
         for text in [
             "60.0",
             "50 us .. 100 us",
-            "1 rpc ",
+            "1 hop ",
             "2 connect (refused)",
             "BOTTLENECK",
         ] {

@@ -1,8 +1,8 @@
-//! The data of a run, shared by all threads: keys, values, and one bit for each key that is known
-//! to be stored.
+//! The data of a run, shared by all threads: keys, values, and what is known about their writes.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use proto::key::Key;
 
@@ -10,6 +10,7 @@ use crate::workload::counters::Counters;
 use crate::workload::inserts::Inserts;
 use crate::workload::keyspace::{self, Popularity};
 use crate::workload::payload::{Payloads, ValueSizes, Wrong};
+use crate::workload::writes::Writes;
 
 /// The keys and values that a run reads and writes.
 #[derive(Clone, PartialEq, Debug)]
@@ -30,8 +31,15 @@ pub(crate) struct Dataset {
     /// threads need no memory ordering: a thread that sees a bit late skips one check but reports
     /// no false loss.
     stored: Box<[AtomicU64]>,
-    /// The last write of each key; empty without churn.
-    last: Box<[Mutex<LastWrite>]>,
+    /// Keys that had a write with an unknown outcome before any was confirmed.
+    maybe_stored: Mutex<BTreeSet<u64>>,
+    /// The writes of the first keys. Reads of the others are not checked for old values.
+    watched: Box<[Mutex<Writes>]>,
+    /// Whether no other generator writes these keys, so that a value of another run is old too.
+    is_alone: bool,
+    /// The sequence numbers of each thread count from here. Each run draws its own start, and so
+    /// knows its own values.
+    pub(crate) first_count: u64,
     /// Empty unless the writes are increments.
     pub(crate) counters: Counters,
     /// The keys that the run adds.
@@ -40,22 +48,20 @@ pub(crate) struct Dataset {
     pub(crate) lasting: bool,
 }
 
-/// The last write of a key, as far as it is known.
-#[derive(Default)]
-struct LastWrite {
-    /// Its number. 0 if it is not known, because it failed or had others beside it.
-    sequence: u64,
-    /// Writes without an answer yet.
-    under_way: u32,
-    /// Whether one of them had others beside it.
-    is_mixed: bool,
-}
-
 impl Dataset {
-    /// Like `new`, and remembers the last write of each key.
+    /// Like `new`, for a run that has the keys for itself and checks all of them for old values.
     pub(crate) fn with_last_writes(data: &Data) -> Self {
         Self {
-            last: (0..data.keys).map(|_| Mutex::default()).collect(),
+            is_alone: true,
+            ..Self::watching(data, data.keys)
+        }
+    }
+
+    /// Like `new`, and checks at most `keys_max` keys for old values.
+    pub(crate) fn watching(data: &Data, keys_max: u64) -> Self {
+        let keys = 0..data.keys.min(keys_max);
+        Self {
+            watched: keys.map(|_| Mutex::default()).collect(),
             ..Self::new(data)
         }
     }
@@ -79,7 +85,10 @@ impl Dataset {
             data_seed: data.data_seed,
             payloads: Payloads::new(data.data_seed),
             stored: (0..words).map(|_| AtomicU64::new(0)).collect(),
-            last: Box::default(),
+            maybe_stored: Mutex::default(),
+            watched: Box::default(),
+            is_alone: false,
+            first_count: rand::random_range(0..1 << (super::THREAD_SHIFT - 1)),
             counters: Counters::default(),
             inserts: Inserts::new(data.keys, room),
             lasting: data.ttl_s == 0,
@@ -103,7 +112,7 @@ impl Dataset {
     }
 
     /// Called when a write of key `index` is confirmed.
-    fn mark_stored(&self, index: u64) {
+    pub(crate) fn mark_stored(&self, index: u64) {
         let bit = 1 << (index % 64);
         let word = &self.stored[(index / 64) as usize];
         // Most writes go to keys that are already marked, and a plain read is cheaper than an
@@ -113,56 +122,53 @@ impl Dataset {
         }
     }
 
+    /// Called when a write of key `index` may have been applied.
+    pub(crate) fn mark_maybe_stored(&self, index: u64) {
+        if !self.is_stored(index) {
+            lock(&self.maybe_stored).insert(index);
+        }
+    }
+
+    fn is_stored(&self, index: u64) -> bool {
+        self.stored[(index / 64) as usize].load(Ordering::Relaxed) & 1 << (index % 64) != 0
+    }
+
     /// Whether a read of key `index` that starts now must find a value.
     pub(crate) fn must_exist(&self, index: u64) -> bool {
-        let bit = 1 << (index % 64);
-        self.lasting && self.stored[(index / 64) as usize].load(Ordering::Relaxed) & bit != 0
+        self.lasting && self.is_stored(index)
     }
 
-    /// Called when a write of key `index` is sent.
-    pub(crate) fn begin_write(&self, index: u64) {
-        let Some(last) = self.last.get(index as usize) else {
-            return;
-        };
-        let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
-        last.is_mixed |= last.under_way > 0;
-        last.under_way += 1;
+    /// The keys to which the run may have given a value.
+    pub(crate) fn written_keys(&self) -> impl Iterator<Item = u64> {
+        let words = (0..).step_by(64).zip(&self.stored);
+        let words = words.filter(|(_, word)| word.load(Ordering::Relaxed) != 0);
+        let stored = words.flat_map(|(first, _)| first..first + 64);
+        let others = lock(&self.maybe_stored).clone().into_iter();
+        let others = others.filter(|index| !self.is_stored(*index));
+        stored.filter(|index| self.is_stored(*index)).chain(others)
     }
 
-    /// Called when the write `sequence` of key `index` has ended.
-    pub(crate) fn end_write(&self, index: u64, sequence: u64, is_stored: bool) {
-        if is_stored {
-            self.mark_stored(index);
-        }
-        self.inserts.end(index);
-        let Some(last) = self.last.get(index as usize) else {
-            return;
-        };
-        let mut last = last.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_known = is_stored && !last.is_mixed;
-        last.sequence = if is_known { sequence } else { 0 };
-        last.under_way -= 1;
-        last.is_mixed &= last.under_way > 0;
+    /// The writes of key `index`, if it is checked for old values.
+    pub(crate) fn writes(&self, index: u64) -> Option<MutexGuard<'_, Writes>> {
+        self.watched.get(index as usize).map(lock)
     }
 
-    /// The write whose value key `index` must have now; 0 if that is not known.
-    pub(crate) fn last_write(&self, index: u64) -> u64 {
-        let last = self.last.get(index as usize);
-        let last = last.map(|it| it.lock().unwrap_or_else(PoisonError::into_inner));
-        last.filter(|last| last.under_way == 0)
-            .map_or(0, |last| last.sequence)
-    }
-
-    /// Whether key `index` must have the value of another write than `found`.
+    /// Whether the value of write `found` is old for a read that begins and ends now.
     pub(crate) fn is_outdated(&self, index: u64, found: u64) -> bool {
-        self.has_missed(index, self.last_write(index), found)
+        let floor = self.writes(index).map_or(0, |writes| writes.floor());
+        self.observe(index, floor, found)
     }
 
-    /// Whether a read has missed the write `last`, which was the last one when the read began. If
-    /// another write has begun since then, the read is not judged.
-    pub(crate) fn has_missed(&self, index: u64, last: u64, found: u64) -> bool {
-        last != 0 && found != 0 && found != last && self.last_write(index) == last
+    /// See [`Writes::observe`]. `found` is 0 for a value that is too short to name its write.
+    pub(crate) fn observe(&self, index: u64, floor: u64, found: u64) -> bool {
+        self.writes(index).is_some_and(|mut writes| {
+            found != 0 && (self.is_alone || writes.is_own(found)) && writes.observe(floor, found)
+        })
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// The most keys that a run can add. With one bit for each, they take 16 MiB.
@@ -172,37 +178,40 @@ const INSERTS_MAX: u64 = 1 << 27;
 mod tests {
     use super::*;
 
+    const DATA: Data = Data {
+        keys: 200,
+        popularity: Popularity::Uniform,
+        data_seed: 1,
+        sizes: ValueSizes::Fixed(64),
+        ttl_s: 0,
+    };
+
     #[test]
-    fn only_a_value_that_a_later_write_replaced_is_outdated() {
-        let data = Dataset::with_last_writes(&Data {
-            keys: 1,
-            popularity: Popularity::Uniform,
-            data_seed: 1,
-            sizes: ValueSizes::Fixed(64),
-            ttl_s: 0,
-        });
-        let write = |sequence, is_stored| {
-            data.begin_write(0);
-            data.end_write(0, sequence, is_stored);
-        };
-        write(1, true);
-        write(2, true);
-        assert!(data.is_outdated(0, 1) && !data.is_outdated(0, 2));
-        write(3, false);
-        assert!(
-            !data.is_outdated(0, 2),
-            "nobody knows whether it was stored"
-        );
-        data.begin_write(0);
-        write(5, true);
-        data.end_write(0, 4, true);
-        assert!(!data.is_outdated(0, 4), "two writes at once have no order");
-        write(6, true);
-        assert!(data.is_outdated(0, 5));
-        data.begin_write(0);
-        assert!(!data.has_missed(0, 6, 7), "a read may see a new write");
-        data.end_write(0, 7, true);
-        assert!(!data.has_missed(0, 6, 6) && !data.has_missed(0, 6, 7));
-        assert!(data.has_missed(0, 7, 6));
+    fn a_value_of_another_run_is_old_only_if_no_other_generator_writes() {
+        for data in [
+            Dataset::with_last_writes(&DATA),
+            Dataset::watching(&DATA, 1),
+        ] {
+            for sequence in [5, 6] {
+                let mut writes = data.writes(0).unwrap();
+                let began = writes.begin(sequence);
+                writes.confirm(sequence, began);
+            }
+            let found = [0, 5, 6, 99].map(|it| data.is_outdated(0, it));
+            assert_eq!(found, [false, true, false, data.is_alone]);
+        }
+    }
+
+    #[test]
+    fn a_key_with_an_unknown_outcome_is_written_but_need_not_exist() {
+        let data = Dataset::new(&DATA);
+        for index in [3, 199] {
+            data.mark_maybe_stored(index);
+        }
+        for index in [3, 64] {
+            data.mark_stored(index);
+        }
+        assert!(data.written_keys().eq([3, 64, 199]));
+        assert!(data.must_exist(3) && !data.must_exist(199));
     }
 }

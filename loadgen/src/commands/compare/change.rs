@@ -14,6 +14,8 @@ pub(super) struct Change {
     log_ratio: f64,
     /// Independent errors, whose sum is the error of `log_ratio`; `None` if they are not known.
     errors: Option<Vec<StandardError>>,
+    /// Whether the first and the other build have only a lower bound. The ratio then says nothing.
+    pub(super) lower_bounds: [bool; 2],
 }
 
 impl Change {
@@ -40,7 +42,13 @@ impl Change {
             let size = (squares.sum::<f64>() / freedom / count).sqrt();
             Some(vec![StandardError { size, freedom }])
         };
-        Self { log_ratio, errors }
+        let lower_bounds = [first, other].map(|runs| runs.iter().any(|it| it.is_lower_bound));
+        let errors = errors.filter(|_| lower_bounds == [false; 2]);
+        Self {
+            log_ratio,
+            errors,
+            lower_bounds,
+        }
     }
 
     pub(super) fn ratio(&self) -> f64 {
@@ -78,6 +86,7 @@ mod tests {
         Figure {
             log_ns: ns.ln(),
             error,
+            is_lower_bound: false,
         }
     }
 

@@ -1,5 +1,6 @@
 //! Prints a comparison: a table for each kind of request, then the verdicts.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use super::samples::MEASURES;
@@ -22,6 +23,19 @@ impl fmt::Display for Comparison {
         writeln!(f)?;
         self.row(f, "req/s", |at| round(self.builds[at].rate_per_s))?;
         self.row(f, "errors", |at| round(self.builds[at].errors as f64))?;
+        self.row(f, "failed", |at| {
+            format!("{:.1} %", self.builds[at].failed_share * 100.0)
+        })?;
+        let ways = BTreeSet::from_iter(self.builds.iter().flat_map(|build| build.hops.keys()));
+        if !ways.is_empty() {
+            writeln!(f, "\nhops, mean")?;
+        }
+        for way in ways {
+            let mean = |at: usize| self.builds[at].hops.get(way);
+            self.row(f, way, |at| {
+                mean(at).map_or("-".to_owned(), |it| format!("{it:.3}"))
+            })?;
+        }
         writeln!(f)?;
         for difference in &self.differences {
             writeln!(f, "DIFFERENT LOAD: {difference}")?;
@@ -30,12 +44,8 @@ impl fmt::Display for Comparison {
             if build.is_limited {
                 writeln!(f, "BOTTLENECK: the generator has limited a run of {letter}")?;
             }
-            if self.fails_more(build) {
-                let percent = build.error_share * 100.0;
-                writeln!(
-                    f,
-                    "errors: {letter} has more than A, in {percent:.1} % of its requests"
-                )?;
+            if let Some(failures) = self.failures(build) {
+                writeln!(f, "errors: {letter} has more than A: {failures}")?;
             }
         }
         for kind in &self.kinds {
@@ -75,14 +85,18 @@ impl Kind {
         }
         writeln!(f)?;
         for (at, (name, _)) in MEASURES.iter().enumerate() {
-            write!(f, "{name:<11}{:>10}", micros(self.us[0][at]))?;
-            for (changes, us) in self.changes.iter().zip(&self.us[1..]) {
+            write!(f, "{name:<11}{:>10}", self.times[0][at].text(micros))?;
+            for (changes, times) in self.changes.iter().zip(&self.times[1..]) {
                 let interval = changes[at].interval(CONFIDENCE);
                 let interval = interval.map_or("-".to_owned(), |it| {
                     format!("{:.2} to {:.2}", it.start(), it.end())
                 });
-                let ratio = changes[at].ratio();
-                write!(f, "{:>10}{ratio:>7.2}{interval:>17}", micros(us[at]))?;
+                let ratio = match changes[at].lower_bounds {
+                    [false, false] => format!("{:.2}", changes[at].ratio()),
+                    _ => "-".to_owned(),
+                };
+                let time = times[at].text(micros);
+                write!(f, "{time:>10} {ratio:>6}{interval:>17}")?;
             }
             writeln!(f)?;
         }

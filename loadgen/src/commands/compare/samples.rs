@@ -34,6 +34,8 @@ pub(super) struct Figure {
     pub(super) log_ns: f64,
     /// `None` if the run has too few seconds or requests.
     pub(super) error: Option<StandardError>,
+    /// Whether the figure falls among the requests without an answer.
+    pub(super) is_lower_bound: bool,
 }
 
 /// The standard error of a mean or a percentile.
@@ -88,6 +90,7 @@ impl Samples {
             let is_known = parts > 1 && slower >= SLOWER_MIN;
             Figure {
                 log_ns: log_ns[at],
+                is_lower_bound: false,
                 error: is_known.then(|| StandardError {
                     size: (squares[at] / DRAWS as f64 * missing).sqrt(),
                     freedom,

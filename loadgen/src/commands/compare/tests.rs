@@ -64,6 +64,20 @@ fn a_build_that_takes_twice_as_long_is_slower_and_a_run_equals_itself() {
 }
 
 #[test]
+fn a_lower_bound_is_never_the_same_and_never_faster() {
+    let whole = Builds::new(5, 0.05).run(100.0);
+    let mut cut = Builds::new(5, 0.05).run(50.0);
+    cut[2..].iter_mut().for_each(|it| it.is_lower_bound = true);
+    let is_worse =
+        |runs: [_; 2]| Kind::new("get", &runs.map(|it| vec![it]), 1).verdicts[0].is_worse();
+    assert_eq!(is_worse([whole, cut]), Some(true));
+    assert_eq!(is_worse([cut, cut]), None);
+    assert_eq!(is_worse([cut, whole]), Some(true), "the median has doubled");
+    cut[0] = whole[0];
+    assert_eq!(is_worse([cut, whole]), Some(false));
+}
+
+#[test]
 #[ignore = "long: hundreds of comparisons"]
 fn equal_builds_are_the_same_in_nineteen_of_twenty_comparisons() {
     for (seconds, noise) in [(3, 0.1), (10, 0.2), (30, 0.05)] {

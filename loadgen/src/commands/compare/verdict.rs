@@ -14,6 +14,8 @@ pub(super) enum Verdict {
     /// The measures that changed, with their ratios. At least one of them is slower.
     Slower(Vec<(&'static str, f64)>),
     Faster(Vec<(&'static str, f64)>),
+    /// This measure is only a lower bound for the first build, for the other one, or for both.
+    Unanswered(&'static str, [bool; 2]),
     /// The runs have too few seconds or requests.
     Unknown,
 }
@@ -25,6 +27,28 @@ impl Verdict {
     /// the more often one of them is outside its interval by chance. So each interval is so wide
     /// that all of them together have the usual confidence.
     pub(super) fn of(changes: &[Change; MEASURES.len()], judged: usize) -> Self {
+        let bounds = JUDGED
+            .into_iter()
+            .map(|at| (MEASURES[at].0, changes[at].lower_bounds));
+        let bounds = bounds.filter(|(_, sides)| sides.contains(&true));
+        // The worst case for the other build decides.
+        let worst = bounds.max_by_key(|(_, [first, other])| (*other, !first));
+        match (Self::of_times(changes, judged), worst) {
+            (verdict @ Self::Slower(_), None | Some((_, [true, _]))) | (verdict, None) => verdict,
+            (_, Some((measure, sides))) => Self::Unanswered(measure, sides),
+        }
+    }
+
+    /// Whether the other build is worse; `None` if the runs cannot tell.
+    pub(super) const fn is_worse(&self) -> Option<bool> {
+        match self {
+            Self::Slower(_) | Self::Unanswered(_, [false, _]) => Some(true),
+            Self::Same { .. } | Self::Faster(_) | Self::Unanswered(_, [true, false]) => Some(false),
+            Self::Unknown | Self::Unanswered(_, [true, true]) => None,
+        }
+    }
+
+    fn of_times(changes: &[Change; MEASURES.len()], judged: usize) -> Self {
         let confidence = 1.0 - (1.0 - CONFIDENCE) / (judged * JUDGED.len()) as f64;
         let [usual, slow] = JUDGED.map(|at| changes[at].interval(confidence));
         let Some(usual) = usual else {
@@ -63,6 +87,14 @@ impl Verdict {
             }
             Self::Slower(changes) => format!("{other} is slower than {first}: {}", list(changes)),
             Self::Faster(changes) => format!("{other} is faster than {first}: {}", list(changes)),
+            Self::Unanswered(measure, sides) => {
+                let (verdict, whose) = match sides {
+                    [false, _] => (format!("{other} is worse than {first}"), other.to_string()),
+                    [true, false] => (format!("{other} is better than {first}"), first.to_string()),
+                    [true, true] => ("no verdict is possible".to_owned(), "both".to_owned()),
+                };
+                format!("{verdict}: {measure} of {whose} falls among requests without an answer")
+            }
             Self::Unknown => format!("{first} and {other} are too short for a verdict"),
         }
     }

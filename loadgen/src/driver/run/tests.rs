@@ -6,6 +6,7 @@ mod login;
 mod node;
 mod outage;
 mod resp;
+mod scripted;
 
 use std::collections::HashMap;
 use std::io::{Read, Write};
@@ -18,7 +19,6 @@ use proto::key::Key;
 
 use super::*;
 use crate::commands::cli::{Cli, Command};
-use crate::report::hlog;
 use clap::Parser;
 
 type Store = Arc<Mutex<HashMap<Key, Vec<u8>>>>;

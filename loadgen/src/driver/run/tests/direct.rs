@@ -58,13 +58,13 @@ fn redirected_requests_stop_only_their_own_target_and_only_when_they_pile_up() {
     for _ in 0..5 {
         let due = Due {
             is_repeat: true,
-            ..source.take(0, 0).unwrap()
+            ..source.take(0, 0, 0).unwrap()
         };
         assert!(source.redirect(due, None));
     }
-    assert!(source.take(0, 0).is_none() && source.take(0, 1).is_some());
+    assert!(source.take(0, 0, 0).is_none() && source.take(0, 0, 1).is_some());
     source.resume();
-    let repeats = [(); 6].map(|()| source.take(0, 0).unwrap().is_repeat);
+    let repeats = [(); 6].map(|()| source.take(0, 0, 0).unwrap().is_repeat);
     assert_eq!(repeats, [true, true, true, true, true, false]);
 }
 

@@ -25,6 +25,7 @@ fn resp_server(answer_set: &'static [u8]) -> String {
                         }
                         None => out.extend_from_slice(b"$-1\r\n"),
                     },
+                    [expire, _, _] if expire == b"EXPIRE" => out.extend_from_slice(b":1\r\n"),
                     [info, _] if info == b"INFO" => {
                         out.extend_from_slice(b"-ERR unknown command\r\n");
                     }
@@ -109,6 +110,42 @@ fn refusals_over_resp_are_errors_with_their_words() {
 }
 
 #[test]
+fn written_keys_get_a_lifetime_unless_they_are_kept() {
+    for (flags, expires) in [
+        ("--puts 0.5", true),
+        ("--incr", true),
+        ("--keep", false),
+        ("--ttl 5", false),
+    ] {
+        let keys = Arc::new(Mutex::new(HashMap::new()));
+        let stored = keys.clone();
+        let target = serve(move |stream| {
+            converse(stream, |words| {
+                let (mut keys, key) = (stored.lock().unwrap(), words[1].clone());
+                // A write that ends in an error may have been applied.
+                let (lifetime, answer) = match &words[0][..] {
+                    b"SET" | b"INCR" if key[0] % 2 == 0 => (None, "-TIMEOUT"),
+                    b"SET" => (None, "+OK"),
+                    b"INCR" => (None, ":1"),
+                    b"EXPIRE" => (Some(words[2].clone()), ":1"),
+                    _ => return Some("$-1".to_owned()),
+                };
+                keys.insert(key, lifetime);
+                Some(answer.to_owned())
+            });
+        });
+        summary(&format!(
+            "-t {target} --protocol resp -w 0 -n 2k --keys 1k {flags}"
+        ));
+        let (keys, wanted) = (keys.lock().unwrap(), expires.then(|| b"3600".to_vec()));
+        assert!(
+            keys.len() > 100 && keys.values().all(|it| *it == wanted),
+            "{flags}"
+        );
+    }
+}
+
+#[test]
 fn increments_are_wrong_unless_each_adds_one() {
     for step in [1, 0, 2, -1] {
         let target = serve(move |stream| {
@@ -120,7 +157,7 @@ fn increments_are_wrong_unless_each_adds_one() {
                 Some(format!(":{counter}"))
             });
         });
-        let load = "--protocol resp --incr -c 1 -w 0 -n 200 --keys 5";
+        let load = "--protocol resp --incr --keep -c 1 -w 0 -n 200 --keys 5";
         let counts = summary(&format!("-t {target} {load}")).counts;
         let wanted = if step == 1 { (200, 0) } else { (5, 195) };
         assert_eq!((counts.verified, counts.wrong), wanted, "step {step}");

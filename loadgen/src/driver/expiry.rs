@@ -1,0 +1,115 @@
+//! Gives the keys that a run has written a lifetime, when the run is over.
+//!
+//! The measured writes have none, so that they cost the same as those of any other client. The keys
+//! are not deleted, because a later run or another generator may still use them.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use super::survey;
+use crate::plan::{Plan, Protocol, Target};
+use crate::protocol::dialect::{Body, Dialect, Fault};
+use crate::protocol::homes::Call;
+use crate::protocol::memcached::Memcached;
+use crate::protocol::native::Native;
+use crate::protocol::resp::Resp;
+use crate::protocol::tls::Tls;
+use crate::workload::dataset::Dataset;
+
+/// Warns if some keys stay. That does not change the result of the run.
+pub(crate) fn expire_keys(plan: &Plan, data: &Arc<Dataset>) {
+    if plan.keeps_keys || data.written_keys().next().is_none() {
+        return;
+    }
+    let expired = match plan.protocol {
+        // Values of the DHT API always have a lifetime.
+        Protocol::Dht | Protocol::Echo { .. } => return,
+        _ if !data.lasting => return,
+        Protocol::Native { .. } => expire::<Native>(plan, data),
+        Protocol::Resp if plan.tls_ca.is_some() => expire::<Tls<Resp>>(plan, data),
+        Protocol::Resp => expire::<Resp>(plan, data),
+        Protocol::Memcached => expire::<Memcached>(plan, data),
+    };
+    if let Err(why) = expired {
+        eprintln!("loadgen: {why}");
+    }
+}
+
+fn expire<D: Dialect>(plan: &Plan, data: &Arc<Dataset>) -> Result<(), String> {
+    let setup = &D::prepare(plan, data).map_err(|error| error.0)?;
+    // Slots may have moved during the run. The flag keeps the survey from waiting for an agreement.
+    let survey = || survey::spread::<D>(plan, setup, &AtomicBool::new(true)).ok();
+    let spread = plan.is_direct.then(survey).flatten();
+    let plan = spread.as_ref().unwrap_or(plan);
+    let mut left = Vec::from_iter(data.written_keys());
+    let mut why = String::new();
+    // With a slot map, each key goes to its home first. Any target may then take the rest.
+    let homes = plan.homes.as_deref();
+    for homes in homes.map(Some).into_iter().chain([None]) {
+        for (number, target) in plan.targets.iter().enumerate() {
+            let is_here = |key: &u64| homes.is_none_or(|it| it.of(&data.key(*key)) == number);
+            let mut keys;
+            (keys, left) = left.into_iter().partition::<Vec<_>, _>(is_here);
+            if !keys.is_empty()
+                && let Err(fault) = send::<D>(setup, target, plan.deadline, &mut keys)
+            {
+                why = format!("{}: {fault}", target.name);
+            }
+            left.append(&mut keys);
+        }
+    }
+    if left.is_empty() {
+        return Ok(());
+    }
+    Err(format!(
+        "{} keys of this run may stay without a lifetime ({why}). They expire after the next run \
+         that writes them",
+        left.len()
+    ))
+}
+
+/// Removes from `keys` those for which the target has confirmed the lifetime.
+fn send<D: Dialect>(
+    setup: &D::Setup,
+    target: &Target,
+    timeout: Duration,
+    keys: &mut Vec<u64>,
+) -> Result<(), Fault> {
+    let mut call = Call::dial_within(target, timeout.max(TIMEOUT_MIN))?;
+    let (mut dialect, mut input) = (D::open(setup, target)?, Vec::new());
+    while !dialect.is_ready() {
+        call.converse(&mut dialect, Vec::new(), &mut input, |_| Ok(()))?;
+    }
+    let (mut end, mut refusal) = (keys.len(), None);
+    while end > 0 {
+        let (start, mut out) = (end.saturating_sub(BATCH_MAX), Vec::new());
+        for (id, key) in (0..).zip(&keys[start..end]) {
+            dialect.expire(id, *key, LIFETIME_S, &mut out);
+        }
+        let (mut answers, mut refused) = (0, Vec::new());
+        while answers < end - start {
+            let out = std::mem::take(&mut out);
+            call.converse(&mut dialect, out, &mut input, |answer| {
+                if let Body::Failed(_, why) = answer.body {
+                    let at = answer.id.map_or(answers, |id| id as usize);
+                    refused.extend(keys[start..end].get(at).copied());
+                    refusal = Some(Fault::Link(why.to_owned()));
+                }
+                answers += 1;
+                Ok(())
+            })?;
+        }
+        keys.splice(start..end, refused);
+        end = start;
+    }
+    call.end(&mut dialect);
+    refusal.map_or(Ok(()), Err)
+}
+
+const LIFETIME_S: u16 = 3_600;
+
+/// A batch fits into the buffers of the sockets, so that sending it never waits for the answers.
+const BATCH_MAX: usize = 256;
+
+const TIMEOUT_MIN: Duration = Duration::from_secs(1);
