@@ -90,7 +90,8 @@ impl Run {
 
     fn program(&self, loadgen: &Path, folder: &Path) -> Program {
         let mut program = Program::new(loadgen)
-            .arg("run")
+            // Later turns read the keys of earlier ones.
+            .args(["run", "--keep"])
             .args(self.language_flags())
             .on_core(self.core);
         let mut flags = self.flags();

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use loadgen::report::latency;
+use loadgen::report::outcomes::Outcomes;
 use loadgen::report::{Percentiles, Summary};
 use serde::{Deserialize, Serialize};
 
@@ -261,7 +263,7 @@ pub fn of_churn(summary: &Summary) -> Figures {
     let lookups = summary.lookups() as f64;
     let kept = summary.churn.as_ref().map(|churn| churn.kept);
     let lost = kept.map_or(f64::NAN, |kept| kept.missing() as f64);
-    let unanswered = (counts.intended - counts.completed) as f64 / counts.intended as f64;
+    let unanswered = Outcomes::of(summary).failed_share();
     let mut figures = Figures::from([
         (
             Measure::WrongOwnerShare,
@@ -348,6 +350,41 @@ pub fn percentiles(latency: &Percentiles) -> Figures {
     figures
 }
 
+/// The measures of a turn that are only lower bounds, because requests had no answer.
+pub(crate) fn lower_bounds(summary: &Summary) -> Vec<Measure> {
+    let mut measures = lower_bounds_of(&summary.figures());
+    for operation in &summary.operations {
+        let of_kind = lower_bounds_of(&summary.figures_of(operation)).into_iter();
+        measures.extend(
+            of_kind.filter_map(|it| match (operation.kind.as_str(), it) {
+                ("get", Measure::P50) => Some(Measure::GetP50),
+                ("get", Measure::P99) => Some(Measure::GetP99),
+                ("put", Measure::P50) => Some(Measure::PutP50),
+                ("put", Measure::P99) => Some(Measure::PutP99),
+                _ => None,
+            }),
+        );
+    }
+    measures
+}
+
+/// Like [`lower_bounds`], for one distribution.
+pub(crate) fn lower_bounds_of(figures: &latency::Figures) -> Vec<Measure> {
+    let quantiles = [
+        (Measure::P50, 0.5),
+        (Measure::P90, 0.9),
+        (Measure::P99, 0.99),
+        (Measure::P99OverP50, 0.99),
+        (Measure::P99_9, 0.999),
+        (Measure::P99_99, 0.9999),
+        (Measure::Slowest, 1.0),
+    ];
+    let bounds = quantiles
+        .into_iter()
+        .filter(|it| figures.is_lower_bound(it.1));
+    bounds.map(|it| it.0).collect()
+}
+
 /// The mean over all kinds of requests and lookups.
 fn rpcs_mean(summary: &Summary) -> Option<f64> {
     let counts = summary.hops.iter().flat_map(|way| &way.rpcs);
@@ -411,6 +448,23 @@ mod tests {
         summary.operations.pop();
         let figures = of_requests(&summary, Duration::from_millis(5), 0.0);
         assert_eq!(figures.get(&Measure::GetP99), None);
+    }
+
+    #[test]
+    fn percentiles_among_unanswered_requests_are_lower_bounds() {
+        let mut summary = Summary::default();
+        summary.latency.count = 1_000;
+        assert_eq!(lower_bounds(&summary), []);
+        let mut puts = OperationStats {
+            kind: "put".to_owned(),
+            ..OperationStats::default()
+        };
+        puts.latency.count = 100;
+        summary.operations.push(puts);
+        let metric = |name| loadgen::report::Metric::new(name, "requests", 5.0);
+        summary.metrics = ["unanswered", "unanswered_put"].map(metric).into();
+        let names = lower_bounds(&summary).into_iter().map(Measure::name);
+        assert!(names.eq(["p99_9", "p99_99", "slowest", "put_p99"]));
     }
 
     #[test]

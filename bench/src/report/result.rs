@@ -3,7 +3,7 @@
 //! The schema is numbered, and fields are only added to it. A folder that exists is never
 //! overwritten: a second run on the same day gets a numbered folder.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -107,6 +107,8 @@ pub struct GoalOutcome {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Rounds {
     cells: BTreeMap<Cell, BTreeMap<Measure, Vec<f64>>>,
+    /// Measures that were only a lower bound in some round. They count as not measured.
+    lower_bounds: BTreeSet<(Cell, Measure)>,
     notes: Vec<Note>,
     subjects: Vec<String>,
     skipped: BTreeMap<String, String>,
@@ -118,6 +120,26 @@ impl Rounds {
         let measures = self.cells.entry(cell.clone()).or_default();
         for (measure, figure) in figures {
             measures.entry(*measure).or_default().push(*figure);
+        }
+    }
+
+    /// Withdraws those `measures` that the last round of `cell` has, because they are only lower
+    /// bounds. A note keeps their figures. They meet no goal, not even as the divisor of a ratio.
+    pub(crate) fn withdraw(&mut self, cell: &Cell, round: u32, measures: &[Measure]) {
+        let mut bounds = Vec::new();
+        for &measure in measures {
+            if let Some(figure) = self.cells.get(cell).and_then(|it| it.get(&measure)?.last()) {
+                bounds.push(format!(
+                    "{} ≥ {figure:.0} {}",
+                    measure.name(),
+                    measure.unit()
+                ));
+                self.lower_bounds.insert((cell.clone(), measure));
+            }
+        }
+        if !bounds.is_empty() {
+            let text = "requests had no answer, so these are only lower bounds";
+            self.note(cell, round, format!("{text}: {}", bounds.join(", ")));
         }
     }
 
@@ -175,7 +197,8 @@ impl Rounds {
     pub fn of(&self, cell: &Cell, measure: Measure) -> &[f64] {
         let measures = self.cells.get(cell);
         let figures = measures.and_then(|measures| measures.get(&measure));
-        figures.map_or(&[], Vec::as_slice)
+        let is_exact = !self.lower_bounds.contains(&(cell.clone(), measure));
+        figures.filter(|_| is_exact).map_or(&[], Vec::as_slice)
     }
 
     #[must_use]
@@ -183,7 +206,7 @@ impl Rounds {
         let mut measurements = Vec::new();
         for (cell, measures) in &self.cells {
             for (name, rounds) in measures {
-                if let Some(value) = Spread::of(rounds) {
+                if let Some(value) = Spread::of(self.of(cell, *name)) {
                     measurements.push(Measurement {
                         cell: cell.clone(),
                         name: *name,
@@ -338,6 +361,18 @@ mod tests {
     fn what_was_not_measured_is_not_met() {
         let outcome = Rounds::default().judge(&goal("at_least = 1.0"));
         assert_eq!(outcome.verdict, Some(Verdict::Unmeasured));
+    }
+
+    #[test]
+    fn a_lower_bound_meets_no_goal_and_is_shown_as_one() {
+        for (withdrawn, over) in [("node/get", ""), ("echo/get", "over = \"echo/get\"\n")] {
+            let (mut rounds, goal) = (rounds(), goal(&format!("{over}at_most = 100.0")));
+            assert_eq!(rounds.judge(&goal).verdict, Some(Verdict::Met));
+            rounds.withdraw(&cell(withdrawn), 3, &[Measure::P50, Measure::P99]);
+            assert_eq!(rounds.judge(&goal).verdict, Some(Verdict::Unmeasured));
+            assert!(rounds.notes()[0].text.contains(": p50 ≥ "));
+            assert_eq!(rounds.measurements().len(), 1);
+        }
     }
 
     #[test]

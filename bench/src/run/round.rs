@@ -138,7 +138,7 @@ impl<'a> Round<'a> {
                 let turn = self.turn(subject, &sized, given, &folder);
                 let found = turn.with_context(|| format!("{} at {}", subject.name, load.name))?;
                 self.rounds.add(&cell, &found.figures);
-                self.add_kinds(&cell, &folder)?;
+                self.add_summary(&cell, number, &folder)?;
                 found_before.insert(cell.clone(), found.figures);
                 for reason in found.limits {
                     self.rounds.note(&cell, number, reason);
@@ -148,12 +148,21 @@ impl<'a> Round<'a> {
         Ok(())
     }
 
-    /// Adds the percentiles of those kinds of request that goals name.
-    fn add_kinds(&mut self, cell: &Cell, folder: &Path) -> Result<()> {
+    /// If the turn has a report of the generator: withdraws the lower bounds among its figures, and
+    /// adds the percentiles of those kinds of request that goals name.
+    fn add_summary(&mut self, cell: &Cell, round: u32, folder: &Path) -> Result<()> {
+        let file = folder.join(SUMMARY_FILE);
+        if !file.exists() {
+            return Ok(());
+        }
+        let summary = Summary::read(&file)?;
+        self.rounds
+            .withdraw(cell, round, &measure::lower_bounds(&summary));
         for (part, kind) in self.turns.scenario.kinds_of(cell) {
-            let summary = Summary::read(&folder.join(SUMMARY_FILE))?;
             if let Some(found) = summary.operations.iter().find(|it| it.kind == kind) {
                 self.rounds.add(part, &measure::percentiles(&found.latency));
+                let bounds = measure::lower_bounds_of(&summary.figures_of(found));
+                self.rounds.withdraw(part, round, &bounds);
             }
         }
         Ok(())

@@ -35,7 +35,13 @@ impl Turns<'_> {
             None => ["--session".into(), load.session.to_string().into()],
         };
         let program = Program::new(&self.binaries.loadgen)
-            .args(["churn", "--quiet", "--fleet", &ring.page().to_string()])
+            .args([
+                "churn",
+                "--quiet",
+                "--keep",
+                "--fleet",
+                &ring.page().to_string(),
+            ])
             .arg("--identity")
             .arg(ring.identity())
             .arg("--out")
