@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use hdrhistogram::Histogram;
+use loadgen::report::latency::Latencies;
 use loadgen::report::{HTML_FILE, Hops};
 use proto::message::LookupMode;
 
@@ -56,7 +56,7 @@ const OVERLAYS: [Overlay; 4] = [
 /// The lookups of one way.
 struct Measured {
     name: String,
-    latency_ns: Histogram<u64>,
+    latencies: Latencies,
     hops: Hops,
     right_percent: f64,
     /// The median round trip between two nodes.
@@ -145,7 +145,12 @@ impl Overlay {
 impl Measured {
     /// A percentile of the latency in milliseconds.
     fn ms(&self, percent: f64) -> f64 {
-        self.latency_ns.value_at_percentile(percent) as f64 / 1e6
+        self.latencies.at(percent / 100.0).us / 1e3
+    }
+
+    /// Whether this percentile falls among the lookups without an answer.
+    fn is_lower_bound(&self, percent: f64) -> bool {
+        self.latencies.at(percent / 100.0).is_lower_bound
     }
 
     /// The median latency over the median direct round trip.

@@ -10,7 +10,6 @@ use anyhow::{Context as _, Result, ensure};
 use harness::process::{Process, dying_with_parent};
 use harness::random::Dice;
 use harness::{deadline, http, ports};
-use hdrhistogram::Histogram;
 use loadgen::report::{HLOG_FILE, SUMMARY_FILE, Summary, hlog};
 
 use super::{Measured, OVERLAYS, Overlay};
@@ -157,20 +156,14 @@ impl Rig<'_> {
             ended.stderr
         );
         let out = self.dir.join(ring).join(mode);
-        let (summary, mut latency_ns) =
-            (Summary::read(&out.join(SUMMARY_FILE))?, Histogram::new(3)?);
-        for logged in hlog::read(&fs::read(out.join(HLOG_FILE))?) {
-            let logged = logged?;
-            if logged.tag.is_none() {
-                latency_ns.add(logged.histogram)?;
-            }
-        }
+        let summary = Summary::read(&out.join(SUMMARY_FILE))?;
+        let mut sums = hlog::sums(&fs::read(out.join(HLOG_FILE))?)?;
         let counts = summary.counts;
         Ok(Measured {
             name,
             round_trip,
             messages: None,
-            latency_ns,
+            latencies: sums.remove(&None).unwrap_or_default(),
             hops: summary
                 .hops
                 .first()

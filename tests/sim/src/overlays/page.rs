@@ -18,7 +18,10 @@ pub(super) fn chapter(kind: &str, title: &str, about: &str, ways: &[Measured]) -
         Axis::linear("percent of the lookups, up to 99"),
     );
     for way in ways {
-        let points = (0..=99).map(|percent| (way.ms(percent.into()), percent.into()));
+        let answered = (0..=99)
+            .map(f64::from)
+            .filter(|it| !way.is_lower_bound(*it));
+        let points = answered.map(|percent| (way.ms(percent), percent));
         plot = plot.with(Series::line(
             &format!("{}: {:.0} ms", way.name, way.ms(50.0)),
             points,
@@ -77,13 +80,17 @@ pub(super) fn table(name: &str, about: &str, ways: &[Measured]) -> Table {
     }
     let mut table = Table::new(name, about, &columns);
     for way in ways {
+        let time = |percent: f64| match way.is_lower_bound(percent) {
+            true => format!("≥{:.0}", way.ms(percent)).into(),
+            false => Cell::Figure(way.ms(percent), 0),
+        };
         let cells = [
             way.name.as_str().into(),
             way.hops.count().into(),
             Cell::Figure(way.right_percent, 2),
             Cell::Figure(way.hops.rpcs_mean, 2),
-            Cell::Figure(way.ms(50.0), 0),
-            Cell::Figure(way.ms(99.0), 0),
+            time(50.0),
+            time(99.0),
             Cell::Figure(way.stretch(), 2),
             Cell::Figure(way.upkeep, 0),
         ];
@@ -153,7 +160,7 @@ pub(super) fn html(chapters: &[Chapter], measured: &[Vec<Measured>]) -> Result<S
         }
         for way in ways {
             page.element("h3", &way.name);
-            page.histogram("latency", &way.latency_ns);
+            page.histogram("latency", way.latencies.answers());
             page.hops("hops", &way.hops);
         }
     }

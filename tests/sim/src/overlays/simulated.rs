@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
-use hdrhistogram::Histogram;
 use loadgen::report::Hops;
+use loadgen::report::latency::Latencies;
 use proto::codec::kind;
 use proto::kademlia::KademliaConfig;
 use proto::message::LookupMode;
@@ -236,9 +236,9 @@ impl Run {
     ) -> Result<Measured> {
         let (began, nodes) = (ring.net.now(), f64::from(self.setting.nodes));
         let [figures, _] = ring.measure(mode, nodes * LOOKUPS_PER_NODE, &mut |_| {});
-        let (mut latency_ns, mut counts) = (Histogram::new(3)?, [0; 256]);
+        let (mut latencies, mut counts) = (Latencies::default(), [0; 256]);
         for (ms, hops) in figures.took.iter().zip(&figures.hops) {
-            latency_ns.record(u64::from(*ms).max(1) * 1_000_000)?;
+            latencies.record_answers(u64::from(*ms).max(1) * 1_000_000, 1);
             counts[usize::from(*hops)] += 1;
         }
         let (name, traffic) = (self.overlay.name(mode) + suffix, ring.net.traffic());
@@ -250,7 +250,7 @@ impl Run {
             .map(|it| it.1.messages)
             .sum();
         Ok(Measured {
-            latency_ns,
+            latencies,
             hops: Hops::of(&name, &counts, 0, 0).unwrap_or_default(),
             right_percent: figures.correct_percent(),
             upkeep: upkeep as f64 / nodes / (ring.net.now() - began).as_secs_f64(),
