@@ -162,18 +162,24 @@ impl<D: Dialect> Connection<D> {
     fn record_fault(&self, lane: &Lane<D>, fault: &Fault, was_up: bool) {
         let mut recorder = lane.recorder.borrow_mut();
         let is_dial = !was_up && !matches!(fault, Fault::Violation(_));
-        let owners = lane.plan.owners.as_ref();
-        if is_dial && owners.is_some_and(|owners| owners.is_away(self.number)) {
+        if is_dial && self.is_ended(lane) {
             recorder.counts().dials_to_ended += 1;
             return;
         }
         recorder.disconnected(fault, was_up, format!("{}: {fault}", self.target.name));
+        if is_dial {
+            self.begin_outage(lane, lane.clock.now_ns(), fault);
+        }
+    }
+
+    /// Notes that the target is out of reach, unless another connection reaches it.
+    fn begin_outage(&self, lane: &Lane<D>, since_ns: u64, fault: &Fault) {
         let connections = lane.connections.borrow();
         let up = || connections.iter().filter(|it| it.status() == Status::Up);
-        if is_dial && up().all(|it| it.number != self.number) {
+        if up().all(|it| it.number != self.number) {
             let gap = Gap {
                 target: self.target.name.clone(),
-                since_ns: lane.clock.now_ns(),
+                since_ns,
                 reason: fault.to_string(),
                 held_requests: lane.plan.is_direct || up().next().is_none(),
             };
@@ -182,6 +188,12 @@ impl<D: Dialect> Connection<D> {
             }
             lane.outages.borrow_mut().begin(self.number, gap);
         }
+    }
+
+    /// Whether a run with churn has ended the target itself.
+    fn is_ended(&self, lane: &Lane<D>) -> bool {
+        let owners = lane.plan.owners.as_ref();
+        owners.is_some_and(|owners| owners.is_away(self.number))
     }
 
     /// Sends as many requests as the window has room for. Called whenever there may be room or
@@ -256,6 +268,15 @@ impl<D: Dialect> Connection<D> {
             }
             Status::Retired if !self.awaits_answer() || is_hopeless && self.under_way() == 0 => {
                 self.cut();
+            }
+            // The kernel of a paused node still accepts connections, so no dial fails.
+            Status::Opening
+                if is_older(self.down_since_ns.get(), deadline_ns)
+                    && !self.is_spare.get()
+                    && !self.is_ended(lane) =>
+            {
+                let fault = Fault::Io("the target does not complete the handshake".to_owned());
+                self.begin_outage(lane, self.down_since_ns.get().unwrap_or(now_ns), &fault);
             }
             _ => self.fill(lane, now_ns),
         }

@@ -1,5 +1,5 @@
-//! The times during which a thread cannot reach a target: from a failed dial, with no other
-//! connection to that target open, until the next connection is ready.
+//! The times during which a thread cannot reach a target: from a failed or hanging dial, with no
+//! other connection to that target open, until the next connection is ready.
 
 use std::collections::BTreeMap;
 

@@ -82,6 +82,18 @@ fn an_outage_is_named_and_not_blamed_on_the_generator() {
 }
 
 #[test]
+fn a_target_that_never_completes_a_login_is_named() {
+    let silent = serve(|mut stream| while let Ok(1..) = stream.read(&mut [0; 1_000]) {});
+    let targets = format!("{},{silent}", failing_server(0..0));
+    let load = "-c 2 --rate 100 --duration 300ms --deadline 100ms --keep";
+    let summary = carry_out(writes(&format!("-t {targets} {load}")));
+    assert!(
+        summary.outages.iter().any(|it| it.target == silent),
+        "{summary:?}"
+    );
+}
+
+#[test]
 fn the_send_lag_is_judged_again_after_an_outage() {
     let target = failing_server(10..12);
     let mut plan = writes(&format!("-t {target} -c 1 -n 1k --rate 1k"));
