@@ -4,11 +4,14 @@
 use std::fs;
 use std::path::Path;
 
-use harness::deadline::secs;
+use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
 use harness::ring::Ring;
+use harness::serve::Serve;
 use harness::{binaries, workdir};
 use serde_json::Value;
+
+use crate::redis;
 
 #[test]
 fn an_open_loop_over_the_dht_api_verifies_every_value() {
@@ -182,6 +185,60 @@ fn direct_requests_go_to_the_host_that_serves_the_key() {
     let (refused, _) = run(&[targets[0], &few].concat());
     assert_eq!(refused.code, Some(2));
     assert!(refused.stderr.contains("at least 5"), "{}", refused.stderr);
+}
+
+#[test]
+fn the_keys_of_a_run_expire_unless_they_are_kept() {
+    let ring = Ring::with(3, &[]);
+    let identity = ring.dir.join("client").display().to_string();
+    let node = &ring.nodes[0];
+    let (p2p, cluster) = (node.p2p.to_string(), node.cluster.to_string());
+    let native = ["--native", &p2p, "--identity", &identity];
+    let resp = ["--target", &cluster, "--protocol", "resp", "--direct"];
+    for (seed, target, is_kept) in [(1, &native[..], false), (2, &resp, false), (3, &resp, true)] {
+        let load = format!("--preload --keys 300 -n 10 --warmup 0s --data-seed {seed}");
+        let mut args = [target, &Vec::from_iter(load.split(' '))].concat();
+        args.extend(is_kept.then_some("--keep"));
+        let (finished, _) = run(&args);
+        assert_eq!(finished.code, Some(0), "{}", finished.stderr);
+    }
+    deadline::until("600 of 900 keys have a lifetime", secs(30), || {
+        let ask = |node: &_| redis::run(&mut redis::connect(*node), "INFO keyspace");
+        let info = String::from_iter(ring.nodes.iter().map(|node| ask(&node.resp)));
+        let sum = |name: &str| -> u64 {
+            let numbers = info
+                .split(name)
+                .skip(1)
+                .filter_map(|it| it.split(',').next());
+            numbers.map(|it| it.parse::<u64>().unwrap()).sum()
+        };
+        ([sum("keys="), sum("expires=")] == [900, 600]).then_some(())
+    });
+}
+
+#[test]
+fn a_low_limit_of_open_files_is_raised_or_named() {
+    let node = Serve::single("files", &[]);
+    let (loadgen, port) = (binaries::loadgen(), node.plan.api().port());
+    let run = |limit: &str| {
+        let command =
+            format!("ulimit {limit} 64 && exec \"$0\" run -t localhost:{port} -c 100 -w 0 -n 500");
+        Process::finish(
+            "sh".as_ref(),
+            &["-c", &command, loadgen.to_str().unwrap()],
+            secs(60),
+        )
+    };
+    let raised = run("-Sn");
+    assert_eq!(raised.code, Some(0), "{}", raised.stderr);
+    assert!(raised.stdout.contains("500 answered"), "{}", raised.stdout);
+    let refused = run("-n");
+    assert_eq!(refused.code, Some(2), "{}", refused.stderr);
+    assert!(
+        refused.stderr.contains("the limit is 64"),
+        "{}",
+        refused.stderr
+    );
 }
 
 #[test]

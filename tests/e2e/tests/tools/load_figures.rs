@@ -15,7 +15,8 @@ use serde_json::Value;
 const RATE: u64 = 10_000;
 
 /// The latency counts from the moment at which a request was due. A generator that waits for the
-/// server would send hardly any request during the pause, and report only a few late ones.
+/// server would send hardly any request during the pause, and report only a few late ones. Answers
+/// after the deadline count with their true latency.
 #[test]
 fn a_server_that_stands_still_makes_all_requests_late_that_were_due() {
     let node = Serve::single("pause", &[]);
@@ -39,6 +40,8 @@ fn a_server_that_stands_still_makes_all_requests_late_that_were_due() {
         "500ms",
         "--duration",
         "4s",
+        "--deadline",
+        "400ms",
         "--out",
         &folder,
     ];
@@ -67,6 +70,7 @@ fn a_server_that_stands_still_makes_all_requests_late_that_were_due() {
     );
     // On a busy machine, others are late as well.
     assert!(late >= RATE * 85 / 100, "{shown}");
+    assert!(summary["outcomes"]["late"].as_u64() > Some(0), "{shown}");
     let run_ms = started.elapsed().as_secs_f64() * 1e3;
     assert!((950.0..run_ms).contains(&max_ms), "{shown}");
 }

@@ -7,7 +7,7 @@ use harness::binaries;
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
 use harness::serve::Serve;
-use harness::workdir;
+use harness::{skip, workdir};
 use serde_json::Value;
 
 #[test]
@@ -116,6 +116,30 @@ fn generators_that_ran_together_become_one_result() {
         "{}",
         forgotten.stderr
     );
+}
+
+/// The release wrote these reports with `run --native … --lookups 0.5 --rate 200 --arrivals constant
+/// --duration 2s`. `one` and `two` ran together, and the only node of `died` was killed.
+#[test]
+fn reports_of_the_release_are_compared_merged_and_drawn() {
+    let dir = workdir::create("old-reports");
+    let archive = binaries::workspace_dir().join("tests/e2e/fixtures/reports-98e1817.tar.gz");
+    let [archive, to] = [&archive, &dir].map(|path| path.display().to_string());
+    if skip::program("tar", &["-xzf", &archive, "-C", &to]).is_none() {
+        return;
+    }
+    let worse = results(&dir, &["compare", "one", "died"]);
+    assert_eq!(worse.code, Some(1), "{}{}", worse.stdout, worse.stderr);
+    for text in ["30.5 % of its requests failed", "hops, mean\nc"] {
+        assert!(worse.stdout.contains(text), "no {text}: {}", worse.stdout);
+    }
+    let merged = results(&dir, &["merge", "both", "one", "two"]);
+    assert_eq!(merged.code, Some(0), "{}", merged.stderr);
+    assert_eq!(summary(&dir.join("both"))["outcomes"]["answered"], 800);
+    let drawn = results(&dir, &["report", "died"]);
+    assert_eq!(drawn.code, Some(0), "{}", drawn.stderr);
+    let page = fs::read_to_string(dir.join("died/report.html")).expect("a page");
+    assert!(page.contains("278 answered, 0 late, 7 failed, 0 timed out, 115 never sent"));
 }
 
 fn summary(run: &Path) -> Value {
