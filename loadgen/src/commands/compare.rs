@@ -248,7 +248,9 @@ fn idle_share(summary: &Summary) -> f64 {
     let outages_s: f64 = summary.outages.iter().map(|outage| outage.length_s).sum();
     let silent = summary.intervals.iter().filter(|it| it.completed == 0);
     let silent_s: f64 = silent.map(|second| second.length_s).sum();
-    (outages_s / summary.targets.len().max(1) as f64).max(silent_s) / summary.wall_s
+    let idle_s = (outages_s / summary.targets.len().max(1) as f64).max(silent_s);
+    // An empty sum is a negative zero.
+    idle_s.abs() / summary.wall_s
 }
 
 impl Kind {

@@ -24,7 +24,8 @@ impl fmt::Display for Comparison {
         self.row(f, "req/s", |at| round(self.builds[at].rate_per_s))?;
         self.row(f, "errors", |at| round(self.builds[at].errors as f64))?;
         self.row(f, "failed", |at| {
-            format!("{:.1} %", self.builds[at].failed_share * 100.0)
+            let build = &self.builds[at];
+            format!("{:.1} %", build.failed_share.max(build.idle_share) * 100.0)
         })?;
         let ways = BTreeSet::from_iter(self.builds.iter().flat_map(|build| build.hops.keys()));
         if !ways.is_empty() {
