@@ -6,6 +6,7 @@
 //!
 //! The file has two more objects, which are computed from the [`Summary`]: `outcomes` accounts for
 //! each request that was due, and `lower_bounds` names the latencies that are only lower bounds.
+//! The percentiles of a report without the metric `unanswered` cover only the timely answers.
 
 pub mod bottleneck;
 pub mod chord_paper;
@@ -115,7 +116,7 @@ pub struct Outage {
     pub start_s: f64,
     /// Until the target was back, its slots had moved, or the run ended.
     pub length_s: f64,
-    /// Why the first dial failed.
+    /// Why the first dial failed, or that the target was silent.
     pub reason: String,
     /// Whether requests had to wait, because no other target could take them.
     pub held_requests: bool,

@@ -303,7 +303,7 @@ struct DataArgs {
     #[arg(long, default_value_t = 0, value_name = "SECONDS")]
     ttl: u16,
     /// Keep the written keys. Otherwise they expire an hour after the run, unless --ttl or the DHT
-    /// API has given them a lifetime
+    /// API has given them a lifetime, and the counters of --incr are deleted
     #[arg(long)]
     keep: bool,
     /// Has no effect: the ring's setting `replication` holds for all values

@@ -42,8 +42,8 @@ struct Build {
     errors: u64,
     /// The share of all requests that had no answer in time.
     failed_share: f64,
-    /// The share of the time in which a closed loop got no answers. It sends hardly any requests
-    /// then, so they do not show it.
+    /// The share of the time in which a target gave no answers. The failed requests may not show
+    /// it: other targets take them over, or a closed loop hardly sends any.
     idle_share: f64,
     /// The mean number of hops for each way of routing.
     hops: BTreeMap<String, f64>,
@@ -141,13 +141,13 @@ impl Comparison {
             || self
                 .builds
                 .iter()
-                .any(|build| self.failures(build).is_some());
+                .any(|build| !self.failures(build).is_empty());
         let is_known = is_worse || verdicts().all(|verdict| verdict.is_worse().is_some());
         is_known.then_some(is_worse)
     }
 
-    /// How a build has failed, if it has done so clearly more than the first one.
-    fn failures(&self, build: &Build) -> Option<String> {
+    /// The ways in which a build has failed clearly more than the first one.
+    fn failures(&self, build: &Build) -> Vec<String> {
         let first = &self.builds[0];
         let shares = [
             (
@@ -158,18 +158,16 @@ impl Comparison {
             (
                 build.idle_share,
                 first.idle_share,
-                "of its time failed to get answers",
+                "of its targets' time had no answers",
             ),
         ];
         let more = shares
             .into_iter()
             .filter(|(own, first, _)| *own > first + ERRORS_MORE);
-        let (own, first, what) = more.max_by(|a, b| a.0.total_cmp(&b.0))?;
-        Some(format!(
-            "{:.1} % {what} (A: {:.1} %)",
-            own * 100.0,
-            first * 100.0
-        ))
+        more.map(|(own, first, what)| {
+            format!("{:.1} % {what} (A: {:.1} %)", own * 100.0, first * 100.0)
+        })
+        .collect()
     }
 }
 
@@ -240,17 +238,22 @@ impl Build {
     }
 }
 
-/// The share of a closed loop's time in which its targets were out of reach or silent.
+/// The share of the time in which a target was out of reach, as a mean over the targets. In a closed
+/// loop, it is at least the share of the seconds without any answer.
 fn idle_share(summary: &Summary) -> f64 {
-    if summary.workload.rate_per_s.is_some() {
-        return 0.0;
-    }
-    let outages_s: f64 = summary.outages.iter().map(|outage| outage.length_s).sum();
-    let silent = summary.intervals.iter().filter(|it| it.completed == 0);
-    let silent_s: f64 = silent.map(|second| second.length_s).sum();
-    let idle_s = (outages_s / summary.targets.len().max(1) as f64).max(silent_s);
-    // An empty sum is a negative zero.
-    idle_s.abs() / summary.wall_s
+    let outages_s = summary
+        .outages
+        .iter()
+        .fold(0.0, |sum, it| sum + it.length_s);
+    let is_closed = summary.workload.rate_per_s.is_none();
+    let silent = summary
+        .intervals
+        .iter()
+        .filter(|it| is_closed && it.completed == 0);
+    // The wait for the last answers may add seconds after the end.
+    let measured = silent.map(|it| it.length_s.min(summary.wall_s - it.start_s).max(0.0));
+    let silent_s = measured.fold(0.0, |sum, length_s| sum + length_s);
+    (outages_s / summary.targets.len().max(1) as f64).max(silent_s) / summary.wall_s
 }
 
 impl Kind {

@@ -58,6 +58,8 @@ pub(crate) struct Connection<D: Dialect> {
     is_failing: Cell<bool>,
     /// It replaces a silent connection, and has had no answer either. A third one would not help.
     is_second_try: Cell<bool>,
+    /// Time of the last answer.
+    answered_ns: Cell<u64>,
     /// Since when the connection could take no requests.
     down_since_ns: Cell<Option<u64>>,
 }
@@ -83,6 +85,7 @@ impl<D: Dialect> Connection<D> {
             silent_since_ns: Cell::new(None),
             is_failing: Cell::new(false),
             is_second_try: Cell::new(false),
+            answered_ns: Cell::new(0),
             down_since_ns: Cell::new(Some(now_ns)),
         }
     }
@@ -133,6 +136,8 @@ impl<D: Dialect> Connection<D> {
                 continue;
             }
             let fault = match dial(self.target.address, lane.io_driver).await {
+                // The lane has closed all connections that it knew, and would wait for this one.
+                Ok(_) if lane.closing.get() => break,
                 Ok(stream) => self.clone().live(&lane, Rc::new(stream)).await,
                 Err(fault) => fault,
             };
@@ -168,15 +173,26 @@ impl<D: Dialect> Connection<D> {
         }
         recorder.disconnected(fault, was_up, format!("{}: {fault}", self.target.name));
         if is_dial {
-            self.begin_outage(lane, lane.clock.now_ns(), fault);
+            self.begin_outage(lane, lane.clock.now_ns(), fault, Self::is_up);
         }
     }
 
-    /// Notes that the target is out of reach, unless another connection reaches it.
-    fn begin_outage(&self, lane: &Lane<D>, since_ns: u64, fault: &Fault) {
+    fn is_up(&self) -> bool {
+        self.status() == Status::Up
+    }
+
+    /// Notes that the target is out of reach, unless one of its connections `works`.
+    fn begin_outage(
+        &self,
+        lane: &Lane<D>,
+        since_ns: u64,
+        fault: &Fault,
+        works: impl Fn(&Self) -> bool,
+    ) {
         let connections = lane.connections.borrow();
-        let up = || connections.iter().filter(|it| it.status() == Status::Up);
-        if up().all(|it| it.number != self.number) {
+        let up = || connections.iter().filter(|it| it.is_up());
+        let mut own = connections.iter().filter(|it| it.number == self.number);
+        if !own.any(|it| works(it)) && !self.is_spare.get() && !self.is_ended(lane) {
             let gap = Gap {
                 target: self.target.name.clone(),
                 since_ns,
@@ -248,6 +264,7 @@ impl<D: Dialect> Connection<D> {
     /// long.
     pub(crate) fn sweep(&self, lane: &Lane<D>, now_ns: u64) -> Option<Self> {
         let deadline_ns = lane.plan.deadline.as_nanos() as u64;
+        let mut oldest_ns = None;
         if let Some(wire) = self.wire.borrow_mut().as_mut() {
             let limit_ns = now_ns.saturating_sub(deadline_ns);
             wire.window.expire(limit_ns, |pending| {
@@ -255,7 +272,12 @@ impl<D: Dialect> Connection<D> {
                 self.is_failing.set(true);
                 let since = self.silent_since_ns.get().unwrap_or(now_ns);
                 self.silent_since_ns.set(Some(since));
+                oldest_ns.get_or_insert(pending.sent_ns);
             });
+        }
+        if let Some(sent_ns) = oldest_ns {
+            let fault = Fault::Io("the target is silent".to_owned());
+            self.begin_outage(lane, sent_ns, &fault, |it| it.answered_ns.get() > sent_ns);
         }
         let is_older = |since_ns: Option<u64>, age_ns: u64| {
             since_ns.is_some_and(|since_ns| now_ns.saturating_sub(since_ns) > age_ns)
@@ -270,13 +292,10 @@ impl<D: Dialect> Connection<D> {
                 self.cut();
             }
             // The kernel of a paused node still accepts connections, so no dial fails.
-            Status::Opening
-                if is_older(self.down_since_ns.get(), deadline_ns)
-                    && !self.is_spare.get()
-                    && !self.is_ended(lane) =>
-            {
+            Status::Opening if is_older(self.down_since_ns.get(), deadline_ns) => {
                 let fault = Fault::Io("the target does not complete the handshake".to_owned());
-                self.begin_outage(lane, self.down_since_ns.get().unwrap_or(now_ns), &fault);
+                let since_ns = self.down_since_ns.get().unwrap_or(now_ns);
+                self.begin_outage(lane, since_ns, &fault, Self::is_up);
             }
             _ => self.fill(lane, now_ns),
         }
@@ -400,12 +419,17 @@ impl<D: Dialect> Connection<D> {
             let used = wire.dialect.receive(bytes, |answer| {
                 self.is_failing.set(false);
                 self.is_second_try.set(false);
+                self.answered_ns.set(now_ns);
                 lane.settle(window, &answer, now_ns)
             })?;
+            let mut is_back = self.answered_ns.get() == now_ns;
             if !wire.dialect.is_ready() {
                 self.to_write.raise();
             } else if matches!(self.status(), Status::Opening | Status::Down) {
                 self.status.set(Status::Up);
+                is_back |= !self.is_second_try.get();
+            }
+            if is_back {
                 lane.outages.borrow_mut().end(self.number, now_ns);
             }
             used

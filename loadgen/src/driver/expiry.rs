@@ -1,7 +1,8 @@
 //! Gives the keys that a run has written a lifetime, when the run is over.
 //!
 //! The measured writes have none, so that they cost the same as those of any other client. The keys
-//! are not deleted, because a later run or another generator may still use them.
+//! are not deleted, because a later run or another generator may still use them. Counters are
+//! deleted: INCR keeps a lifetime, so they would expire in the middle of a later run.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -52,7 +53,7 @@ fn expire<D: Dialect>(plan: &Plan, data: &Arc<Dataset>) -> Result<(), String> {
             let mut keys;
             (keys, left) = left.into_iter().partition::<Vec<_>, _>(is_here);
             if !keys.is_empty()
-                && let Err(fault) = send::<D>(setup, target, plan.deadline, &mut keys)
+                && let Err(fault) = send::<D>(setup, target, plan, &mut keys)
             {
                 why = format!("{}: {fault}", target.name);
             }
@@ -73,10 +74,11 @@ fn expire<D: Dialect>(plan: &Plan, data: &Arc<Dataset>) -> Result<(), String> {
 fn send<D: Dialect>(
     setup: &D::Setup,
     target: &Target,
-    timeout: Duration,
+    plan: &Plan,
     keys: &mut Vec<u64>,
 ) -> Result<(), Fault> {
-    let mut call = Call::dial_within(target, timeout.max(TIMEOUT_MIN))?;
+    let ttl_s = if plan.is_incr { 0 } else { LIFETIME_S };
+    let mut call = Call::dial_within(target, plan.deadline.max(TIMEOUT_MIN))?;
     let (mut dialect, mut input) = (D::open(setup, target)?, Vec::new());
     while !dialect.is_ready() {
         call.converse(&mut dialect, Vec::new(), &mut input, |_| Ok(()))?;
@@ -85,7 +87,7 @@ fn send<D: Dialect>(
     while end > 0 {
         let (start, mut out) = (end.saturating_sub(BATCH_MAX), Vec::new());
         for (id, key) in (0..).zip(&keys[start..end]) {
-            dialect.expire(id, *key, LIFETIME_S, &mut out);
+            dialect.expire(id, *key, ttl_s, &mut out);
         }
         let (mut answers, mut refused) = (0, Vec::new());
         while answers < end - start {

@@ -1,5 +1,6 @@
-//! The times during which a thread cannot reach a target: from a failed or hanging dial, with no
-//! other connection to that target open, until the next connection is ready.
+//! The times during which a thread cannot reach a target. An outage begins with a dial that fails or
+//! hangs while no other connection to that target is open, or with a request after which the target
+//! stays silent for a deadline. It ends with the next ready connection, or the next answer.
 
 use std::collections::BTreeMap;
 

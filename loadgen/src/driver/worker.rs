@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_local};
@@ -198,8 +198,11 @@ impl Worker {
 async fn await_connections<D: Dialect>(lane: &Lane<D>) -> Result<(), RunError> {
     let connections = lane.connections.borrow().clone();
     let settled = || connections.iter().all(|c| c.status() != Status::Opening);
-    pause_until(OPEN_MAX, || settled() || lane.halted.get()).await;
-    if connections.iter().any(|c| c.status() == Status::Up) {
+    let is_open = || connections.iter().any(|c| c.status() == Status::Up);
+    let (began, patience) = (Instant::now(), lane.plan.deadline * 2);
+    let is_enough = || settled() || is_open() && began.elapsed() > patience;
+    pause_until(OPEN_MAX, || is_enough() || lane.halted.get()).await;
+    if is_open() {
         return Ok(());
     }
     let why = lane.recorder.borrow().last_disconnect();
@@ -425,7 +428,7 @@ async fn sleep_until<D: Dialect>(lane: &Lane<D>, at_ns: u64) {
 
 /// Waits for a condition, at most for `limit`.
 async fn pause_until(limit: Duration, condition: impl Fn() -> bool) {
-    let begin = std::time::Instant::now();
+    let begin = Instant::now();
     while !condition() && begin.elapsed() < limit {
         tokio::time::sleep(POLL).await;
     }

@@ -39,8 +39,8 @@ impl Writes {
     /// Notes the answer to a write that `began` at this time. The answer may be late.
     pub(crate) fn confirm(&mut self, sequence: u64, began: u64) {
         self.open.remove(&sequence);
-        self.apply(sequence);
         self.floor = self.floor.max(began);
+        self.apply(sequence);
     }
 
     /// Notes that a write has no confirmation so far.
@@ -73,8 +73,17 @@ impl Writes {
 
     fn apply(&mut self, sequence: u64) {
         self.applied.retain(|it| it.0 != sequence);
-        if self.applied.len() == APPLIED_MAX {
-            self.forgotten = self.applied.pop_front().map_or(0, |it| it.1);
+        // Forgetting a write that a new read may still find would excuse all older ones too.
+        while let Some(&(_, applied)) = self.applied.front()
+            && self.applied.len()
+                >= if applied < self.floor {
+                    REPLACED_MAX
+                } else {
+                    APPLIED_MAX
+                }
+        {
+            self.forgotten = applied;
+            self.applied.pop_front();
         }
         self.clock += 1;
         self.applied.push_back((sequence, self.clock));
@@ -97,7 +106,10 @@ fn covers(range: Option<&RangeInclusive<u64>>, sequence: u64) -> bool {
 const COUNT_MASK: u64 = (1 << THREAD_SHIFT) - 1;
 
 const OPEN_MAX: usize = 256;
-const APPLIED_MAX: usize = 4;
+const APPLIED_MAX: usize = 1_024;
+
+/// A few replaced writes are kept for the reads that are in flight.
+const REPLACED_MAX: usize = 4;
 
 #[cfg(test)]
 mod tests {
@@ -128,6 +140,20 @@ mod tests {
             found,
             [true, false, false],
             "two writes at once have no order"
+        );
+    }
+
+    #[test]
+    fn an_old_value_is_found_after_a_burst_of_writes() {
+        let mut writes = Writes::default();
+        write(&mut writes, 1);
+        let burst = Vec::from_iter((2..100).map(|it| (it, writes.begin(it))));
+        for (sequence, began) in burst {
+            writes.confirm(sequence, began);
+        }
+        assert_eq!(
+            [1, 2, 99].map(|it| is_old(&mut writes, it)),
+            [true, false, false]
         );
     }
 

@@ -45,7 +45,7 @@ impl fmt::Display for Comparison {
             if build.is_limited {
                 writeln!(f, "BOTTLENECK: the generator has limited a run of {letter}")?;
             }
-            if let Some(failures) = self.failures(build) {
+            for failures in self.failures(build) {
                 writeln!(f, "errors: {letter} has more than A: {failures}")?;
             }
         }

@@ -112,10 +112,10 @@ fn refusals_over_resp_are_errors_with_their_words() {
 #[test]
 fn written_keys_get_a_lifetime_unless_they_are_kept() {
     for (flags, expires) in [
-        ("--puts 0.5", true),
-        ("--incr", true),
-        ("--keep", false),
-        ("--ttl 5", false),
+        ("--puts 0.5", Some("3600")),
+        ("--incr", Some("0")),
+        ("--keep", None),
+        ("--ttl 5", None),
     ] {
         let keys = Arc::new(Mutex::new(HashMap::new()));
         let stored = keys.clone();
@@ -137,7 +137,10 @@ fn written_keys_get_a_lifetime_unless_they_are_kept() {
         summary(&format!(
             "-t {target} --protocol resp -w 0 -n 2k --keys 1k {flags}"
         ));
-        let (keys, wanted) = (keys.lock().unwrap(), expires.then(|| b"3600".to_vec()));
+        let (keys, wanted) = (
+            keys.lock().unwrap(),
+            expires.map(|it| it.as_bytes().to_vec()),
+        );
         assert!(
             keys.len() > 100 && keys.values().all(|it| *it == wanted),
             "{flags}"

@@ -2,7 +2,7 @@
 //! closed connections. The server keeps its own record, and the report has to agree with it.
 //!
 //! No test bounds a time from above by a constant, because the machine may be busy. A latency is at
-//! least the server's delay, and at most the length of the run.
+//! least the server's delay, and latencies that do not overlap add up to at most the run's length.
 
 use std::collections::BTreeMap;
 use std::thread::sleep;
@@ -17,7 +17,7 @@ use crate::commands::compare::compare;
 use crate::commands::merge::merge;
 use crate::report::latency::QUANTILES;
 use crate::report::outcomes::Outcomes;
-use crate::report::table;
+use crate::report::{Percentiles, table};
 
 /// What the server does with a request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -95,7 +95,7 @@ fn outcomes(outcome: &Outcome, dir: &Path) -> Outcomes {
     lines
         .filter(|it| it.tag.is_none())
         .for_each(|it| sum += it.histogram);
-    assert_eq!(crate::report::Percentiles::of(&sum), summary.latency);
+    assert_eq!(Percentiles::of(&sum), summary.latency);
     let hgrm = fs::read_to_string(dir.join(HGRM_FILE)).unwrap();
     assert!(hgrm.contains(&format!("Total count    = {:>12}]", it.due)));
     assert_eq!(hgrm.contains("lower bounds"), it.unanswered() > 0);
@@ -119,7 +119,6 @@ fn script_of(seed: u64) -> Vec<Step> {
 
 const REQUESTS: usize = 200;
 
-/// Long enough to be late, and to retire its connection.
 const STALL_MS: u64 = 500;
 
 #[test]
@@ -160,17 +159,70 @@ fn counts_and_percentiles_agree_with_the_script() {
                 "seed {seed} {pace}: {name}"
             );
         }
-        if pace.is_empty() {
-            // One request is due at a time, so the latencies cannot add up to more than the run.
-            let answers = outcome.latencies().answers().clone();
+        // One request is in flight at a time. In a closed loop, only that one is due.
+        let summary = &outcome.summary;
+        let answers = Percentiles::of(outcome.latencies().answers());
+        let serial = if pace.is_empty() {
+            answers
+        } else {
+            summary.service
+        };
+        assert!(
+            serial.mean_us * answered as f64 <= length_us * 1.001,
+            "seed {seed} {pace}"
+        );
+        // A latency is the wait for the send plus the service, and nothing else.
+        if !pace.is_empty() && summary.outages.is_empty() {
+            let parts_us = summary.send_lag.mean_us + summary.service.mean_us;
             assert!(
-                answers.mean() / 1e3 * answered as f64 <= length_us * 1.001,
+                (answers.mean_us / parts_us - 1.0).abs() < 0.01,
                 "seed {seed}"
             );
         }
     };
     std::thread::scope(|scope| {
         for (seed, pace) in (0..6).flat_map(|seed| [(seed, ""), (seed, "--rate 300")]) {
+            scope.spawn(move || check(seed, pace));
+        }
+    });
+}
+
+/// The machine decides which answers are late, but not how many requests the server has refused,
+/// answered or never seen.
+#[test]
+fn every_outcome_is_counted_once_with_several_threads_and_short_deadlines() {
+    let check = |seed: u64, pace: &str| {
+        let (mut script, dir) = (script_of(seed), tempfile::tempdir().unwrap());
+        (script[20], script[40]) = (Step::Answer(150), Step::Hang);
+        let (target, record) =
+            scripted(move |number| script.get(number).copied().unwrap_or(Step::Answer(5)));
+        let out = dir.path().display();
+        let load = format!("-c 4 --depth 2 --threads 2 --seed {seed} -o {out} {pace}");
+        let outcome = reads(&target, &format!("{load} --duration 1s --deadline 100ms"));
+        let (found, steps) = (outcomes(&outcome, dir.path()), record.lock().unwrap());
+        let count = |is: fn(&&Step) -> bool| steps.iter().filter(is).count() as u64;
+        let case = format!("seed {seed} {pace}: {found}");
+        assert!(
+            found.answered + found.late <= count(|it| matches!(it, Step::Answer(_))),
+            "{case}"
+        );
+        assert!(
+            found.failed + found.timed_out >= count(|it| !matches!(it, Step::Answer(_))),
+            "{case}"
+        );
+        assert!(found.timed_out >= count(|it| **it == Step::Hang), "{case}");
+        assert_eq!(
+            found.due - found.unsent,
+            outcome.summary.counts.sent,
+            "{case}"
+        );
+        assert!(
+            pace.is_empty() || found.due == 3_000 && found.unsent > 0,
+            "{case}"
+        );
+    };
+    std::thread::scope(|scope| {
+        for (seed, pace) in [(1, ""), (2, ""), (4, "--rate 3k --arrivals constant")] {
             scope.spawn(move || check(seed, pace));
         }
     });
@@ -198,10 +250,7 @@ fn a_stall_beyond_the_deadline_has_its_true_length() {
             &is_answered,
         );
         let found = outcomes(&outcome, dir.path());
-        assert!(
-            found.late > 0 && outcome.summary.counts.reconnects > 0,
-            "{pace}: {found}"
-        );
+        assert!(found.late > 0, "{pace}: {found}");
         let slowest = outcome.latencies().answers().max();
         assert!(slowest >= STALL_MS * 1_000_000, "{pace}: {slowest} ns");
         if !pace.is_empty() {
@@ -296,7 +345,7 @@ fn a_run_whose_target_dies_is_worse_by_its_share_of_failures() {
         );
         (vec![out.clone()], outcomes(&outcome, &out))
     };
-    let open = "-n 100 --rate 1k --duration 2s --arrivals constant --depth 1 --deadline 30s";
+    let open = "-n 100 --rate 1k --duration 1s --arrivals constant --depth 1 --deadline 30s";
     let ((whole, _), (cut, found)) = (measure("a", usize::MAX, open), measure("b", 70, open));
     assert_eq!(
         (found.due, found.answered, found.unanswered()),
@@ -311,14 +360,39 @@ fn a_run_whose_target_dies_is_worse_by_its_share_of_failures() {
     assert_eq!(comparison.is_worse(), Some(true));
 
     let closed = "--duration 500ms";
-    let ((whole, _), (cut, found)) = (measure("c", usize::MAX, closed), measure("d", 70, closed));
-    assert!(
-        found.unsent == 1 || found.answered < 70,
+    let ((whole, _), (cut, found)) = (measure("c", usize::MAX, closed), measure("d", 1, closed));
+    assert_eq!(
+        (found.answered, found.unsent),
+        (1, 1),
         "its client has waited: {found}"
     );
+    assert_has_more_idle_time(whole, cut);
+}
+
+/// The other targets take the requests over, or a closed loop sends none.
+#[test]
+fn a_run_in_which_one_of_two_targets_dies_or_falls_silent_is_worse() {
+    let dir = tempfile::tempdir().unwrap();
+    let silent = || scripted(|_| Step::Hang).0;
+    for (name, pace, bad) in [("dead", "--rate 500", mortal(1)), ("silent", "", silent())] {
+        let good = || scripted(|_| Step::Answer(0)).0;
+        let [whole, cut] = [("a", good()), ("b", bad)].map(|(side, second)| {
+            let out = dir.path().join(format!("{name}-{side}"));
+            let load = format!(
+                "-c 2 --duration 500ms --deadline 300ms -o {}",
+                out.display()
+            );
+            reads(&format!("{},{second}", good()), &format!("{load} {pace}"));
+            vec![out]
+        });
+        assert_has_more_idle_time(whole, cut);
+    }
+}
+
+fn assert_has_more_idle_time(whole: Vec<PathBuf>, cut: Vec<PathBuf>) {
     let comparison = compare(&[whole, cut], false).unwrap();
     assert!(
-        comparison.to_string().contains("errors: B has more"),
+        comparison.to_string().contains("of its targets' time"),
         "{comparison}"
     );
     assert_eq!(comparison.is_worse(), Some(true));
@@ -409,4 +483,50 @@ fn an_old_value_is_found_and_a_write_that_takes_effect_late_is_none() {
             "{pace}"
         );
     }
+}
+
+/// A paused node applies the writes that it had received when it goes on, after later ones.
+#[test]
+fn a_write_that_timed_out_may_overwrite_later_ones() {
+    let (state, is_read) = (
+        Arc::new(Mutex::new((0, Vec::new()))),
+        Arc::new(AtomicBool::new(false)),
+    );
+    let (is_applied, was_read) = (Arc::new(AtomicBool::new(false)), is_read.clone());
+    let target = serve(move |stream| {
+        let mut out = stream.try_clone().unwrap();
+        out.set_nodelay(true).unwrap();
+        converse(stream, |words| {
+            let mut stored = state.lock().unwrap();
+            match &words[0][..] {
+                b"SET" => stored.0 += 1,
+                b"GET" => {
+                    let head = format!("${}\r\n", stored.1.len());
+                    let _ = out.write_all(&[head.as_bytes(), &stored.1].concat());
+                    was_read.fetch_or(is_applied.load(Ordering::Relaxed), Ordering::Relaxed);
+                    return Some(String::new());
+                }
+                _ => return Some("-ERR unknown command".to_owned()),
+            }
+            if stored.0 == 3 {
+                // Only a new connection brings more writes, so this one has timed out by then.
+                while stored.0 < 20 {
+                    drop(stored);
+                    sleep(Duration::from_millis(1));
+                    stored = state.lock().unwrap();
+                }
+                is_applied.store(true, Ordering::Relaxed);
+            }
+            stored.1.clone_from(&words[2]);
+            Some("+OK".to_owned())
+        });
+    });
+    let load = "--protocol resp -w 0 -c 1 --keys 1 --preload --puts 0.05 --keep --duration 1h";
+    let summary = until(&format!("-t {target} {load} --deadline 100ms"), &is_read).summary;
+    assert!(
+        summary.counts.late > 0 && summary.counts.reconnects > 0,
+        "{:?}",
+        summary.counts
+    );
+    assert_eq!((summary.counts.old, summary.counts.wrong), (0, 0));
 }
