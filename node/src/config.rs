@@ -143,6 +143,13 @@ pub struct Config {
 }
 
 impl Config {
+    /// The address of the DHT API, unless `local_clients = password` closes it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn open_api_address(&self) -> Option<SocketAddr> {
+        self.trusts_local_clients.then_some(self.api_address)
+    }
+
     /// Merges `file` (if given), `environment` and `flags` over the defaults, and checks the
     /// result.
     pub fn load(

@@ -94,7 +94,10 @@ fn port(
     address: SocketAddr,
     node: Option<&Process>,
 ) -> Finding {
+    // The node binds the address of a closed DHT API too, but does not listen there.
+    let is_closed = key == "api_address" && config.open_api_address().is_none();
     match TcpListener::bind(address) {
+        Ok(_) if is_closed => Finding::fine(key, "closed, because local_clients = password"),
         Ok(_) => Finding::fine(key, format!("{address} is free")),
         Err(error)
             if error.kind() == io::ErrorKind::AddrInUse
@@ -135,7 +138,7 @@ fn exposure(config: &Config) -> Finding {
         .then_some(("admin_address", config.admin_address));
     let open = admin
         .into_iter()
-        .chain([("api_address", config.api_address)]);
+        .chain(config.open_api_address().map(|it| ("api_address", it)));
     let open = open.filter(|(_, address)| !address.ip().is_loopback());
     let open: Vec<String> = open
         .map(|(key, address)| format!("{key} = {address}"))
@@ -244,6 +247,8 @@ mod tests {
         assert_eq!(exposure(&config).verdict, Verdict::Fine);
         config.api_address = "0.0.0.0:7401".parse().unwrap();
         assert_eq!(exposure(&config).verdict, Verdict::Warn);
+        config.trusts_local_clients = false;
+        assert_eq!(exposure(&config).verdict, Verdict::Fine);
 
         let mut config = Config::defaults();
         config.admin_address = "0.0.0.0:7601".parse().unwrap();

@@ -34,8 +34,8 @@ impl Startup {
         if self.data.is_none() {
             tracing::warn!("data_dir is not set: all records are lost when this process ends");
         }
-        let api = node.current().config.api_address;
-        if !api.ip().is_loopback() {
+        let api = node.current().config.open_api_address();
+        if let Some(api) = api.filter(|api| !api.ip().is_loopback()) {
             tracing::warn!(
                 "api_address = {api}: the DHT API has no password, so keep strangers out with a firewall"
             );

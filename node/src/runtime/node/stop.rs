@@ -182,7 +182,7 @@ fn announce(node: &Node) {
         name = %config.advertise,
         ring = config.ring,
         cores = config.shards,
-        api = %config.api_address,
+        api = %config.open_api_address().map_or("closed".to_owned(), |it| it.to_string()),
         resp = %config.resp_address,
         cluster = %config.cluster_address,
         p2p = %config.p2p_address,
