@@ -42,7 +42,7 @@ pub fn run(options: &RunOptions) -> Result<()> {
         .exec();
     Err(error).with_context(|| {
         format!(
-            "{NAME} needs {}: install chordite-sim there, or run it in a clone",
+            "{NAME} needs {}, which the packages do not have: run it in a clone of the sources",
             binaries.sim.display()
         )
     })
