@@ -5,6 +5,8 @@
 //! [`run::run`] executes a [`plan::Plan`] and returns a [`report::Summary`] with its histogram.
 
 pub mod commands;
+#[doc(hidden)]
+pub mod console;
 pub mod driver;
 pub mod history;
 pub mod judge;

@@ -1,16 +1,19 @@
 //! The binary `loadgen`: command line, signals and exit codes.
 
+use std::fs;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use loadgen::commands::check::CheckArgs;
-use loadgen::commands::churn;
+use loadgen::commands::churn::{self, Stopped};
 use loadgen::commands::cli::{Command, CompareArgs, LoadArgs};
 use loadgen::commands::find_max::{Found, find};
 use loadgen::commands::merge::merge;
+use loadgen::console::{self, say};
 use loadgen::driver::run::{Outcome, RunError, run};
+use loadgen::report::chord_paper::dropped_events;
 use loadgen::report::folder::renew_page;
 use loadgen::{compare, table};
 use tokio::signal::unix::{SignalKind, signal};
@@ -41,18 +44,19 @@ fn main() -> ExitCode {
         AnyCommand::Check(arguments) => return fail(EXIT_USAGE, &arguments.exec()),
     };
     match command {
-        Command::Run(arguments) => start(
-            |interrupt| run(arguments.plan(command_line())?, interrupt),
-            |outcome| show(&arguments.load, &outcome),
-        ),
-        Command::Churn(arguments) => start(
-            |interrupt| churn::run(&arguments, command_line(), interrupt),
-            |outcome| show(&arguments.load, &outcome),
-        ),
-        Command::FindMax(mut arguments) => start(
-            |interrupt| find(&arguments.plan(command_line())?, arguments.slo, interrupt),
-            show_found,
-        ),
+        Command::Run(mut arguments) => start(arguments.advice(), |interrupt, _| {
+            arguments.find_nodes()?;
+            let outcome = run(arguments.plan(command_line())?, interrupt)?;
+            Ok(show(&arguments.load, &outcome))
+        }),
+        Command::Churn(arguments) => start(None, |interrupt, stopped| {
+            let outcome = churn::run_watched(&arguments, command_line(), interrupt, stopped)?;
+            Ok(show(&arguments.load, &outcome))
+        }),
+        Command::FindMax(mut arguments) => start(arguments.run.advice(), |interrupt, _| {
+            arguments.run.find_nodes()?;
+            find(&arguments.plan(command_line())?, arguments.slo, interrupt).map(show_found)
+        }),
         Command::Compare(arguments) => compare(&arguments),
         Command::Merge { out, runs } => match merge(&out, &runs, command_line()) {
             Ok(outcome) => {
@@ -83,13 +87,15 @@ fn main() -> ExitCode {
 
 fn show_found(found: Found) -> ExitCode {
     let Some(rate) = found.rate else {
-        println!("no rate is possible with this limit");
-        return ExitCode::from(EXIT_FINDINGS);
+        return print(
+            "no rate is possible with this limit\n",
+            EXIT_FINDINGS.into(),
+        );
     };
     let doubt = found.doubt.map(|doubt| format!(", perhaps more: {doubt}"));
     let doubt = doubt.unwrap_or_default();
-    println!("{rate:.0} requests a second are possible{doubt}");
-    ExitCode::SUCCESS
+    let line = format!("{rate:.0} requests a second are possible{doubt}\n");
+    print(&line, ExitCode::SUCCESS)
 }
 
 fn compare(arguments: &CompareArgs) -> ExitCode {
@@ -121,35 +127,39 @@ fn command_line() -> Vec<String> {
         .collect()
 }
 
-/// Executes a measurement, which a signal can end early, and shows its result.
-fn start<T>(
-    go: impl FnOnce(&Arc<AtomicBool>) -> Result<T, RunError>,
-    show: impl FnOnce(T) -> ExitCode,
+/// Executes a measurement, which a signal can end early. `advice` helps if no target answers.
+fn start(
+    advice: Option<String>,
+    go: impl FnOnce(&Arc<AtomicBool>, &Stopped) -> Result<ExitCode, RunError>,
 ) -> ExitCode {
-    let interrupt = Arc::new(AtomicBool::new(false));
-    if let Err(error) = watch_signals(interrupt.clone()) {
+    let (interrupt, stopped) = (Arc::new(AtomicBool::new(false)), Stopped::default());
+    if let Err(error) = watch_signals(interrupt.clone(), stopped.clone()) {
         return fail(EXIT_BUG, &error.to_string());
     }
-    match go(&interrupt) {
-        Ok(result) => show(result),
-        Err(error) => fail(exit_code(&error), &error.to_string()),
-    }
+    go(&interrupt, &stopped).unwrap_or_else(|error| {
+        let advice = advice.filter(|_| matches!(error, RunError::Unreachable(_)));
+        let advice = advice.map(|it| format!("; {it}")).unwrap_or_default();
+        fail(exit_code(&error), &format!("{error}{advice}"))
+    })
 }
 
 fn show(arguments: &LoadArgs, outcome: &Outcome) -> ExitCode {
-    if !arguments.quiet {
-        print!("{}", table::render(&outcome.summary, &outcome.latency));
-    }
     let summary = &outcome.summary;
+    let printed = match arguments.quiet {
+        true => ExitCode::SUCCESS,
+        false => print(&table::render(summary, &outcome.latency), ExitCode::SUCCESS),
+    };
     let code = match summary.failure.is_some() && summary.findings(false).is_empty() {
         true => EXIT_NETWORK,
         false => EXIT_FINDINGS,
     };
     let findings = summary.findings(arguments.strict);
-    let reasons = Vec::from_iter(summary.failure.iter().cloned().chain(findings));
+    let mut reasons = Vec::from_iter(summary.failure.iter().cloned().chain(findings));
+    let dropped = dropped_events(summary).filter(|_| arguments.strict);
+    reasons.extend(dropped.map(|count| format!("events dropped, with --strict: {count}")));
     match reasons.is_empty() {
-        true => ExitCode::SUCCESS,
         false => fail(code, &format!("the run failed: {}", reasons.join("; "))),
+        true => printed,
     }
 }
 
@@ -162,39 +172,68 @@ fn exit_code(error: &RunError) -> u8 {
     }
 }
 
+/// Prints a result. Returns `code`, unless that fails.
+fn print(text: &str, code: ExitCode) -> ExitCode {
+    match console::print(text) {
+        Ok(()) => code,
+        Err(error) => fail(EXIT_USAGE, &format!("standard output: {error}")),
+    }
+}
+
 fn fail(code: u8, error: &str) -> ExitCode {
-    eprintln!("loadgen: {error}");
+    say(error);
     ExitCode::from(code)
 }
 
-/// The first SIGINT or SIGTERM ends the run early but keeps its result. The second ends the
-/// process.
-fn watch_signals(interrupt: Arc<AtomicBool>) -> std::io::Result<()> {
+/// SIGINT, SIGTERM and SIGHUP end the run early but keep its result. The second SIGINT or SIGTERM
+/// ends the process. SIGHUP never does, because a terminal that closes may cause several.
+fn watch_signals(interrupt: Arc<AtomicBool>, stopped: Stopped) -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let (mut int, mut term) = {
-        let _context = runtime.enter();
-        (
-            signal(SignalKind::interrupt())?,
-            signal(SignalKind::terminate())?,
-        )
+    let _context = runtime.enter();
+    let mut int = signal(SignalKind::interrupt())?;
+    let mut term = signal(SignalKind::terminate())?;
+    if !is_ignored(SignalKind::hangup()) {
+        let (mut hangup, interrupt) = (signal(SignalKind::hangup())?, interrupt.clone());
+        runtime.spawn(async move {
+            hangup.recv().await;
+            interrupt.store(true, Ordering::Relaxed);
+        });
+    }
+    let mut next = async move || {
+        tokio::select! {
+            _ = int.recv() => {}
+            _ = term.recv() => {}
+        }
     };
     std::thread::spawn(move || {
-        runtime.block_on(async move {
-            loop {
-                tokio::select! {
-                    _ = int.recv() => {}
-                    _ = term.recv() => {}
-                }
-                if interrupt.swap(true, Ordering::Relaxed) {
-                    eprintln!("loadgen: ended by a second signal, without a result");
-                    std::process::exit(EXIT_FINDINGS.into());
-                }
-            }
-        });
+        runtime.block_on(next());
+        interrupt.store(true, Ordering::Relaxed);
+        if let Some(nodes) = stopped.list() {
+            say(format!(
+                "bringing back {nodes}; a second signal ends the wait"
+            ));
+        }
+        runtime.block_on(next());
+        let down = stopped
+            .list()
+            .map(|it| format!("; these nodes may stay down: {it}"));
+        say(format!(
+            "ended by a second signal, without a final result{}",
+            down.unwrap_or_default()
+        ));
+        std::process::exit(EXIT_FINDINGS.into());
     });
     Ok(())
+}
+
+/// Whether the parent has set this signal to be ignored, as `nohup` does.
+fn is_ignored(kind: SignalKind) -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| (mask >> (kind.as_raw_value() - 1)) & 1 == 1)
 }
 
 /// Wrong or lost values, a broken promise or, with `--strict`, any error; a slower run in a

@@ -9,6 +9,8 @@ use proto::message::LookupMode;
 
 use crate::SetupError;
 use crate::commands::find_max::Limit;
+use crate::driver::run::RunError;
+use crate::driver::survey;
 use crate::plan::credentials::Credentials;
 use crate::plan::{Confirm, Data, Load, Mix, Plan, Protocol, Target};
 use crate::quantity::{count, duration, rate, share};
@@ -18,6 +20,7 @@ use crate::workload::schedule::Arrivals;
 use crate::workload::ycsb::{Writes, Ycsb};
 
 mod churn;
+mod ring;
 
 pub use churn::ChurnArgs;
 pub(crate) use churn::Nodes;
@@ -35,7 +38,7 @@ pub enum Command {
     /// Put load on one or more nodes and report latency, hop counts and errors
     #[command(after_help = WORDS)]
     Run(Box<RunArgs>),
-    /// Put load on a local ring while its nodes end and come back
+    /// Put load on a ring while its nodes end and come back
     #[command(after_help = WORDS)]
     Churn(Box<ChurnArgs>),
     /// Find the highest rate at which the latency stays below a limit
@@ -155,6 +158,12 @@ impl CompareArgs {
 
 #[derive(Debug, Args)]
 pub struct RunArgs {
+    /// One host of a ring, such as that of `chordite init`. The run finds all nodes through it, and
+    /// uses the native protocol over TLS. It sends 500 requests a second, half of them lookups,
+    /// unless --rate and --lookups say otherwise. PORT is the p2p port [default: 7501]
+    #[arg(long, value_parser = ring::Host::parse, value_name = "HOST[:PORT]")]
+    #[arg(group = "over_tls", requires = "identity", conflicts_with = "targets")]
+    ring: Option<ring::Host>,
     /// Targets as `HOST:PORT`, repeated or separated by commas; connections are spread over them
     /// evenly
     #[arg(
@@ -170,11 +179,12 @@ pub struct RunArgs {
         long,
         value_delimiter = ',',
         value_name = "HOST:P2P",
+        group = "over_tls",
         requires = "identity"
     )]
     native: Vec<String>,
-    /// Folder with key.pem, cert.pem and ca.pem of a client, for --native
-    #[arg(long, value_name = "DIR", requires = "native")]
+    /// Folder with key.pem, cert.pem and ca.pem of a client, for --ring and --native
+    #[arg(long, value_name = "DIR", requires = "over_tls")]
     identity: Option<PathBuf>,
     /// Protocol spoken to --target
     #[arg(long, value_enum, default_value_t = TargetProtocol::Dht)]
@@ -189,8 +199,8 @@ pub struct RunArgs {
     user: Option<String>,
     /// Send each request straight to the host that serves its key. One target is enough: it tells
     /// all hosts, and the run follows slots that move. Without --rate, each host gets requests as
-    /// fast as it answers, whatever its share of the keys. Only for --native, and for --protocol
-    /// resp at the ports for Redis Cluster
+    /// fast as it answers, whatever its share of the keys. Only for --ring and --native, and for
+    /// --protocol resp at the ports for Redis Cluster
     #[arg(long)]
     direct: bool,
     /// Send only INCR, with --protocol resp. An answer is wrong if it repeats, goes back or skips a
@@ -373,17 +383,41 @@ enum ConfirmArg {
 }
 
 impl RunArgs {
+    /// Asks the host of `--ring` for all nodes, which become the targets of the plan.
+    #[doc(hidden)]
+    pub fn find_nodes(&mut self) -> Result<(), RunError> {
+        if self.ring.is_some() {
+            self.native = survey::nodes(&self.plan(Vec::new())?)?;
+        }
+        Ok(())
+    }
+
+    /// Advice for a run that has reached no target.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn advice(&self) -> Option<String> {
+        let first = ring::Host::parse(self.targets.first()?).ok()?;
+        (self.protocol == TargetProtocol::Dht).then(|| {
+            format!(
+                "a ring of `chordite init` closes the DHT API: measure it with \
+                 `loadgen run --ring {} --identity DIR`",
+                first.host
+            )
+        })
+    }
+
     /// Checks the arguments and turns them into a plan. The error is one sentence for the operator.
     pub fn plan(&self, command: Vec<String>) -> Result<Plan, SetupError> {
         let protocol = self.protocol()?;
         let is_native = matches!(protocol, Protocol::Native { .. });
-        let names = if is_native {
-            &self.native
-        } else {
-            &self.targets
+        let entry = Vec::from_iter(self.ring.iter().map(ring::Host::p2p));
+        let names = match (is_native, self.native.is_empty()) {
+            (true, true) => &entry,
+            (true, false) => &self.native,
+            (false, _) => &self.targets,
         };
         if names.is_empty() {
-            let why = "no target: give --target HOST:PORT or --native HOST:P2P";
+            let why = "no target: give --ring HOST, --target HOST:PORT or --native HOST:P2P";
             return Err(SetupError(why.to_owned()));
         }
         if self.tls_ca.is_some() && protocol != Protocol::Resp {
@@ -397,6 +431,9 @@ impl RunArgs {
             return Err(SetupError(why.to_owned()));
         }
         let mut plan = self.load.plan(protocol, names, command)?;
+        if self.ring.is_some() {
+            ring::apply_defaults(&self.load, &mut plan);
+        }
         plan.tls_ca = self.tls_ca.clone();
         let password = http_client::password::from_environment();
         plan.credentials = Credentials::new(&plan.protocol, self.user.clone(), password)?;
@@ -669,6 +706,12 @@ mod tests {
                 "exclude",
             ),
             ("--native 127.0.0.1:2", "--identity"),
+            ("--ring 127.0.0.1", "--identity"),
+            ("--identity x", "--ring"),
+            (
+                "--ring 127.0.0.1 --native 127.0.0.1:2 --identity x",
+                "cannot",
+            ),
             ("-t 127.0.0.1:1 --threads 9", "--threads 9 is above 8"),
             ("-t 127.0.0.1:1 --lookups 0.5", "--native"),
             ("-t 127.0.0.1:1 --rate 0", "rate"),

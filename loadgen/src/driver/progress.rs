@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
+use crate::console::say;
 use crate::driver::timeline::Second;
 use crate::plan::Plan;
 
@@ -106,7 +107,7 @@ impl Progress {
             }
             Show::Lines if self.printed.elapsed() >= LINE_EVERY => {
                 self.printed = Instant::now();
-                eprintln!("loadgen: {}", self.news);
+                say(&self.news);
             }
             Show::Lines => {}
         }

@@ -55,8 +55,8 @@ pub enum RunError {
     /// The fault of the targets or of the network.
     #[error("no target can be reached: {0}")]
     Unreachable(String),
-    /// The local ring could not be started, or does not answer.
-    #[error("the local ring: {0}")]
+    /// The ring of a run with churn could not be started, or does not answer.
+    #[error("the ring: {0}")]
     Ring(io::Error),
     /// The targets did not store the keys.
     #[error("the preload failed: {stored} of {keys} keys stored, {failures} writes failed")]

@@ -1,15 +1,34 @@
-//! Finds the hosts and the first slot map of a run with `--direct`.
+//! Finds the hosts of a run with `--ring` or `--direct`, and the first slot map of the latter.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::driver::run::RunError;
 use crate::plan::homes::{Homes, Served};
-use crate::plan::{Plan, Target};
+use crate::plan::{Data, Plan, Target};
 use crate::protocol::dialect::Dialect;
 use crate::protocol::homes::ask;
+use crate::protocol::native::Native;
+use crate::workload::dataset::Dataset;
+
+/// The names of all nodes that serve slots in the ring of the plan's first target.
+pub(crate) fn nodes(plan: &Plan) -> Result<Vec<String>, RunError> {
+    let unused = Data {
+        keys: 1,
+        ..plan.data.clone()
+    };
+    let setup = Native::prepare(plan, &Arc::new(Dataset::new(&unused)))?;
+    // Any node of the ring will do, so the user need not know the name that it advertises.
+    let entry = Target {
+        node: None,
+        ..plan.targets[0].clone()
+    };
+    let hosts = ask::<Native>(&setup, &entry).map_err(RunError::Unreachable)?;
+    Ok(hosts.into_iter().map(|(name, _)| name).collect())
+}
 
 /// Asks the targets of `plan` for all hosts of their rings, and makes these the targets.
 pub(crate) fn spread<D: Dialect>(

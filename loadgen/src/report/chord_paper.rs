@@ -43,6 +43,13 @@ pub fn path(summary: &Summary, churn: &Churn) -> Option<f64> {
     (ring.successors <= SHORT_LIST_MAX).then(|| path_expected(nodes_mean(summary)))
 }
 
+/// Whether the simulator can repeat this way of finding owners. A node corrects its cache when an
+/// owner refuses a request or goes down. The simulated routers do not, and so count too many hops.
+pub(crate) fn can_simulate(hops: &Hops, churn: &Churn) -> bool {
+    let has_caches = churn.ring.as_ref().is_some_and(|it| !it.without_shortcuts);
+    !has_caches || matches!(&*hops.way, "recursive" | "iterative")
+}
+
 /// The ring's settings, if it has fingers at powers of 2 and no shortcuts.
 fn plain_ring(churn: &Churn) -> Option<&RingSettings> {
     let ring = churn.ring.as_ref()?;
@@ -53,50 +60,88 @@ fn plain_ring(churn: &Churn) -> Option<&RingSettings> {
         .then_some(ring)
 }
 
-/// The hops of a run with churn as text.
+/// The number of a script's events that did not happen, if there are any.
+#[doc(hidden)]
+#[must_use]
+pub fn dropped_events(summary: &Summary) -> Option<u64> {
+    let count = summary.metric(DROPPED_EVENTS).filter(|count| *count > 0.0);
+    count.map(|count| count as u64)
+}
+
+/// The hops of a run with churn as text, after the events that did not happen.
 pub(crate) fn render(summary: &Summary, churn: &Churn) -> String {
+    let mut text = String::new();
+    if let Some(count) = dropped_events(summary) {
+        let _ = writeln!(text, "DROPPED: {count} of the events of this script");
+        for event in churn.course.split_terminator("; ") {
+            let _ = writeln!(text, "  {event}");
+        }
+    }
     let nodes = nodes_mean(summary);
     let expected = path(summary, churn).map_or_else(String::new, |path| {
-        format!("; ½·log2 N is {path:.2} forwards")
+        format!("; ½·log2 N + 1 is {:.2}", path + OWNER)
     });
-    let mut text = format!(
-        "\nhops with {nodes:.1} nodes on average{expected}\n\
-         {:<12} {:>9} {:>9} {:>10} {:>9}\n",
-        "mean", "forwards", "rpcs", "simulated", "differs",
-    );
-    for hops in &summary.hops {
-        let Hops {
-            way,
-            forwards_mean,
-            rpcs_mean,
-            simulated,
-            ..
-        } = hops;
-        let _ = write!(text, "{way:<12} {forwards_mean:>9.3} {rpcs_mean:>9.3}");
-        if let Some(simulated) = simulated {
-            let away = (rpcs_mean / simulated.rpcs_mean - 1.0) * 100.0;
-            let _ = write!(text, " {:>10.3} {away:>+7.1} %", simulated.rpcs_mean);
-        }
-        text.push('\n');
-    }
+    let _ = writeln!(text, "\nhops with {nodes:.1} nodes on average{expected}");
+    means(&summary.hops, &mut text);
+    omissions(&summary.hops, churn, &mut text);
     if let Some(rows) = rows(summary, churn, nodes) {
         text += "\nbeside Table III of the Chord paper, whose nodes stabilise every 30 s and do not \
-                 retry\n";
+                 retry;\nits path lengths get one more hop here, for the owner\n";
         let _ = writeln!(
             text,
-            "{:<12} {:>5} {:>9} {:>15} {:>6} {:>13} {:>9} {:>13}",
+            "{:<12} {:>5} {:>9} {:>15} {:>6} {:>17} {:>9} {:>13}",
             "",
             "nodes",
             "leaves/s",
             "leaves/N/round",
-            "path",
-            "/ (½·log2 N)",
+            "hops",
+            "/ (½·log2 N + 1)",
             "timeouts",
             "failures/10k",
         );
         rows.iter().for_each(|row| row.write(&mut text));
     }
     text
+}
+
+/// The mean hops of each way, beside those of the simulator.
+fn means(ways: &[Hops], text: &mut String) {
+    let is_simulated = ways.iter().any(|hops| hops.simulated.is_some());
+    let _ = write!(text, "{:<12} {:>9}", "mean", "hops");
+    if is_simulated {
+        let _ = write!(text, " {:>10} {:>9}", "simulated", "differs");
+    }
+    for hops in ways {
+        let _ = write!(text, "\n{:<12} {:>9.3}", hops.way, hops.rpcs_mean);
+        if let Some(simulated) = hops.simulated.as_ref().map(|it| it.rpcs_mean) {
+            let _ = write!(text, " {simulated:>10.3}");
+            if simulated > 0.0 {
+                let _ = write!(
+                    text,
+                    " {:>+7.1} %",
+                    (hops.rpcs_mean / simulated - 1.0) * 100.0
+                );
+            }
+        }
+    }
+    text.push('\n');
+}
+
+/// Names the ways that have no simulated hops, with the reason.
+fn omissions(ways: &[Hops], churn: &Churn, text: &mut String) {
+    let missing = ways.iter().filter(|hops| hops.simulated.is_none());
+    let (possible, cached) = missing.partition::<Vec<_>, _>(|hops| can_simulate(hops, churn));
+    let reasons = [
+        (cached, "the simulator does not model the nodes' caches"),
+        (
+            possible,
+            "`sim` did not repeat the run; the packages lack it",
+        ),
+    ];
+    for (ways, why) in reasons.into_iter().filter(|(ways, _)| !ways.is_empty()) {
+        let names = Vec::from_iter(ways.iter().map(|hops| &*hops.way)).join(", ");
+        let _ = writeln!(text, "not simulated ({names}): {why}");
+    }
 }
 
 /// A line of the comparison with Table III.
@@ -106,7 +151,7 @@ struct Row<'a> {
     leaves_per_s: f64,
     /// Time between two stabilisations of a node.
     round_s: f64,
-    path: f64,
+    hops: f64,
     timeouts: f64,
     failures: f64,
 }
@@ -115,13 +160,13 @@ impl Row<'_> {
     fn write(&self, text: &mut String) {
         let _ = writeln!(
             text,
-            "{:<12} {:>5.0} {:>9.3} {:>15.5} {:>6.2} {:>13.2} {:>9.3} {:>13.1}",
+            "{:<12} {:>5.0} {:>9.3} {:>15.5} {:>6.2} {:>17.2} {:>9.3} {:>13.1}",
             self.name,
             self.nodes,
             self.leaves_per_s,
             self.leaves_per_s * self.round_s / self.nodes,
-            self.path,
-            self.path / path_expected(self.nodes),
+            self.hops,
+            self.hops / (path_expected(self.nodes) + OWNER),
             self.timeouts,
             self.failures,
         );
@@ -141,7 +186,7 @@ fn rows<'a>(summary: &'a Summary, churn: &Churn, nodes: f64) -> Option<Vec<Row<'
         nodes,
         leaves_per_s: ends as f64 / summary.wall_s,
         round_s: ring.stabilize_interval_ms as f64 / 1e3,
-        path: hops.forwards_mean,
+        hops: hops.rpcs_mean,
         timeouts: hops.dead_met as f64 / hops.count() as f64,
         failures: missed as f64 * 1e4 / asked.max(1) as f64,
     });
@@ -150,12 +195,18 @@ fn rows<'a>(summary: &'a Summary, churn: &Churn, nodes: f64) -> Option<Vec<Row<'
         nodes: 1_000.0,
         leaves_per_s,
         round_s: 30.0,
-        path,
+        hops: path + OWNER,
         timeouts,
         failures,
     });
     Some(ours.chain(papers).collect())
 }
+
+/// The name of the metric for [`dropped_events`].
+pub(crate) const DROPPED_EVENTS: &str = "dropped_events";
+
+/// A hop is one node contacted. The paper's path lengths leave out the last one, the owner.
+const OWNER: f64 = 1.0;
 
 const SHORT_LIST_MAX: u8 = 2;
 const TABLE_3_SUCCESSORS: u8 = 20;
@@ -190,7 +241,7 @@ mod tests {
             };
             let text = render(&Summary::default(), &churn);
             assert_eq!(
-                ["½·log2 N is", "Table III"].map(|it| text.contains(it)),
+                ["½·log2 N + 1 is", "Table III"].map(|it| text.contains(it)),
                 shown,
                 "{churn:?}"
             );
@@ -221,9 +272,9 @@ mod tests {
         };
         let text = render(&summary, &churn);
         for part in [
-            "recursive        0.600     1.500      1.400    +7.1 %",
-            "recursive       16     0.100         0.00625   0.60          0.30     0.050",
-            "paper         1000     0.400         0.01200   4.06          0.81     0.460",
+            "recursive        1.500      1.400    +7.1 %",
+            "recursive       16     0.100         0.00625   1.50              0.50     0.050",
+            "paper         1000     0.400         0.01200   5.06              0.85     0.460",
         ] {
             assert!(text.contains(part), "{part} is missing in\n{text}");
         }
@@ -231,6 +282,22 @@ mod tests {
             text.lines().all(|line| line.chars().count() <= 100),
             "{text}"
         );
+    }
+
+    #[test]
+    fn the_report_says_why_hops_are_not_simulated() {
+        let summary = Summary {
+            hops: Vec::from_iter(Hops::of("cached", &[1, 4], 4, 0)),
+            ..Summary::default()
+        };
+        for (without_shortcuts, why) in [(false, "caches"), (true, "the packages")] {
+            let churn = Churn {
+                ring: Some(ring(4, 16, without_shortcuts)),
+                ..Churn::default()
+            };
+            let text = render(&summary, &churn);
+            assert!(text.contains(why) && !text.contains("differs"), "{text}");
+        }
     }
 
     #[test]

@@ -9,13 +9,13 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::fleet::{ANSWER_MAX, send};
+use super::admin::{ANSWER_MAX, Server};
 use crate::judge::Reply;
 
 /// A request over HTTP, which needs the value to have `tag` if there is one. Returns the tag in the
 /// answer as well.
 pub(super) async fn http(
-    server: SocketAddr,
+    server: &Server,
     method: Method,
     key: &str,
     value: Option<u64>,
@@ -23,7 +23,7 @@ pub(super) async fn http(
 ) -> (Reply, Option<HeaderValue>) {
     let is_read = method == Method::GET;
     let body = value.map_or_else(Bytes::new, |value| value.to_string().into());
-    let answer = match send(server, method, &format!("/kv/{key}"), tag, body).await {
+    let answer = match server.send(method, &format!("/kv/{key}"), tag, body).await {
         Ok(answer) => answer,
         Err(error) => return (failed(&error), None),
     };

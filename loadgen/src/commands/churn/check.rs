@@ -7,7 +7,7 @@ use http_client::{Method, StatusCode};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::fleet::{Node, POLL, ask};
+use super::fleet::{Node, POLL};
 use crate::report::Kept;
 use crate::workload::dataset::Dataset;
 
@@ -45,7 +45,7 @@ async fn read(nodes: &[Node], data: &Dataset, key: u64, kept: &mut Kept) {
     kept.read += 1;
     for attempt in 0..ATTEMPTS_MAX {
         let node = &nodes[(key as usize + attempt) % nodes.len()];
-        match ask(node.admin, Method::GET, &path).await {
+        match node.admin.ask(Method::GET, &path).await {
             Ok((StatusCode::OK, value)) => {
                 match data.verify(key, &value) {
                     Ok(sequence) => kept.old += u64::from(data.is_outdated(key, sequence)),

@@ -1,26 +1,26 @@
 //! Asks the simulator for the hops of a run with churn. The program `sim` repeats the run. It lies
-//! beside this program in a build of the sources, but may be missing where both are installed.
+//! beside this program in a build of the sources. The packages do not have it.
 
 use std::io;
 use std::process::{Command, Stdio};
 
+use crate::console::say;
+use crate::report::chord_paper::can_simulate;
 use crate::report::{Hops, Metric, Summary};
 
-/// Adds the simulated hops to the measured ones, if the simulator is there.
+/// Adds the simulated hops to the measured ones, if the simulator is there. The report gives the
+/// reason for each way that gets none.
 pub(super) fn add(summary: &mut Summary) {
     if let Err(error) = simulate(summary) {
-        eprintln!("loadgen: the hops could not be simulated: {error}");
+        say(format!("the hops could not be simulated: {error}"));
     }
 }
 
 fn simulate(summary: &mut Summary) -> io::Result<()> {
     let sim = std::env::current_exe()?.with_file_name("sim");
-    if !sim.exists() {
-        let missing = format!(
-            "{} is missing: build it with `cargo build --release --bin sim`",
-            sim.display()
-        );
-        return Err(io::Error::other(missing));
+    let churn = summary.churn.clone().unwrap_or_default();
+    if !sim.exists() || !summary.hops.iter().any(|it| can_simulate(it, &churn)) {
+        return Ok(());
     }
     let mut command = Command::new(&sim);
     command.arg("replay").stdin(Stdio::piped());
@@ -33,7 +33,7 @@ fn simulate(summary: &mut Summary) -> io::Result<()> {
         return Err(io::Error::other(format!("`sim replay`: {}", output.status)));
     }
     let simulated: Vec<Hops> = serde_json::from_slice(&output.stdout)?;
-    for hops in simulated {
+    for hops in simulated.into_iter().filter(|it| can_simulate(it, &churn)) {
         let name = format!("hops_{}_simulated_mean", hops.way);
         let metric = Metric::new(&name, "rpcs", hops.rpcs_mean);
         if let Some(measured) = summary.hops.iter_mut().find(|it| it.way == hops.way) {

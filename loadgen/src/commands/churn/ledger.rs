@@ -16,6 +16,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::calls::{http, incr};
 use super::fleet::{Fleet, Node, POLL};
+use crate::console::say;
 use crate::judge::{COUNTER_START, Call, FIRST_TOKEN, Harm, Judge, Op, Reply, Rule};
 use crate::plan::owners::Owners;
 use crate::report::Judged;
@@ -67,7 +68,7 @@ impl Ledger {
                 FIRST_TOKEN
             };
             http(
-                node.admin,
+                &node.admin,
                 Method::POST,
                 &ledger.name(key),
                 Some(first),
@@ -119,12 +120,12 @@ impl Ledger {
             self.for_all(|ledger, node, key| async move { ledger.turn(&node, key, false).await });
         let unanswered = unanswered.await;
         let left = self.for_all(|ledger, node, key| async move {
-            http(node.admin, Method::DELETE, &ledger.name(key), None, None)
+            http(&node.admin, Method::DELETE, &ledger.name(key), None, None)
                 .await
                 .0
         });
         if left.await > 0 {
-            eprintln!("loadgen: not all keys {}-* could be deleted", self.prefix);
+            say(format!("not all keys {}-* could be deleted", self.prefix));
         }
         Judged {
             requests: during.requests,
@@ -173,7 +174,7 @@ impl Ledger {
             self.books().hear(key, &call, reply, (&name, &node.p2p));
             reply
         };
-        let send = |method, value, tag| http(node.admin, method, &name, value, tag);
+        let send = |method, value, tag| http(&node.admin, method, &name, value, tag);
         if !reads_first && !is_counter(key) {
             let call = begin(Op::Lock);
             let (reply, _) = send(Method::POST, Some(call.token()), None).await;

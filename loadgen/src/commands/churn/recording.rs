@@ -16,6 +16,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::fleet::{Fleet, Node, POLL};
 use super::redis::Client;
+use crate::console::say;
 use crate::history::{Call, Entry, KEYS, Outcome};
 
 pub(super) struct Recording {
@@ -133,9 +134,9 @@ impl Recording {
         }
         if unread > 0 {
             let prefix = &self.prefix;
-            eprintln!(
-                "loadgen: the history lacks the last reads of {unread} objects, and their keys {{{prefix}-*}}* stay"
-            );
+            say(format!(
+                "the history lacks the last reads of {unread} objects, and their keys {{{prefix}-*}}* stay"
+            ));
         }
         self.flush()
     }

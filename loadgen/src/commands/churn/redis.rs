@@ -9,7 +9,7 @@ use tokio::io::{
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::fleet::ANSWER_MAX;
+use super::admin::ANSWER_MAX;
 use crate::history::{Call, KEYS, Outcome, accounts};
 
 /// A connection for the calls on one object.

@@ -18,7 +18,7 @@ use std::time::Duration;
 use clap::ValueEnum as _;
 use serde::{Deserialize, Deserializer, de};
 
-use super::sessions::End;
+use super::course::End;
 use crate::quantity;
 
 /// An event in a script.
@@ -30,6 +30,17 @@ pub struct Event {
 }
 
 impl Event {
+    /// The event in the words of a report.
+    pub(super) fn describe(&self) -> String {
+        let at = self.at;
+        let What::End { node, end, absence } = self.what else {
+            return format!("join at {at:?}");
+        };
+        let node = node.map_or("any node".to_owned(), |node| format!("node {node}"));
+        let [end, _] = end.orders();
+        format!("{end} {node} at {at:?}, back after {absence:?}")
+    }
+
     /// The time of its last order, if the ring carries out each one at once.
     pub(super) const fn ends_at(&self) -> Duration {
         match self.what {

@@ -1,122 +1,45 @@
 //! Lets nodes end and come back: by a script, or after times that follow a Weibull distribution, of
 //! which the exponential one is a case.
 
-use std::fmt;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
-use clap::ValueEnum;
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_distr::{Distribution as _, Weibull};
-use tokio::sync::oneshot;
+use tokio::sync::{RwLock, oneshot};
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout_at};
+use tokio::time::sleep;
 
-use super::fleet::{ANSWER_MAX, Fleet, POLL};
+use super::course::{Course, End, Habits};
+use super::fleet::{Fleet, POLL};
+use super::journal::{Journal, Record};
 use super::ledger::Ledger;
 use super::partitions::{self, Partitions};
-use super::script::{self, Event, What};
+use super::script::{Event, What};
+use crate::console::say;
 use crate::plan::owners::{Life, Owners};
-use crate::report::ChurnEvent;
-
-/// When nodes end.
-#[derive(Clone, Debug)]
-pub enum Course {
-    Habits(Habits),
-    Script(Vec<Event>),
-}
-
-impl Course {
-    /// Checks that a script fits the ring, and a measurement of this length.
-    pub(super) fn check(&self, fleet: &Fleet, length: Option<Duration>) -> Result<(), String> {
-        match self {
-            Self::Habits(_) => Ok(()),
-            Self::Script(events) => {
-                script::check(events, fleet.nodes().len(), fleet.is_dev(), length)
-            }
-        }
-    }
-}
-
-impl fmt::Display for Course {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Habits(habits) => {
-                let Habits {
-                    session,
-                    shape,
-                    absence,
-                    end,
-                } = habits;
-                let [end, _] = end.orders();
-                write!(
-                    f,
-                    "{end} after {session:?} of shape {shape}, back after {absence:?}"
-                )
-            }
-            Self::Script(events) => {
-                for Event { at, what } in events {
-                    let What::End { node, end, absence } = what else {
-                        write!(f, "join at {at:?}; ")?;
-                        continue;
-                    };
-                    let node = node.map_or("any node".to_owned(), |node| format!("node {node}"));
-                    let [end, _] = end.orders();
-                    write!(f, "{end} {node} at {at:?}, back after {absence:?}; ")?;
-                }
-                Ok(())
-            }
-        }
-    }
-}
-
-/// How nodes come and go by themselves.
-#[derive(Clone, Copy, Debug)]
-pub struct Habits {
-    /// Mean time that a node stays.
-    pub session: Duration,
-    /// Shape of the distribution; 1 is exponential.
-    pub shape: f64,
-    /// Time until a node comes back.
-    pub absence: Duration,
-    pub end: End,
-}
-
-/// How nodes end.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum End {
-    /// At once, as in a crash
-    Kill,
-    /// After handing over their values
-    Stop,
-    /// For good; another node without any data comes in its place
-    Leave,
-    /// Not at all: the process stands still
-    Pause,
-}
-
-impl End {
-    /// The orders to `chordite dev` that end a node and let it come back.
-    const fn orders(self) -> [&'static str; 2] {
-        match self {
-            Self::Kill => ["kill", "start"],
-            Self::Stop => ["stop", "start"],
-            Self::Leave => ["leave", "start"],
-            Self::Pause => ["pause", "resume"],
-        }
-    }
-}
 
 pub(super) struct Sessions {
     course: Course,
     seed: u64,
     fleet: Arc<Fleet>,
     owners: Arc<Owners>,
-    /// All changes with their times.
-    changes: Mutex<Vec<(SystemTime, usize, &'static str)>>,
+    journal: Mutex<Journal>,
+    /// Each order that is under way holds this for reading.
+    orders: Arc<RwLock<()>>,
+}
+
+/// The tasks beside the changes of the nodes, and the limits of the end.
+pub(super) struct Terms<'a> {
+    pub(super) ledger: Option<Arc<Ledger>>,
+    pub(super) partitions: Option<Partitions>,
+    /// How long after the run the late events of a script may still happen.
+    pub(super) grace: Duration,
+    pub(super) interrupt: &'a AtomicBool,
 }
 
 impl Sessions {
@@ -126,68 +49,64 @@ impl Sessions {
             seed,
             fleet,
             owners,
-            changes: Mutex::default(),
+            journal: Mutex::default(),
+            orders: Arc::default(),
         }
     }
 
+    /// The course and the events so far.
+    pub(super) fn record(&self) -> Record {
+        self.journal().record(&self.course, &self.fleet.nodes())
+    }
+
     /// Begins when the measured part does, at the time that `begun` tells. Ends when the sender of
-    /// `ended` is dropped. `None` if the run did not begin. The `ledger` works meanwhile.
+    /// `ended` is dropped, and no order is under way. Returns whether the run began.
     pub(super) async fn run(
-        self,
+        self: &Arc<Self>,
         begun: oneshot::Receiver<SystemTime>,
-        ended: oneshot::Receiver<()>,
-        ledger: Option<Arc<Ledger>>,
-        partitions: Option<Partitions>,
-    ) -> Option<Vec<ChurnEvent>> {
-        let begin = begun.await.ok()?;
-        sleep(begin.duration_since(SystemTime::now()).unwrap_or_default()).await;
-        let sessions = Arc::new(self);
-        let (mut nodes, mut strikes) = (JoinSet::new(), Vec::new());
-        if let Some(ledger) = ledger {
-            nodes.spawn(ledger.work(Arc::clone(&sessions.owners), sessions.seed));
+        mut ended: oneshot::Receiver<()>,
+        terms: Terms<'_>,
+    ) -> bool {
+        let Ok(begin) = begun.await else { return false };
+        self.journal().begin = Some(begin);
+        tokio::select! {
+            biased;
+            () = sleep(begin.duration_since(SystemTime::now()).unwrap_or_default()) => {}
+            _ = &mut ended => return false,
         }
-        if let Some(partitions) = partitions {
-            nodes.spawn(Arc::clone(&sessions).partition(partitions));
+        let (mut tasks, mut strikes) = (JoinSet::new(), Vec::new());
+        if let Some(ledger) = terms.ledger {
+            tasks.spawn(ledger.work(Arc::clone(&self.owners), self.seed));
         }
-        match &sessions.course {
+        if let Some(partitions) = terms.partitions {
+            tasks.spawn(Arc::clone(self).partition(partitions));
+        }
+        match &self.course {
             Course::Habits(habits) => {
-                for node in 0..sessions.fleet.nodes().len() {
-                    nodes.spawn(Arc::clone(&sessions).live(node, *habits));
+                for node in 0..self.fleet.nodes().len() {
+                    tasks.spawn(Arc::clone(self).live(node, *habits));
                 }
             }
             Course::Script(events) => {
                 for (number, event) in events.iter().enumerate() {
-                    strikes.push((
-                        event.ends_at(),
-                        tokio::spawn(Arc::clone(&sessions).strike(number as u64, *event)),
-                    ));
+                    let strike = tokio::spawn(Arc::clone(self).strike(number, *event));
+                    strikes.push((event.ends_at(), strike));
                 }
             }
         }
         let _ = ended.await;
-        nodes.shutdown().await;
+        tasks.shutdown().await;
         // A slow ring must not cut off the events that the script has planned for the run.
-        let length = begin.elapsed().unwrap_or_default();
-        strikes
-            .iter()
-            .filter(|(end, _)| *end > length)
-            .for_each(|(_, task)| task.abort());
-        let deadline = (Instant::now() + ANSWER_MAX * 2).into();
-        for (_, mut task) in strikes {
-            let _ = timeout_at(deadline, &mut task).await;
-            task.abort();
+        let (length, since) = (begin.elapsed().unwrap_or_default(), Instant::now());
+        let may_wait = || since.elapsed() < terms.grace && !terms.interrupt.load(Ordering::Relaxed);
+        let unplanned = strikes.iter().filter(|(end, _)| *end > length);
+        unplanned.for_each(|(_, task)| task.abort());
+        while may_wait() && strikes.iter().any(|(_, task)| !task.is_finished()) {
+            sleep(POLL).await;
         }
-        let changes = sessions
-            .changes
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        let fleet = sessions.fleet.nodes();
-        let event = |(at, node, what): &(SystemTime, usize, &str)| ChurnEvent {
-            at_s: at.duration_since(begin).unwrap_or_default().as_secs_f64(),
-            node: fleet[*node].p2p.clone(),
-            what: (*what).to_owned(),
-        };
-        Some(changes.iter().map(event).collect())
+        strikes.iter().for_each(|(_, task)| task.abort());
+        drop(self.orders.write().await);
+        true
     }
 
     async fn live(self: Arc<Self>, node: usize, habits: Habits) {
@@ -198,7 +117,7 @@ impl Sessions {
         loop {
             sleep(Duration::from_secs_f64(stay.sample(&mut rng))).await;
             if self.owners.living().len() >= 2 {
-                self.end(node, habits.end, habits.absence).await;
+                self.end(node, habits.end, habits.absence, None).await;
             }
         }
     }
@@ -212,56 +131,54 @@ impl Sessions {
             let node = rng.random_range(0..nodes.len());
             let other = (node + rng.random_range(1..nodes.len())) % nodes.len();
             match kind.begin(&nodes[node].p2p, &nodes[other].p2p, rng.random_range(0..3)) {
-                Ok(()) => self.note(node, kind.event()),
-                Err(error) => eprintln!("loadgen: a partition could not begin: {error}"),
+                Ok(()) => self.journal().note(node, kind.event()),
+                Err(error) => say(format!("a partition could not begin: {error}")),
             }
             sleep(plan.length).await;
             match partitions::heal() {
-                Ok(()) => self.note(node, "heal"),
-                Err(error) => eprintln!("loadgen: a partition could not end: {error}"),
+                Ok(()) => self.journal().note(node, "heal"),
+                Err(error) => say(format!("a partition could not end: {error}")),
             }
         }
     }
 
-    /// Carries out an event of a script.
-    async fn strike(self: Arc<Self>, number: u64, event: Event) {
-        let mut rng = Xoshiro256PlusPlus::seed_from_u64(self.seed ^ number << 32);
-        let Event { at, what } = event;
-        sleep(at).await;
-        let What::End { node, end, absence } = what else {
-            return self.join().await;
+    /// Carries out the event of a script with this number.
+    async fn strike(self: Arc<Self>, number: usize, event: Event) {
+        let mut rng = Xoshiro256PlusPlus::seed_from_u64(self.seed ^ (number as u64) << 32);
+        sleep(event.at).await;
+        let What::End { node, end, absence } = event.what else {
+            return self.join(number).await;
         };
         let mut living = self.owners.living();
         living.retain(|it| node.is_none_or(|meant| meant == *it));
-        match living.choose(&mut rng).copied() {
-            Some(node) => self.end(node, end, absence).await,
-            None => {
-                eprintln!("loadgen: the event at {at:?} has no node that is a member at that time");
-            }
+        if let Some(node) = living.choose(&mut rng).copied() {
+            return self.end(node, end, absence, Some(number)).await;
         }
+        let why = node.map_or("all nodes were down", |_| "the node was down");
+        say(format!("dropped: {}, because {why}", event.describe()));
+        self.journal().settle(number, Err(why));
     }
 
     /// Lets a new node join the ring.
-    async fn join(&self) {
-        let mut pause = POLL;
-        let name = loop {
-            match self.fleet.add().await {
-                Ok(name) => break name,
-                Err(error) => pause = wait_again("add a node", &error, pause).await,
-            }
+    async fn join(self: &Arc<Self>, event: usize) {
+        let add = move |sessions: Arc<Self>| async move {
+            let added = sessions.fleet.add().await;
+            sessions.journal().attempt(event, added.is_ok());
+            let node = sessions.owners.join(&added?);
+            sessions.journal().note(node, "join");
+            Ok(node)
         };
-        let node = self.owners.join(&name);
-        self.note(node, "join");
+        let node = self.insist("add a node", add).await;
         self.wait_ready(node).await;
     }
 
-    /// Ends a node, and lets it come back later.
-    async fn end(&self, node: usize, end: End, absence: Duration) {
+    /// Ends a node, and lets it come back later. `event` is the number of a script's event.
+    async fn end(self: &Arc<Self>, node: usize, end: End, absence: Duration, event: Option<usize>) {
         let [end, back] = end.orders();
-        self.change(node, end).await;
+        self.change(node, end, event).await;
         self.owners.set(node, Life::Gone(Instant::now()));
         sleep(absence).await;
-        self.change(node, back).await;
+        self.change(node, back, None).await;
         self.wait_ready(node).await;
     }
 
@@ -270,30 +187,48 @@ impl Sessions {
             sleep(POLL).await;
         }
         self.owners.set(node, Life::Up(Some(Instant::now())));
-        self.note(node, "ready");
+        self.journal().note(node, "ready");
     }
 
-    /// Gives an order until it is carried out.
-    async fn change(&self, node: usize, order: &'static str) {
+    async fn change(self: &Arc<Self>, node: usize, order: &'static str, event: Option<usize>) {
         self.owners.set(node, Life::Changing);
+        let give = move |sessions: Arc<Self>| async move {
+            let given = sessions.fleet.order(node, order).await;
+            if let Some(event) = event {
+                sessions.journal().attempt(event, given.is_ok());
+            }
+            given.map(|()| sessions.journal().note(node, order))
+        };
+        self.insist(&format!("{order} node {node}"), give).await;
+    }
+
+    /// Gives an order until it is carried out. Each attempt has a task of its own, which the end of
+    /// the run does not cancel. Otherwise a node could end unnoted, and after its order to return.
+    async fn insist<T, F>(self: &Arc<Self>, order: &str, give: impl Fn(Arc<Self>) -> F) -> T
+    where
+        T: Send + 'static,
+        F: Future<Output = io::Result<T>> + Send + 'static,
+    {
         let mut pause = POLL;
-        while let Err(error) = self.fleet.order(node, order).await {
-            pause = wait_again(&format!("{order} node {node}"), &error, pause).await;
+        loop {
+            let under_way = Arc::clone(&self.orders).read_owned().await;
+            let attempt = give(Arc::clone(self));
+            let attempt = tokio::spawn(async move {
+                let _under_way = under_way;
+                attempt.await
+            });
+            match attempt.await.map_err(io::Error::from).flatten() {
+                Ok(done) => return done,
+                Err(error) => say(format!("{order}: {error}; trying again in {pause:?}")),
+            }
+            sleep(pause).await;
+            pause = (pause * 2).min(PAUSE_MAX);
         }
-        self.note(node, order);
     }
 
-    fn note(&self, node: usize, what: &'static str) {
-        let mut changes = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
-        changes.push((SystemTime::now(), node, what));
+    fn journal(&self) -> MutexGuard<'_, Journal> {
+        self.journal.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Tells that an order has failed, and waits before the next attempt. Returns the pause after that.
-async fn wait_again(order: &str, error: &io::Error, pause: Duration) -> Duration {
-    eprintln!("loadgen: {order}: {error}; trying again in {pause:?}");
-    sleep(pause).await;
-    (pause * 2).min(PAUSE_MAX)
 }
 
 /// The longest pause before an order that has failed is given again.

@@ -7,13 +7,13 @@ use std::time::Duration;
 use clap::Args;
 use proto::message::LookupMode;
 
-use super::{LoadArgs, OPEN_DEPTH};
+use super::LoadArgs;
+use super::ring::{self, Host};
 use crate::SetupError;
 use crate::commands::churn::partitions::{self, Partition, Partitions};
-use crate::commands::churn::{Commands, Course, End, Habits, HistoryPace, Promise, script};
-use crate::plan::{Load, Plan, Protocol};
+use crate::commands::churn::{Course, End, Habits, HistoryPace, Promise, Remote, script};
+use crate::plan::{Plan, Protocol};
 use crate::quantity::duration;
-use crate::workload::schedule::Arrivals;
 
 #[derive(Debug, Args)]
 pub struct ChurnArgs {
@@ -49,14 +49,17 @@ struct NodeArgs {
     /// The page of a running `chordite dev`
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7600")]
     fleet: SocketAddr,
-    /// The admin address of a node of a ring on other hosts. The two commands end its nodes and
-    /// bring them back
-    #[arg(long, value_name = "HOST:PORT", requires_all = ["end_command", "return_command"])]
+    /// One host of a ring on other hosts, such as that of `chordite init`. PORT is that of its admin
+    /// pages, with TLS or without [default: 7801]. The password comes from CHORDITE_PASSWORD. The two
+    /// commands end the nodes and bring them back
+    #[arg(long, value_parser = Host::parse, value_name = "HOST[:PORT]")]
+    #[arg(requires_all = ["end_command", "return_command"])]
     #[arg(conflicts_with_all = ["dev", "fleet"])]
-    ring: Option<String>,
-    /// The port of the admin addresses of that ring
-    #[arg(long, default_value_t = 7601, value_name = "PORT")]
-    admin_port: u16,
+    ring: Option<Host>,
+    /// The port of the admin pages of all nodes of that ring [default: 7601, with TLS the port of
+    /// --ring]
+    #[arg(long, value_name = "PORT")]
+    admin_port: Option<u16>,
     /// Command that ends a node, for example with ssh. {host} and {node} stand for its host and
     /// name, {number} for its place among the names in alphabetical order, from 0, and {order} for
     /// the end: kill, stop, leave or pause
@@ -141,7 +144,7 @@ pub(crate) enum Nodes {
     /// Those of the `chordite dev` with its page at this address.
     Fleet(SocketAddr),
     /// Those of a ring on other hosts.
-    Elsewhere(Commands),
+    Elsewhere(Remote),
 }
 
 fn timeout(text: &str) -> Result<Duration, String> {
@@ -171,12 +174,14 @@ impl ChurnArgs {
                 Nodes::Dev(count, all.chain(file).collect())
             }
             (None, None) => Nodes::Fleet(nodes.fleet),
-            (None, Some(ring)) => Nodes::Elsewhere(Commands::new(
-                ring,
-                nodes.admin_port,
-                nodes.end_command.clone().unwrap_or_default(),
-                nodes.return_command.clone().unwrap_or_default(),
-            )),
+            (None, Some(Host { host, port })) => Nodes::Elsewhere(Remote {
+                host,
+                port,
+                admin_port: nodes.admin_port,
+                identity: nodes.identity.clone().unwrap_or_default(),
+                end_command: nodes.end_command.clone().unwrap_or_default(),
+                return_command: nodes.return_command.clone().unwrap_or_default(),
+            }),
         }
     }
 
@@ -253,7 +258,7 @@ impl ChurnArgs {
             .load
             .plan(Protocol::Native { identity }, names, command)?;
         plan.preload = true;
-        plan.mix.lookup_ratio = self.load.data.lookups.unwrap_or(LOOKUPS);
+        ring::apply_defaults(&self.load, &mut plan);
         let may_cache = self
             .nodes
             .settings
@@ -266,29 +271,15 @@ impl ChurnArgs {
             // These nodes have no cache.
             plan.mix.lookup_modes = vec![LookupMode::Recursive];
         }
-        if plan.load == Load::Closed {
-            plan.load = Load::Open {
-                rate_per_s: RATE_PER_S,
-                arrivals: Arrivals::Poisson,
-            };
-            plan.depth = self
-                .load
-                .pace
-                .depth
-                .map_or(OPEN_DEPTH as u32, |_| plan.depth);
-        }
         Ok(plan)
     }
 }
-
-/// The load, unless another one is given. It is small, because many nodes share one host.
-const RATE_PER_S: f64 = 500.0;
-const LOOKUPS: f64 = 0.5;
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::commands::cli::{Cli, Command};
+    use crate::plan::Load;
     use clap::Parser as _;
 
     fn parse(arguments: &str) -> Result<ChurnArgs, String> {
@@ -312,7 +303,7 @@ mod tests {
             .plan(&["127.0.0.1:2".into()], Path::new("x"), vec![])
             .unwrap();
         assert!(matches!(plan.load, Load::Open { .. }) && plan.preload);
-        assert!((plan.mix.lookup_ratio - LOOKUPS).abs() < f64::EPSILON);
+        assert!((plan.mix.lookup_ratio - 0.5).abs() < f64::EPSILON);
         for (arguments, why) in [
             ("--session 5s", "--identity"),
             ("--dev 3 --judge all", "complete, writes"),

@@ -77,6 +77,7 @@ fn the_hops_are_those_of_the_simulator() {
     );
     let page = fs::read_to_string(out.join("report.html")).expect("a page");
     assert!(page.contains("recursive, simulated"));
+    assert!(page.contains("not simulated (requests)"));
     for part in ["½·log2 N", "Table III"] {
         assert!(!page.contains(part), "{part} is for another routing");
     }
@@ -105,7 +106,7 @@ fn with_the_preset_paper_the_mean_path_is_half_of_log2_n() {
         );
     }
     let page = fs::read_to_string(out.join("report.html")).expect("a page");
-    assert!(page.contains("½·log2 N is 2.50 forwards"));
+    assert!(page.contains("½·log2 N + 1 is 3.50"));
 }
 
 /// Opens the page of a result in a browser, as its reader does.
