@@ -8,6 +8,7 @@ mod doctor;
 mod exclusion;
 mod failover;
 mod kubernetes;
+mod measuring;
 mod memory;
 mod procedures;
 mod remote;

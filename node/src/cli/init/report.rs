@@ -1,4 +1,5 @@
-//! The output of `chordite init`: the commands for each host, warnings, and the URL for applications.
+//! The output of `chordite init`: the commands for each host, warnings, the commands that measure
+//! the ring, and the URL for applications.
 
 use std::fs;
 use std::path;
@@ -37,14 +38,15 @@ impl Report<'_> {
         });
         let url = url(&self.drafts[0].config, &change.passwords.current, &app_file);
         let said = format!(
-            "{} has the authority's key, the password and the bundles: keep it secret.\n{}{}\n{}{}{}\
+            "{} has the authority's key, the password and the bundles: keep it secret.\n{}{}\n{}{}{}{}\
              Applications use any host, and need the authority's certificate:\n\n  {url}",
             change.folder.0.display(),
             self.installed_again(),
             self.installed_first(),
             self.hosts(),
             self.warnings(),
-            self.minority()
+            self.minority(),
+            self.measuring()
         );
         let bundles: Vec<_> = change.named.iter().map(|it| self.bundle(it)).collect();
         let again: Vec<_> = self.changed.iter().map(|it| self.bundle(it)).collect();
@@ -215,6 +217,29 @@ impl Report<'_> {
             }
             (Minority::Refuse, _) => String::new(),
         }
+    }
+
+    fn measuring(&self) -> String {
+        let Change { mode, folder, .. } = self.change;
+        if !matches!(mode, Mode::Create | Mode::Repeat) {
+            return String::new();
+        }
+        let first = &self.drafts[0].config;
+        let authority = folder.authority();
+        let authority = path::absolute(&authority).unwrap_or(authority);
+        let port = first.advertise.port();
+        let entry = match port == Config::defaults().p2p_address.port() {
+            true => bracketed(&first.advertise),
+            false => first.advertise.as_str(),
+        };
+        format!(
+            "To measure latency and hops from a machine that reaches port {port}:\n\n  \
+             chordite ca issue {} --ring={} --role client --advertise loadgen:1 --out client\n  \
+             loadgen run --ring {} --identity client\n\n",
+            quoted(&authority.display().to_string()),
+            first.ring,
+            quoted(entry)
+        )
     }
 
     fn init(&self, flags: &str) -> String {
