@@ -83,7 +83,7 @@ pub(crate) fn render(summary: &Summary, churn: &Churn) -> String {
     });
     let _ = writeln!(text, "\nhops with {nodes:.1} nodes on average{expected}");
     means(&summary.hops, &mut text);
-    omissions(&summary.hops, churn, &mut text);
+    omissions(summary, churn, &mut text);
     if let Some(rows) = rows(summary, churn, nodes) {
         text += "\nbeside Table III of the Chord paper, whose nodes stabilise every 30 s and do not \
                  retry;\nits path lengths get one more hop here, for the owner\n";
@@ -128,15 +128,16 @@ fn means(ways: &[Hops], text: &mut String) {
 }
 
 /// Names the ways that have no simulated hops, with the reason.
-fn omissions(ways: &[Hops], churn: &Churn, text: &mut String) {
-    let missing = ways.iter().filter(|hops| hops.simulated.is_none());
+fn omissions(summary: &Summary, churn: &Churn, text: &mut String) {
+    let missing = summary.hops.iter().filter(|hops| hops.simulated.is_none());
     let (possible, cached) = missing.partition::<Vec<_>, _>(|hops| can_simulate(hops, churn));
+    let why = match summary.failure {
+        Some(_) => "the run failed",
+        None => "`sim` did not repeat the run; the packages lack it",
+    };
     let reasons = [
         (cached, "the simulator does not model the nodes' caches"),
-        (
-            possible,
-            "`sim` did not repeat the run; the packages lack it",
-        ),
+        (possible, why),
     ];
     for (ways, why) in reasons.into_iter().filter(|(ways, _)| !ways.is_empty()) {
         let names = Vec::from_iter(ways.iter().map(|hops| &*hops.way)).join(", ");

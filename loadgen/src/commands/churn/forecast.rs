@@ -19,7 +19,9 @@ pub(super) fn add(summary: &mut Summary) {
 fn simulate(summary: &mut Summary) -> io::Result<()> {
     let sim = std::env::current_exe()?.with_file_name("sim");
     let churn = summary.churn.clone().unwrap_or_default();
-    if !sim.exists() || !summary.hops.iter().any(|it| can_simulate(it, &churn)) {
+    let has_work = summary.hops.iter().any(|it| can_simulate(it, &churn));
+    // In the simulator every start succeeds, so it cannot repeat a run whose node stayed down.
+    if !sim.exists() || !has_work || summary.failure.is_some() {
         return Ok(());
     }
     let mut command = Command::new(&sim);
