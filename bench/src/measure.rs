@@ -261,7 +261,9 @@ pub fn of_requests(summary: &Summary, cpu: Duration, refused: f64) -> Figures {
 pub fn of_churn(summary: &Summary) -> Figures {
     let counts = &summary.counts;
     let lookups = summary.lookups() as f64;
-    let kept = summary.churn.as_ref().map(|churn| churn.kept);
+    // A run that failed may not have read its values.
+    let churn = summary.churn.as_ref().filter(|_| summary.failure.is_none());
+    let kept = churn.map(|churn| churn.kept);
     let lost = kept.map_or(f64::NAN, |kept| kept.missing() as f64);
     let unanswered = Outcomes::of(summary).failed_share();
     let mut figures = Figures::from([
