@@ -35,6 +35,7 @@ use tokio::sync::oneshot;
 use crate::SetupError;
 use crate::commands::cli::{ChurnArgs, Nodes};
 use crate::console::say;
+use crate::driver::expiry::expire_keys;
 use crate::driver::run::{Outcome, RunError, run_on};
 use crate::plan::Plan;
 use crate::plan::owners::Owners;
@@ -118,7 +119,11 @@ pub fn run_watched(
         ledger,
         recording,
     };
-    trial.measure(plan, &runtime)
+    let outcome = trial.measure(plan.clone(), &runtime);
+    if dev.is_none() {
+        expire_keys(&plan, &trial.data);
+    }
+    outcome
 }
 
 /// A run that is ready to begin.
