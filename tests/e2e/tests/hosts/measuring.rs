@@ -32,12 +32,12 @@ const MISTAKES: &str = r#"
     [ ! -e ended ]
 "#;
 
-/// The second event finds its node down. The port 7601 of these hosts is on loopback.
+/// The second event finds its node down, for all that the generator knows. The port 7601 of these
+/// hosts is on loopback.
 const DROPPED: &str = r#"
     { event 0s pause 1 1h; event 100ms kill 1 0s; } > dropped.toml
     fails 1 'events dropped, with --strict: 1' churn dropped --ring 10.77.0.1:7601 --strict \
-      --duration 300ms --deadline 500ms \
-      --end-command 'kill -STOP $(cat {host}.pid)' --return-command 'kill -CONT $(cat {host}.pid)'
+      --duration 500ms --end-command : --return-command :
     grep -q 'dropped (the node was down): kill node 1' dropped/report.html
     grep -q 'not simulated (requests, cached)' dropped/report.html
 "#;
@@ -132,5 +132,42 @@ fn a_ring_of_init_is_measured_from_outside_and_gets_its_nodes_back() {
         assert_eq!(summary["failure"].is_string(), has_failed, "{name}");
         let read = if has_failed { 0 } else { 50 };
         assert_eq!(summary["churn"]["kept"]["read"], read, "{name}");
+    }
+}
+
+/// Starts the node of a host again whenever the file `down` is absent.
+const SUPERVISOR: &str = r"
+    while :; do
+      chordite serve --shards 1 --set data_dir=data -c ../../chordite-ring/${PWD##*/}/node.ini &
+      echo $! > pid
+      wait
+      while [ -e down ]; do sleep 0.02; done
+    done
+";
+
+const KILLS: &str = r#"
+    chordite ca issue chordite-ring/ca --role client --advertise loadgen:1 --out client
+    { event 1s kill 0 2s; event 11s kill 1 1h; } > kills.toml
+    churn kills --ring 10.77.0.1 --duration 12s --judge writes --judge-keys 20 \
+      --end-command 'cd hosts/{host}; touch down; kill -KILL $(cat pid)' \
+      --return-command 'rm hosts/{host}/down'
+"#;
+
+#[test]
+#[ignore = "long: two failovers"]
+fn a_ring_of_init_is_judged_over_tls_while_its_nodes_are_killed() {
+    if !namespace::are_available() {
+        return;
+    }
+    let _permit = Permit::take(3);
+    let hosts = Hosts::new("measuring-kills", 4);
+    hosts.sh("chordite init 10.77.0.1 10.77.0.2 10.77.0.3");
+    let _nodes = [0, 1, 2].map(|host| hosts.shell(host, &hosts.home(host), SUPERVISOR));
+    for host in 0..3 {
+        hosts.run(host, &hosts.dir, "chordite ready --level --wait 90s");
+    }
+    let said = hosts.sh(&format!("namespace={}{TOOLS}{KILLS}", hosts.switch.name(3)));
+    for part in ["1 came back", "50 values read, 0 lost", "hops with"] {
+        assert!(said.contains(part), "{part} is missing in\n{said}");
     }
 }
