@@ -5,6 +5,7 @@
 //! `cargo bench --bench instructions`, with valgrind installed. Incremental builds exceed the
 //! bounds.
 
+use std::collections::BTreeMap;
 use std::env;
 use std::hint::black_box;
 use std::process::{Command, ExitCode};
@@ -24,84 +25,102 @@ mod disk;
 mod ring;
 
 use self::disk::{Disk, log_config};
-use self::ring::Ring;
+use self::ring::{NODES, Ring};
 
 /// The same allocator as in the node.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// A path of requests, and the most instructions that one request may need. The bounds are 10 %
-/// above what was counted when they were set: two builds of the same source differ by up to 6 %.
+/// A path of requests, and the most instructions that one request may need. The bounds are at most
+/// about 2 % above the counts.
 struct Path {
     name: &'static str,
     bound: u64,
-    /// Prepares, and then sends all requests so many times.
-    run: fn(u64),
+    /// Prepares, and then sends all requests in each round of [`rounds`].
+    run: fn(),
 }
 
-const PATHS: [Path; 8] = [
+const PATHS: [Path; 12] = [
     Path {
         name: "read a command",
-        bound: 152,
+        bound: 142,
         run: read,
     },
     Path {
         name: "get",
-        bound: 285,
+        bound: 282,
         run: get,
     },
     Path {
         name: "put",
-        bound: 540,
+        bound: 389,
         run: put,
     },
     Path {
         name: "put with a log",
-        bound: 1480,
+        bound: 1_480,
         run: put_logged,
     },
     Path {
         name: "get across cores",
         bound: 1_650,
-        run: |rounds| across_cores(rounds, Request::get),
+        run: || across_cores(Request::get),
     },
     Path {
         name: "put across cores",
-        bound: 2_480,
-        run: |rounds| across_cores(rounds, put_request),
+        bound: 2_340,
+        run: || across_cores(put_request),
     },
     Path {
-        name: "replicated put",
-        bound: 11_000,
-        run: |rounds| put_in_ring(rounds, true),
+        name: "local get",
+        bound: 1_245,
+        run: || get_in_ring("local", TURN),
     },
     Path {
-        name: "forwarded put",
-        bound: 15_200,
-        run: |rounds| put_in_ring(rounds, false),
+        name: "confirmed get",
+        bound: 4_555,
+        run: || get_in_ring("confirmed", TURN),
+    },
+    Path {
+        name: "confirmed get, alone",
+        bound: 25_400,
+        run: || get_in_ring("confirmed", 1),
+    },
+    Path {
+        name: REPLICATED,
+        bound: 12_890,
+        run: || put_in_ring(true, TURN),
+    },
+    Path {
+        name: "replicated put, alone",
+        bound: 65_850,
+        run: || put_in_ring(true, 1),
+    },
+    Path {
+        name: FORWARDED,
+        bound: 16_830,
+        run: || put_in_ring(false, TURN),
     },
 ];
 
 /// Counts all paths, or those whose name contains the first argument. Callgrind runs this program
-/// again, with the name of a path and the number of rounds.
+/// again, with the name of a path.
 fn main() -> ExitCode {
     let mut arguments = env::args().skip(1);
     let filter = arguments.next();
     if filter.as_deref() == Some(RUN) {
         let name = arguments.next();
         let path = PATHS.iter().find(|path| Some(path.name) == name.as_deref());
-        let rounds = arguments.next().and_then(|rounds| rounds.parse().ok());
-        (path.expect("a path").run)(rounds.expect("a number of rounds"));
+        (path.expect("a path").run)();
         return ExitCode::SUCCESS;
     }
     // Cargo adds options of its own.
     let filter = filter.filter(|it| !it.starts_with("--"));
     let filter = filter.unwrap_or_default();
-    let mut is_slower = false;
+    let (mut is_slower, mut counts) = (false, BTreeMap::new());
     for path in PATHS.iter().filter(|path| path.name.contains(&filter)) {
-        // The instructions before the first request are the same in both runs.
-        let all = count(path, 3) - count(path, 1);
-        let each = all / (2 * REQUESTS as u64);
+        let each = count(path) / (ROUNDS * REQUESTS as u64);
+        assert!(each > 0, "callgrind needs the symbols of this program");
         let over = 100.0 * (each as f64 / path.bound as f64 - 1.0);
         let verdict = if each > path.bound {
             is_slower = true;
@@ -110,18 +129,24 @@ fn main() -> ExitCode {
             "ok".to_owned()
         };
         let (name, bound) = (path.name, path.bound);
-        println!("{name:<16} {each:>6} instructions, at most {bound:>6}: {verdict}");
+        println!("{name:<22} {each:>6} instructions, at most {bound:>6}: {verdict}");
+        counts.insert(name, each);
+    }
+    if let (Some(own), Some(forwarded)) = (counts.get(REPLICATED), counts.get(FORWARDED)) {
+        let (name, further) = ("forwarding", forwarded.saturating_sub(*own));
+        println!("{name:<22} {further:>6} instructions: {FORWARDED} less {REPLICATED}");
     }
     ExitCode::from(u8::from(is_slower))
 }
 
-/// The instructions of this program with so many rounds of a path.
-fn count(path: &Path, rounds: u64) -> u64 {
+/// The instructions of the counted rounds of a path.
+fn count(path: &Path) -> u64 {
     let program = env::current_exe().expect("a process knows its program");
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", "--callgrind-out-file=/dev/null"])
+        .arg("--toggle-collect=*counted_rounds*")
         .arg(program)
-        .args([RUN, path.name, &rounds.to_string()])
+        .args([RUN, path.name])
         .output()
         .expect("valgrind has to be installed");
     let text = String::from_utf8_lossy(&output.stderr);
@@ -131,72 +156,114 @@ fn count(path: &Path, rounds: u64) -> u64 {
     number.trim().parse().expect("a number of instructions")
 }
 
+/// Calls `round` with the number of each round. The first one lets the buffers grow, and is not
+/// counted.
+fn rounds(mut round: impl FnMut(u64)) {
+    round(0);
+    counted_rounds(black_box(&mut round));
+}
+
+/// Callgrind counts only within the function of this name.
+#[inline(never)]
+fn counted_rounds(round: &mut dyn FnMut(u64)) {
+    for number in 1..=ROUNDS {
+        round(number);
+    }
+}
+
 /// Reads commands of the Redis protocol.
-fn read(rounds: u64) {
+fn read() {
     let (commands, mut words) = (commands(), Words::default());
-    for _ in 0..rounds {
+    rounds(|_| {
         let mut rest = &commands[..];
         while let Parse::Command { consumed } = resp::parse(rest, &mut words) {
             black_box(words.get(rest, 1));
             rest = &rest[consumed..];
         }
         assert!(rest.is_empty());
-    }
+    });
 }
 
 /// Reads values as a turn does: first it prefetches all keys.
-fn get(rounds: u64) {
+fn get() {
     let (shard, _) = filled(None);
-    for first in (0..rounds).flat_map(|_| (0..REQUESTS).step_by(TURN)) {
-        let keys: [Key; TURN] = std::array::from_fn(|at| key(first + at));
-        let mut probes = keys.map(|key| shard.prepare(&key));
-        probes.iter_mut().for_each(|probe| shard.warm(probe));
-        for (key, probe) in keys.iter().zip(probes) {
-            assert!(black_box(shard.read(probe, key, Now::at_ms(2))).is_some());
+    rounds(|_| {
+        for first in (0..REQUESTS).step_by(TURN) {
+            let keys: [Key; TURN] = std::array::from_fn(|at| key(first + at));
+            let mut probes = keys.map(|key| shard.prepare(&key));
+            probes.iter_mut().for_each(|probe| shard.warm(probe));
+            for (key, probe) in keys.iter().zip(probes) {
+                assert!(black_box(shard.read(probe, key, Now::at_ms(2))).is_some());
+            }
         }
-    }
+    });
 }
 
 /// Replaces values in memory.
-fn put(rounds: u64) {
+fn put() {
     let (mut shard, mut disk) = filled(None);
-    (0..rounds).for_each(|round| write(&mut shard, &mut disk, 2 + round));
+    rounds(|round| write(&mut shard, &mut disk, 2 + round));
 }
 
 /// Replaces values with a log behind them.
-fn put_logged(rounds: u64) {
+fn put_logged() {
     let (mut shard, mut disk) = filled(Some(log_config()));
-    (0..rounds).for_each(|round| write(&mut shard, &mut disk, 2 + round));
+    rounds(|round| write(&mut shard, &mut disk, 2 + round));
 }
 
 /// Sends requests to the first core of a node for keys of the second. The count has both cores.
-fn across_cores(rounds: u64, request: impl Fn(Key) -> Request<&'static [u8]>) {
-    let mut node = Ring::of_two_cores(SHARD);
+fn across_cores(request: impl Fn(Key) -> Request<&'static [u8]>) {
+    let mut node = Ring::of_two_cores();
     let keys = (0..).map(key).filter(|key| key.slot().core(2) == 1);
     let keys: Vec<_> = keys.take(REQUESTS).collect();
     for turn in keys.chunks(TURN) {
         node.ask(turn, put_request);
     }
-    for turn in (0..rounds).flat_map(|_| keys.chunks(TURN)) {
-        node.ask(turn, &request);
-    }
+    rounds(|_| {
+        for turn in keys.chunks(TURN) {
+            node.ask(turn, &request);
+        }
+    });
 }
 
 fn put_request(key: Key) -> Request<&'static [u8]> {
     Request::put(key, 0, &[7; VALUE_BYTES])
 }
 
+/// Reads values from the node that serves them, so many in each turn.
+fn get_in_ring(reads: &str, turn_len: usize) {
+    let (mut ring, keys) = filled_ring(reads, true);
+    // Only a local read is answered before another node has had a turn.
+    let at_once = if reads == "local" { turn_len } else { 0 };
+    rounds(|_| {
+        for turn in keys.chunks(turn_len) {
+            assert_eq!(ring.ask(turn, Request::get), at_once);
+        }
+    });
+}
+
 /// Replaces values on three nodes, through the one that serves them or through another one.
-fn put_in_ring(rounds: u64, is_local: bool) {
-    let mut ring = Ring::of_three(SHARD);
-    let keys: Vec<_> = (0..)
-        .map(key)
-        .filter(|key| ring.is_local(key) == is_local)
-        .take(REQUESTS)
-        .collect();
-    for turn in (0..rounds).flat_map(|_| keys.chunks(TURN)) {
+fn put_in_ring(is_local: bool, turn_len: usize) {
+    let (mut ring, keys) = filled_ring("auto", is_local);
+    let mut value = [0; VALUE_BYTES];
+    rounds(|round| {
+        value.fill(round as u8);
+        for turn in keys.chunks(turn_len) {
+            assert_eq!(ring.ask(turn, |key| Request::put(key, 0, &value)), 0);
+        }
+    });
+    assert!(keys.iter().all(|key| ring.copies(key, &value) == NODES));
+}
+
+/// A ring, and the keys of its values. The first node serves all of these keys, or none.
+fn filled_ring(reads: &str, is_local: bool) -> (Ring, Vec<Key>) {
+    let mut ring = Ring::of_three(reads);
+    let keys = (0..).map(key).filter(|key| ring.is_local(key) == is_local);
+    let keys: Vec<_> = keys.take(REQUESTS).collect();
+    for turn in keys.chunks(TURN) {
         ring.ask(turn, put_request);
     }
+    (ring, keys)
 }
 
 fn commands() -> Vec<u8> {
@@ -244,12 +311,18 @@ fn key(number: usize) -> Key {
     Key::from_bytes(bytes)
 }
 
+const REPLICATED: &str = "replicated put";
+const FORWARDED: &str = "forwarded put";
+
 /// The argument with which callgrind runs this program.
 const RUN: &str = "--run";
 
+const ROUNDS: u64 = 2;
+
+/// Requests of one round.
 const REQUESTS: usize = 1_000;
 
-/// Requests of one turn.
+/// Requests of one turn, unless a request is alone.
 const TURN: usize = 20;
 
 const VALUE_BYTES: usize = 64;
