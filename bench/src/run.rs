@@ -10,6 +10,7 @@ mod meter;
 pub mod overlays;
 mod round;
 pub mod smoke;
+mod span;
 pub mod stall;
 pub mod steps;
 pub mod turn;

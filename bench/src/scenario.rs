@@ -72,7 +72,8 @@
 //! rate_of = "get-d16"            # open loop at the rate this load reached in this round,
 //! rate_times = 0.5               # times this; `half_of = "get-d16"` is short for both lines
 //! distribution = "uniform"       # or `zipf`, `hot-cold`
-//! warmup = 0.0                   # seconds of the same load before the turn
+//! warmup = 0.0                   # seconds of the same load before the turn. With a warm-up, the
+//!                                # client is always the load generator
 //! flood = "pipelines"            # hostile clients attack the same nodes during this load (see
 //!                                # `bench flood --help`); errors are counted and do not end it
 //! flood_connections = 2000       # left out: the default of the flood

@@ -5,7 +5,7 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use harness::resp::{Client, Reply};
@@ -19,6 +19,7 @@ use crate::scenario::{
     Distribution, GeneratorKind, Load, LoadKind, Protocol, Scenario, Subject, SubjectKind, Through,
 };
 use crate::subjects::subject::Running;
+use crate::subjects::valkey::info_field;
 use crate::valkey_benchmark::{End, Run};
 
 /// One subject at one load.
@@ -29,7 +30,8 @@ pub(super) struct Benchmarked<'a> {
     pub(super) extras: LoadExtras,
 }
 
-/// Whether the load is a closed loop of one kind of request, in the Redis protocol without TLS.
+/// Whether the load is a closed loop of one kind of request without a warm-up, in the Redis
+/// protocol without TLS.
 pub(super) fn can_send(scenario: &Scenario, load: &Load) -> bool {
     let understands = |subject: &Subject| match subject.kind {
         SubjectKind::Ring => !subject.apart && !subject.settings.contains_key("client_cert"),
@@ -60,10 +62,9 @@ impl Benchmarked<'_> {
         let admins = self.running.admins();
         let (log_before, errors_before) = (LogCounters::read(&admins)?, self.errors()?);
         let stalls = StallWatch::start();
-        let (before, start) = (self.running.cpu()?, Instant::now());
+        let before = self.running.cpu_time()?;
         let outcome = run.carry_out(folder)?;
-        let cpu = self.running.cpu()?.since(&before).as_secs_f64();
-        let seconds = start.elapsed().as_secs_f64();
+        let cpu = self.running.cpu_time()?.since(&before).as_secs_f64();
         let errors = self.errors()? - errors_before;
         let requests = outcome.requests - errors;
         ensure!(requests > 0.0, "all answers were errors");
@@ -73,7 +74,7 @@ impl Benchmarked<'_> {
             (Measure::Rate, requests / outcome.seconds),
         ]));
         if let (Some(before), Some(after)) = (log_before, LogCounters::read(&admins)?) {
-            let of_log = after.figures_since(&before, seconds);
+            let of_log = after.figures_since(&before, outcome.seconds);
             findings.figures.extend(of_log);
         }
         findings.note_stalls(stalls.share());
@@ -159,7 +160,7 @@ impl Benchmarked<'_> {
         }
         let of_server = |address| {
             let stats = text(Client::new(address, PATIENCE).ask(&[&["INFO", "stats"]])?)?;
-            error_replies(&stats).context("INFO has no total_error_replies")
+            info_field(&stats, "total_error_replies").context("INFO has no total_error_replies")
         };
         self.targets()?.into_iter().map(of_server).sum()
     }
@@ -190,12 +191,6 @@ fn first_error(reply: &Reply) -> Option<&str> {
     }
 }
 
-fn error_replies(stats: &str) -> Option<f64> {
-    let mut lines = stats.lines();
-    let count = lines.find_map(|line| line.strip_prefix("total_error_replies:"))?;
-    count.trim().parse().ok()
-}
-
 /// In a command: the digest of the load's script.
 const SCRIPT: &str = "__script__";
 
@@ -212,10 +207,13 @@ mod tests {
     use crate::scenario::built_in;
 
     #[test]
-    fn only_the_open_loop_of_valkey_needs_the_generator() {
+    fn the_generator_sends_the_open_loop_and_the_pipelines_of_many_slots() {
         let scenario = Scenario::parse(built_in::text("valkey").unwrap()).unwrap();
         let others = scenario.load.iter().filter(|it| !can_send(&scenario, it));
-        assert_eq!(Vec::from_iter(others.map(|it| &it.name)), ["fixed-rate"]);
+        assert_eq!(
+            Vec::from_iter(others.map(|it| &it.name)),
+            ["slots-set-d16", "slots-get-d16", "fixed-rate"]
+        );
     }
 
     #[test]
@@ -223,12 +221,5 @@ mod tests {
         let replies = vec![Reply::Integer(1), Reply::Error("WRONGTYPE".into())];
         assert_eq!(first_error(&Reply::List(replies)), Some("WRONGTYPE"));
         assert_eq!(first_error(&Reply::List(vec![Reply::Nil])), None);
-    }
-
-    #[test]
-    fn errors_are_read_from_info() {
-        let stats = "# Stats\r\nunexpected_error_replies:2\r\ntotal_error_replies:17\r\n";
-        assert_eq!(error_replies(stats), Some(17.0));
-        assert_eq!(error_replies("# Stats\r\n"), None);
     }
 }

@@ -1,8 +1,8 @@
 //! Reads from the nodes' metrics how their logs behave in a turn: batches, bytes, compaction, and
 //! size.
 //!
-//! Counters are read before and after the turn. The size is watched during the turn, because the
-//! goals limit its largest value.
+//! Counters are read before and after the measured part of a turn. The size is watched during the
+//! turn, because the goals limit its largest value.
 
 use std::io;
 use std::net::SocketAddr;
@@ -51,6 +51,14 @@ impl LogCounters {
             ("records_total", records),
         ];
         figures.map(line).concat()
+    }
+
+    #[cfg(test)]
+    pub(super) fn of_batches(batches: f64) -> Self {
+        Self {
+            batches,
+            ..Self::default()
+        }
     }
 
     /// The figures of a turn that began at `before` and lasted `seconds`.

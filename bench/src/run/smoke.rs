@@ -14,10 +14,11 @@ use time::UtcDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use crate::binaries::Binaries;
-use crate::generator::{Language, Outcome, Run};
+use crate::generator::{Language, Run};
 use crate::measure;
 use crate::report;
 use crate::report::result::{ResultFile, Rounds, SCHEMA};
+use crate::run::span::Span;
 use crate::run::steps::Steps;
 use crate::run::{kept, work_folder};
 use crate::scenario::{Cell, Confirm, Distribution};
@@ -84,9 +85,10 @@ fn everything(binaries: &Binaries, work: &Path, folder: &Path) -> Result<Rounds>
         ),
     ] {
         steps.next(what);
-        let before = Cpu::of_all(&ring.pids())?;
-        let outcome = run_load(binaries, &ring, load, folder).context(what)?;
-        let cpu = Cpu::of_all(&ring.pids())?.since(&before);
+        let (run, files) = (run_of(&ring, load), folder.join(load.name()));
+        let read = || Ok(Cpu::of_all(&ring.pids())?);
+        let (outcome, span) = Span::of(&run, &binaries.loadgen, &files, read).context(what)?;
+        let cpu = read()?.since(&span.first).mul_f64(span.share());
         steps.print(&format!(
             "\n{what}\n$ {}\n{}",
             outcome.command, outcome.table
@@ -134,7 +136,7 @@ impl Load {
     }
 }
 
-fn run_load(binaries: &Binaries, ring: &Ring, load: Load, folder: &Path) -> Result<Outcome> {
+fn run_of(ring: &Ring, load: Load) -> Run {
     let nodes = ring.nodes().iter();
     let (targets, language, lookups) = match load {
         Load::Dht => (
@@ -148,7 +150,7 @@ fn run_load(binaries: &Binaries, ring: &Ring, load: Load, folder: &Path) -> Resu
             Some((0.2, "recursive".to_owned())),
         ),
     };
-    let run = Run {
+    Run {
         targets,
         language,
         is_direct: false,
@@ -169,8 +171,7 @@ fn run_load(binaries: &Binaries, ring: &Ring, load: Load, folder: &Path) -> Resu
         length: LOAD_LENGTH,
         warmup: Duration::from_millis(500),
         core: None,
-    };
-    Ok(run.carry_out(&binaries.loadgen, &folder.join(load.name()))?)
+    }
 }
 
 const NODES: u16 = 5;

@@ -1,7 +1,7 @@
 //! Runs one turn: one subject at one load for a few seconds.
 //!
-//! The processor time of the servers is read right before the generator starts and right after it
-//! has ended. So connecting and draining count as well, for every subject alike.
+//! The counters of the servers are read when the warm-up ends, and when the generator has ended.
+//! Without a warm-up, connecting counts as well, for every subject alike.
 
 use std::fs;
 use std::path::Path;
@@ -20,10 +20,11 @@ use crate::measure::{self, Figures, Measure};
 use crate::process::Program;
 use crate::run::forecast::Forecast;
 use crate::run::log_watch::{LogCounters, watch_space};
+use crate::run::span::Span;
 use crate::run::stall::StallWatch;
 use crate::run::watch::Watch;
 use crate::scenario::{GeneratorKind, Load, LoadKind, Scenario, Through};
-use crate::subjects::subject::Running;
+use crate::subjects::subject::{CpuTime, Running};
 
 mod churn;
 mod flooded;
@@ -125,21 +126,14 @@ impl Turns<'_> {
     ) -> Result<Findings> {
         let run = self.run(running, load, given)?;
         let forecast = self.forecast(running, load, folder)?;
-        let admins = running.admins();
-        let watch = load.watch.then(|| watch_space(admins.clone()));
-        let log_before = LogCounters::read(&admins)?;
-        let refused = || Ok::<_, anyhow::Error>(running.metric(REFUSED_METRIC)?.unwrap_or(0.0));
-        let refused_before = refused()?;
-        let (before, start) = (running.cpu()?, Instant::now());
-        let outcome = run.carry_out(&self.binaries.loadgen, folder)?;
-        let cpu = running.cpu()?.since(&before);
-        let seconds = start.elapsed().as_secs_f64();
+        let watch = load.watch.then(|| watch_space(running.admins()));
+        let read = || Counters::read(running);
+        let (outcome, span) = Span::of(&run, &self.binaries.loadgen, folder, read)?;
+        // The time in which the nodes show their metrics is no cost of the load.
+        let cpu = running.cpu_time()?;
+        let last = Counters { cpu, ..read()? };
         outcome.faultless()?;
-        let refused = refused()? - refused_before;
-        let mut figures = measure::of_requests(&outcome.summary, cpu, refused);
-        if let (Some(before), Some(after)) = (log_before, LogCounters::read(&admins)?) {
-            figures.extend(after.figures_since(&before, seconds));
-        }
+        let mut figures = last.figures_since(&span, &outcome.summary);
         figures.extend(
             forecast
                 .into_iter()
@@ -147,10 +141,9 @@ impl Turns<'_> {
         );
         let ratio = watch.map(Watch::stop).transpose()?.flatten();
         figures.extend(ratio.map(|ratio| (Measure::SpaceRatio, ratio)));
-        Ok(Findings {
-            figures,
-            limits: limits(&outcome.summary, given.rate.is_some()),
-        })
+        let mut limits = limits(&outcome.summary, given.rate.is_some());
+        limits.extend(span.note());
+        Ok(Findings { figures, limits })
     }
 
     /// If the load asks for it: waits until the ring has settled and returns the prediction for it.
@@ -319,6 +312,34 @@ pub struct Given {
     pub batch: Option<u32>,
 }
 
+/// The counters of a subject's servers at one moment.
+struct Counters {
+    log: Option<LogCounters>,
+    refused: f64,
+    cpu: CpuTime,
+}
+
+impl Counters {
+    fn read(running: &Running) -> Result<Self> {
+        Ok(Self {
+            log: LogCounters::read(&running.admins())?,
+            refused: running.metric(REFUSED_METRIC)?.unwrap_or(0.0),
+            cpu: running.cpu_time()?,
+        })
+    }
+
+    /// The figures of the measured part of a run, after which these counters were read.
+    fn figures_since(&self, span: &Span<Self>, summary: &Summary) -> Figures {
+        let cpu = self.cpu.since(&span.first.cpu).mul_f64(span.share());
+        let refused = (self.refused - span.first.refused) * span.share();
+        let mut figures = measure::of_requests(summary, cpu, refused);
+        if let (Some(first), Some(last)) = (span.first.log, self.log) {
+            figures.extend(last.figures_since(&first, span.seconds()));
+        }
+        figures
+    }
+}
+
 /// Bytes that a put of this load takes in the log.
 fn record_bytes(load: &Load) -> u32 {
     (PUT_HEAD_BYTES + load.value_bytes).next_multiple_of(8)
@@ -373,6 +394,44 @@ mod tests {
             record_bytes(&toml::from_str(&load).unwrap())
         };
         assert_eq!((record(176), record(169), record(1)), (256, 256, 88));
+    }
+
+    /// A run once divided the processor time of its warm-up by the requests after it.
+    #[test]
+    fn the_warm_up_is_part_of_no_figure() {
+        let mut summary = Summary {
+            started_unix_ms: 100_000,
+            wall_s: 1.0,
+            protocol: "dht".to_owned(),
+            ..Summary::default()
+        };
+        (summary.workload.warmup_s, summary.workload.put_ratio) = (0.5, 1.0);
+        summary.counts.completed = 1_000;
+        // From 99.5 s to 101 s, each millisecond has a request. Of ten, one is refused and one
+        // ends a batch, and together they take 900 µs.
+        let counters = |at_ms: u64| {
+            let tens = (at_ms.clamp(99_500, 101_000) - 99_500) / 10;
+            Counters {
+                log: Some(LogCounters::of_batches(tens as f64)),
+                refused: tens as f64,
+                cpu: CpuTime::of_children(Duration::from_micros(900 * tens)),
+            }
+        };
+        for read_ms in [99_000, 99_950, 100_000, 100_200] {
+            let span = Span::since(counters(read_ms), Duration::from_millis(read_ms), &summary);
+            let figures = counters(101_300).figures_since(&span, &summary);
+            for (measure, right) in [
+                (Measure::CpuPerRequest, 100.0),
+                (Measure::RequestsPerCpuSecond, 10_000.0),
+                (Measure::Rate, 900.0),
+                (Measure::RefusedShare, 10.0),
+                (Measure::Commits, 100.0),
+            ] {
+                let figure = figures[&measure];
+                let is_right = (figure / right - 1.0).abs() < 1e-6;
+                assert!(is_right, "{measure:?} is {figure} from {read_ms} ms on");
+            }
+        }
     }
 
     #[test]

@@ -57,6 +57,25 @@ impl Server {
     }
 }
 
+/// The processor time of a subject's servers and of their child processes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CpuTime {
+    own: Cpu,
+    children: Duration,
+}
+
+impl CpuTime {
+    #[cfg(test)]
+    pub(crate) fn of_children(children: Duration) -> Self {
+        let own = Cpu::default();
+        Self { own, children }
+    }
+
+    pub(crate) fn since(&self, earlier: &Self) -> Duration {
+        self.own.since(&earlier.own) + self.children.saturating_sub(earlier.children)
+    }
+}
+
 /// Why a subject cannot run on this machine; `None` if it can.
 #[must_use]
 pub fn absence(subject: &Subject) -> Option<String> {
@@ -226,6 +245,21 @@ impl Running {
     /// Processor time of its servers so far.
     pub fn cpu(&self) -> Result<Cpu> {
         Cpu::of_all(&self.pids()).context("a server process is gone")
+    }
+
+    /// The same with the child processes in which Valkey and Redis rewrite their logs. Waits until
+    /// these have ended, so that a rewrite is charged to the turn that caused it.
+    pub(crate) fn cpu_time(&self) -> Result<CpuTime> {
+        let servers = match &self.server {
+            Server::Valkey(it) => it.primaries.iter().chain(&it.replicas).collect(),
+            Server::Rival(rival) if rival.brand != Brand::Memcached => vec![rival],
+            Server::Floor { .. } | Server::Ring(_) | Server::Rival(_) | Server::Disk(_) => vec![],
+        };
+        let children = servers.into_iter().map(valkey::children_cpu);
+        Ok(CpuTime {
+            children: children.sum::<Result<_>>()?,
+            own: self.cpu()?,
+        })
     }
 
     /// Resident memory of its servers in bytes.

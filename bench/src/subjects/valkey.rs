@@ -6,7 +6,8 @@ use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result, bail};
+use harness::resp::{Client, Reply};
 
 use crate::deadline;
 use crate::process::{self, Program};
@@ -75,6 +76,38 @@ pub(crate) fn brand() -> Brand {
         .unwrap_or(Brand::Valkey)
 }
 
+/// Waits until a server of Valkey or Redis rewrites no log, and returns the processor time of all
+/// its child processes.
+pub(crate) fn children_cpu(server: &Rival) -> Result<Duration> {
+    let mut client = Client::new(server.address.parse()?, READY_WITHIN);
+    let mut info = |section| match client.ask(&[&["INFO", section]])? {
+        Reply::Text(text) => Ok(text),
+        other => bail!("the server has answered {other:?}"),
+    };
+    let is_rewriting = |it: &str| info_field(it, "aof_rewrite_in_progress") == Some(1.0);
+    deadline::wait_calmly(
+        "the end of a rewrite",
+        READY_WITHIN,
+        REWRITE_POLL,
+        || match info("persistence") {
+            Ok(text) if is_rewriting(&text) => None,
+            answer => Some(answer),
+        },
+    )??;
+    children_time(&info("cpu")?).context("INFO has no processor time of children")
+}
+
+fn children_time(info: &str) -> Option<Duration> {
+    let of = |mode| info_field(info, &format!("used_cpu_{mode}_children"));
+    Duration::try_from_secs_f64(of("sys")? + of("user")?).ok()
+}
+
+/// A number in the answer to INFO.
+pub(crate) fn info_field(info: &str, name: &str) -> Option<f64> {
+    let mut fields = info.lines().filter_map(|line| line.split_once(':'));
+    fields.find(|(key, _)| *key == name)?.1.trim().parse().ok()
+}
+
 fn form_cluster(servers: &[Rival], replicas: usize, folder: &Path) -> Result<()> {
     let create = client()
         .args(["--cluster", "create"])
@@ -102,3 +135,30 @@ fn client() -> Program {
 }
 
 const READY_WITHIN: Duration = Duration::from_secs(60);
+
+/// A server looks for ended children ten times a second.
+const REWRITE_POLL: Duration = Duration::from_millis(50);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::scenario::{Scenario, built_in};
+
+    #[test]
+    fn fields_of_info_are_found_by_their_whole_names() {
+        let info = "# CPU\r\nused_cpu_sys:7.000000\r\nused_cpu_sys_children:0.250000\r\n\
+                    used_cpu_user_children:1.500000\r\n";
+        assert_eq!(children_time(info), Some(Duration::from_millis(1_750)));
+        assert_eq!(info_field(info, "used_cpu_sys"), Some(7.0));
+        assert_eq!(info_field(info, "used_cpu_user"), None);
+    }
+
+    #[test]
+    fn valkey_rewrites_its_log_as_a_node_compacts_its_own() {
+        for name in ["valkey", "valkey_sizes"] {
+            let scenario = Scenario::parse(built_in::text(name).unwrap()).unwrap();
+            let mut keys = scenario.subject.iter().flat_map(|it| it.settings.keys());
+            assert!(keys.all(|key| !key.contains("rewrite")), "{name}");
+        }
+    }
+}

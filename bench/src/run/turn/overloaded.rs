@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::Result;
+use loadgen::report::IntervalStats;
 
 use super::{Given, Turns};
 use crate::measure::{Figures, Measure};
@@ -29,9 +30,17 @@ impl Turns<'_> {
         Ok(Figures::from([
             (Measure::MovedSlots, served.moved),
             (Measure::OfferedRate, counts.intended as f64 / wall_s),
-            (Measure::Rate, counts.completed as f64 / wall_s),
+            (Measure::Rate, rate(&outcome.summary.intervals)),
         ]))
     }
+}
+
+/// Answers a second. The last second also has the answers that came after its end, so it counts
+/// only if it is the only one.
+fn rate(intervals: &[IntervalStats]) -> f64 {
+    let counted = || intervals.iter().take(intervals.len().max(2) - 1);
+    let answers: u64 = counted().map(|it| it.completed).sum();
+    answers as f64 / counted().map(|it| it.length_s).sum::<f64>()
 }
 
 /// The number of slots that each node serves, and how many of them have changed hands.
@@ -55,6 +64,16 @@ impl Served {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn answers_after_the_end_do_not_raise_the_rate() {
+        let seconds = [90, 110, 700].map(|completed| IntervalStats {
+            completed,
+            length_s: 1.0,
+            ..IntervalStats::default()
+        });
+        assert_eq!((rate(&seconds), rate(&seconds[..1])), (100.0, 90.0));
+    }
 
     #[test]
     fn a_slot_that_comes_back_has_moved_twice() {
