@@ -12,8 +12,7 @@ use loadgen::commands::cli::{Command, CompareArgs, LoadArgs};
 use loadgen::commands::find_max::{Found, find};
 use loadgen::commands::merge::merge;
 use loadgen::console::{self, say};
-use loadgen::driver::run::{Outcome, RunError, run};
-use loadgen::report::chord_paper::dropped_events;
+use loadgen::driver::run::{Outcome, RunError, run_and};
 use loadgen::report::folder::renew_page;
 use loadgen::{compare, table};
 use tokio::signal::unix::{SignalKind, signal};
@@ -46,8 +45,8 @@ fn main() -> ExitCode {
     match command {
         Command::Run(mut arguments) => start(arguments.advice(), |interrupt, _| {
             arguments.find_nodes()?;
-            let outcome = run(arguments.plan(command_line())?, interrupt)?;
-            Ok(show(&arguments.load, &outcome))
+            let plan = arguments.plan(command_line())?;
+            run_and(plan, interrupt, |outcome| show(&arguments.load, &outcome))
         }),
         Command::Churn(arguments) => start(None, |interrupt, stopped| {
             let outcome = churn::run_watched(&arguments, command_line(), interrupt, stopped)?;
@@ -106,9 +105,12 @@ fn compare(arguments: &CompareArgs) -> ExitCode {
                 Some(false) => ExitCode::SUCCESS,
                 Some(true) => fail(
                     EXIT_FINDINGS,
-                    "a build is slower than A, or has more errors",
+                    "a build is slower than A, or fails more often",
                 ),
-                None => fail(EXIT_USAGE, "the runs are too short for a verdict"),
+                None => fail(
+                    EXIT_USAGE,
+                    "the runs are too short for a verdict, or both have only lower bounds",
+                ),
             }
         }
         Err(error) => fail(EXIT_USAGE, &error.to_string()),
@@ -154,9 +156,7 @@ fn show(arguments: &LoadArgs, outcome: &Outcome) -> ExitCode {
         false => EXIT_FINDINGS,
     };
     let findings = summary.findings(arguments.strict);
-    let mut reasons = Vec::from_iter(summary.failure.iter().cloned().chain(findings));
-    let dropped = dropped_events(summary).filter(|_| arguments.strict);
-    reasons.extend(dropped.map(|count| format!("events dropped, with --strict: {count}")));
+    let reasons = Vec::from_iter(summary.failure.iter().cloned().chain(findings));
     match reasons.is_empty() {
         false => fail(code, &format!("the run failed: {}", reasons.join("; "))),
         true => printed,

@@ -598,6 +598,10 @@ impl Summary {
         self.errors.iter().map(|e| e.count).sum()
     }
 
+    pub(crate) fn dropped_events(&self) -> u64 {
+        self.metric(DROPPED_EVENTS).unwrap_or_default() as u64
+    }
+
     /// The findings that fail the run, each in words. `is_strict` counts errors too.
     #[must_use]
     pub fn findings(&self, is_strict: bool) -> Vec<String> {
@@ -637,6 +641,10 @@ impl Summary {
             (
                 only_if(is_strict, counts.unsent),
                 "requests not sent, with --strict",
+            ),
+            (
+                only_if(is_strict, self.dropped_events()),
+                "events dropped, with --strict",
             ),
         ];
         let found = all.into_iter().filter(|(count, _)| *count > 0);
@@ -720,6 +728,9 @@ impl Metric {
 fn us(ns: u64) -> f64 {
     ns as f64 / NS_PER_US
 }
+
+/// The metric with the number of a script's events that did not happen.
+pub(crate) const DROPPED_EVENTS: &str = "dropped_events";
 
 const NS_PER_US: f64 = 1_000.0;
 

@@ -39,7 +39,7 @@ use crate::driver::expiry::expire_keys;
 use crate::driver::run::{Outcome, RunError, run_on};
 use crate::plan::Plan;
 use crate::plan::owners::Owners;
-use crate::report::chord_paper::DROPPED_EVENTS;
+use crate::report::DROPPED_EVENTS;
 use crate::report::{Churn, Judged, Kept, Metric, RingSettings, Summary};
 use crate::workload::dataset::Dataset;
 pub use course::{Course, End, Habits};

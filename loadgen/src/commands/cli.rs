@@ -297,7 +297,8 @@ struct DataArgs {
     /// Share of writes among reads and writes, from 0 to 1 or in percent
     #[arg(long, value_parser = share, default_value = "0.1", value_name = "SHARE")]
     puts: f64,
-    /// Share of lookups among all requests, only with --native [default: 0, with churn 0.5]
+    /// Share of lookups among all requests, only with --ring and --native [default: 0, with --ring or
+    /// churn 0.5]
     #[arg(long, value_parser = share, value_name = "SHARE")]
     lookups: Option<f64>,
     /// How lookups find the owner; several modes are used in rotation

@@ -8,13 +8,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::driver::run::{Outcome, RunError, run};
+use crate::console::{self, say};
+use crate::driver::expiry::expire_keys;
+use crate::driver::run::{Outcome, RunError, dataset, run_on};
 use crate::plan::{Load, Plan};
 use crate::quantity::duration;
 use crate::report::RingMode;
 use crate::report::latency::Time;
 use crate::report::outcomes::Outcomes;
 use crate::report::plot::{Axis, Plot, Series};
+use crate::workload::dataset::Dataset;
 
 /// A limit of the latency, such as `p99<2ms`.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -97,6 +100,19 @@ pub struct Found {
 /// Runs `plan` at one rate after the other, and prints a line for each. A bad rate gets a second
 /// chance, because other programs on the machine may have disturbed the first run.
 pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Found, RunError> {
+    // The keys get their lifetime only after the last run.
+    let written = dataset(plan);
+    let found = search(plan, limit, interrupt, &written);
+    expire_keys(plan, &written);
+    found
+}
+
+fn search(
+    plan: &Plan,
+    limit: Limit,
+    interrupt: &Arc<AtomicBool>,
+    written: &Dataset,
+) -> Result<Found, RunError> {
     let Load::Open {
         rate_per_s: first,
         arrivals,
@@ -106,10 +122,7 @@ pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Fo
     };
     let (mut search, mut points, mut next) = (Search::default(), Vec::new(), Some(first));
     let (mut doubt, mut was_bad, mut mode) = (None, None, None);
-    println!(
-        "{:>10} {:>10} {:>10} {:>11}",
-        "rate", "answered", "latency", "failed"
-    );
+    print_row(["rate", "answered", "latency", "failed"], "");
     while let Some(rate) = next {
         let mut plan = plan.clone();
         plan.load = Load::Open {
@@ -119,7 +132,10 @@ pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Fo
         plan.preload &= points.is_empty();
         plan.quiet = true;
         plan.out = plan.out.map(|out| out.join(format!("rate-{rate:.0}")));
-        let outcome = run(plan, interrupt)?;
+        let data = dataset(&plan);
+        let outcome = run_on(plan, &data, interrupt, |_| {});
+        data.written_keys().for_each(|key| written.mark_stored(key));
+        let outcome = outcome?;
         if interrupt.load(Ordering::Relaxed) {
             doubt = Some("the search was interrupted");
             break;
@@ -129,10 +145,14 @@ pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Fo
         let (answered, latency, is_good) = (step.answered, step.latency, step.is_good);
         let (percent, verdict) = (step.failed * 100.0, if is_good { "good" } else { "bad" });
         let time = latency.text(|us| format!("{:.1?}", Duration::from_secs_f64(us / 1e6)));
-        println!("{rate:>10.0} {answered:>10.0} {time:>10} {percent:>9.1} %  {verdict}");
-        if let Some(why) = &outcome.summary.failure {
-            eprintln!("loadgen: {why}");
-        }
+        let cells = [
+            format!("{rate:.0}"),
+            format!("{answered:.0}"),
+            time,
+            format!("{percent:.1} %"),
+        ];
+        print_row(cells.each_ref().map(String::as_str), verdict);
+        outcome.summary.failure.iter().for_each(say);
         if answered > 0.0 {
             points.push((answered, latency));
         }
@@ -151,10 +171,21 @@ pub fn find(plan: &Plan, limit: Limit, interrupt: &Arc<AtomicBool>) -> Result<Fo
         write_curve(&path, limit, points).map_err(|error| RunError::Output { path, error })?;
     }
     if let Some(mode) = mode {
-        println!("{mode}");
+        print_line(&mode);
     }
     let rate = search.good;
     Ok(Found { rate, doubt })
+}
+
+fn print_row([rate, answered, latency, failed]: [&str; 4], verdict: &str) {
+    print_line(
+        format!("{rate:>10} {answered:>10} {latency:>10} {failed:>11}  {verdict}").trim_end(),
+    );
+}
+
+/// The search goes on if its progress cannot be shown. Printing the result then fails too.
+fn print_line(line: &str) {
+    let _ = console::print(&format!("{line}\n"));
 }
 
 /// Draws the latency in microseconds over the rate that the targets have answered.

@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use super::survey;
+use crate::console::say;
 use crate::plan::{Plan, Protocol, Target};
 use crate::protocol::dialect::{Body, Dialect, Fault};
 use crate::protocol::homes::Call;
@@ -33,7 +34,7 @@ pub(crate) fn expire_keys(plan: &Plan, data: &Arc<Dataset>) {
         Protocol::Memcached => expire::<Memcached>(plan, data),
     };
     if let Err(why) = expired {
-        eprintln!("loadgen: {why}");
+        say(why);
     }
 }
 
@@ -44,6 +45,12 @@ fn expire<D: Dialect>(plan: &Plan, data: &Arc<Dataset>) -> Result<(), String> {
     let spread = plan.is_direct.then(survey).flatten();
     let plan = spread.as_ref().unwrap_or(plan);
     let mut left = Vec::from_iter(data.written_keys());
+    if left.len() >= SLOW_KEYS_MIN && !plan.quiet {
+        say(format!(
+            "letting {} keys expire; --keep skips this step",
+            left.len()
+        ));
+    }
     let mut why = String::new();
     // With a slot map, each key goes to its home first. Any target may then take the rest.
     let homes = plan.homes.as_deref();
@@ -113,5 +120,8 @@ const LIFETIME_S: u16 = 3_600;
 
 /// A batch fits into the buffers of the sockets, so that sending it never waits for the answers.
 const BATCH_MAX: usize = 256;
+
+/// So many keys take long enough to be worth a line.
+const SLOW_KEYS_MIN: usize = 100_000;
 
 const TIMEOUT_MIN: Duration = Duration::from_secs(1);

@@ -79,14 +79,30 @@ pub enum RunError {
 /// Executes `plan`. If `interrupt` becomes true, the run ends early with the figures measured so
 /// far. Afterwards the written keys get a lifetime, unless the command line keeps them.
 pub fn run(plan: Plan, interrupt: &Arc<AtomicBool>) -> Result<Outcome, RunError> {
-    let data = Arc::new(match plan.is_incr {
+    run_and(plan, interrupt, |outcome| outcome)
+}
+
+/// Like [`run`], but gives the result to `show` first, because many keys need a while to get their
+/// lifetime.
+#[doc(hidden)]
+pub fn run_and<T>(
+    plan: Plan,
+    interrupt: &Arc<AtomicBool>,
+    show: impl FnOnce(Outcome) -> T,
+) -> Result<T, RunError> {
+    let data = dataset(&plan);
+    let shown = run_on(plan.clone(), &data, interrupt, |_| {}).map(show);
+    expiry::expire_keys(&plan, &data);
+    shown
+}
+
+/// The data of a run without churn.
+pub(crate) fn dataset(plan: &Plan) -> Arc<Dataset> {
+    Arc::new(match plan.is_incr {
         true => Dataset::with_counters(&plan.data),
         false if plan.mix.put_ratio > 0.0 => Dataset::watching(&plan.data, WATCHED_KEYS_MAX),
         false => Dataset::new(&plan.data),
-    });
-    let outcome = run_on(plan.clone(), &data, interrupt, |_| {});
-    expiry::expire_keys(&plan, &data);
-    outcome
+    })
 }
 
 /// Like [`run`], on data that the caller keeps. `begin` gets the time at which the measured part

@@ -60,23 +60,9 @@ fn plain_ring(churn: &Churn) -> Option<&RingSettings> {
         .then_some(ring)
 }
 
-/// The number of a script's events that did not happen, if there are any.
-#[doc(hidden)]
-#[must_use]
-pub fn dropped_events(summary: &Summary) -> Option<u64> {
-    let count = summary.metric(DROPPED_EVENTS).filter(|count| *count > 0.0);
-    count.map(|count| count as u64)
-}
-
-/// The hops of a run with churn as text, after the events that did not happen.
+/// The hops of a run with churn as text.
 pub(crate) fn render(summary: &Summary, churn: &Churn) -> String {
     let mut text = String::new();
-    if let Some(count) = dropped_events(summary) {
-        let _ = writeln!(text, "DROPPED: {count} of the events of this script");
-        for event in churn.course.split_terminator("; ") {
-            let _ = writeln!(text, "  {event}");
-        }
-    }
     let nodes = nodes_mean(summary);
     let expected = path(summary, churn).map_or_else(String::new, |path| {
         format!("; ½·log2 N + 1 is {:.2}", path + OWNER)
@@ -202,9 +188,6 @@ fn rows<'a>(summary: &'a Summary, churn: &Churn, nodes: f64) -> Option<Vec<Row<'
     });
     Some(ours.chain(papers).collect())
 }
-
-/// The name of the metric for [`dropped_events`].
-pub(crate) const DROPPED_EVENTS: &str = "dropped_events";
 
 /// A hop is one node contacted. The paper's path lengths leave out the last one, the owner.
 const OWNER: f64 = 1.0;

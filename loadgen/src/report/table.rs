@@ -9,7 +9,7 @@ use super::RingMode;
 use crate::report::chord_paper;
 use crate::report::latency::{Figures, Latencies};
 use crate::report::outcomes::Outcomes;
-use crate::report::{Churn, Hops, Kept, Summary};
+use crate::report::{Churn, ChurnEvent, Hops, Kept, Summary};
 
 /// `latency` is the histogram behind the summary, in nanoseconds.
 #[must_use]
@@ -236,18 +236,22 @@ impl Page {
     fn churn(&mut self, summary: &Summary, churn: &Churn) {
         let counts = &summary.counts;
         let living = summary.intervals.iter().filter_map(|second| second.nodes);
-        let count = |wanted: &[&str]| {
-            let events = churn.events.iter();
-            events.filter(|it| wanted.contains(&&*it.what)).count()
+        let was_ended = |at: usize, node: &str| {
+            let last = churn.events[..at]
+                .iter()
+                .rfind(|it| it.node == node && (it.is_end() || it.what == "join"));
+            last.is_some_and(ChurnEvent::is_end)
         };
+        let events = churn.events.iter().enumerate();
+        let returns = events.filter(|(at, it)| it.what == "ready" && was_ended(*at, &it.node));
         line!(
             self,
             "churn: {} to {} nodes; {} came back, {} joined; {} of {} lookups named a wrong \
              owner; {} requests repeated",
             living.clone().min().unwrap_or_default(),
             living.max().unwrap_or_default(),
-            count(&["start", "resume"]),
-            count(&["join"]),
+            returns.count(),
+            churn.events.iter().filter(|it| it.what == "join").count(),
             counts.misdirected,
             summary.lookups(),
             counts.repeated,
@@ -266,6 +270,12 @@ impl Page {
         );
         if let Some(judged) = &churn.judged {
             self.text += &judged.to_string();
+        }
+        if let count @ 1.. = summary.dropped_events() {
+            line!(self, "DROPPED: {count} of the events of this script");
+            for event in churn.course.split_terminator("; ") {
+                line!(self, "  {event}");
+            }
         }
     }
 

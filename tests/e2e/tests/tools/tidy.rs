@@ -53,7 +53,7 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
             ],
             &[],
         ),
-        ("loadgen", &["http_client", "input", "proto"], &[]),
+        ("loadgen", &["http_client", "input", "proto"], &["harness"]),
         ("loadgen/check", &["input", "loadgen"], &[]),
         (
             "bench",

@@ -5,9 +5,9 @@
 //! least the server's delay, and latencies that do not overlap add up to at most the run's length.
 
 use std::collections::BTreeMap;
-use std::thread::sleep;
 use std::time::Instant;
 
+use harness::deadline::{self, millis, secs};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{RngExt as _, SeedableRng as _};
 
@@ -48,7 +48,7 @@ fn scripted(
             steps.push(step);
             drop(steps);
             match step {
-                Step::Answer(ms) => sleep(Duration::from_millis(ms)),
+                Step::Answer(ms) => deadline::pass(millis(ms)),
                 Step::Refuse => return Some("-OOM refused".to_owned()),
                 Step::Close => return None,
                 Step::Hang => return io::copy(&mut rest, &mut io::sink()).ok().and(None),
@@ -238,7 +238,7 @@ fn a_stall_beyond_the_deadline_has_its_true_length() {
         let (target, _) = scripted(move |number| {
             // The lock of the record is held meanwhile, so all connections stand still.
             if number == 10 {
-                sleep(Duration::from_millis(STALL_MS));
+                deadline::pass(millis(STALL_MS));
             }
             stalled.fetch_or(number > 150, Ordering::Relaxed);
             Step::Answer(0)
@@ -510,11 +510,10 @@ fn a_write_that_timed_out_may_overwrite_later_ones() {
             }
             if stored.0 == 3 {
                 // Only a new connection brings more writes, so this one has timed out by then.
-                while stored.0 < 20 {
-                    drop(stored);
-                    sleep(Duration::from_millis(1));
-                    stored = state.lock().unwrap();
-                }
+                drop(stored);
+                stored = deadline::until("later writes", secs(60), || {
+                    state.lock().ok().filter(|stored| stored.0 >= 20)
+                });
                 is_applied.store(true, Ordering::Relaxed);
             }
             stored.1.clone_from(&words[2]);
