@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use hdrhistogram::Histogram;
 use thiserror::Error;
 
-use crate::report::histogram::histogram;
 use crate::report::hlog::{self, Logged};
 use crate::report::html;
 use crate::report::{HLOG_FILE, HTML_FILE, SUMMARY_FILE, Summary};
@@ -25,25 +24,26 @@ pub(crate) struct Folder {
 /// If a file of the run cannot be read, or the page cannot be written.
 pub fn renew_page(path: &Path) -> Result<(), FolderError> {
     let folder = Folder::open(path)?;
-    let mut latency = histogram();
-    for logged in folder.histograms() {
-        let logged = logged?;
-        if logged.tag.is_none() {
-            let added = latency.add(&logged.histogram);
-            added.map_err(|error| folder.damaged(error))?;
-        }
-    }
-    let written = write_page(path, &folder.summary, &latency);
+    let sums = hlog::sums(&folder.log).map_err(|error| folder.damaged(error))?;
+    let latency = sums.get(&None).cloned().unwrap_or_default().ranked();
+    let page = html::render_with_log(&folder.summary, &latency, &folder.log);
+    let written = save_page(path, page);
     written.map_err(|error| FolderError::of(path, HTML_FILE, error))
 }
 
+/// Writes the page of a run that has just ended. It gets a page even if its log cannot be read.
 pub(crate) fn write_page(
     dir: &Path,
     summary: &Summary,
     latency: &Histogram<u64>,
 ) -> io::Result<()> {
-    let page = html::render(summary, latency).map_err(io::Error::other)?;
-    fs::write(dir.join(HTML_FILE), page)
+    let log = input::stored(&dir.join(HLOG_FILE)).unwrap_or_default();
+    let page = html::render_with_log(summary, latency, &log);
+    save_page(dir, page.or_else(|_| html::render(summary, latency)))
+}
+
+fn save_page(dir: &Path, page: anyhow::Result<String>) -> io::Result<()> {
+    fs::write(dir.join(HTML_FILE), page.map_err(io::Error::other)?)
 }
 
 /// A file of a run is missing or damaged.

@@ -1,14 +1,13 @@
-//! Plots of a few series as SVG, drawn with plotters: lines, points or both, over linear or
-//! logarithmic axes. Fonts are named, not embedded.
+//! Plots of a few series as SVG: lines, points or bars, over linear or logarithmic axes, with
+//! events marked below them. Fonts are named, not embedded.
 
-use anyhow::{Result, anyhow, ensure};
-use plotters::chart::{ChartBuilder, ChartContext, SeriesLabelPosition};
-use plotters::coord::ranged1d::{Ranged, ValueFormatter};
-use plotters::prelude::{
-    BLACK, Cartesian2d, Circle, IntoDrawingArea, IntoLogRange, LineSeries, PathElement, RGBColor,
-    SVGBackend, WHITE,
-};
-use plotters::style::Color;
+mod axis;
+mod drawing;
+pub(super) mod text;
+
+use anyhow::{Context as _, Result};
+
+pub use self::axis::Axis;
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct Plot {
@@ -17,77 +16,118 @@ pub struct Plot {
     across: Axis,
     up: Axis,
     series: Vec<Series>,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Axis {
-    label: String,
-    is_logarithmic: bool,
+    marks: Vec<Mark>,
+    shade: Option<Shade>,
+    /// The horizontal axis reaches at least this figure.
+    end: Option<f64>,
+    is_small: bool,
 }
 
 #[derive(Clone, PartialEq, Debug)]
 pub struct Series {
     label: String,
     points: Vec<(f64, f64)>,
-    is_joined: bool,
-    is_dotted: bool,
+    /// Points whose height is only a lower bound. They are dashed or hollow.
+    bounds: Vec<(f64, f64)>,
+    shape: Shape,
+    /// No line joins two points that are farther apart on the horizontal axis.
+    step_max: f64,
+    /// Whether the series takes the colour of the one before it.
+    is_companion: bool,
 }
 
-impl Axis {
-    /// An axis on which equal distances are equal differences.
-    #[must_use]
-    pub fn linear(label: &str) -> Self {
-        Self {
-            label: label.to_owned(),
-            is_logarithmic: false,
-        }
-    }
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Shape {
+    Line,
+    Points,
+    Measured,
+    Bars,
+    /// A vertical line through the whole plot.
+    Rule,
+}
 
-    /// An axis on which equal distances are equal factors. All its figures must be positive.
-    #[must_use]
-    pub fn logarithmic(label: &str) -> Self {
-        Self {
-            is_logarithmic: true,
-            ..Self::linear(label)
-        }
-    }
+/// An event. The events of one kind share a labelled row below the plot, so that any number of
+/// them fits.
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) struct Mark {
+    pub(crate) kind: String,
+    pub(crate) at: f64,
+    /// The browser shows this text under the pointer.
+    pub(crate) note: String,
+    pub(crate) is_fault: bool,
+}
+
+/// Parts of the horizontal axis with a darker background.
+#[derive(Clone, PartialEq, Debug)]
+struct Shade {
+    label: String,
+    spans: Vec<(f64, f64)>,
 }
 
 impl Series {
     /// A line without markers, for a formula or a model.
     #[must_use]
     pub fn line(label: &str, points: impl IntoIterator<Item = (f64, f64)>) -> Self {
-        Self {
-            label: label.to_owned(),
-            points: points.into_iter().collect(),
-            is_joined: true,
-            is_dotted: false,
-        }
+        Self::new(Shape::Line, label, points)
     }
 
     /// Markers without a line, for published figures.
     #[must_use]
     pub fn points(label: &str, points: impl IntoIterator<Item = (f64, f64)>) -> Self {
-        Self {
-            is_joined: false,
-            is_dotted: true,
-            ..Self::line(label, points)
-        }
+        Self::new(Shape::Points, label, points)
     }
 
     /// A line with markers, for measured figures.
     #[must_use]
     pub fn measured(label: &str, points: impl IntoIterator<Item = (f64, f64)>) -> Self {
-        Self {
-            is_dotted: true,
-            ..Self::line(label, points)
-        }
+        Self::new(Shape::Measured, label, points)
     }
 
     /// Whether all points are at the height zero.
     #[must_use]
     pub fn is_zero(&self) -> bool {
-        self.points.iter().all(|(_, height)| *height == 0.0)
+        self.all().all(|(_, height)| height == 0.0)
+    }
+
+    /// Bars at whole numbers. Those of several series stand side by side.
+    pub(crate) fn bars(label: &str, points: impl IntoIterator<Item = (f64, f64)>) -> Self {
+        Self::new(Shape::Bars, label, points)
+    }
+
+    /// A vertical line, for a figure to compare with.
+    pub(crate) fn rule(label: &str, at: f64) -> Self {
+        Self::new(Shape::Rule, label, [(at, 0.0)])
+    }
+
+    /// Adds points that fall among the requests without an answer.
+    pub(crate) fn with_bounds(self, bounds: Vec<(f64, f64)>) -> Self {
+        Self { bounds, ..self }
+    }
+
+    /// Leaves a gap between points that are more than `step_max` apart.
+    pub(crate) fn with_gaps(self, step_max: f64) -> Self {
+        Self { step_max, ..self }
+    }
+
+    /// Takes the colour of the series before it.
+    pub(crate) fn companion(mut self) -> Self {
+        self.is_companion = true;
+        self
+    }
+
+    fn new(shape: Shape, label: &str, points: impl IntoIterator<Item = (f64, f64)>) -> Self {
+        Self {
+            label: label.to_owned(),
+            points: points.into_iter().collect(),
+            bounds: Vec::new(),
+            shape,
+            step_max: f64::INFINITY,
+            is_companion: false,
+        }
+    }
+
+    fn all(&self) -> impl Iterator<Item = (f64, f64)> {
+        self.points.iter().chain(&self.bounds).copied()
     }
 }
 
@@ -101,6 +141,10 @@ impl Plot {
             across,
             up,
             series: Vec::new(),
+            marks: Vec::new(),
+            shade: None,
+            end: None,
+            is_small: false,
         }
     }
 
@@ -119,200 +163,46 @@ impl Plot {
     pub fn points(&self) -> impl Iterator<Item = (&str, (f64, f64))> {
         self.series.iter().flat_map(|series| {
             let label = series.label.as_str();
-            series.points.iter().map(move |point| (label, *point))
+            series.all().map(move |point| (label, point))
         })
     }
 
-    /// Draws the plot.
+    /// Draws the plot. Its markers show their figures under the pointer.
     ///
     /// # Errors
     /// If there is no point, or a point that the axes cannot show.
     pub fn svg(&self) -> Result<String> {
-        let across = self.range(|point| point.0, self.across.is_logarithmic)?;
-        let up = self.range(|point| point.1, self.up.is_logarithmic)?;
-        let (x, y) = (across.clone(), up.clone());
-        match (self.across.is_logarithmic, self.up.is_logarithmic) {
-            (false, false) => self.draw(x, y),
-            (true, false) => self.draw(x.log_scale(), y),
-            (false, true) => self.draw(x, y.log_scale()),
-            (true, true) => self.draw(x.log_scale(), y.log_scale()),
-        }
+        let points = || self.points().map(|(_, point)| point);
+        let across = self.across.over(points().map(|it| it.0).chain(self.end));
+        let up = self.up.over(points().map(|it| it.1));
+        let name = || self.name.clone();
+        let (across, up) = (across.with_context(name)?, up.with_context(name)?);
+        Ok(drawing::draw(self, across, up))
     }
 
-    fn draw<X, Y>(&self, x: X, y: Y) -> Result<String>
-    where
-        X: plotters::coord::ranged1d::AsRangedCoord<Value = f64>,
-        Y: plotters::coord::ranged1d::AsRangedCoord<Value = f64>,
-        X::CoordDescType: ValueFormatter<f64>,
-        Y::CoordDescType: ValueFormatter<f64>,
-    {
-        let mut svg = String::new();
-        {
-            let area = SVGBackend::with_string(&mut svg, SIZE).into_drawing_area();
-            area.fill(&WHITE).map_err(drawing)?;
-            let mut chart = ChartBuilder::on(&area)
-                .caption(&self.title, ("sans-serif", 20))
-                .margin(15)
-                .margin_right(45)
-                .x_label_area_size(45)
-                .y_label_area_size(80)
-                .build_cartesian_2d(x, y)
-                .map_err(drawing)?;
-            chart
-                .configure_mesh()
-                .x_desc(&self.across.label)
-                .y_desc(&self.up.label)
-                .max_light_lines(1)
-                .light_line_style(BLACK.mix(0.05))
-                .label_style(("sans-serif", 15))
-                .axis_desc_style(("sans-serif", 17))
-                .x_label_formatter(&|figure| label(*figure))
-                .y_label_formatter(&|figure| label(*figure))
-                .draw()
-                .map_err(drawing)?;
-            self.draw_series(&mut chart)?;
-            chart
-                .configure_series_labels()
-                .position(self.corner())
-                .margin(12)
-                .label_font(("sans-serif", 15))
-                .background_style(WHITE.mix(0.8))
-                .border_style(BLACK.mix(0.3))
-                .draw()
-                .map_err(drawing)?;
-            area.present().map_err(drawing)?;
-        }
-        Ok(svg)
+    /// Makes the plot so small that three fit side by side, and one fits on a phone.
+    pub(crate) fn small(mut self) -> Self {
+        self.is_small = true;
+        self
     }
 
-    fn draw_series<X, Y>(
-        &self,
-        chart: &mut ChartContext<'_, SVGBackend<'_>, Cartesian2d<X, Y>>,
-    ) -> Result<()>
-    where
-        X: Ranged<ValueType = f64>,
-        Y: Ranged<ValueType = f64>,
-    {
-        for (index, series) in self.series.iter().enumerate() {
-            let colour = COLOURS[index % COLOURS.len()].to_rgba();
-            let is_joined = series.is_joined;
-            if is_joined {
-                let line = LineSeries::new(series.points.iter().copied(), colour.stroke_width(2));
-                chart.draw_series(line).map_err(drawing)?;
-            }
-            let radius = if series.is_dotted { 4 } else { 0 };
-            let dot = |at: &(f64, f64)| Circle::new(*at, radius, colour.filled());
-            let dots = chart.draw_series(series.points.iter().map(dot));
-            let dots = dots.map_err(drawing)?;
-            dots.label(&series.label).legend(move |(x, y)| {
-                let ends = if is_joined {
-                    (x, x + 20)
-                } else {
-                    (x + 8, x + 12)
-                };
-                PathElement::new([(ends.0, y), (ends.1, y)], colour.stroke_width(3))
-            });
-        }
-        Ok(())
+    /// Lets the horizontal axis reach `end`, even if the points stop before it.
+    pub(crate) fn until(mut self, end: f64) -> Self {
+        self.end = Some(end);
+        self
     }
 
-    /// The corner with the fewest points: the legend goes there.
-    fn corner(&self) -> SeriesLabelPosition {
-        let across = self.middle(|point| point.0, self.across.is_logarithmic);
-        let up = self.middle(|point| point.1, self.up.is_logarithmic);
-        let corners = [
-            (false, true, SeriesLabelPosition::UpperLeft),
-            (true, true, SeriesLabelPosition::UpperRight),
-            (true, false, SeriesLabelPosition::LowerRight),
-            (false, false, SeriesLabelPosition::LowerLeft),
-        ];
-        let points = || self.series.iter().flat_map(|series| &series.points);
-        let crowd = |is_right: bool, is_high: bool| {
-            let inside =
-                |point: &&(f64, f64)| (point.0 > across) == is_right && (point.1 > up) == is_high;
-            points().filter(inside).count()
-        };
-        let emptiest = corners
-            .into_iter()
-            .min_by_key(|(is_right, is_high, _)| crowd(*is_right, *is_high));
-        emptiest.map_or(SeriesLabelPosition::UpperLeft, |(_, _, corner)| corner)
+    pub(crate) fn marked(mut self, marks: impl IntoIterator<Item = Mark>) -> Self {
+        self.marks.extend(marks);
+        self
     }
 
-    fn middle(&self, of: impl Fn(&(f64, f64)) -> f64, is_logarithmic: bool) -> f64 {
-        match self.range(of, is_logarithmic) {
-            Ok(range) if is_logarithmic => (range.start * range.end).sqrt(),
-            Ok(range) => f64::midpoint(range.start, range.end),
-            Err(_) => 0.0,
-        }
-    }
-
-    fn range(
-        &self,
-        of: impl Fn(&(f64, f64)) -> f64,
-        is_logarithmic: bool,
-    ) -> Result<std::ops::Range<f64>> {
-        let figures = || {
-            self.series
-                .iter()
-                .flat_map(|series| series.points.iter().map(&of))
-        };
-        let low = figures().fold(f64::INFINITY, f64::min);
-        let high = figures().fold(f64::NEG_INFINITY, f64::max);
-        ensure!(
-            low.is_finite() && high.is_finite(),
-            "{}: no points",
-            self.name
-        );
-        if is_logarithmic {
-            ensure!(low > 0.0, "{}: {low} on a logarithmic axis", self.name);
-            // Only powers of ten are sure to get a label, so the axis has to span two of them.
-            let (from, to) = (low.log10(), high.log10());
-            if to.floor() - from.ceil() < 1.0 {
-                let to = to.ceil().max(from.floor() + 1.0);
-                return Ok(10f64.powf(from.floor()) / 1.2..10f64.powf(to) * 1.2);
-            }
-            return Ok(low / 1.2..high * 1.2);
-        }
-        let low = low.min(0.0);
-        let room = (high - low).max(f64::MIN_POSITIVE) * 0.08;
-        Ok(low - if low < 0.0 { room } else { 0.0 }..high + room)
+    pub(crate) fn shaded(mut self, label: &str, spans: Vec<(f64, f64)>) -> Self {
+        let label = label.to_owned();
+        self.shade = (!spans.is_empty()).then_some(Shade { label, spans });
+        self
     }
 }
-
-/// The label of a figure at an axis, such as `0.25` or `1,000,000`.
-fn label(figure: f64) -> String {
-    let text = format!("{}", (figure * 1e6).round() / 1e6);
-    let (whole, rest) = text.split_once('.').unwrap_or((&text, ""));
-    let mut grouped = String::new();
-    for (at, digit) in whole.chars().enumerate() {
-        let left = whole.len() - at;
-        if at > 0 && left.is_multiple_of(3) && !grouped.ends_with('-') {
-            grouped.push(',');
-        }
-        grouped.push(digit);
-    }
-    match rest {
-        "" => grouped,
-        rest => format!("{grouped}.{rest}"),
-    }
-}
-
-fn drawing<E: std::fmt::Display>(error: E) -> anyhow::Error {
-    anyhow!("cannot draw: {error}")
-}
-
-/// Colours that colour-blind people can tell apart, too (Okabe and Ito, 2008).
-const COLOURS: [RGBColor; 6] = [
-    RGBColor(0, 114, 178),
-    RGBColor(213, 94, 0),
-    RGBColor(0, 158, 115),
-    RGBColor(204, 121, 167),
-    RGBColor(86, 180, 233),
-    RGBColor(0, 0, 0),
-];
-
-/// Width and height in pixels.
-const SIZE: (u32, u32) = (800, 500);
 
 #[cfg(test)]
 mod tests {
@@ -348,19 +238,7 @@ mod tests {
         let plot = Plot::new("p", "", Axis::linear("x"), Axis::logarithmic("y"));
         let plot = plot.with(Series::line("a", [(1.0, 310.0), (2.0, 380.0)]));
         let svg = plot.svg().unwrap();
-        assert!(
-            svg.contains("\n100\n") && svg.contains("\n1,000\n"),
-            "{svg}"
-        );
-    }
-
-    #[test]
-    fn the_legend_goes_where_no_points_are() {
-        let plot = Plot::new("p", "", Axis::linear("x"), Axis::linear("y"));
-        let falling = plot.with(Series::line("a", [(0.0, 9.0), (1.0, 1.0), (9.0, 0.5)]));
-        assert!(matches!(falling.corner(), SeriesLabelPosition::UpperRight));
-        let labels = [0.25, 1e6, 12_345.5, -200.0, 0.0].map(label);
-        assert_eq!(labels, ["0.25", "1,000,000", "12,345.5", "-200", "0"]);
+        assert!(svg.contains(">100<") && svg.contains(">1,000<"), "{svg}");
     }
 
     #[test]
@@ -369,5 +247,28 @@ mod tests {
         assert!(plot().svg().is_err());
         assert!(plot().with(Series::line("a", [(1.0, 0.0)])).svg().is_err());
         assert!(plot().with(Series::line("a", [(1.0, 1.0)])).svg().is_ok());
+    }
+
+    #[test]
+    fn no_line_crosses_a_gap() {
+        let points = [0.0, 1.0, 3.0, 4.0].map(|at| (at, 1.0));
+        let plot = Plot::new("p", "", Axis::linear("x"), Axis::linear("y"));
+        let plot = plot.with(Series::measured("a", points).with_gaps(1.5));
+        assert_eq!(plot.svg().unwrap().matches("<polyline").count(), 2);
+    }
+
+    #[test]
+    fn every_text_is_escaped() {
+        let mark = Mark {
+            kind: "<b>".to_owned(),
+            at: 1.0,
+            note: "<b>".to_owned(),
+            is_fault: true,
+        };
+        let plot = Plot::new("<b>", "<b>", Axis::linear("<b>"), Axis::linear("<b>"));
+        let plot = plot.with(Series::measured("<b>", [(1.0, 1.0)]));
+        let plot = plot.marked([mark]).shaded("<b>", vec![(0.0, 1.0)]);
+        let svg = plot.svg().unwrap();
+        assert!(!svg.contains("<b>") && svg.contains("&lt;b&gt;"), "{svg}");
     }
 }

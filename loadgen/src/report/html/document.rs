@@ -2,9 +2,11 @@
 
 use std::fmt::Write as _;
 
+use anyhow::Result;
 use hdrhistogram::Histogram;
 
-use super::escape;
+use super::{Picture, escape};
+use crate::report::latency::{Figures, Latencies};
 use crate::report::table::{bars, round, time};
 use crate::report::{Hops, Percentiles};
 
@@ -40,6 +42,21 @@ impl Document {
         let _ = writeln!(self.html, "<figure>{svg}</figure>");
     }
 
+    /// Appends pictures with their captions, side by side if the screen is wide enough.
+    ///
+    /// # Errors
+    /// If a plot cannot be drawn.
+    #[doc(hidden)]
+    pub fn pictures(&mut self, pictures: &[Picture]) -> Result<()> {
+        self.html += "<div class=\"pictures\">\n";
+        for Picture { plot, caption } in pictures {
+            let caption = format!("<figcaption>{}</figcaption>", escape(caption));
+            self.drawing(&(plot.svg()? + &caption));
+        }
+        self.html += "</div>\n";
+        Ok(())
+    }
+
     /// The first row is the head.
     pub fn table(&mut self, rows: &[Vec<String>]) {
         self.html += "<div class=\"table\"><table>\n";
@@ -55,25 +72,34 @@ impl Document {
 
     /// Appends the bars of a histogram of nanoseconds, with the same steps as in the terminal.
     pub fn histogram(&mut self, title: &str, latency: &Histogram<u64>) {
-        let steps = bars(latency).into_iter().map(|bar| {
+        self.latencies(title, &Latencies::split(latency, 0));
+    }
+
+    /// Appends the bars of the answers, and one for the requests without an answer.
+    #[doc(hidden)]
+    pub fn latencies(&mut self, title: &str, latencies: &Latencies) {
+        let steps = bars(latencies.answers()).into_iter().map(|bar| {
             let label = format!("{} – {}", time(bar.from_ns), time(bar.to_ns));
             (label.replace("us", "µs"), bar.count)
         });
-        self.bars(title, &steps.collect::<Vec<_>>());
+        let mut steps = Vec::from_iter(steps);
+        if latencies.unanswered() > 0 {
+            steps.push(("no answer".to_owned(), latencies.unanswered()));
+        }
+        self.bars(title, &steps);
     }
 
-    /// Appends a bar and the latency for each number of contacted nodes.
+    /// Appends a bar and the latency for each number of hops.
     pub fn hops(&mut self, title: &str, hops: &Hops) {
-        let nodes = |count| format!("{count} {}", if count == 1 { "node" } else { "nodes" });
-        let steps = hops.rpcs.iter().map(|bar| (nodes(bar.hops), bar.count));
+        let label = |count| format!("{count} {}", if count == 1 { "hop" } else { "hops" });
+        let steps = hops.rpcs.iter().map(|bar| (label(bar.hops), bar.count));
         let title = format!("{title}: mean {:.2}", hops.rpcs_mean);
         self.bars(&title, &steps.collect::<Vec<_>>());
         if !hops.latency.is_empty() {
-            let rows = hops
-                .latency
-                .iter()
-                .map(|row| (nodes(row.rpcs), row.latency));
-            self.table(&percentile_rows(rows));
+            let rows = hops.latency.iter();
+            self.table(&percentile_rows(
+                rows.map(|it| (label(it.rpcs), it.latency)),
+            ));
         }
     }
 
@@ -106,6 +132,13 @@ impl Document {
 pub fn percentile_rows(
     latencies: impl IntoIterator<Item = (String, Percentiles)>,
 ) -> Vec<Vec<String>> {
+    figure_rows(latencies.into_iter().map(|(name, it)| (name, it.into())))
+}
+
+/// Like [`percentile_rows`], with `≥` before each lower bound.
+#[doc(hidden)]
+#[must_use]
+pub fn figure_rows(latencies: impl IntoIterator<Item = (String, Figures)>) -> Vec<Vec<String>> {
     let head = [
         "latency in µs",
         "count",
@@ -117,35 +150,41 @@ pub fn percentile_rows(
         "max",
     ];
     let mut rows = vec![head.map(str::to_owned).to_vec()];
-    for (name, it) in latencies {
-        let rare = |us, count_min| match it.count >= count_min {
-            true => round(us),
+    for (name, figures) in latencies {
+        let count = figures.percentiles.count;
+        let times = figures.times().into_iter().zip([0, 0, 0, 1_000, 10_000, 0]);
+        let times = times.map(|(time, count_min)| match count >= count_min {
+            true => time.text(round),
             false => String::new(),
-        };
-        rows.push(vec![
-            name,
-            round(it.count as f64),
-            round(it.p50_us),
-            round(it.p90_us),
-            round(it.p99_us),
-            rare(it.p99_9_us, 1_000),
-            rare(it.p99_99_us, 10_000),
-            round(it.max_us),
-        ]);
+        });
+        rows.push(
+            [name, round(count as f64)]
+                .into_iter()
+                .chain(times)
+                .collect(),
+        );
     }
     rows
 }
 
 const STYLE: &str = "
-body { font: 16px/1.45 system-ui, sans-serif; margin: 1rem auto; max-width: 64rem; padding: 0 1rem }
-figure { margin: 1rem 0 }
+body { font: 15px/1.45 system-ui, sans-serif; margin: .8rem auto; max-width: 80rem; padding: 0 1rem }
+h1 { font-size: 1.4rem; margin: 0 }
+code, p { overflow-wrap: anywhere }
+figure { display: inline-block; vertical-align: top; max-width: 100%; margin: 0 .6rem 1rem 0 }
+figcaption { font-size: 13px; line-height: 1.35; color: #444 }
+.pictures { display: flex; flex-wrap: wrap; gap: 1rem 1.5rem }
+.pictures figure { flex: 1 1 19rem; max-width: 26rem; margin: 0 }
+.pictures svg { display: block; width: 100% }
 svg { max-width: 100%; height: auto }
 pre, .table { overflow-x: auto; margin: 1rem 0 }
 table { border-collapse: collapse; font-variant-numeric: tabular-nums }
 th, td { padding: .15rem .7rem; text-align: right; border-bottom: 1px solid #ddd }
+td:not(:first-child) { white-space: nowrap }
 .table tr > :first-child, caption { text-align: left }
-caption, .good, .bad { font-weight: 600 }
-.good, .bad { padding: .6rem 1rem; border-left: .4rem solid #2e7d4f; background: #e8f4ec }
+caption { font-weight: 600 }
+.good, .bad { margin: .5rem 0 .8rem; padding: .4rem .8rem }
+.good, .bad { border-left: .4rem solid #2e7d4f; background: #e8f4ec }
 .bad { border-color: #c0392b; background: #fbeae8 }
 .bars { display: inline-table; vertical-align: top; width: min(30rem, 100%); margin: 0 1rem 1rem 0 }
 .bars td { border: 0; padding: 0 .4rem; font-size: 14px; white-space: nowrap }

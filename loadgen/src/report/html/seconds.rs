@@ -1,70 +1,47 @@
 //! Plots of the seconds of a run: latencies, hops, members of the ring, and everything that went
-//! wrong. Each plot also shows when nodes ended.
+//! wrong. Each plot also shows the events of the run.
 
+use super::events::Events;
+use super::timeline::{STEP_S_MAX, Timeline, middle_s};
 use crate::report::plot::{Axis, Plot, Series};
 use crate::report::{IntervalStats, Summary};
 
-/// The plots that have points.
-pub(super) fn plots(summary: &Summary) -> Vec<Plot> {
-    let plots = [
-        latencies(summary),
+/// The plots that have points. If the timeline of `all` requests is empty, the latency comes from
+/// the summary.
+pub(super) fn plots(summary: &Summary, all: &Timeline) -> Vec<Plot> {
+    let title = "Latency in each second";
+    let latency = all.plot(title);
+    let latency = latency.or_else(|| Timeline::of_summary(summary).plot(title));
+    let others = [
         members(summary),
         hops(summary),
         errors(summary),
         faults(summary),
     ];
-    plots.into_iter().flatten().collect()
-}
-
-fn latencies(summary: &Summary) -> Option<Plot> {
-    let seconds = summary.intervals.iter();
-    let busy: Vec<_> = seconds.filter(|second| second.completed > 0).collect();
-    // The axis is logarithmic and has no place for a latency of zero.
-    let line = |label, of: fn(&IntervalStats) -> f64| {
-        let points = busy.iter().map(|it| (it.start_s, of(it).max(0.001)));
-        Series::measured(label, points)
-    };
-    let lowest = busy.iter().map(|it| it.p50_us.max(0.001));
-    let lowest = lowest.reduce(f64::min)?;
-    let plot = Plot::new(
-        "latency",
-        "Latency in each second",
-        Axis::linear("seconds"),
-        Axis::logarithmic("microseconds"),
-    );
-    let plot = plot
-        .with(line("p50", |it| it.p50_us))
-        .with(line("p99", |it| it.p99_us))
-        .with(line("maximum", |it| it.max_us));
-    Some(with_ends(plot, summary, lowest))
+    let events = Events::of(summary);
+    let others = others.into_iter().flatten().map(|plot| events.mark(plot));
+    latency.into_iter().chain(others).collect()
 }
 
 fn members(summary: &Summary) -> Option<Plot> {
-    let living = |it: &IntervalStats| Some((it.start_s, f64::from(it.nodes?)));
+    let living = |it: &IntervalStats| Some((middle(it), f64::from(it.nodes?)));
     let living: Vec<_> = summary.intervals.iter().filter_map(living).collect();
     if living.is_empty() {
         return None;
     }
-    let plot = counts("nodes", "Members of the ring, and errors");
-    let plot = plot.with(Series::measured("nodes", living));
-    let plot = plot.with(line(summary, "errors", |it| it.errors as f64));
-    Some(with_ends(plot, summary, 0.0))
+    let plot = counts("nodes", "Members of the ring");
+    Some(plot.with(Series::measured("at the end of the second", living)))
 }
 
 fn hops(summary: &Summary) -> Option<Plot> {
     let seconds = summary.intervals.iter().filter(|it| it.routed > 0);
-    let means: Vec<_> = seconds.map(|it| (it.start_s, it.rpcs_mean)).collect();
+    let means: Vec<_> = seconds.map(|it| (middle(it), it.rpcs_mean)).collect();
     if means.is_empty() {
         return None;
     }
-    let plot = Plot::new(
-        "hops-by-second",
-        "Hops in each second",
-        Axis::linear("seconds"),
-        Axis::linear("nodes contacted, mean"),
-    );
-    let plot = plot.with(Series::measured("all requests and lookups", means));
-    Some(with_ends(plot, summary, 0.0))
+    let (across, up) = (Axis::seconds(), Axis::linear("hops, mean"));
+    let plot = Plot::new("hops-by-second", "Hops in each second", across, up);
+    Some(plot.with(Series::measured("all requests and lookups", means).with_gaps(STEP_S_MAX)))
 }
 
 /// A line for each kind of error that occurred.
@@ -75,7 +52,7 @@ fn errors(summary: &Summary) -> Option<Plot> {
     };
     let kinds = summary.errors.iter().map(|error| error.kind.as_str());
     let lines = kinds.map(|kind| line(summary, kind, |second| count(second, kind)));
-    with_occurred(counts("errors", "Errors by kind"), lines, summary)
+    with_occurred(counts("errors", "Errors by kind"), lines)
 }
 
 /// A line for each other fault that occurred.
@@ -89,48 +66,37 @@ fn faults(summary: &Summary) -> Option<Plot> {
         count("old values", |it| it.old),
         count("wrong values", |it| it.wrong),
     ];
-    let plot = counts("faults", "Dead nodes, wrong owners and missing values");
-    with_occurred(plot, lines, summary)
+    let plot = counts("faults", "Dead nodes, wrong owners, bad values");
+    with_occurred(plot, lines)
 }
 
 /// Adds the lines that are not zero all the time. `None` if there are none.
-fn with_occurred(
-    plot: Plot,
-    lines: impl IntoIterator<Item = Series>,
-    summary: &Summary,
-) -> Option<Plot> {
+fn with_occurred(plot: Plot, lines: impl IntoIterator<Item = Series>) -> Option<Plot> {
     let occurred = lines.into_iter().filter(|line| !line.is_zero());
     let occurred: Vec<_> = occurred.collect();
     if occurred.is_empty() {
         return None;
     }
-    let plot = occurred.into_iter().fold(plot, Plot::with);
-    Some(with_ends(plot, summary, 0.0))
+    Some(occurred.into_iter().fold(plot, Plot::with))
 }
 
 fn line(summary: &Summary, label: &str, of: impl Fn(&IntervalStats) -> f64) -> Series {
     let seconds = summary.intervals.iter();
-    Series::measured(label, seconds.map(|second| (second.start_s, of(second))))
+    Series::measured(label, seconds.map(|second| (middle(second), of(second))))
 }
 
 fn counts(name: &str, title: &str) -> Plot {
-    Plot::new(name, title, Axis::linear("seconds"), Axis::linear("count"))
+    Plot::new(name, title, Axis::seconds(), Axis::linear("count"))
 }
 
-/// Marks the times when nodes ended, at the given height.
-fn with_ends(plot: Plot, summary: &Summary, height: f64) -> Plot {
-    let events = summary.churn.iter().flat_map(|churn| &churn.events);
-    let ends = events.filter(|event| event.is_end());
-    let ends: Vec<_> = ends.map(|it| (it.at_s, height)).collect();
-    if ends.is_empty() {
-        return plot;
-    }
-    plot.with(Series::points("a node ends", ends))
+fn middle(second: &IntervalStats) -> f64 {
+    middle_s(second.start_s, second.length_s)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::report::html::second_plots;
     use crate::report::{Churn, ChurnEvent, ErrorCount};
 
     #[test]
@@ -152,7 +118,7 @@ mod tests {
             intervals: vec![calm.clone(), calm.clone()],
             ..Summary::default()
         };
-        assert!(plots(&summary).is_empty());
+        assert!(second_plots(&summary).is_empty());
 
         summary.errors.push(timeout);
         summary.intervals[1] = bad;
@@ -165,18 +131,17 @@ mod tests {
             events: vec![kill],
             ..Churn::default()
         });
-        let plots = plots(&summary);
+        let plots = second_plots(&summary);
         let [errors, faults] = &plots[..] else {
             panic!("{plots:?}");
         };
-        let end = ("a node ends", (0.5, 0.0));
+        for plot in &plots {
+            assert!(plot.svg().unwrap().contains("<title>0.50 s: kill"));
+        }
         let points: Vec<_> = errors.points().collect();
-        assert_eq!(
-            points,
-            [("timeout", (0.0, 0.0)), ("timeout", (1.0, 3.0)), end]
-        );
+        assert_eq!(points, [("timeout", (0.0, 0.0)), ("timeout", (1.0, 3.0))]);
         let label = "lookups without an answer";
         let points: Vec<_> = faults.points().collect();
-        assert_eq!(points, [(label, (0.0, 0.0)), (label, (1.0, 2.0)), end]);
+        assert_eq!(points, [(label, (0.0, 0.0)), (label, (1.0, 2.0))]);
     }
 }

@@ -78,7 +78,8 @@ fn the_hops_are_those_of_the_simulator() {
     let page = fs::read_to_string(out.join("report.html")).expect("a page");
     assert!(page.contains("recursive, simulated"));
     assert!(page.contains("not simulated (requests)"));
-    for part in ["½·log2 N", "Table III"] {
+    assert!(page.contains("plain Chord would need ½·log2 N + 1"));
+    for part in ["the paper expects", "Table III"] {
         assert!(!page.contains(part), "{part} is for another routing");
     }
     look_at(&out);
@@ -122,8 +123,19 @@ fn look_at(out: &Path) {
     for (plot, faults) in names {
         assert_eq!(faults, &Value::Array(Vec::new()), "{plot}");
     }
+    for (width, height) in [(1366, 768), (1280, 720)] {
+        browser.resize(width, height, false);
+        assert_eq!(browser.run(FIRST_SCREEN), 3, "{width} × {height}");
+    }
     assert_eq!(browser.errors(), [""; 0]);
 }
+
+/// This script counts the pictures that are on the first screen with their captions.
+const FIRST_SCREEN: &str = r"
+    const boxes = [...document.querySelectorAll('.pictures figure')]
+        .map(figure => figure.getBoundingClientRect());
+    return boxes.filter(box => box.right <= innerWidth && box.bottom <= innerHeight).length;
+";
 
 /// This script finds plots without lines, and texts that are cut off or cover others.
 const PLOTS: &str = r"
@@ -132,7 +144,7 @@ const PLOTS: &str = r"
     const faults = plot => {
         const frame = plot.getBoundingClientRect();
         const texts = [...plot.querySelectorAll('text')];
-        const found = plot.querySelector('polyline, circle') ? [] : ['it is empty'];
+        const found = plot.querySelector('polyline, circle, rect > title') ? [] : ['it is empty'];
         texts.forEach((text, place) => {
             const box = text.getBoundingClientRect();
             if (box.left < frame.left || box.right > frame.right
