@@ -5,7 +5,9 @@ pub(crate) mod costs;
 pub mod goal_bars;
 pub(crate) mod histograms;
 pub mod html;
+mod opening;
 mod paper;
+mod records;
 pub mod result;
 pub mod story;
 pub mod table;
@@ -17,16 +19,16 @@ use std::path::Path;
 
 use anyhow::Result;
 use loadgen::report::HTML_FILE;
-use loadgen::report::html::percentile_rows;
+use loadgen::report::html::figure_rows;
 use loadgen::report::stats::Spread;
 use loadgen::report::table::Page;
 
-use self::paper::Expected;
+use self::records::Records;
 use crate::measure::Measure;
 use crate::report::costs::Costs;
 use crate::report::histograms::Latency;
 use crate::report::result::{GoalOutcome, Measurement, ResultFile};
-use crate::report::table::{Table, figure};
+use crate::report::table::{Table, figure, shown};
 
 /// Writes the files of a result: the figures, the page in Markdown and the page for browsers.
 ///
@@ -35,15 +37,29 @@ use crate::report::table::{Table, figure};
 pub fn write(result: &ResultFile, turns: &Path, folder: &Path) -> Result<()> {
     result.write(folder)?;
     let latencies = histograms::read(result, folder)?;
-    let (costs, expected) = (Costs::read(folder)?, Expected::read(folder)?);
+    let (costs, records) = (Costs::read(folder)?, Records::read(folder)?);
     fs::write(
         folder.join("README.md"),
-        page_with(result, &costs) + &bars(result, &latencies, &expected),
+        page_with(result, &costs) + &bars(result, &latencies, &records),
     )?;
     fs::write(
         folder.join(HTML_FILE),
-        html::page(result, (&costs, &expected), &latencies, turns)?,
+        html::page(result, (&costs, &records), &latencies, turns)?,
     )?;
+    Ok(())
+}
+
+/// Writes the page for browsers of a stored result, unless it has one. The page of the run itself
+/// has more plots.
+///
+/// # Errors
+/// If a file of the result is damaged, or the page cannot be written.
+#[doc(hidden)]
+pub fn restore_page(result: &ResultFile, folder: &Path) -> Result<()> {
+    let file = folder.join(HTML_FILE);
+    if !file.exists() {
+        fs::write(file, html::render(result, folder)?)?;
+    }
     Ok(())
 }
 
@@ -58,12 +74,12 @@ pub fn full_page(result: &ResultFile, folder: &Path) -> Result<String> {
         + &bars(
             result,
             &histograms::read(result, folder)?,
-            &Expected::read(folder)?,
+            &Records::read(folder)?,
         ))
 }
 
 /// The histograms of latency and hops as the load generator prints them, and their percentiles.
-fn bars(result: &ResultFile, latencies: &[Latency], expected: &Expected) -> String {
+fn bars(result: &ResultFile, latencies: &[Latency], records: &Records) -> String {
     if latencies.is_empty() {
         return String::new();
     }
@@ -74,18 +90,20 @@ fn bars(result: &ResultFile, latencies: &[Latency], expected: &Expected) -> Stri
             "{}: latency, share, cumulative share",
             latency.name()
         );
-        page.histogram(&latency.histogram);
+        page.latencies(&latency.latencies);
     }
     for it in &result.hops {
         let _ = writeln!(page.text, "{}", String::from(it.cell.clone()));
-        if let Some(beside) = expected.beside(it) {
+        if let Some(beside) = records.beside(result, it) {
             let _ = writeln!(page.text, "{beside}");
         }
         page.hops(&it.hops);
     }
-    let rows = percentile_rows(latencies.iter().map(Latency::percentiles));
+    let rows = figure_rows(latencies.iter().map(Latency::figures));
+    let outcomes = records.outcomes().map(|it| format!(" {it}."));
     format!(
-        "\n## Histograms\n\nAll rounds merged.\n\n```text\n{}\n```\n\n{}",
+        "\n## Histograms\n\nAll rounds merged.{}\n\n```text\n{}\n```\n\n{}",
+        outcomes.unwrap_or_default(),
         page.text.trim_end(),
         Table { rows }
     )
@@ -133,7 +151,7 @@ pub fn goals(goals: &[GoalOutcome]) -> Table {
     for goal in goals {
         let median = goal
             .value
-            .map(|value| format!("{} {}", figure(value.median), goal.unit));
+            .map(|value| format!("{} {}", figure(value.median), shown(&goal.unit)));
         table.row([
             goal.name.clone(),
             median.unwrap_or_default(),
@@ -163,8 +181,8 @@ pub fn comparison(a: &ResultFile, b: &ResultFile) -> String {
         };
         table.row([
             String::from(one.cell.clone()),
-            one.name.name().to_owned(),
-            one.unit.clone(),
+            shown(one.name.name()),
+            shown(&one.unit),
             figure(one.value.median),
             figure(other.value.median),
             figure(other.value.median / one.value.median),
@@ -255,10 +273,10 @@ fn figures(result: &ResultFile) -> Table {
         let note = if has_note { "see notes" } else { "" };
         table.row([
             String::from(measurement.cell.clone()),
-            measurement.name.name().to_owned(),
+            shown(measurement.name.name()),
             figure(measurement.value.median),
             range(measurement.value),
-            measurement.unit.clone(),
+            shown(&measurement.unit),
             note.to_owned(),
         ]);
     }

@@ -12,20 +12,20 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
-use hdrhistogram::Histogram;
 use loadgen::report::hlog::{self, HistogramLog};
-use loadgen::report::{HLOG_FILE, Hops, Percentiles, SUMMARY_FILE, Summary, hgrm};
+use loadgen::report::latency::{self, Latencies};
+use loadgen::report::{HLOG_FILE, Hops, SUMMARY_FILE, Summary, hgrm};
 
-use super::paper::Expected;
-use crate::measure::{self, Figures, Measure};
+use super::records::Records;
+use crate::measure::{Figures, Measure};
 use crate::report::result::{CellHops, ResultFile};
 use crate::scenario::Cell;
 
-/// The latency of one kind of request in all rounds of a cell, in nanoseconds.
+/// The latency of one kind of request in all rounds of a cell.
 pub(crate) struct Latency {
     pub(crate) cell: Cell,
     pub(crate) kind: &'static str,
-    pub(crate) histogram: Histogram<u64>,
+    pub(crate) latencies: Latencies,
 }
 
 impl Latency {
@@ -33,8 +33,8 @@ impl Latency {
         format!("{}, {}", String::from(self.cell.clone()), self.kind)
     }
 
-    pub(crate) fn percentiles(&self) -> (String, Percentiles) {
-        (self.name(), Percentiles::of(&self.histogram))
+    pub(crate) fn figures(&self) -> (String, latency::Figures) {
+        (self.name(), self.latencies.figures())
     }
 }
 
@@ -45,31 +45,31 @@ pub(crate) fn keep(
     turns: impl Fn(&Cell) -> Vec<PathBuf>,
     folder: &Path,
 ) -> Result<()> {
-    let mut expected = Expected::default();
+    let mut records = Records::default();
     for cell in cells(result) {
         let mut turns = turns(&cell);
         turns.retain(|turn| turn.join(SUMMARY_FILE).exists());
-        if turns.is_empty() {
-            continue;
-        }
         let summaries = turns
             .iter()
             .map(|turn| Summary::read(&turn.join(SUMMARY_FILE)));
         let summaries = summaries.collect::<Result<Vec<_>, _>>()?;
+        if turns.is_empty() || !is_timed(result, &cell, &summaries) {
+            continue;
+        }
         fs::create_dir_all(folder.join(FOLDER))?;
         let log = file(folder, &cell, "hlog");
         fs::write(&log, log_of_rounds(&turns, &summaries)?)?;
         let sums = Sums::read(&log)?;
         sums.write(folder, &cell)?;
-        result.replace_medians(&cell, &sums.figures());
+        sums.replace_medians(result, &cell);
         let of_cell = |hops| CellHops {
             cell: cell.clone(),
             hops,
         };
         result.hops.extend(hops(&summaries, &sums).map(of_cell));
-        expected.add(&cell, &summaries);
+        records.add(&cell, &summaries, &turns[0])?;
     }
-    expected.write(folder)
+    records.write(folder)
 }
 
 /// Reads the histograms of the result in `folder`. Results of earlier builds have none.
@@ -78,11 +78,11 @@ pub(crate) fn read(result: &ResultFile, folder: &Path) -> Result<Vec<Latency>> {
     for cell in cells(result) {
         let log = file(folder, &cell, "hlog");
         if log.exists() {
-            for (kind, histogram) in Sums::read(&log)?.kinds() {
+            for (kind, sum) in Sums::read(&log)?.kinds() {
                 latencies.push(Latency {
                     cell: cell.clone(),
                     kind,
-                    histogram: histogram.clone(),
+                    latencies: sum.clone(),
                 });
             }
         }
@@ -91,31 +91,26 @@ pub(crate) fn read(result: &ResultFile, folder: &Path) -> Result<Vec<Latency>> {
 }
 
 /// The sum of all intervals of a log, by tag. The histogram of all requests has no tag.
-struct Sums(BTreeMap<Option<String>, Histogram<u64>>);
+struct Sums(BTreeMap<Option<String>, Latencies>);
 
 impl Sums {
     fn read(path: &Path) -> Result<Self> {
         let name = || path.display().to_string();
-        let mut sums = BTreeMap::new();
-        for logged in hlog::read(&input::stored(path).with_context(name)?) {
-            let logged = logged.with_context(name)?;
-            let sum = sums
-                .entry(logged.tag)
-                .or_insert_with(|| Histogram::<u64>::new_from(&logged.histogram));
-            sum.add(&logged.histogram).with_context(name)?;
-        }
+        let log = input::stored(path).with_context(name)?;
+        let mut sums = hlog::sums(&log).with_context(name)?;
         sums.retain(|_, sum| !sum.is_empty());
         Ok(Self(sums))
     }
 
-    fn kinds(&self) -> impl Iterator<Item = (&'static str, &Histogram<u64>)> {
+    fn kinds(&self) -> impl Iterator<Item = (&'static str, &Latencies)> {
         KINDS
             .into_iter()
             .filter_map(|kind| Some((kind, self.0.get(&Some(kind.to_owned()))?)))
     }
 
     fn write(&self, folder: &Path, cell: &Cell) -> Result<()> {
-        let write = |end: &str, sum| fs::write(file(folder, cell, end), hgrm::render(sum, 1e3));
+        let write =
+            |end: &str, sum| fs::write(file(folder, cell, end), hgrm::render_latencies(sum, 1e3));
         if let Some(all) = self.0.get(&None) {
             write("hgrm", all)?;
         }
@@ -127,20 +122,43 @@ impl Sums {
         Ok(())
     }
 
-    fn figures(&self) -> Figures {
-        let all = self.0.get(&None).map(Percentiles::of);
-        let mut figures = all.as_ref().map(measure::percentiles).unwrap_or_default();
-        for (kind, sum) in self.kinds() {
-            let (p50, p99) = match kind {
-                "get" => (Measure::GetP50, Measure::GetP99),
-                "put" => (Measure::PutP50, Measure::PutP99),
-                _ => continue,
+    /// Puts the merged percentiles in place of the medians, and removes those that are lower
+    /// bounds. The rounds that have such a figure are only the better ones.
+    fn replace_medians(&self, result: &mut ResultFile, cell: &Cell) {
+        let mut merged = Figures::new();
+        result.measurements.retain(|it| {
+            let (whole, kind) = it.cell.split_kind().unzip();
+            let Some((own_kind, quantile)) = quantile(it.name) else {
+                return true;
             };
-            let latency = Percentiles::of(sum);
-            figures.extend([(p50, latency.p50_us), (p99, latency.p99_us)]);
-        }
-        figures
+            let sum = self.0.get(&kind.or(own_kind).map(str::to_owned));
+            let Some(sum) = sum.filter(|_| whole.as_ref().unwrap_or(&it.cell) == cell) else {
+                return true;
+            };
+            let time = sum.at(quantile);
+            if kind.is_none() {
+                merged.insert(it.name, time.us);
+            }
+            !time.is_lower_bound
+        });
+        result.replace_medians(cell, &merged);
     }
+}
+
+/// The quantile that a measure is, and its kind of request if it has one.
+const fn quantile(measure: Measure) -> Option<(Option<&'static str>, f64)> {
+    Some(match measure {
+        Measure::P50 => (None, 0.5),
+        Measure::P90 => (None, 0.9),
+        Measure::P99 => (None, 0.99),
+        Measure::P99_9 => (None, 0.999),
+        Measure::P99_99 => (None, 0.9999),
+        Measure::GetP50 => (Some("get"), 0.5),
+        Measure::GetP99 => (Some("get"), 0.99),
+        Measure::PutP50 => (Some("put"), 0.5),
+        Measure::PutP99 => (Some("put"), 0.99),
+        _ => return None,
+    })
 }
 
 /// One interval a round keeps a result small enough for the repository. `--raw` keeps the seconds.
@@ -151,10 +169,10 @@ fn log_of_rounds(turns: &[PathBuf], summaries: &[Summary]) -> Result<Vec<u8>> {
     for (turn, summary) in turns.iter().zip(summaries) {
         let length = Duration::try_from_secs_f64(summary.wall_s)?;
         for (tag, sum) in Sums::read(&turn.join(HLOG_FILE))?.0 {
-            log.append(tag.as_deref(), &sum, start(summary) - first, length)?;
+            log.append_latencies(tag.as_deref(), &sum, start(summary) - first, length)?;
         }
     }
-    Ok(log.finish()?)
+    Ok(hlog::rank(&log.finish()?)?)
 }
 
 /// Adds up the hops of all rounds, for each way of routing.
@@ -171,15 +189,23 @@ fn hops(summaries: &[Summary], sums: &Sums) -> impl Iterator<Item = Hops> {
             dead_met += hops.dead_met;
         }
         let hops = Hops::of(way, &counts, cached, dead_met)?;
-        Some(hops.timed(|rpcs| sums.0.get(&Some(Hops::tag(way, rpcs)))))
+        let of = |rpcs| sums.0.get(&Some(Hops::tag(way, rpcs)));
+        Some(hops.timed(|rpcs| of(rpcs).map(Latencies::answers)))
     })
 }
 
-/// The cells that measure latency. Others, such as a fill, run the generator only as a tool.
 fn cells(result: &ResultFile) -> BTreeSet<Cell> {
-    let measurements = result.measurements.iter();
-    let timed = measurements.filter(|it| matches!(it.name, Measure::P50 | Measure::P99));
-    timed.map(|it| it.cell.clone()).collect()
+    let measured = result.measurements.iter().map(|it| &it.cell);
+    let noted = result.notes.iter().map(|it| &it.cell);
+    measured.chain(noted).cloned().collect()
+}
+
+/// Whether a cell measures latency. Others, such as a fill, run the generator only as a tool. A
+/// cell has no percentiles if they all are lower bounds.
+fn is_timed(result: &ResultFile, cell: &Cell, rounds: &[Summary]) -> bool {
+    let mut own = result.measurements.iter().filter(|it| it.cell == *cell);
+    own.any(|it| matches!(it.name, Measure::P50 | Measure::P99))
+        || rounds.iter().any(|it| it.figures().unanswered > 0)
 }
 
 fn file(folder: &Path, cell: &Cell, end: &str) -> PathBuf {
@@ -194,7 +220,11 @@ const KINDS: [&str; 4] = ["get", "put", "lookup", "echo"];
 
 #[cfg(test)]
 pub(super) mod tests {
+    use hdrhistogram::Histogram;
+    use loadgen::report::{Churn, ChurnEvent, IntervalStats, Metric, Percentiles};
+
     use super::*;
+    use crate::measure;
     use crate::report::result::Rounds;
     use crate::report::{self, tests::result};
 
@@ -224,6 +254,87 @@ pub(super) mod tests {
         result.measurements = rounds.measurements();
         keep(&mut result, |_| turns.to_vec(), folder).unwrap();
         result
+    }
+
+    /// Writes the files of a turn with 200 lookups, of which `unanswered` fail.
+    fn lookups(turn: &Path, unanswered: u64, has_churn: bool) {
+        let mut latencies = Latencies::default();
+        latencies.record_answers(1_000, 200 - unanswered);
+        latencies.record_waits(5_000, unanswered);
+        let mut log = HistogramLog::begin(Vec::new(), SystemTime::UNIX_EPOCH).unwrap();
+        for tag in [None, Some("lookup")] {
+            log.append_latencies(tag, &latencies, Duration::ZERO, Duration::from_secs(1))
+                .unwrap();
+        }
+        let kill = ChurnEvent {
+            what: "kill".to_owned(),
+            ..ChurnEvent::default()
+        };
+        let mut summary = Summary {
+            schema: loadgen::report::SCHEMA,
+            wall_s: 1.0,
+            metrics: vec![Metric::new("unanswered", "", unanswered as f64)],
+            hops: Vec::from_iter(Hops::of("recursive", &[0, 200 - unanswered], 0, 0)),
+            intervals: vec![IntervalStats {
+                nodes: has_churn.then_some(15),
+                ..IntervalStats::default()
+            }],
+            churn: has_churn.then(|| Churn {
+                events: vec![kill],
+                ..Churn::default()
+            }),
+            ..Summary::default()
+        };
+        (summary.counts.intended, summary.counts.completed) = (200, 200 - unanswered);
+        fs::create_dir_all(turn).unwrap();
+        fs::write(turn.join(HLOG_FILE), log.finish().unwrap()).unwrap();
+        summary.write(&turn.join(SUMMARY_FILE)).unwrap();
+    }
+
+    /// Lookups on two rings. In the second round under churn a tenth of them fail, so only the
+    /// first round has a p99. The files of the turns are gone, as in a stored result.
+    pub(crate) fn rest_and_churn(folder: &Path) -> ResultFile {
+        let (mut result, mut rounds) = (result(3.0), Rounds::default());
+        let files = tempfile::tempdir().unwrap();
+        let turns = |cell: &Cell| Vec::from([1, 2].map(|it| files.path().join(cell.folder(it))));
+        for (name, unanswered, measure) in [
+            ("calm/ask", 0, Measure::RpcsMean),
+            ("bad/ask", 20, Measure::WrongReads),
+        ] {
+            let cell = Cell::try_from(name.to_owned()).unwrap();
+            lookups(&turns(&cell)[0], 0, unanswered > 0);
+            lookups(&turns(&cell)[1], unanswered, unanswered > 0);
+            rounds.add(&cell, &Figures::from([(Measure::P99, 1.0), (measure, 0.0)]));
+        }
+        result.measurements = rounds.measurements();
+        result.subjects = ["calm: 4 nodes", "bad: 16 nodes"].map(str::to_owned).into();
+        keep(&mut result, turns, folder).unwrap();
+        result
+    }
+
+    #[test]
+    fn a_good_round_does_not_stand_for_one_without_answers() {
+        let folder = tempfile::tempdir().unwrap();
+        let result = rest_and_churn(folder.path());
+        let p99 = result
+            .measurements
+            .iter()
+            .filter(|it| it.name == Measure::P99);
+        assert!(p99.map(|it| &it.cell.subject).eq(["calm"]));
+        let latencies = read(&result, folder.path()).unwrap();
+        let unanswered = latencies.iter().map(|it| it.latencies.unanswered());
+        assert!(unanswered.eq([20, 0]));
+    }
+
+    #[test]
+    fn a_cell_with_only_a_note_keeps_its_histograms() {
+        let (folder, mut result) = (tempfile::tempdir().unwrap(), result(3.0));
+        let turn = folder.path().join("turn");
+        lookups(&turn, 200, false);
+        result.measurements.clear();
+        keep(&mut result, |_| vec![turn.clone()], folder.path()).unwrap();
+        let latencies = read(&result, folder.path()).unwrap();
+        assert_eq!(latencies[0].latencies.unanswered(), 200);
     }
 
     /// The medians of these rounds put p99.99 (1 µs) below p99.9 (1.5 µs).

@@ -4,26 +4,26 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::Result;
-use loadgen::report::html::{self, Document};
-use loadgen::report::plot::Series;
-use loadgen::report::{SUMMARY_FILE, Summary};
+use loadgen::report::html::{self, Document, Picture};
+use loadgen::report::{HLOG_FILE, SUMMARY_FILE, Summary};
 
-use super::paper::Expected;
+use super::opening::{self, CURVES_MAX};
+use super::records::Records;
 use crate::report;
 use crate::report::costs::Costs;
 use crate::report::histograms::{self, Latency};
 use crate::report::result::ResultFile;
 
-/// Renders the verdict, histograms, percentile curves, hops and all figures. `turns` has the
-/// result's `histograms` and a folder with the files of the load generator for each turn; the page
-/// leaves out the parts whose files are missing.
+/// Renders the verdict, the pictures of lookups, the goals, histograms, hops and all figures.
+/// `turns` has the result's files and a folder with those of the load generator for each turn; the
+/// page leaves out the parts whose files are missing.
 ///
 /// # Errors
 /// If a file is damaged, or a plot cannot be drawn.
 pub fn render(result: &ResultFile, turns: &Path) -> Result<String> {
     page(
         result,
-        (&Costs::read(turns)?, &Expected::read(turns)?),
+        (&Costs::read(turns)?, &Records::read(turns)?),
         &histograms::read(result, turns)?,
         turns,
     )
@@ -31,32 +31,35 @@ pub fn render(result: &ResultFile, turns: &Path) -> Result<String> {
 
 pub(super) fn page(
     result: &ResultFile,
-    (costs, expected): (&Costs, &Expected),
+    (costs, records): (&Costs, &Records),
     latencies: &[Latency],
     turns: &Path,
 ) -> Result<String> {
     let mut page = Document::new(&format!("Scenario {}", result.name));
-    verdict(&mut page, result);
+    verdict(&mut page, result, records);
+    page.pictures(&opening::pictures(result, records, latencies))?;
+    page.element("p", &result.about);
+    if !result.goals.is_empty() {
+        page.table(&report::goals(&result.goals).rows);
+    }
     for (title, table) in costs.tables(result) {
         page.element("h2", title);
         page.table(&table.rows);
     }
     if !latencies.is_empty() {
         page.element("h2", "Latency, all rounds merged");
-        page.table(&html::percentile_rows(
-            latencies.iter().map(Latency::percentiles),
-        ));
+        page.table(&html::figure_rows(latencies.iter().map(Latency::figures)));
         for latency in latencies {
-            page.histogram(&latency.name(), &latency.histogram);
+            page.latencies(&latency.name(), &latency.latencies);
         }
-        curves(&mut page, latencies)?;
+        page.pictures(&curves(latencies))?;
     }
     if !result.hops.is_empty() {
-        page.element("h2", "Hops: nodes contacted, including the owner");
+        page.element("h2", "Hops, including the owner");
     }
     for it in &result.hops {
         let cell = String::from(it.cell.clone());
-        if let Some(beside) = expected.beside(it) {
+        if let Some(beside) = records.beside(result, it) {
             page.element("p", &format!("{cell}: {beside}."));
         }
         page.hops(&format!("{cell}, {}", it.hops.way), &it.hops);
@@ -69,40 +72,41 @@ pub(super) fn page(
     Ok(page.finish())
 }
 
-fn verdict(page: &mut Document, result: &ResultFile) {
+fn verdict(page: &mut Document, result: &ResultFile, records: &Records) {
     let mut text = match (result.misses(), result.judged()) {
         (_, 0) => "No goal was judged.".to_owned(),
         (0, judged) => format!("{judged} of {judged} goals met."),
         (missed, judged) => format!("{missed} of {judged} goals missed."),
     };
+    if let Some(outcomes) = records.outcomes() {
+        text += &format!(" {outcomes}.");
+    }
     if !result.notes.is_empty() {
-        text += " Some turns were disturbed: see the notes below.";
+        text += " See the notes on disturbed turns.";
     }
     if !result.skipped.is_empty() {
         text += &format!(" Skipped: {}.", result.skipped.join("; "));
     }
     page.verdict(result.misses() == 0 && result.skipped.is_empty(), &text);
-    page.element("p", &result.about);
-    if !result.goals.is_empty() {
-        page.table(&report::goals(&result.goals).rows);
-    }
 }
 
-/// Draws a few curves in one plot, and more of them in a plot for each load.
-fn curves(page: &mut Document, latencies: &[Latency]) -> Result<()> {
+/// Draws a few curves in one plot. More of them get a plot for each kind of request, or else for
+/// each load.
+fn curves(latencies: &[Latency]) -> Vec<Picture> {
+    let of_kind = |kind| latencies.iter().filter(|it| it.kind == kind).count();
+    let is_by_kind = latencies.iter().all(|it| of_kind(it.kind) <= CURVES_MAX);
     let title = |latency: &Latency| match latencies.len() {
         ..=CURVES_MAX => "Latency by percentile".to_owned(),
-        _ => format!("{}: latency by percentile", latency.cell.load),
+        _ if is_by_kind => format!("{} by percentile", latency.kind),
+        _ => format!("{} by percentile", latency.cell.load),
     };
-    for name in latencies.iter().map(title).collect::<BTreeSet<_>>() {
-        let mut plot = html::percentile_plot(&name);
-        for latency in latencies.iter().filter(|it| title(it) == name) {
-            let points = html::percentile_curve(&latency.histogram);
-            plot = plot.with(Series::line(&latency.name(), points));
-        }
-        page.drawing(&plot.svg()?);
-    }
-    Ok(())
+    let picture = |name: String| {
+        let curves = latencies.iter().filter(|it| title(it) == name);
+        let curves = Vec::from_iter(curves.map(|it| (it.name(), &it.latencies)));
+        Picture::percentiles(&name, &curves, "")
+    };
+    let titles: BTreeSet<_> = latencies.iter().map(title).collect();
+    titles.into_iter().filter_map(picture).collect()
 }
 
 fn conditions(page: &mut Document, result: &ResultFile) {
@@ -123,7 +127,8 @@ fn conditions(page: &mut Document, result: &ResultFile) {
 fn first_round(page: &mut Document, result: &ResultFile, turns: &Path) -> Result<()> {
     let cells: BTreeSet<_> = result.measurements.iter().map(|it| &it.cell).collect();
     for cell in cells {
-        let file = turns.join(cell.folder(1)).join(SUMMARY_FILE);
+        let turn = turns.join(cell.folder(1));
+        let file = turn.join(SUMMARY_FILE);
         if !file.exists() {
             continue;
         }
@@ -132,7 +137,8 @@ fn first_round(page: &mut Document, result: &ResultFile, turns: &Path) -> Result
             continue;
         }
         page.element("h2", &format!("{} at {}, round 1", cell.subject, cell.load));
-        for plot in html::second_plots(&summary) {
+        let log = input::stored(&turn.join(HLOG_FILE)).unwrap_or_default();
+        for plot in html::second_plots_with_log(&summary, &log)? {
             page.drawing(&html::drawing(&plot)?);
         }
     }
@@ -141,9 +147,6 @@ fn first_round(page: &mut Document, result: &ResultFile, turns: &Path) -> Result
 
 /// The fewest seconds that are worth a plot.
 const SECONDS_MIN: usize = 5;
-
-/// A plot has this many colours.
-const CURVES_MAX: usize = 6;
 
 #[cfg(test)]
 mod tests {
@@ -158,12 +161,44 @@ mod tests {
             "1 of 1 goals missed",
             "<td>1 µs – 2 µs</td><td>15 000</td>",
             "<svg",
-            "<td>1 node</td><td>20 000</td>",
+            "<td>1 hop</td><td>20 000</td>",
             "<td>p99</td>",
         ];
         assert!(parts.map(|part| page.find(part).expect(part)).is_sorted());
         for unwanted in ["src=", "href=", "@import", "url(", "|--", "## "] {
             assert!(!page.contains(unwanted), "the page has {unwanted}");
+        }
+    }
+
+    #[test]
+    fn a_stored_result_with_lookups_opens_with_three_pictures() {
+        let folder = tempfile::tempdir().unwrap();
+        let result = histograms::tests::rest_and_churn(folder.path());
+        report::restore_page(&result, folder.path()).unwrap();
+        let page = std::fs::read_to_string(folder.path().join("report.html")).unwrap();
+        let parts = [
+            "800 requests due: 780 answered, 0 late, 20 failed",
+            ">Lookups by percentile<",
+            ">at rest, 4 nodes (calm/ask)<",
+            ">under churn, 16 nodes (bad/ask)<",
+            ">no answer: a lower bound<",
+            ">Hops of lookups<",
+            ">plain Chord would need ½·log2 N + 1 = 2.00<",
+            ">plain Chord would need ½·log2 N + 1 = 2.95<",
+            ">Lookups in each second<",
+            ">kill<",
+            "The first round of bad/ask.",
+            "<table>",
+            "<td>≥5</td>",
+            "<td>no answer</td><td>20</td>",
+            "<td>hops_mean</td>",
+        ];
+        let places = parts.map(|part| page.find(part).expect(part));
+        assert!(places.is_sorted(), "{places:?}");
+        let markdown = report::full_page(&result, folder.path()).unwrap();
+        assert!(markdown.contains("≥5"), "{markdown}");
+        for word in ["rpc", "forwards", "contacted"] {
+            assert!(!page.contains(word) && !markdown.contains(word), "{word}");
         }
     }
 

@@ -8,12 +8,11 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use loadgen::report::{Summary, chord_paper};
 
-use super::result::CellHops;
 use crate::scenario::Cell;
 
 /// ½·log2 N by the name of the cell, as the mean of its rounds.
 #[derive(Default)]
-pub(crate) struct Expected(BTreeMap<String, f64>);
+pub(super) struct Expected(BTreeMap<String, f64>);
 
 impl Expected {
     /// Notes the expected path of a cell, if the paper applies to all its rounds.
@@ -25,14 +24,10 @@ impl Expected {
         }
     }
 
-    /// A sentence that sets these hops beside the paper's, if that applies.
-    pub(super) fn beside(&self, measured: &CellHops) -> Option<String> {
-        let expected = self.0.get(&String::from(measured.cell.clone()))?;
-        Some(format!(
-            "{:.2} forwards before the owner; ½·log2 N is {expected:.2} for the {:.1} nodes that were up",
-            measured.hops.forwards_mean,
-            (2.0 * expected).exp2(),
-        ))
+    /// The mean number of nodes of a cell, if the paper applies to it.
+    pub(super) fn nodes(&self, cell: &Cell) -> Option<f64> {
+        let path = self.0.get(&String::from(cell.clone()))?;
+        Some((2.0 * path).exp2())
     }
 
     pub(super) fn write(&self, folder: &Path) -> Result<()> {

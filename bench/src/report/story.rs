@@ -11,7 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::report::goal_bars;
 use crate::report::result::{GoalOutcome, ResultFile};
-use crate::report::table::{Table, figure};
+use crate::report::table::{Table, figure, shown};
 use crate::run;
 use crate::verdict::{Bound, Verdict};
 
@@ -128,7 +128,7 @@ fn page(tales: &[Tale]) -> String {
             tale.name.clone(),
             tale.scenario.clone(),
             tale.bound.to_string(),
-            format!("{} {}", figure(latest.value), latest.unit),
+            format!("{} {}", figure(latest.value), shown(&latest.unit)),
             tale.verdict().to_string(),
             latest.build.clone(),
             format!("[{0}]({0}/README.md)", latest.folder),

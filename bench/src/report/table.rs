@@ -50,6 +50,11 @@ pub fn figure(value: f64) -> String {
     }
 }
 
+/// The name or unit of a measure as pages show it. Files have `rpcs` for hops.
+pub(super) fn shown(stored: &str) -> String {
+    stored.replace("rpcs", "hops")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,29 +5,31 @@ use std::path::Path;
 
 use anyhow::Result;
 use loadgen::report::Hops;
-use loadgen::report::html::percentile_rows;
+use loadgen::report::html::figure_rows;
 use loadgen::report::table::Page;
 
 use super::histograms::{self, Latency};
-use super::paper::Expected;
+use super::records::Records;
 use super::result::ResultFile;
-use super::table::{Table, figure};
+use super::table::{Table, figure, shown};
 use crate::verdict::Verdict;
 
-/// Renders the result in `folder`. Hops appear only where the Chord paper has a figure for them.
+/// Renders the result in `folder`. Hops appear only for rings that route as in the Chord paper.
 ///
 /// # Errors
 /// If a file of the result is damaged.
 pub fn render(result: &ResultFile, folder: &Path) -> Result<String> {
-    let (latencies, expected) = (histograms::read(result, folder)?, Expected::read(folder)?);
+    let (latencies, records) = (histograms::read(result, folder)?, Records::read(folder)?);
     let mut page = Page::default();
     for of_subject in latencies.chunk_by(|one, other| one.cell.subject == other.cell.subject) {
-        let mut columns = Vec::from_iter(of_subject.iter().map(|it| (it.kind, &it.histogram)));
+        let mut columns = Vec::from_iter(of_subject.iter().map(|it| (it.kind, &it.latencies)));
         columns.sort_by_key(|it| it.0);
-        page.histograms(&of_subject[0].cell.subject, &columns);
+        page.latency_columns(&of_subject[0].cell.subject, &columns);
     }
     for it in &result.hops {
-        if let Some(beside) = expected.beside(it) {
+        let reference = records.reference(result, &it.cell);
+        let is_plain = reference.is_some_and(|it| it.is_plain);
+        if let Some(beside) = records.beside(result, it).filter(|_| is_plain) {
             let _ = writeln!(page.text, "{}: {beside}", it.cell.subject);
             page.hops(&Hops {
                 latency: Vec::new(),
@@ -35,11 +37,13 @@ pub fn render(result: &ResultFile, folder: &Path) -> Result<String> {
             });
         }
     }
-    let rows = percentile_rows(latencies.iter().map(Latency::percentiles));
+    let rows = figure_rows(latencies.iter().map(Latency::figures));
+    let outcomes = records.outcomes().map(|it| format!("{it}\n"));
     Ok(format!(
-        "{}{}\n{}",
+        "{}{}\n{}{}",
         page.text,
         Table { rows },
+        outcomes.unwrap_or_default(),
         verdict(result)
     ))
 }
@@ -55,7 +59,7 @@ fn verdict(result: &ResultFile) -> String {
         {
             let value = goal
                 .value
-                .map(|it| format!("{} {}, ", figure(it.median), goal.unit));
+                .map(|it| format!("{} {}, ", figure(it.median), shown(&goal.unit)));
             let _ = writeln!(
                 text,
                 "  {}: {}wanted {bound}, {verdict}",

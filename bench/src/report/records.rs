@@ -1,0 +1,145 @@
+//! The facts that the pages need from the generator's files of each turn, which a result does not
+//! keep. A result has them in `records.json`, and results of earlier builds have none.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use anyhow::{Context, Result};
+use loadgen::report::html::{Reference, Tagged, Timeline};
+use loadgen::report::outcomes::Outcomes;
+use loadgen::report::{HLOG_FILE, Summary};
+use serde::{Deserialize, Serialize};
+
+use super::paper::Expected;
+use super::result::{CellHops, ResultFile};
+use crate::scenario::Cell;
+
+#[derive(Default)]
+pub(crate) struct Records {
+    /// By the name of the cell.
+    cells: BTreeMap<String, Record>,
+    paper: Expected,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    /// The sum of all rounds.
+    #[serde(with = "StoredOutcomes")]
+    outcomes: Outcomes,
+    /// With churn: the mean number of members in all rounds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    nodes: Option<f64>,
+    /// With churn: the lookups of the first round.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    lookups: Option<Timeline>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Outcomes")]
+struct StoredOutcomes {
+    due: u64,
+    answered: u64,
+    late: u64,
+    failed: u64,
+    timed_out: u64,
+    unsent: u64,
+}
+
+impl Records {
+    /// Adds a cell. `first` is the generator's folder of the first of its `rounds`.
+    pub(super) fn add(&mut self, cell: &Cell, rounds: &[Summary], first: &Path) -> Result<()> {
+        let mut lookups = None;
+        if let Some(summary) = rounds.first().filter(|it| it.churn.is_some()) {
+            let log = input::stored(&first.join(HLOG_FILE))?;
+            let [tagged] = Tagged::read(summary, &log, [Some("lookup")])?;
+            lookups = Some(tagged.timeline);
+        }
+        let nodes = rounds.iter().map(|it| Some(Reference::of(it)?.nodes));
+        let nodes = nodes.sum::<Option<f64>>();
+        let record = Record {
+            outcomes: sum(rounds.iter().map(Outcomes::of)),
+            nodes: nodes.map(|sum| sum / rounds.len() as f64),
+            lookups,
+        };
+        self.cells.insert(cell.clone().into(), record);
+        self.paper.add(cell, rounds);
+        Ok(())
+    }
+
+    /// The outcomes of the requests of all cells; `None` if there were no requests.
+    pub(super) fn outcomes(&self) -> Option<Outcomes> {
+        Some(sum(self.cells.values().map(|it| it.outcomes))).filter(|it| it.due > 0)
+    }
+
+    pub(super) fn timeline(&self, cell: &Cell) -> Option<&Timeline> {
+        self.of(cell)?.lookups.as_ref()
+    }
+
+    /// The hops of plain Chord on the ring of a cell. A lone node has none.
+    pub(super) fn reference(&self, result: &ResultFile, cell: &Cell) -> Option<Reference> {
+        let plain = self.paper.nodes(cell);
+        let nodes = plain.or_else(|| self.of(cell)?.nodes);
+        let nodes = nodes.or_else(|| Some(f64::from(ring_size(result, cell)?)))?;
+        let is_plain = plain.is_some();
+        (nodes > 1.0).then_some(Reference { nodes, is_plain })
+    }
+
+    /// A sentence that sets these hops beside the paper's.
+    pub(super) fn beside(&self, result: &ResultFile, measured: &CellHops) -> Option<String> {
+        let reference = self.reference(result, &measured.cell)?;
+        Some(format!(
+            "{:.2} hops on average; {reference} for the {:.1} nodes that were up",
+            measured.hops.rpcs_mean, reference.nodes,
+        ))
+    }
+
+    pub(super) fn write(&self, folder: &Path) -> Result<()> {
+        if !self.cells.is_empty() {
+            let text = serde_json::to_string(&self.cells)? + "\n";
+            fs::write(folder.join(FILE), text)?;
+        }
+        self.paper.write(folder)
+    }
+
+    /// Reads the records of the result in `folder`.
+    pub(super) fn read(folder: &Path) -> Result<Self> {
+        let (path, paper) = (folder.join(FILE), Expected::read(folder)?);
+        let name = || path.display().to_string();
+        let mut cells = BTreeMap::new();
+        if path.exists() {
+            let text = input::stored(&path).with_context(name)?;
+            cells = serde_json::from_slice(&text).with_context(name)?;
+        }
+        Ok(Self { cells, paper })
+    }
+
+    fn of(&self, cell: &Cell) -> Option<&Record> {
+        self.cells.get(&String::from(cell.clone()))
+    }
+}
+
+/// The number of nodes that a ring started with, from a line such as `churn: 5 nodes, shards = 1`.
+pub(super) fn ring_size(result: &ResultFile, cell: &Cell) -> Option<u16> {
+    let start = format!("{}: ", cell.subject);
+    let mut lines = result.subjects.iter();
+    let about = lines.find_map(|line| line.strip_prefix(&start))?;
+    let (nodes, rest) = about.split_once(" nodes")?;
+    nodes
+        .parse()
+        .ok()
+        .filter(|_| !rest.starts_with(", each alone"))
+}
+
+fn sum(all: impl Iterator<Item = Outcomes>) -> Outcomes {
+    all.fold(Outcomes::default(), |sum, it| Outcomes {
+        due: sum.due.saturating_add(it.due),
+        answered: sum.answered.saturating_add(it.answered),
+        late: sum.late.saturating_add(it.late),
+        failed: sum.failed.saturating_add(it.failed),
+        timed_out: sum.timed_out.saturating_add(it.timed_out),
+        unsent: sum.unsent.saturating_add(it.unsent),
+    })
+}
+
+const FILE: &str = "records.json";
