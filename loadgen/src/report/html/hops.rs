@@ -44,8 +44,9 @@ impl fmt::Display for Reference {
 /// without rows.
 #[must_use]
 pub fn hop_picture(title: &str, rows: &[(String, &Hops, Option<Reference>)]) -> Option<Picture> {
-    let (across, up) = (Axis::whole("hops"), Axis::linear("% of the answers"));
-    let mut plot = Plot::new("hops", title, across, up).small();
+    let share = format!("% of the answers, if at least {PERCENT_MIN}");
+    let (across, up) = (Axis::whole("hops"), Axis::linear(&share));
+    let mut plot = Plot::new("hops", title, across, up).small().until(2.0);
     let rule = |it: Reference| Series::rule(&it.to_string(), it.hops());
     let first = rows.first()?.2;
     let shared = first.filter(|_| rows.iter().all(|row| row.2 == first));
@@ -82,5 +83,9 @@ fn caption(references: &[Reference]) -> String {
 
 fn shares(hops: &Hops) -> impl Iterator<Item = (f64, f64)> {
     let bars = hops.rpcs.iter();
-    bars.map(|bar| (bar.hops as f64, hops.percent(bar.hops)))
+    let shares = bars.map(|bar| (bar.hops as f64, hops.percent(bar.hops)));
+    shares.filter(|(_, percent)| *percent >= PERCENT_MIN)
 }
+
+/// A smaller share is too low to be seen, and would only stretch the axis.
+const PERCENT_MIN: f64 = 0.1;

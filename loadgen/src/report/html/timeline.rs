@@ -122,7 +122,8 @@ impl Timeline {
     #[must_use]
     pub fn picture(&self, title: &str, source: &str) -> Option<Picture> {
         let caption = format!(
-            "{source} {} A gap is a second without an answer.",
+            "{source} {} A request counts in the second of its end, and a second without an \
+             answer is a gap.",
             self.events.caption()
         );
         let (plot, caption) = (self.plot(title)?, caption.trim_start().to_owned());

@@ -164,19 +164,19 @@ impl<'a> Drawing<'a> {
                 runs.for_each(|run| self.polyline(run, &solid(colour)));
                 self.polyline(&series.bounds, &dashed(colour));
                 let last = series.bounds.len().saturating_sub(1);
-                self.dots(series, &series.bounds[last..], &hollow(colour), "≥");
+                self.dots(index, &series.bounds[last..], &hollow(colour), "≥");
             }
             Shape::Measured => {
                 for run in runs {
                     self.polyline(run, &solid(colour));
                     // Many markers would hide their line.
                     if run.len() == 1 || series.points.len() <= DOTS_MAX {
-                        self.dots(series, run, &format!("r=\"2.5\" fill=\"{colour}\""), "");
+                        self.dots(index, run, &format!("r=\"2.5\" fill=\"{colour}\""), "");
                     }
                 }
-                self.dots(series, &series.bounds, &hollow(colour), "≥");
+                self.dots(index, &series.bounds, &hollow(colour), "≥");
             }
-            Shape::Points => self.dots(series, &series.points, &dot(colour), ""),
+            Shape::Points => self.dots(index, &series.points, &dot(colour), ""),
             Shape::Bars => self.bars(index, series, colour),
             Shape::Rule => {
                 for (at, _) in &series.points {
@@ -187,9 +187,7 @@ impl<'a> Drawing<'a> {
     }
 
     fn bars(&mut self, index: usize, series: &Series, colour: &str) {
-        let count = |all: &[Series]| all.iter().filter(|it| it.shape == Shape::Bars).count() as f64;
-        let width = 0.8 / count(&self.plot.series);
-        let offset = count(&self.plot.series[..index]) * width - 0.4;
+        let (offset, width) = self.column(index).unwrap_or_default();
         for &(at, height) in &series.points {
             let corner = (self.x(at + offset), self.y(height));
             let opposite = (self.x(at + offset + width), self.y(0.0));
@@ -198,9 +196,20 @@ impl<'a> Drawing<'a> {
         }
     }
 
-    fn dots(&mut self, series: &Series, points: &[(f64, f64)], style: &str, sign: &str) {
+    /// The offset from a whole number and the width of the latest bars up to this series.
+    fn column(&self, index: usize) -> Option<(f64, f64)> {
+        let count = |all: &[Series]| all.iter().filter(|it| it.shape == Shape::Bars).count();
+        let before = count(&self.plot.series[..=index]).checked_sub(1)?;
+        let width = 0.8 / count(&self.plot.series) as f64;
+        Some((before as f64 * width - 0.4, width))
+    }
+
+    /// Markers that follow bars lie on the middle of these.
+    fn dots(&mut self, index: usize, points: &[(f64, f64)], style: &str, sign: &str) {
+        let series = &self.plot.series[index];
+        let (offset, width) = self.column(index).unwrap_or_default();
         for &point in points {
-            let (x, y) = (self.x(point.0), self.y(point.1));
+            let (x, y) = (self.x(point.0 + offset + width / 2.0), self.y(point.1));
             let note = self.note(series, point, sign);
             let _ = writeln!(
                 self.svg,
