@@ -85,9 +85,8 @@ fn the_page_opens_with_percentiles_hops_and_the_timeline() {
     ];
     let places = parts.map(|part| page.find(part).expect(part));
     assert!(places.is_sorted(), "{places:?}");
-    let pictures_and_tables = page.split("<pre>").next().unwrap();
     for word in ["rpc", "forwards", "contacted", "<a>"] {
-        assert!(!pictures_and_tables.contains(word), "{word} in {page}");
+        assert!(!page.contains(word), "{word} in {page}");
     }
 }
 
