@@ -80,7 +80,8 @@ enum Command {
         #[arg(long)]
         check: bool,
     },
-    /// Print a stored result as Markdown, or write the page that sums up all results
+    /// Print a stored result as Markdown and restore its report.html, or write the page that sums up
+    /// all results
     Report {
         /// Folder of the result; without it, results/README.md is written
         folder: Option<PathBuf>,
@@ -273,10 +274,17 @@ fn carry_out(command: Command) -> Result<()> {
         }
         Command::Report {
             folder: Some(folder),
-        } => print!(
-            "{}",
-            report::full_page(&ResultFile::read(&folder)?, &folder)?
-        ),
+        } => {
+            let result = ResultFile::read(&folder)?;
+            print!("{}", report::full_page(&result, &folder)?);
+            // The folder may be read-only, and the figures are printed already.
+            if let Err(error) = report::restore_page(&result, &folder) {
+                eprintln!(
+                    "bench: {} gets no page for browsers: {error:#}",
+                    folder.display()
+                );
+            }
+        }
         Command::Report { folder: None } => {
             ensure!(
                 Binaries::present()?.target().is_some(),

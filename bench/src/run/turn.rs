@@ -324,7 +324,7 @@ impl Counters {
         Ok(Self {
             log: LogCounters::read(&running.admins())?,
             refused: running.metric(REFUSED_METRIC)?.unwrap_or(0.0),
-            cpu: running.cpu_time()?,
+            cpu: running.cpu_time_so_far()?,
         })
     }
 

@@ -247,15 +247,27 @@ impl Running {
         Cpu::of_all(&self.pids()).context("a server process is gone")
     }
 
-    /// The same with the child processes in which Valkey and Redis rewrite their logs. Waits until
-    /// these have ended, so that a rewrite is charged to the turn that caused it.
+    /// Like [`Self::cpu_time_so_far`], but waits until the rewrites have ended, so that each is
+    /// charged to the turn that caused it.
     pub(crate) fn cpu_time(&self) -> Result<CpuTime> {
-        let servers = match &self.server {
+        self.rewriters()
+            .into_iter()
+            .try_for_each(valkey::await_rewrite)?;
+        self.cpu_time_so_far()
+    }
+
+    fn rewriters(&self) -> Vec<&Rival> {
+        match &self.server {
             Server::Valkey(it) => it.primaries.iter().chain(&it.replicas).collect(),
             Server::Rival(rival) if rival.brand != Brand::Memcached => vec![rival],
             Server::Floor { .. } | Server::Ring(_) | Server::Rival(_) | Server::Disk(_) => vec![],
-        };
-        let children = servers.into_iter().map(valkey::children_cpu);
+        }
+    }
+
+    /// Processor time of its servers, and of the ended child processes in which Valkey and Redis
+    /// have rewritten their logs.
+    pub(crate) fn cpu_time_so_far(&self) -> Result<CpuTime> {
+        let children = self.rewriters().into_iter().map(valkey::children_cpu);
         Ok(CpuTime {
             children: children.sum::<Result<_>>()?,
             own: self.cpu()?,

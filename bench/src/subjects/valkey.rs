@@ -76,25 +76,26 @@ pub(crate) fn brand() -> Brand {
         .unwrap_or(Brand::Valkey)
 }
 
-/// Waits until a server of Valkey or Redis rewrites no log, and returns the processor time of all
-/// its child processes.
+/// Waits until a server of Valkey or Redis rewrites no log.
+pub(crate) fn await_rewrite(server: &Rival) -> Result<()> {
+    let is_rewriting = |it: &str| info_field(it, "aof_rewrite_in_progress") == Some(1.0);
+    let ended = || match info(server, "persistence") {
+        Ok(text) if is_rewriting(&text) => None,
+        answer => Some(answer.map(drop)),
+    };
+    deadline::wait_calmly("the end of a rewrite", READY_WITHIN, REWRITE_POLL, ended)?
+}
+
+/// The processor time of a server's child processes that have ended.
 pub(crate) fn children_cpu(server: &Rival) -> Result<Duration> {
-    let mut client = Client::new(server.address.parse()?, READY_WITHIN);
-    let mut info = |section| match client.ask(&[&["INFO", section]])? {
+    children_time(&info(server, "cpu")?).context("INFO has no processor time of children")
+}
+
+fn info(server: &Rival, section: &str) -> Result<String> {
+    match Client::new(server.address.parse()?, READY_WITHIN).ask(&[&["INFO", section]])? {
         Reply::Text(text) => Ok(text),
         other => bail!("the server has answered {other:?}"),
-    };
-    let is_rewriting = |it: &str| info_field(it, "aof_rewrite_in_progress") == Some(1.0);
-    deadline::wait_calmly(
-        "the end of a rewrite",
-        READY_WITHIN,
-        REWRITE_POLL,
-        || match info("persistence") {
-            Ok(text) if is_rewriting(&text) => None,
-            answer => Some(answer),
-        },
-    )??;
-    children_time(&info("cpu")?).context("INFO has no processor time of children")
+    }
 }
 
 fn children_time(info: &str) -> Option<Duration> {
