@@ -49,8 +49,8 @@ fn main() -> ExitCode {
             run_and(plan, interrupt, |outcome| show(&arguments.load, &outcome))
         }),
         Command::Churn(arguments) => start(None, |interrupt, stopped| {
-            let outcome = churn::run_watched(&arguments, command_line(), interrupt, stopped)?;
-            Ok(show(&arguments.load, &outcome))
+            let show = |outcome| show(&arguments.load, &outcome);
+            churn::run_watched(&arguments, command_line(), interrupt, stopped, show)
         }),
         Command::FindMax(mut arguments) => start(arguments.run.advice(), |interrupt, _| {
             arguments.run.find_nodes()?;

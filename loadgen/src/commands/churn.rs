@@ -62,17 +62,19 @@ pub fn run(
     command: Vec<String>,
     interrupt: &Arc<AtomicBool>,
 ) -> Result<Outcome, RunError> {
-    run_watched(arguments, command, interrupt, &Stopped::default())
+    run_watched(arguments, command, interrupt, &Stopped::default(), |it| it)
 }
 
 /// Like [`run`]. Meanwhile `stopped` has the nodes that would stay down if the process ended.
+/// `show` gets the result before the keys get their lifetime.
 #[doc(hidden)]
-pub fn run_watched(
+pub fn run_watched<T>(
     arguments: &ChurnArgs,
     command: Vec<String>,
     interrupt: &Arc<AtomicBool>,
     stopped: &Stopped,
-) -> Result<Outcome, RunError> {
+    show: impl FnOnce(Outcome) -> T,
+) -> Result<T, RunError> {
     let course = arguments.course()?;
     http_client::password::Bearer::from_environment().map_err(|it| SetupError(it.to_string()))?;
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -119,11 +121,11 @@ pub fn run_watched(
         ledger,
         recording,
     };
-    let outcome = trial.measure(plan.clone(), &runtime);
+    let shown = trial.measure(plan.clone(), &runtime).map(show);
     if dev.is_none() {
         expire_keys(&plan, &trial.data);
     }
-    outcome
+    shown
 }
 
 /// A run that is ready to begin.
@@ -213,6 +215,8 @@ impl Trial<'_> {
         if has_begun {
             let checked = self.conclude(&mut ending).await;
             ending.note("the values were not checked", checked);
+        } else if let Some(ledger) = &self.ledger {
+            ledger.delete().await;
         }
         ending
     }
@@ -227,6 +231,7 @@ impl Trial<'_> {
                 let doubt = fleet.doubt().await;
                 (judged.slots_in_doubt, judged.awaited) = (doubt.slots, doubt.awaited);
             }
+            self.ledger.iter().for_each(|ledger| ledger.tell_left());
             return Err(error);
         }
         ending.kept = check::read_all(fleet.nodes(), data, data.inserts.written()).await?;

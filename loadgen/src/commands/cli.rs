@@ -198,7 +198,7 @@ pub struct RunArgs {
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
     /// Send each request straight to the host that serves its key. One target is enough: it tells
-    /// all hosts, and the run follows slots that move. Without --rate, each host gets requests as
+    /// all hosts, and the run follows slots that move. In a closed loop, each host gets requests as
     /// fast as it answers, whatever its share of the keys. Only for --ring and --native, and for
     /// --protocol resp at the ports for Redis Cluster
     #[arg(long)]

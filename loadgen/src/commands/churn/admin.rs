@@ -54,6 +54,12 @@ impl Server {
         answer.is_ok_and(|it| it.status() != StatusCode::BAD_REQUEST)
     }
 
+    /// Whether the server answers at all.
+    pub(super) async fn is_alive(&self) -> bool {
+        let answer = tokio::time::timeout(PROBE_MAX, self.ask(Method::GET, "/livez"));
+        matches!(answer.await, Ok(Ok(_)))
+    }
+
     /// Checks that a node answers, and that it lets this client read values.
     pub(super) async fn check_access(&self) -> io::Result<()> {
         let path = "/kv/loadgen";

@@ -27,8 +27,9 @@ pub(super) struct Fleet {
     remote: Option<Remote>,
     /// More nodes may join during the run.
     nodes: RwLock<Vec<Node>>,
-    /// The nodes whose last order was to end, or whose order to come back has failed.
-    away: Mutex<BTreeSet<usize>>,
+    /// The nodes whose last order was to end, or whose order to come back has failed. Each has the
+    /// order that brings it back.
+    away: Mutex<BTreeMap<usize, &'static str>>,
     stopped: Stopped,
 }
 
@@ -196,11 +197,18 @@ impl Fleet {
         let node = self.node(number);
         if !is_return(order) {
             // Even an order that fails may have ended the node.
-            self.away().insert(number);
+            let back = if order == "pause" { "resume" } else { "start" };
+            self.away().insert(number, back);
             self.stopped.names().insert(node.p2p.clone());
         }
         match &self.remote {
-            Some(remote) => remote.carry_out(&node.p2p, node.index, order).await?,
+            Some(remote) => {
+                let done = remote.carry_out(&node.p2p, node.index, order).await;
+                // A command such as `ssh HOST reboot -f` fails because it has worked.
+                if done.is_err() && (is_return(order) || node.admin.is_alive().await) {
+                    return done;
+                }
+            }
             None => drop(self.post(&format!("/fleet/{}/{order}", node.index)).await?),
         }
         if is_return(order) {
@@ -285,7 +293,7 @@ impl Fleet {
     /// The nodes that are down, each with the order that brings it back.
     async fn return_orders(&self) -> io::Result<Vec<(usize, &'static str)>> {
         if !self.is_dev() {
-            return Ok(self.away().iter().map(|node| (*node, "start")).collect());
+            return Ok(self.away().clone().into_iter().collect());
         }
         let states: Vec<Node> = self.server.json("/fleet").await?;
         let order = |(number, node): (usize, Node)| match &*states.get(node.index)?.state {
@@ -314,7 +322,7 @@ impl Fleet {
         !answers.join_all().await.contains(&false)
     }
 
-    fn away(&self) -> MutexGuard<'_, BTreeSet<usize>> {
+    fn away(&self) -> MutexGuard<'_, BTreeMap<usize, &'static str>> {
         self.away.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -119,14 +119,7 @@ impl Ledger {
         let unanswered =
             self.for_all(|ledger, node, key| async move { ledger.turn(&node, key, false).await });
         let unanswered = unanswered.await;
-        let left = self.for_all(|ledger, node, key| async move {
-            http(&node.admin, Method::DELETE, &ledger.name(key), None, None)
-                .await
-                .0
-        });
-        if left.await > 0 {
-            say(format!("not all keys {}-* could be deleted", self.prefix));
-        }
+        self.delete().await;
         Judged {
             requests: during.requests,
             refused: during.refused,
@@ -134,6 +127,22 @@ impl Ledger {
             unanswered,
             ..self.judged()
         }
+    }
+
+    pub(super) async fn delete(self: &Arc<Self>) {
+        let left = self.for_all(|ledger, node, key| async move {
+            http(&node.admin, Method::DELETE, &ledger.name(key), None, None)
+                .await
+                .0
+        });
+        if left.await > 0 {
+            self.tell_left();
+        }
+    }
+
+    /// Names the keys that stay in the ring.
+    pub(super) fn tell_left(&self) {
+        say(format!("not all keys {}-* could be deleted", self.prefix));
     }
 
     /// Sends a request for each key, and after a failure again through the next node. Returns the

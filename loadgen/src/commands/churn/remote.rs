@@ -51,11 +51,11 @@ impl Remote {
     /// Finds the nodes through the first door that leads to all of them.
     pub(super) async fn find(&self) -> io::Result<Found> {
         let is_plain = match self.port {
+            None | Some(TLS_PORT) => false,
             Some(port) => {
                 let server = Server::at(&format!("{}:{port}", self.host), None)?;
                 server.is_plain().await
             }
-            None => false,
         };
         let mut errors = Vec::new();
         for door in self.doors(is_plain) {
@@ -67,8 +67,8 @@ impl Remote {
         Err(io::Error::other(errors.join("; ")))
     }
 
-    /// The named port, and then the TLS port of `chordite init`, whose nodes have their admin
-    /// addresses on loopback.
+    /// The named port. The usual admin port is followed by the TLS port of `chordite init`, whose
+    /// nodes have the former on loopback. Beside any other port, that could be another ring.
     fn doors(&self, is_plain: bool) -> Vec<Door> {
         let port = self.port.unwrap_or(TLS_PORT);
         let usual = if is_plain { ADMIN_PORT } else { port };
@@ -82,9 +82,10 @@ impl Remote {
             port: TLS_PORT,
             admin_port: TLS_PORT,
         };
-        let mut doors = vec![named, of_init];
-        doors.dedup();
-        doors
+        match (port, named.admin_port) {
+            (ADMIN_PORT, ADMIN_PORT) => vec![named, of_init],
+            _ => vec![named],
+        }
     }
 
     /// No node may be ended before it is certain that the run can see it come back.
@@ -164,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_named_port_comes_before_that_of_init() {
+    fn only_the_usual_admin_port_is_followed_by_that_of_init() {
         let doors = |port, admin_port, is_plain| -> Vec<_> {
             let remote = Remote {
                 host: "db1".to_owned(),
@@ -181,8 +182,12 @@ mod tests {
         };
         let of_init = (true, 7801, 7801);
         assert_eq!(doors(None, None, false), [of_init]);
-        assert_eq!(doors(Some(9), None, true), [(false, 9, 7601), of_init]);
-        assert_eq!(doors(Some(9), Some(8), true), [(false, 9, 8), of_init]);
-        assert_eq!(doors(Some(9), None, false), [(true, 9, 9), of_init]);
+        assert_eq!(
+            doors(Some(7601), None, true),
+            [(false, 7601, 7601), of_init]
+        );
+        assert_eq!(doors(Some(7601), Some(8), true), [(false, 7601, 8)]);
+        assert_eq!(doors(Some(9), None, true), [(false, 9, 7601)]);
+        assert_eq!(doors(Some(9), None, false), [(true, 9, 9)]);
     }
 }

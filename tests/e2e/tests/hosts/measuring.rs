@@ -33,23 +33,30 @@ const MISTAKES: &str = r#"
 "#;
 
 /// The second event finds its node down, for all that the generator knows. The port 7601 of these
-/// hosts is on loopback.
+/// hosts is on loopback. The generator has no simulator beside it, as in the packages.
 const DROPPED: &str = r#"
     { event 0s pause 1 1h; event 100ms kill 1 0s; } > dropped.toml
-    fails 1 'events dropped, with --strict: 1' churn dropped --ring 10.77.0.1:7601 --strict \
-      --duration 500ms --end-command : --return-command :
+    mkdir alone; cp $(command -v loadgen) alone; PATH=$PWD/alone:$PATH
+    code=0
+    churn dropped --ring 10.77.0.1:7601 --strict --duration 2s --lookup-modes cached,recursive \
+      --end-command : --return-command 'touch {order}' > dropped.said 2>&1 || code=$?
+    same $code 1
+    grep -q 'events dropped, with --strict: 1' dropped.said
+    grep -q 'not simulated (recursive).*the packages lack it' dropped.said
+    same $(grep -c cargo dropped.said) 0
+    [ -e resume ]
     grep -q 'dropped (the node was down): kill node 1' dropped/report.html
     grep -q 'not simulated (requests, cached)' dropped/report.html
 "#;
 
 /// The output has no reader, as after a hangup. A closing terminal may cause two signals.
 const HANGUP: &str = r#"
-    event 0s kill 2 1h > hangup.toml
+    event 300ms kill 2 1h > hangup.toml
     launcher='env --default-signal=HUP'
     { churn hangup --ring 10.77.0.1 --duration 1h --end-command 'touch down' \
         --return-command 'echo starting >&2 && rm down' 2>&1 && touch passed; } | true &
     await '[ -e down ]'
-    kill -HUP $(cat pid); kill -HUP $(cat pid)
+    kill -HUP $(cat pid); kill -HUP $(cat pid) || :
     wait
     [ -e passed ]
     [ ! -e down ]
@@ -72,12 +79,13 @@ const SECOND_SIGNAL: &str = r#"
     rm down
 "#;
 
-/// The first node dies for good. The other one only seems to, and has to get its command.
+/// The first node dies for good, although its command fails. The other one only seems to die, and has
+/// to get its command.
 const NO_RETURN: &str = r#"
     { event 0s kill 0 1h; event 0s kill 1 1h; } > failed.toml
     fails 5 'not back: 10.77.0.1:7501' churn failed --ring 10.77.0.3 --lookups 1 \
-      --duration 300ms --deadline 500ms --timeout 1s \
-      --end-command '[ {number} = 1 ] || kill -KILL $(cat {host}.pid)' \
+      --duration 1s --deadline 500ms --timeout 1s \
+      --end-command '[ {number} = 1 ] || ! kill -KILL $(cat {host}.pid)' \
       --return-command '[ {number} = 1 ] && touch returned'
     await '[ -e returned ]'
     grep -q 'not back: 10.77.0.1:7501' failed/report.html
