@@ -90,9 +90,9 @@ pub fn run_and<T>(
     interrupt: &Arc<AtomicBool>,
     show: impl FnOnce(Outcome) -> T,
 ) -> Result<T, RunError> {
-    let data = dataset(&plan);
-    let shown = run_on(plan.clone(), &data, interrupt, |_| {}).map(show);
-    expiry::expire_keys(&plan, &data);
+    let (data, same) = (dataset(&plan), plan.clone());
+    let shown = run_on(plan, &data, interrupt, |_| {}).map(show);
+    expiry::expire_keys(&same, &data);
     shown
 }
 
