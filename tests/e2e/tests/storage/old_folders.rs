@@ -214,17 +214,34 @@ fn a_ring_of_format_3_opens_whole_and_is_upgraded() {
 }
 
 #[test]
-fn an_encrypted_folder_of_format_3_opens_whole() {
-    let Some(plan) = lone("format-3-encrypted", 3) else {
-        return;
-    };
-    let key = format!("--set=encryption_key_file={}/disk.key", plan.dir.display());
-    let mut node = plan.start_with(|command| {
-        command.arg(key);
+fn a_ring_of_format_5_opens_whole() {
+    open_ring("format-5-ring", 3, "minority = refuse", |plan| {
+        assert_format_5(plan);
+        let status = http::send(plan.admin(), "GET /status", "\r\n").json();
+        assert!(
+            status["format"] == 5 && status["format_advice"].is_null(),
+            "{status}"
+        );
     });
-    node.wait_ready();
-    assert_format_3(&node.plan);
-    assert_eq!(manifest(&data(&node.plan)).generation, 1);
+}
+
+#[test]
+fn encrypted_folders_open_whole() {
+    for (fixture, check) in [
+        ("format-3-encrypted", assert_format_3 as fn(&Plan)),
+        ("format-5-encrypted", assert_format_5),
+    ] {
+        let Some(plan) = lone(fixture, 3) else {
+            return;
+        };
+        let key = format!("--set=encryption_key_file={}/disk.key", plan.dir.display());
+        let mut node = plan.start_with(|command| {
+            command.arg(key);
+        });
+        node.wait_ready();
+        check(&node.plan);
+        assert_eq!(manifest(&data(&node.plan)).generation, 1);
+    }
 }
 
 /// Starts the ring of a fixture, and checks one node when all are level.
@@ -309,6 +326,34 @@ fn assert_format_3(plan: &Plan) {
     ] {
         assert_eq!(run(&mut client, command), reply, "{command}");
     }
+}
+
+/// Format 5 adds sets, sorted sets, deltas, flushes and the databases of one slot.
+fn assert_format_5(plan: &Plan) {
+    assert_format_3(plan);
+    let (mut client, body) = (connect(plan.resp()), "y".repeat(2_048));
+    let text = format!("'{}changed{}end'", &body[..1_000], &body[1_007..]);
+    for (command, reply) in [
+        ("SELECT 6", "OK"),
+        ("DBSIZE", "4"),
+        ("SMISMEMBER tags red gone blue", "[1 0 1]"),
+        (
+            "ZRANGE scores 0 -1 WITHSCORES",
+            "['one' '1' 'two' '2' 'three' '3']",
+        ),
+        ("GET text", &text),
+        ("HMGET page views body", &format!("['42' '{body}']")),
+        ("TTL text", "-1"),
+        ("SELECT 17", "OK"),
+        ("MGET before after", "[nil 'kept']"),
+        ("SELECT 16", "OK"),
+        ("MGET old new", "[nil 'one-slot']"),
+        ("SELECT 6", "OK"),
+    ] {
+        assert_eq!(run(&mut client, command), reply, "{command}");
+    }
+    let left_s: i64 = run(&mut client, "TTL page").parse().expect("a number");
+    assert!(left_s > 0, "{left_s}");
 }
 
 /// A node with the folder of a fixture. It has the folder's name, but listens on free ports.

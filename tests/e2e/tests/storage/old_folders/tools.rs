@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use harness::serve::Serve;
+use harness::serve::{Plan, Serve};
 use harness::{skip, workdir};
 use node::data::manifest::Manifest;
 use proto::key::Key;
 use proto::message::level::Level;
 
-use super::{FIXTURES, assert_format_3, assert_whole, manifest};
+use super::{FIXTURES, assert_format_3, assert_format_5, assert_whole, manifest};
 use crate::storage::rescue::{expect, tree};
 
 #[test]
@@ -21,6 +21,8 @@ fn the_folders_of_every_release_give_whole_backups_and_stay_as_they_are() {
         ("format-2", 1, "--all-hosts", Some(3)),
         ("format-3-ring", 3, "", None),
         ("format-3-encrypted", 1, KEY_FLAG, Some(4)),
+        ("format-5-ring", 3, "", None),
+        ("format-5-encrypted", 1, KEY_FLAG, Some(4)),
     ] {
         let Some(dir) = &unpack_all(fixture) else {
             return;
@@ -47,17 +49,31 @@ fn the_folders_of_every_release_give_whole_backups_and_stay_as_they_are() {
         match fixture {
             "format-1" | "format-1-ring" => assert_whole(&node.plan, Key::from_text),
             "format-2" => assert_whole(&node.plan, |name| Key::from_name(name)),
-            _ => assert_format_3(&node.plan),
+            "format-3-ring" | "format-3-encrypted" => assert_format_3(&node.plan),
+            _ => assert_format_5(&node.plan),
         }
     }
 }
 
 #[test]
-fn a_released_backup_is_restored_whole() {
-    let node = Serve::single("restored", &[]);
-    let restore = format!("restore format-3-ring.backup -a {}", node.plan.admin());
-    expect(FIXTURES.as_ref(), &restore, 0, "restored 53 keys");
-    assert_format_3(&node.plan);
+fn released_backups_are_restored_whole() {
+    for (format, keys, check) in [
+        (3, 53, assert_format_3 as fn(&Plan)),
+        (5, 59, assert_format_5),
+    ] {
+        let node = Serve::single("restored", &[]);
+        let restore = format!(
+            "restore format-{format}-ring.backup -a {}",
+            node.plan.admin()
+        );
+        expect(
+            FIXTURES.as_ref(),
+            &restore,
+            0,
+            &format!("restored {keys} keys"),
+        );
+        check(&node.plan);
+    }
 }
 
 #[test]
@@ -67,6 +83,8 @@ fn the_manifest_of_every_release_is_rebuilt() {
         ("format-2", "--format 2", Some(2)),
         ("format-3-ring", "", None),
         ("format-3-encrypted", KEY_FLAG, Some(4)),
+        ("format-5-ring", "", None),
+        ("format-5-encrypted", KEY_FLAG, Some(4)),
     ] {
         let Some(dir) = &unpack_all(fixture) else {
             return;
