@@ -201,11 +201,21 @@ fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
     hosts.running[&2].wait_log(&["upgraded to format 5"]);
 }
 
-/// Each mix of the two programs also gets a kill, after which they have to agree on new owners.
 #[test]
 #[ignore = "long: builds an earlier release"]
 fn a_ring_of_e2d31c5_is_upgraded_node_by_node_with_exact_counts() {
-    let Some(old) = released::chordite("e2d31c5") else {
+    update_node_by_node("e2d31c5");
+}
+
+#[test]
+#[ignore = "long: builds an earlier release"]
+fn a_ring_of_98e18177_is_updated_node_by_node_with_exact_counts() {
+    update_node_by_node("98e18177");
+}
+
+/// Each mix of the two programs also gets a kill, after which they have to agree on new owners.
+fn update_node_by_node(release: &str) {
+    let Some(old) = released::chordite(release) else {
         return;
     };
     let new = binaries::chordite();
