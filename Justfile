@@ -120,9 +120,9 @@ ring nodes="5":
 reference:
     CHORDITE_WRITE_REFERENCE=1 cargo test --workspace --test all the_reference_agrees
 
-# Add new flags, settings, routes and metrics to the list of those that must stay
+# Add new flags, settings, routes, metrics and items of the client to the lists of those that must stay
 released:
-    CHORDITE_WRITE_RELEASED=1 cargo test --workspace --test all nothing_released_is_removed
+    CHORDITE_WRITE_RELEASED=1 cargo test --workspace --test all -- nothing_released_is_removed the_libraries_offer
 
 # chordite.deb and chordite.tar.gz, in target/dist
 package:
