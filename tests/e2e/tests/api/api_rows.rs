@@ -1,4 +1,4 @@
-//! The rules and the behaviour table of docs/CLIENTS.md, row by row and byte by byte, against a
+//! The rules and the behaviour table of docs/REFERENCE.md, row by row and byte by byte, against a
 //! single node and against a gateway that does not own the keys.
 
 use harness::deadline::{millis, secs};

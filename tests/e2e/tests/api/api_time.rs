@@ -1,4 +1,4 @@
-//! The rows of docs/CLIENTS.md that take time: lifetimes, stalled messages and idle connections.
+//! The rows of docs/REFERENCE.md that take time: lifetimes, stalled messages and idle connections.
 //! Also the kinds of addresses on which the API can listen.
 
 use std::thread;

@@ -24,7 +24,8 @@ fn the_guide_leads_from_empty_hosts_to_a_ring_in_service() {
     let _permit = Permit::whole_machine();
     let hosts = Hosts::new("systemd", 5);
     let _machines = boot(&hosts);
-    let manual = document("docs/INSTALLING.md") + &document("docs/OPERATING.md");
+    let pages = ["INSTALLING", "OPERATING", "SECURITY"];
+    let manual = pages.map(|it| document(&format!("docs/{it}.md"))).concat();
     let follow = |heading| hosts.sh(&blocks(&manual, heading).concat());
 
     package(&hosts, 1_700_000_000);
@@ -48,7 +49,7 @@ fn the_guide_leads_from_empty_hosts_to_a_ring_in_service() {
     has_all();
     hosts.sh(&format!(
         "ssh root@10.77.0.2 '{}'",
-        blocks(&manual, "### Back up and restore")[0]
+        blocks(&manual, "## Back up and restore")[0]
     ));
 
     let pid = || hosts.sh("ssh root@10.77.0.2 systemctl show -p MainPID chordite");

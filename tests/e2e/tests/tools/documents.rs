@@ -26,8 +26,7 @@ fn the_guide_makes_a_ring_of_three_hosts() {
     }
     let _permit = Permit::take(3);
     let hosts = Hosts::new("guide", 3);
-    let guide = document("docs/OPERATING.md");
-    let [make, start, look] = &blocks(&guide, "## A ring by hand")[..] else {
+    let [make, start, look] = &blocks(&document("docs/MODES.md"), "## A ring by hand")[..] else {
         panic!("the chapter has three blocks of commands");
     };
     hosts.run(0, &hosts.dir, make);
@@ -46,7 +45,12 @@ fn the_guide_makes_a_ring_of_three_hosts() {
     let found = hosts.run(2, &hosts.home(2), "chordite get fruit");
     assert!(found.stdout.contains("apple"), "{found:?}");
 
-    for commands in blocks(&guide, "### Renew certificates") {
+    let guide = document("docs/OPERATING.md");
+    for commands in blocks(&guide, "## Renew certificates") {
+        // The page on modes names these two changes for a ring by hand.
+        let commands = commands
+            .replace("chordite-ring/", "")
+            .replace("/etc/chordite/", "chordite");
         hosts.run(0, &hosts.dir, &commands);
     }
     deadline::until("the host takes over its new certificate", secs(20), || {
@@ -54,8 +58,8 @@ fn the_guide_makes_a_ring_of_three_hosts() {
         log.contains("new certificates are in use").then_some(())
     });
 
-    let [_, back_up, restore] = &blocks(&guide, "### Back up and restore")[..] else {
-        panic!("the chapter has three blocks of commands");
+    let [back_up, restore] = &blocks(&guide, "### Copy a data folder")[..] else {
+        panic!("the chapter has two blocks of commands");
     };
     for node in nodes {
         node.signal(Signal::TERM);
@@ -159,7 +163,7 @@ fn the_guide_explains_every_alarm() {
 
 #[test]
 fn the_guide_names_the_version_of_the_protocol() {
-    let guide = document("docs/OPERATING.md");
+    let guide = document("docs/UPGRADING.md");
     let sentence = format!("This program speaks version {PROTOCOL_VERSION}.");
     assert!(guide.contains(&sentence), "{sentence}");
 }

@@ -1,7 +1,7 @@
 """Sends the same random commands to Valkey and Chordite, and compares.
 
 Usage: compare.py VALKEY_PORT CHORDITE_PORT SEEDS. It empties both servers.
-Errors are compared by their first word. What docs/CLIENTS.md lists as
+Errors are compared by their first word. What docs/REFERENCE.md lists as
 different is not generated.
 """
 import collections
