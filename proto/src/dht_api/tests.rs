@@ -1,5 +1,5 @@
-//! Tests of the exact bytes of messages, and of the rows in the behaviour table of docs/CLIENTS.md
-//! that the codec decides.
+//! Tests of the exact bytes of messages, and of the rows in the behaviour table of
+//! docs/REFERENCE.md that the codec decides.
 
 use proptest::collection::vec;
 use proptest::prelude::*;

@@ -1,8 +1,8 @@
 //! A client of the DHT API (650 to 653) that builds its messages byte by byte, independently of
 //! `proto::dht_api`.
 //!
-//! Every wait has a deadline. The client panics if a node does something that docs/CLIENTS.md does
-//! not allow.
+//! Every wait has a deadline. The client panics if a node does something that docs/REFERENCE.md
+//! does not allow.
 
 use std::io::{self, ErrorKind, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};

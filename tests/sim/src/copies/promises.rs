@@ -1,4 +1,4 @@
-//! The promises of known slots (docs/GUARANTEES.md), each with its conditions.
+//! The promises of known slots (docs/GUARANTEES.md, docs/MODES.md), each with its conditions.
 
 use proto::message::copies::Ask;
 use proto::version::Version;
