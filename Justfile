@@ -116,7 +116,7 @@ micro-smoke:
 ring nodes="5":
     cargo run --release -p chordite-node -- dev --nodes {{nodes}}
 
-# Generate the tables of settings and metrics in docs/REFERENCE.md
+# Generate the tables of docs/REFERENCE.md and docs/COMMANDS.md
 reference:
     CHORDITE_WRITE_REFERENCE=1 cargo test --workspace --test all the_reference_agrees
 

@@ -3,6 +3,7 @@
 mod churn;
 mod documents;
 mod endless_input;
+mod help;
 mod histories;
 mod load;
 mod load_figures;

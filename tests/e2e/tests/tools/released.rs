@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::{env, fs};
 
 use harness::deadline::secs;
-use harness::process::Process;
 use harness::serve::Serve;
 use harness::{binaries, http};
 use node::config::keys::KEYS;
 use node::exit::Exit;
 use serde_json::Value;
+
+use crate::tools::help::{self, Entry};
 
 type Lines = BTreeSet<String>;
 
@@ -17,7 +18,7 @@ type Lines = BTreeSet<String>;
 fn nothing_released_is_removed() {
     let mut offered = Lines::new();
     for program in ["chordite", "loadgen", "bench", "sim"] {
-        add_command(&[program], &mut offered);
+        add_commands(program, &mut offered);
     }
     let node = Serve::single("released", &["data_dir = data", "segment_bytes = 2MiB"]);
     add_routes(&node, &mut offered);
@@ -35,38 +36,13 @@ fn nothing_released_is_removed() {
     }
 }
 
-/// Adds a command with the flags and subcommands in its help.
-fn add_command(words: &[&str], offered: &mut Lines) {
-    let program = binaries::chordite().with_file_name(words[0]);
-    let help = Process::finish(&program, &[&words[1..], &["--help"]].concat(), secs(20)).stdout;
-    let command = words.join(" ");
-    offered.insert(format!("command {command}"));
-    // Descriptions are indented further, or follow after two blanks.
-    let entries = help
-        .lines()
-        .filter(|line| line.starts_with("  -") || line.starts_with("      --"));
-    let entries = entries.filter_map(|line| line.trim().split("  ").next());
-    let aliases = help
-        .split("[alias")
-        .skip(1)
-        .filter_map(|rest| rest.split(']').next());
-    for word in entries
-        .chain(aliases)
-        .flat_map(|entry| entry.split([' ', ',', '\n', '[', '.']))
-    {
-        if word.starts_with('-') && !matches!(word, "-h" | "--help") {
-            offered.insert(format!("flag {command} {word}"));
-        }
-    }
-    // The first page has a list for each task, and the others have one.
-    let is_list = |part: &&str| {
-        part.starts_with("Commands:") || words == ["chordite"] && !part.starts_with("Options:")
-    };
-    let list = help.split("\n\n").filter(is_list).flat_map(str::lines);
-    for name in list.filter_map(|line| line.strip_prefix("  ")?.split(' ').next()) {
-        if !matches!(name, "" | "help") {
-            add_command(&[words, &[name]].concat(), offered);
-        }
+/// Adds the commands of a program, with their flags.
+fn add_commands(program: &str, offered: &mut Lines) {
+    for help in help::walk(program) {
+        let command = &help.command;
+        offered.insert(format!("command {command}"));
+        let flags = help.arguments.iter().flat_map(Entry::flags);
+        offered.extend(flags.map(|flag| format!("flag {command} {flag}")));
     }
 }
 
@@ -125,13 +101,9 @@ fn add_tables(offered: &mut Lines) {
             .iter()
             .map(|exit| format!("exit chordite {} {exit:?}", exit.code())),
     );
-    offered.extend(read("loadgen/src/main.rs").lines().filter_map(|line| {
-        let (name, code) = line
-            .strip_prefix("const EXIT_")?
-            .strip_suffix(';')?
-            .split_once(": u8 = ")?;
-        Some(format!("exit loadgen {code} {name}"))
-    }));
+    for (name, code) in help::exit_codes("loadgen/src/main.rs") {
+        offered.insert(format!("exit loadgen {code} {name}"));
+    }
     for file in fs::read_dir(binaries::workspace_dir().join("bench/scenarios")).unwrap() {
         offered.insert(format!("scenario {}", file.unwrap().file_name().display()));
     }

@@ -1,4 +1,6 @@
-//! Generates the tables of settings and metrics in docs/REFERENCE.md from the program.
+//! Generates the tables of docs/REFERENCE.md and docs/COMMANDS.md from the programs.
+
+mod commands;
 
 use std::{env, fs};
 
@@ -9,10 +11,27 @@ use node::config::keys::{KEYS, Section};
 
 #[test]
 fn the_reference_agrees_with_the_program() {
-    let path = binaries::workspace_dir().join("docs/REFERENCE.md");
+    let parts = [("settings", settings()), ("metrics", metrics())];
+    check("docs/REFERENCE.md", &parts);
+}
+
+#[test]
+fn the_reference_agrees_with_the_help() {
+    let parts = [
+        ("commands", commands::commands()),
+        ("exit codes", commands::exit_codes()),
+    ];
+    check("docs/COMMANDS.md", &parts);
+}
+
+/// Compares the generated parts of a page with the stored ones, or writes them.
+fn check(path: &str, parts: &[(&str, Vec<String>)]) {
+    let path = binaries::workspace_dir().join(path);
     let stored = fs::read_to_string(&path).expect("text");
-    let page = fill(&stored, "settings", &settings());
-    let page = fill(&page, "metrics", &metrics());
+    let mut page = stored.clone();
+    for (part, lines) in parts {
+        page = fill(&page, part, lines);
+    }
     if env::var_os("CHORDITE_WRITE_REFERENCE").is_some() {
         fs::write(path, page).expect("the page is writable");
         return;
