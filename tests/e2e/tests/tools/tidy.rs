@@ -2,6 +2,8 @@
 //! must not occur.
 //! The rules that clippy has are in `Cargo.toml` and `clippy.toml`.
 
+mod links;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
 use std::path::Path;
@@ -99,16 +101,24 @@ fn crates_depend_on_each_other_only_as_the_design_allows() {
 
 #[test]
 fn the_map_names_what_exists() {
-    let map = read("docs/DESIGN.md");
-    let named = map.split('`').skip(1).step_by(2);
-    let missing: Vec<_> = named
-        .filter(|name| name.ends_with(".rs") || name.ends_with('/'))
-        .filter(|name| !name.contains('…') && !workspace_dir().join(name).exists())
-        .collect();
-    assert!(
-        missing.is_empty(),
-        "the map names what does not exist: {missing:?}"
-    );
+    let mut pages = links::files("docs/design");
+    pages.retain(|path| path.ends_with(".md"));
+    pages.extend(["docs/DESIGN.md", "docs/CONTRIBUTING.md"].map(str::to_owned));
+    // The rules for contributors name these as patterns.
+    let patterns = ["x.rs", "x/tests.rs", "mod.rs", "limits.rs", "bounds.rs"];
+    for page in pages {
+        let map = read(&page);
+        let named = map.split('`').skip(1).step_by(2);
+        let missing: Vec<_> = named
+            .filter(|name| name.ends_with(".rs") || name.ends_with('/'))
+            .filter(|name| !(page == "docs/CONTRIBUTING.md" && patterns.contains(name)))
+            .filter(|name| !name.contains('…') && !workspace_dir().join(name).exists())
+            .collect();
+        assert!(
+            missing.is_empty(),
+            "{page} names what does not exist: {missing:?}"
+        );
+    }
 }
 
 /// Parts that import each other can only be understood together.
