@@ -1,4 +1,4 @@
-//! The Chord ring (docs/DESIGN.md): its members, the arcs that they own, and lookups.
+//! The Chord ring (docs/design/ring.md): its members, the arcs that they own, and lookups.
 //!
 //! [`Ring`] holds the virtual nodes of one host, each a [`Chord`]. It runs on core 0 and publishes
 //! an immutable [`RoutingView`]. Every core has a [`Router`], which looks up owners with that view.

@@ -109,7 +109,7 @@ impl Id {
     }
 
     /// Whether `self` lies strictly between `after` and `before`, clockwise. If `after == before`,
-    /// every other id lies between them (docs/DESIGN.md; Zave 2017).
+    /// every other id lies between them (docs/design/ring.md; Zave 2017).
     #[must_use]
     pub fn is_between(&self, after: &Self, before: &Self) -> bool {
         if after < before {

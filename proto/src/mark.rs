@@ -1,4 +1,4 @@
-//! Terms and marks: the record of which hosts keep a slot (docs/DESIGN.md).
+//! Terms and marks: the record of which hosts keep a slot (docs/design/replication.md#known-slots).
 
 use std::sync::Arc;
 

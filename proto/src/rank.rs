@@ -1,5 +1,5 @@
 //! Ranks: how far a copy has followed the history of its slot. With `minority = refuse`, a claimant
-//! chooses one copy by its rank instead of merging all (docs/DESIGN.md).
+//! chooses one copy by its rank instead of merging all (docs/design/replication.md#ranks).
 
 use crate::mark::Term;
 

@@ -1,4 +1,4 @@
-//! Checks the invariant of the ring (docs/DESIGN.md; Zave 2017) on a snapshot of its members.
+//! Checks the invariant of the ring (docs/design/ring.md; Zave 2017) on a snapshot of its members.
 //!
 //! Two properties imply all others: every live member has a live successor, and there are enough
 //! *principals*, members that no successor list skips. The others (ordered lists, one ordered ring,

@@ -1,6 +1,7 @@
-//! Joining the ring (docs/DESIGN.md). The joiner looks up its own id through a bootstrapper and
-//! asks its future predecessor for its place, which that member checks again when it answers. After
-//! any failure the joiner starts over. A bootstrapper that finds no ring for a while starts one.
+//! Joining the ring (docs/design/ring.md). The joiner looks up its own id through a bootstrapper
+//! and asks its future predecessor for its place, which that member checks again when it answers.
+//! After any failure the joiner starts over. A bootstrapper that finds no ring for a while starts
+//! one.
 
 use std::time::Duration;
 

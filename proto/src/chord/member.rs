@@ -1,6 +1,6 @@
-//! One virtual node in the ring: its state (docs/DESIGN.md) and its timers. `inbox` passes incoming
-//! messages to the operations, which are in `join`, `stabilise`, `rectify`, `fingers`, `merge` and
-//! `departure`. Each operation makes one local change after at most one remote answer.
+//! One virtual node in the ring: its state (docs/design/ring.md) and its timers. `inbox` passes
+//! incoming messages to the operations, which are in `join`, `stabilise`, `rectify`, `fingers`,
+//! `merge` and `departure`. Each operation makes one local change after at most one remote answer.
 
 use std::collections::VecDeque;
 use std::time::Duration;

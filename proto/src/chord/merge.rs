@@ -1,4 +1,4 @@
-//! Merging separate rings (docs/DESIGN.md). A member looks itself up through nodes that it has
+//! Merging separate rings (docs/design/ring.md). A member looks itself up through nodes that it has
 //! known. If the owner of its id is another member, that one is a candidate for its successor.
 //!
 //! Why this merges two rings: somewhere on the circle a member a of one ring is directly followed

@@ -1,4 +1,4 @@
-//! Stabilisation (docs/DESIGN.md; Zave 2017, section 5). Step 1 asks the first successor, the
+//! Stabilisation (docs/design/ring.md; Zave 2017, section 5). Step 1 asks the first successor, the
 //! *head* of the list, for its pointers and adopts its whole successor list. If the head's
 //! predecessor is a closer successor, it is a *candidate*: step 2 does the same with it.
 

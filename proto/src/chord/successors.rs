@@ -1,5 +1,5 @@
 //! The successor list of a member: ordered clockwise, without duplicates or the member itself, at
-//! most s long and never padded (docs/DESIGN.md).
+//! most s long and never padded (docs/design/ring.md).
 //!
 //! With virtual nodes, s members may belong to very few hosts. So a member also keeps the first
 //! members of *further* hosts, which get copies and replace a list whose hosts have all died. In a

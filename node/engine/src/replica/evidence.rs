@@ -1,4 +1,5 @@
-//! The answers to a claim, and the rules by which they make a slot known (docs/DESIGN.md).
+//! The answers to a claim, and the rules by which they make a slot known
+//! (docs/design/replication.md#known-slots).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

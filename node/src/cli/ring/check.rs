@@ -1,5 +1,5 @@
-//! Checks a crawled ring: whether the invariant of docs/DESIGN.md holds, and whether the ring is
-//! ideal.
+//! Checks a crawled ring: whether the invariant of docs/design/ring.md holds, and whether the ring
+//! is ideal.
 //!
 //! The invariant must hold at every moment. A ring is ideal once it has dealt with all joins and
 //! failures. A crawl takes time: while members come and go, it can show a ring that never existed.

@@ -1,6 +1,6 @@
 //! Decides whether some folders have a slot whole. The rules are those by which a restarted ring
-//! knows a slot (docs/DESIGN.md), without the ones that presume or accept a loss. Where copies have
-//! ranks, it also chooses one of them.
+//! knows a slot (docs/design/replication.md#known-slots), without the ones that presume or accept a
+//! loss. Where copies have ranks, it also chooses one of them.
 
 use std::ptr;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! The claims that are checked in every state, and the failures that they allow. The main claim is
-//! the invariant of docs/DESIGN.md, judged by the production checker.
+//! the invariant of docs/design/ring.md, judged by the production checker.
 //!
 //! Zave's proof needs s + 1 principals, which are members that no successor list skips. Smaller
 //! rings are judged with two exceptions. Principals are not counted, because others skip a new

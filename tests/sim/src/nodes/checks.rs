@@ -132,8 +132,8 @@ impl Run {
         Ok(())
     }
 
-    /// Checks the invariant of docs/DESIGN.md after a change of the ring, once all nodes have been
-    /// in it.
+    /// Checks the invariant of docs/design/ring.md after a change of the ring, once all nodes have
+    /// been in it.
     pub(super) fn look_at_calm_ring(&mut self) -> Result<(), String> {
         let members = self.members();
         if !self.seen.was_whole {
