@@ -167,6 +167,25 @@ fn a_script_ends_nodes_in_its_order() {
     run_script();
 }
 
+/// The node applies the writes that it had received after their deadline, and after later ones.
+/// Their values were called old.
+#[test]
+#[ignore = "long: a pause of 4 s"]
+fn a_paused_node_causes_late_answers_and_no_old_value() {
+    let out = workdir::create("paused");
+    let script = out.join("script.toml");
+    let event = "[[event]]\nat = '1s'\nwhat = 'pause'\nnode = 1\nreturn = '4s'";
+    fs::write(&script, event).expect("the folder is ours");
+    let args = "--dev 3 --set minority=refuse --rate 600 --puts 0.5 --deadline 2s --duration 6s";
+    let mut args = Vec::from_iter(args.split(' '));
+    args.extend(["--script", script.to_str().expect("a path")]);
+    assert_eq!(churn(&args, &out)[..2], ["pause", "resume"]);
+    let summary = fs::read_to_string(out.join("summary.json")).expect("a summary");
+    let summary: Value = serde_json::from_str(&summary).expect("JSON");
+    assert_eq!(summary["counts"]["old"], 0);
+    assert!(summary["outcomes"]["late"].as_u64() > Some(0), "{summary}");
+}
+
 #[test]
 #[ignore = "long: 24 nodes"]
 fn rings_that_compete_for_the_processors_recover() {
