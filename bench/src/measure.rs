@@ -36,9 +36,11 @@ pub enum Measure {
     Slowest,
     /// The 99th percentile of the latency over its median.
     P99OverP50,
-    /// Mean number of nodes that a request or lookup contacted, including the owner.
+    /// Mean number of hops of a request or lookup. Scenarios may use the name that pages show.
+    #[serde(alias = "hops_mean")]
     RpcsMean,
     /// The mean that the simulator predicts for cold lookups in this ring.
+    #[serde(alias = "forecast_hops_mean")]
     ForecastRpcsMean,
     /// Difference between the mean of the cold lookups and the predicted mean.
     ForecastMeanAway,

@@ -5,7 +5,7 @@ mod axis;
 mod drawing;
 pub(super) mod text;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Result, anyhow};
 
 pub use self::axis::Axis;
 
@@ -175,8 +175,8 @@ impl Plot {
         let points = || self.points().map(|(_, point)| point);
         let across = self.across.over(points().map(|it| it.0).chain(self.end));
         let up = self.up.over(points().map(|it| it.1));
-        let name = || self.name.clone();
-        let (across, up) = (across.with_context(name)?, up.with_context(name)?);
+        let named = |error| anyhow!("{}: {error}", self.name);
+        let (across, up) = (across.map_err(named)?, up.map_err(named)?);
         Ok(drawing::draw(self, across, up))
     }
 

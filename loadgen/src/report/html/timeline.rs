@@ -78,16 +78,18 @@ impl Tagged {
             return;
         }
         let (start_s, length_s) = (entry.start.as_secs_f64(), entry.length.as_secs_f64());
-        let part = match self.timeline.events.is_at_rest(start_s, start_s + length_s) {
+        let Figures {
+            percentiles: it,
+            unanswered,
+        } = entry.latencies.figures();
+        // A request that ends in this second may have been due while a node was away.
+        let since_s = start_s - it.max_us / 1e6;
+        let part = match self.timeline.events.is_at_rest(since_s, start_s + length_s) {
             true => &mut self.at_rest,
             false => &mut self.under_churn,
         };
         part.seconds += 1;
         part.latencies.add(&entry.latencies);
-        let Figures {
-            percentiles: it,
-            unanswered,
-        } = entry.latencies.figures();
         self.timeline.seconds.push(Second {
             middle_s: middle_s(start_s, length_s),
             due: it.count,
@@ -99,14 +101,27 @@ impl Tagged {
 
 impl Timeline {
     /// The seconds of all requests without a log. Each error counts as a request without an answer.
+    /// The requests that were never sent, or were given up at the end, count for the last second.
     pub(super) fn of_summary(summary: &Summary) -> Self {
-        let second = |it: &IntervalStats| Second {
-            middle_s: middle_s(it.start_s, it.length_s),
-            due: it.completed + it.errors,
-            unanswered: it.errors,
-            us: [it.p50_us, it.p99_us, it.max_us],
+        let second = |it: &IntervalStats| {
+            let is_last = summary.intervals.last() == Some(it);
+            let at_end = if is_last {
+                summary.figures().unanswered
+            } else {
+                0
+            };
+            let unanswered = it.errors.max(at_end);
+            Second {
+                middle_s: middle_s(it.start_s, it.length_s),
+                due: it.completed + unanswered,
+                unanswered,
+                us: [it.p50_us, it.p99_us, it.max_us],
+            }
         };
-        let busy = summary.intervals.iter().filter(|it| it.completed > 0);
+        let busy = summary
+            .intervals
+            .iter()
+            .filter(|it| it.completed > 0 || it.max_us > 0.0);
         Self {
             seconds: busy.map(second).collect(),
             events: Events::of(summary),
@@ -122,8 +137,8 @@ impl Timeline {
     #[must_use]
     pub fn picture(&self, title: &str, source: &str) -> Option<Picture> {
         let caption = format!(
-            "{source} {} A request counts in the second of its end, and a second without an \
-             answer is a gap.",
+            "{source} {} A request counts in the second of its end, and a second in which none \
+             ended is a gap.",
             self.events.caption()
         );
         let (plot, caption) = (self.plot(title)?, caption.trim_start().to_owned());
