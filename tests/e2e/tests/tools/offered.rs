@@ -1,7 +1,8 @@
 //! The libraries offer exactly the public Rust items of `offered.txt`. Only `chordite-client` may
 //! offer more; `just released` adds them.
 //!
-//! The check reads the sources. It does not see `Send` and `Sync`, which the compiler infers.
+//! The check reads the sources. It does not see `Send` and `Sync`, which the compiler infers, the
+//! target of a private alias, or the methods and traits that a macro adds.
 
 mod listing;
 mod tree;
@@ -56,6 +57,9 @@ const RELEASED: &str = "
         pub enum Kind { Text(u8), Hash }
         pub trait Disk { fn read(&self) -> Kind; }
         pub const LIMIT: u32 = 5;
+        use std::io;
+        pub fn sync() -> io::Error { panic!() }
+        impl Iterator for Open { type Item = u8; }
         impl Open { pub fn new(size: u8) -> Self { panic!() } }
     }";
 
@@ -98,6 +102,15 @@ fn a_change_is_a_breach_if_a_program_can_tell() {
             [true, true],
         ),
         ("= 5", "= 6", [true, true]),
+        ("use std::io", "use std::fmt as io", [true, true]),
+        ("Item = u8", "Item = u16", [true, false]),
+        (
+            "pub const",
+            "#[cfg(feature = \"x\")] pub const",
+            [false, true],
+        ),
+        ("Text(u8), Hash", "Hash, Text(u8)", [true, true]),
+        ("io::Error", "std::io::Error", [false, false]),
         ("pub const", "pub fn more() {} pub const", [false, true]),
         (
             "pub const",
@@ -131,7 +144,7 @@ fn a_change_is_a_breach_if_a_program_can_tell() {
 fn an_item_may_move_to_an_internal_crate_and_the_client_may_grow() {
     let storage = format!("#![doc(hidden)] {}", RELEASED.replace("Kind", "Payload"));
     let engine = "pub mod store {
-        pub use storage::store::{Closed, Disk, LIMIT, Open, Payload as Kind};
+        pub use storage::store::{Closed, Disk, LIMIT, Open, Payload as Kind, sync};
     }";
     let client = "pub use engine::store::Kind; pub fn increment() {}";
     let (released, offered) = (
@@ -140,4 +153,6 @@ fn an_item_may_move_to_an_internal_crate_and_the_client_may_grow() {
     );
     assert_eq!(breaches(&released, &offered), [[""; 0]; 2]);
     assert!(offered.contains("chordite_client::increment: fn()"));
+    let storage = format!("#![doc(hidden)] {RELEASED}");
+    assert_eq!(lines_of("pub use storage::*;", &storage, ""), released);
 }

@@ -14,24 +14,24 @@ use syn::{
     TraitItem, Type,
 };
 
-use super::tree::{Definition, Tree, has, head, is_hidden, is_offered};
+use super::tree::{Definition, Tree, conditions, has, head, is_hidden, is_offered};
 
 /// The prefix of the only crate that may offer new items.
 pub(super) const CLIENT: &str = "chordite_client::";
 
 pub(super) fn lines(tree: &Tree) -> BTreeSet<String> {
-    let mut paths = BTreeSet::new();
+    let (mut paths, mut lines) = (BTreeSet::new(), BTreeSet::new());
     for (name, root) in tree
         .crates
         .iter()
         .filter(|it| !tree.modules[*it.1].is_hidden)
     {
-        walk(tree, *root, name, &mut paths);
+        walk(tree, *root, name, &mut paths, &mut lines);
     }
     let mut listing = Listing {
         tree,
         names: BTreeMap::new(),
-        lines: BTreeSet::new(),
+        lines,
         module: 0,
         own: None,
         is_all_offered: None,
@@ -61,11 +61,21 @@ pub(super) fn lines(tree: &Tree) -> BTreeSet<String> {
     listing.lines
 }
 
-fn walk(tree: &Tree, module: usize, path: &str, paths: &mut BTreeSet<(String, Definition)>) {
-    for (name, definition) in tree.offered(module) {
+/// Collects the offered paths below a module, and a line for each that needs a feature.
+fn walk(
+    tree: &Tree,
+    module: usize,
+    path: &str,
+    paths: &mut BTreeSet<(String, Definition)>,
+    lines: &mut BTreeSet<String>,
+) {
+    for (name, conditions, definition) in tree.offered(module) {
         let path = format!("{path}::{name}");
+        if !conditions.is_empty() {
+            lines.insert(format!("{path}:{conditions}"));
+        }
         match definition {
-            Definition::Module(child) => walk(tree, child, &path, paths),
+            Definition::Module(child) => walk(tree, child, &path, paths, lines),
             definition => drop(paths.insert((path, definition))),
         }
     }
@@ -136,12 +146,11 @@ impl Listing<'_> {
                     ));
                     for field in variant.fields.iter().filter(|it| has(&it.attrs, "from")) {
                         let from = self.type_text(&field.ty);
-                        self.lines
-                            .insert(format!("impl From<{from}> for {}", short(path)));
+                        self.lines.insert(format!("impl From<{from}> for {path}"));
                     }
                 }
-                let variants =
-                    BTreeSet::from_iter(it.variants.iter().map(|it| it.ident.to_string()));
+                // Comparisons and casts show the order of the variants.
+                let variants = it.variants.iter().map(|it| it.ident.to_string());
                 format!(
                     "enum{} {}",
                     self.generics(&it.generics),
@@ -177,8 +186,7 @@ impl Listing<'_> {
                 .iter()
                 .filter_map(|it| it.segments.last())
             {
-                self.lines
-                    .insert(format!("impl {} for {}", name.ident, short(path)));
+                self.lines.insert(format!("impl {} for {path}", name.ident));
             }
         }
     }
@@ -236,14 +244,23 @@ impl Listing<'_> {
             self.is_all_offered = Some(true);
             let implemented = self.type_text(&syn::parse_quote!(#path));
             let own = self.type_text(&block.self_ty);
-            // A derived implementation has no arguments in its line either.
-            let own = own
+            // These lines equal those of a derived implementation.
+            let word = implemented.split('<').next().and_then(|it| it.rfind("::"));
+            let implemented = &implemented[word.map_or(0, |at| at + 2)..];
+            let bare = own
                 .split('<')
                 .next()
-                .filter(|_| !block.generics.params.is_empty())
-                .unwrap_or(&own);
+                .filter(|_| !block.generics.params.is_empty());
+            let line = format!("impl {implemented} for {}", bare.unwrap_or(&own));
             if self.is_all_offered.take() == Some(true) {
-                self.lines.insert(format!("impl {implemented} for {own}"));
+                for member in &block.items {
+                    if let ImplItem::Type(it) = member {
+                        let kind = self.type_text(&it.ty);
+                        self.lines
+                            .insert(format!("{line}: type {} = {kind}", it.ident));
+                    }
+                }
+                self.lines.insert(line);
             }
             return;
         }
@@ -270,15 +287,19 @@ impl Listing<'_> {
         self.own = Some(*block.self_ty.clone());
         for member in &block.items {
             let (name, text) = match member {
-                ImplItem::Fn(it) if is_offered(&it.attrs, &it.vis) => {
-                    (&it.sig.ident, self.signature(&it.sig))
-                }
+                ImplItem::Fn(it) if is_offered(&it.attrs, &it.vis) => (
+                    &it.sig.ident,
+                    self.signature(&it.sig) + &conditions(&it.attrs),
+                ),
                 ImplItem::Const(it) if is_offered(&it.attrs, &it.vis) => {
                     (&it.ident, self.constant(&it.ty, &it.expr))
                 }
                 _ => continue,
             };
-            self.lines.insert(format!("{path}::{name}: {text}{of}"));
+            self.lines.insert(format!(
+                "{path}::{name}: {text}{of}{}",
+                conditions(&block.attrs)
+            ));
         }
     }
 
@@ -342,7 +363,12 @@ impl Listing<'_> {
             return Some(name);
         }
         let unnamed = || format!("unnamed::{name}");
-        Some(short(self.names.entry(definition.clone()).or_insert_with(unnamed)).to_owned())
+        Some(
+            self.names
+                .entry(definition.clone())
+                .or_insert_with(unnamed)
+                .clone(),
+        )
     }
 }
 
@@ -368,7 +394,11 @@ impl VisitMut for Listing<'_> {
 }
 
 /// The members of a type, unless it may get more of them.
-fn closed(attributes: &[Attribute], is_open: bool, members: BTreeSet<String>) -> String {
+fn closed(
+    attributes: &[Attribute],
+    is_open: bool,
+    members: impl IntoIterator<Item = String>,
+) -> String {
     match is_open || has(attributes, "non_exhaustive") {
         true => "{..}".to_owned(),
         false => format!("{{{}}}", Vec::from_iter(members).join(", ")),
@@ -384,13 +414,6 @@ fn literal(value: &Expr) -> String {
         },
         _ => String::new(),
     }
-}
-
-/// The last two words of a path.
-fn short(path: &str) -> &str {
-    path.rmatch_indices("::")
-        .nth(1)
-        .map_or(path, |(at, _)| &path[at + 2..])
 }
 
 /// Tokens with blanks only where they are needed or usual, and without commas that end a list.

@@ -1,5 +1,6 @@
 //! The modules of the workspace's libraries, and the definitions to which their names lead.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -28,7 +29,7 @@ pub(super) enum Definition {
     Module(usize),
     /// A module, and the place among its items.
     Item(usize, usize),
-    /// The name of an item outside the workspace, or of a variant.
+    /// The path of an item outside the workspace, or the name of a variant.
     Foreign(String),
 }
 
@@ -36,7 +37,11 @@ pub(super) enum Definition {
 struct Name {
     text: String,
     is_offered: bool,
+    /// See [`conditions`].
+    conditions: String,
     source: Source,
+    /// An import does not lead to itself, as in `use run::run` or in globs that form a circle.
+    is_followed: Cell<bool>,
 }
 
 enum Source {
@@ -73,24 +78,26 @@ impl Tree {
         items.retain(|item| !has(head(item).0, "cfg (test)"));
         for (place, item) in items.iter_mut().enumerate() {
             expand_words(item);
+            load_module(item, dir);
             let (attributes, named) = head(item);
             let Some((visibility, text)) = named else {
                 continue;
             };
             let is_offered = is_offered(attributes, visibility);
+            let conditions = conditions(attributes);
             let mut add = |text, source| {
                 names.push(Name {
                     text,
                     is_offered,
+                    conditions: conditions.clone(),
                     source,
+                    is_followed: Cell::new(false),
                 });
             };
             match item {
                 Item::Use(import) => flatten(&import.tree, Vec::new(), &mut add),
                 Item::Mod(child) => {
-                    let inline = child.content.take().map(|(_, items)| items);
-                    let items =
-                        inline.unwrap_or_else(|| parse(&dir.join(format!("{text}.rs"))).items);
+                    let items = child.content.take().expect("it is loaded").1;
                     let child = self.add(items, &dir.join(&text), Some(number));
                     add(text, Source::Own(Definition::Module(child)));
                 }
@@ -106,8 +113,8 @@ impl Tree {
         number
     }
 
-    /// The names that a module offers, with their definitions.
-    pub(super) fn offered(&self, module: usize) -> Vec<(String, Definition)> {
+    /// The names that a module offers, with their conditions and definitions.
+    pub(super) fn offered(&self, module: usize) -> Vec<(&str, &str, Definition)> {
         let mut offered = Vec::new();
         for name in self.modules[module].names.iter().filter(|it| it.is_offered) {
             for definition in self.follow(module, name) {
@@ -115,7 +122,7 @@ impl Tree {
                     ("*", Definition::Module(other)) => offered.extend(self.offered(other)),
                     (_, Definition::Item(other, place))
                         if is_hidden(head(self.item(other, place)).0) => {}
-                    (text, definition) => offered.push((text.to_owned(), definition)),
+                    (text, definition) => offered.push((text, &*name.conditions, definition)),
                 }
             }
         }
@@ -128,50 +135,47 @@ impl Tree {
 
     /// The definitions of a path in a module. A function and a module may share a name.
     pub(super) fn resolve(&self, module: usize, path: &[String]) -> Vec<Definition> {
-        let foreign = || vec![Definition::Foreign(path[path.len() - 1].clone())];
         let mut found = vec![Definition::Module(module)];
         for (depth, segment) in path.iter().enumerate() {
-            let Some(&Definition::Module(at)) = found.iter().min() else {
-                return foreign();
+            let at = match found.into_iter().min() {
+                Some(Definition::Module(at)) => at,
+                Some(Definition::Foreign(outer)) => {
+                    found = vec![Definition::Foreign(format!("{outer}::{segment}"))];
+                    continue;
+                }
+                _ => return vec![Definition::Foreign(segment.clone())],
             };
             let ancestors = std::iter::successors(Some(at), |it| self.modules[*it].parent);
             found = match segment.as_str() {
                 "self" => vec![Definition::Module(at)],
                 "super" => Vec::from_iter(self.modules[at].parent.map(Definition::Module)),
                 "crate" => Vec::from_iter(ancestors.last().map(Definition::Module)),
-                _ => self.find(at, segment, depth + 1 < path.len()),
+                _ => self.find(at, segment),
             };
-            if found.is_empty() && depth == 0 {
-                found.extend(self.crates.get(segment).copied().map(Definition::Module));
+            if found.is_empty() {
+                let own = self.crates.get(segment).filter(|_| depth == 0).copied();
+                found.push(own.map_or(Definition::Foreign(segment.clone()), Definition::Module));
             }
         }
-        if found.is_empty() { foreign() } else { found }
+        found
     }
 
-    /// `is_prefix` says that the name is followed by another one.
-    fn find(&self, module: usize, text: &str, is_prefix: bool) -> Vec<Definition> {
-        let names = &self.modules[module].names;
-        let named = || names.iter().filter(|name| name.text == text);
-        let child = named().find(|name| matches!(name.source, Source::Own(Definition::Module(_))));
-        if let Some(child) = child.filter(|_| is_prefix) {
-            return self.follow(module, child);
-        }
-        let found = named().flat_map(|name| match &name.source {
-            // In `use engine` and `use time::time`, the first word names a crate.
-            Source::Import(path) if path[0] == text && (is_prefix || path.len() == 1) => {
-                Vec::from_iter(self.crates.get(text).copied().map(Definition::Module))
-            }
-            _ => self.follow(module, name),
-        });
-        let mut found = Vec::from_iter(found);
-        if found.is_empty() && !is_prefix {
-            for glob in names
+    fn find(&self, module: usize, text: &str) -> Vec<Definition> {
+        let names = || {
+            self.modules[module]
+                .names
                 .iter()
-                .filter(|name| name.text == "*" && name.is_offered)
+                .filter(|it| !it.is_followed.get())
+        };
+        let named = names().filter(|name| name.text == text);
+        let mut found = Vec::from_iter(named.flat_map(|name| self.follow(module, name)));
+        for glob in names().filter(|name| name.text == "*") {
+            if found.is_empty()
+                && let [Definition::Module(other)] = self.follow(module, glob)[..]
             {
-                if let [Definition::Module(other)] = self.follow(module, glob)[..] {
-                    found.extend(self.find(other, text, false));
-                }
+                glob.is_followed.set(true);
+                found = self.find(other, text);
+                glob.is_followed.set(false);
             }
         }
         found
@@ -180,9 +184,31 @@ impl Tree {
     fn follow(&self, module: usize, name: &Name) -> Vec<Definition> {
         match &name.source {
             Source::Own(definition) => vec![definition.clone()],
-            Source::Import(path) => self.resolve(module, path),
+            Source::Import(path) => {
+                name.is_followed.set(true);
+                let found = self.resolve(module, path);
+                name.is_followed.set(false);
+                found
+            }
         }
     }
+}
+
+/// Gives `mod x;` the items and attributes of its file.
+fn load_module(item: &mut Item, dir: &Path) {
+    if let Item::Mod(child) = item
+        && child.content.is_none()
+    {
+        let file = parse(&dir.join(format!("{}.rs", child.ident)));
+        child.attrs.extend(file.attrs);
+        child.content = Some((syn::token::Brace::default(), file.items));
+    }
+}
+
+/// The `cfg` attributes, each after a blank.
+pub(super) fn conditions(attributes: &[Attribute]) -> String {
+    let conditions = attributes.iter().filter(|it| it.path().is_ident("cfg"));
+    String::from_iter(conditions.map(|it| format!(" {}", it.meta.to_token_stream())))
 }
 
 /// The macro `words!` of the settings is the only one that defines public items.
