@@ -88,7 +88,7 @@ impl Page {
         let throughput = summary.metric("throughput").unwrap_or_default();
         line!(
             self,
-            "{} timely answers in {:.2} s: {} req/s",
+            "{} answers in {:.2} s: {} req/s",
             round(counts.completed as f64),
             summary.wall_s,
             round(throughput),
