@@ -359,7 +359,7 @@ impl<D: Dialect> Lane<D> {
     }
 }
 
-/// What the end of a write tells about its key.
+/// The state of a key, as far as the end of a write tells it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stored {
     /// The write has taken effect.

@@ -1,4 +1,4 @@
-//! What the programs offer on the command line: the pages of `--help`, and the exit codes.
+//! Reads the pages of `--help` and the exit codes of the programs.
 
 use std::process::Stdio;
 use std::{fs, iter};

@@ -19,7 +19,7 @@ use crate::report::latency::QUANTILES;
 use crate::report::outcomes::Outcomes;
 use crate::report::{Percentiles, table};
 
-/// What the server does with a request.
+/// The server's reaction to a request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Step {
     /// Answers after this many milliseconds.
