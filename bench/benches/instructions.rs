@@ -10,14 +10,14 @@ use std::env;
 use std::hint::black_box;
 use std::process::{Command, ExitCode};
 
-use node::engine::shard::{Shard, ShardConfig};
-use node::engine::store::record::Record;
-use node::engine::wal::settings::LogConfig;
 use proto::key::Key;
 use proto::message::Request;
 use proto::resp::{self, Parse, Words};
 use proto::time::Now;
 use proto::version::Version;
+use storage::shard::{Shard, ShardConfig};
+use storage::store::record::Record;
+use storage::wal::settings::LogConfig;
 
 #[path = "shared/disk.rs"]
 mod disk;

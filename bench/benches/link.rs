@@ -10,8 +10,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use criterion::{BatchSize, Criterion, Throughput};
+use files::ca;
+use files::ca::Subject;
 use harness::certs::Pems;
-use node::ca::{self, Subject};
 use proto::codec;
 use proto::copy_rules::CopyRules;
 use proto::key::Key;

@@ -10,7 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use node::runtime::mailbox::{MailPort, Mailboxes};
+use runtime::mailbox::{MailPort, Mailboxes};
 
 criterion_group! {
     name = benches;

@@ -15,11 +15,11 @@ use std::time::{Duration, Instant};
 use criterion::measurement::WallTime;
 use criterion::{BatchSize, BenchmarkGroup, Criterion, Throughput, criterion_group};
 use hashbrown::HashTable;
-use node::engine::store::record::Record;
-use node::engine::store::{PutOutcome, SLOT_TABLE_BYTES, Store, StoreLimits};
 use proto::key::Key;
 use proto::time::Now;
 use proto::version::Version;
+use storage::store::record::Record;
+use storage::store::{PutOutcome, SLOT_TABLE_BYTES, Store, StoreLimits};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The same allocator as in the node, so that the resident memory is the same.

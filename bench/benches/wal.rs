@@ -10,16 +10,16 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use node::engine::store::record::Record;
-use node::engine::store::{Store, StoreLimits};
-use node::engine::wal::buffer::Buffer;
-use node::engine::wal::entry::Entry;
-use node::engine::wal::log::{Log, LogStart};
-use node::engine::wal::names::{Lsn, SegmentNumber};
-use node::engine::wal::recovery::{FoundFile, Recovery};
 use proto::key::Key;
 use proto::time::Now;
 use proto::version::Version;
+use storage::store::record::Record;
+use storage::store::{Store, StoreLimits};
+use storage::wal::buffer::Buffer;
+use storage::wal::entry::Entry;
+use storage::wal::log::{Log, LogStart};
+use storage::wal::names::{Lsn, SegmentNumber};
+use storage::wal::recovery::{FoundFile, Recovery};
 
 #[path = "shared/disk.rs"]
 mod disk;

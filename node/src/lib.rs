@@ -1,15 +1,6 @@
-//! The Chordite node: `engine` decides and does no I/O; `runtime` carries out its decisions.
+//! The Chordite node as a library: [`engine`] decides and does no I/O, and [`runtime`] carries out
+//! its decisions. This crate only gathers the crates beside it under the paths of earlier releases.
 
-pub mod backup;
-pub mod ca;
-pub mod config;
-pub mod data;
-pub mod exit;
-pub mod random;
-pub mod runtime;
-pub mod signed;
-pub mod trust;
-pub mod utc;
-pub mod whole_file;
+mod compat;
 
-pub use engine;
+pub use compat::*;

@@ -1,18 +1,16 @@
 //! The binary `chordite`: the node and the commands for its operators. Only the allocator and the
-//! panic hook are set here; the commands are in `cli`, the rest in the library.
-
-mod cli;
+//! panic hook are set here; the commands are in `chordite-cli`.
 
 use std::process::ExitCode;
 
-use node::exit::Exit;
+use files::exit::Exit;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     end_on_panic();
-    cli::run()
+    cli::run(revision::short!())
 }
 
 /// A panic on any thread ends the whole process: a node that lost one of its cores would still own

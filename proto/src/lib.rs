@@ -12,6 +12,8 @@ pub mod chord;
 pub mod codec;
 pub mod copy_rules;
 pub mod dht_api;
+#[doc(hidden)]
+pub mod doubt;
 pub mod frame;
 pub mod id;
 pub mod identity;
@@ -28,6 +30,8 @@ pub mod planted;
 pub mod proximity;
 pub mod rank;
 pub mod resp;
+#[doc(hidden)]
+pub mod roster;
 pub mod server_tls;
 pub mod slot;
 pub mod time;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use node::engine::wal::disk::{DiskDone, DiskJob, DiskOp};
-use node::engine::wal::names::FileName;
-use node::engine::wal::settings::{LogConfig, SyncPolicy};
+use storage::wal::disk::{DiskDone, DiskJob, DiskOp};
+use storage::wal::names::FileName;
+use storage::wal::settings::{LogConfig, SyncPolicy};
 
 pub(crate) const NODE: u64 = 7;
 

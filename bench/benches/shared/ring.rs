@@ -1,20 +1,17 @@
 //! Nodes in memory that form a ring, without sockets, TLS, mailboxes or threads.
 //!
 //! The cores get their settings from a node's `Config`, in the order of the node's runtime
-//! (`node/src/runtime/node/worker.rs`). `init.txt` has the settings that `chordite init` chooses for
+//! (`node/runtime/src/node/worker.rs`). `init.txt` has the settings that `chordite init` chooses for
 //! three hosts, and a test in `bench/src/subjects/ring.rs` keeps that file true.
 
 use std::hint::black_box;
 use std::mem;
 use std::time::Duration;
 
-use node::config::{Config, Flag};
-use node::engine::core::{Core, CoreConfig, OPERATIONS_MAX};
-use node::engine::output::Output;
-use node::engine::replica::ReplicaConfig;
-use node::engine::request::Ticket;
-use node::engine::shard::ShardConfig;
-use node::engine::wal::settings::LogConfig;
+use engine::core::{Core, CoreConfig, OPERATIONS_MAX};
+use engine::output::Output;
+use engine::request::Ticket;
+use files::config::{Config, Flag};
 use proto::chord::{ChordConfig, Pace, RouterConfig};
 use proto::codec;
 use proto::key::Key;
@@ -24,6 +21,9 @@ use proto::peer::{NodeName, Peer};
 use proto::proximity::FEATURE_PROXIMITY;
 use proto::slot::Slot;
 use proto::time::Now;
+use replication::replica::ReplicaConfig;
+use storage::shard::ShardConfig;
+use storage::wal::settings::LogConfig;
 
 use super::disk::Disk;
 

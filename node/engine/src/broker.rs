@@ -23,12 +23,13 @@ use proto::key::Key;
 use proto::limits::PROGRAM_BYTES_MAX;
 use proto::message::{Edit, Failed, FailureCode, Request};
 use proto::peer::NodeName;
+use redis_commands::bulks;
+use redis_commands::bulks::Bulks;
+use redis_commands::outcome::invalid;
 
 pub use self::lease::{Lease, RENEWAL};
 use self::matcher::Matcher;
 pub use self::topic::{Topic, Topics};
-use crate::redis::bulks::{self, Bulks};
-use crate::redis::outcome::invalid;
 use crate::request::failure;
 
 /// The key whose server is the broker of channels.

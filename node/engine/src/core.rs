@@ -19,24 +19,29 @@ mod paths;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::redis::lua::Stopwatch;
-use crate::store::Eviction;
 use proto::chord::{Ring, Router};
 use proto::copy_rules::Zone;
-use proto::key::{ALL_DATABASES, slot_of_database};
-use proto::message::FailureCode;
-
+use proto::doubt::DoubtRules;
 use proto::id::Id;
 use proto::kademlia::KademliaConfig;
-use proto::key::Key;
+use proto::key::{ALL_DATABASES, Key, slot_of_database};
 use proto::message::copies::Copied;
 use proto::message::health::ClockState;
 use proto::message::level::Level;
 use proto::message::scan::Tally;
-use proto::message::{Answer, LookupMode, Request, RequestIds};
+use proto::message::{Answer, FailureCode, LookupMode, Request, RequestIds};
 use proto::peer::{NodeName, Peer};
+use proto::roster::Remembered;
 use proto::slot::Slot;
 use proto::time::Now;
+use redis_commands::lua::Stopwatch;
+use replication::SharedView;
+use replication::replica::{CopiesReport, DoubtReport, Replica, ReplicaConfig};
+use storage::shard::Shard;
+use storage::store::{Eviction, Probe, to_warm};
+use storage::wal::cipher::Encryption;
+use storage::wal::disk::DiskDone;
+use storage::wal::recovery::FoundFile;
 
 pub use self::config::{CoreConfig, CoreRenewal};
 pub use self::frames::BrokenRule;
@@ -48,7 +53,6 @@ use super::dispatch;
 pub use super::gateway::OPERATIONS_MAX;
 use super::gateway::{Gateway, GatewayConfig};
 use super::levels::Levels;
-use super::mail::SharedView;
 use super::operators::inquiries::Inquiries;
 use super::operators::{AdminAnswer, AdminRequest, Operators};
 use super::outbox::Outbox;
@@ -56,16 +60,10 @@ use super::output::Output;
 use super::owner::{LocalRead, Located, Owner, OwnerConfig, Prepared};
 use super::peers::Peers;
 use super::peers::tunnels::Tunnels;
-use super::replica::{CopiesReport, DoubtReport, DoubtRules, Replica, ReplicaConfig};
 use super::request::{AHEAD_MAX, Asker, AtOnce, Taker, Terms, Ticket};
-use super::roster::{Remembered, Roster};
+use super::roster::Roster;
 use super::scan::pager::Pager;
 use super::scan::{ScanError, ScanRequest, Scans};
-use super::shard::Shard;
-use super::store::{Probe, to_warm};
-use super::wal::cipher::Encryption;
-use super::wal::disk::DiskDone;
-use super::wal::recovery::FoundFile;
 
 /// One core of a node. The module's documentation has the drain rule.
 pub struct Core {
@@ -328,14 +326,11 @@ impl Core {
     /// takes those in the marks. Call this between the recovery and [`Core::start`].
     pub fn restore_roster(&mut self, stored: Option<Remembered>, now: Now) {
         let Some(ring) = &mut self.ring else { return };
-        let remembered = stored.unwrap_or_else(|| Remembered {
-            members: self
-                .owner
-                .marked_hosts()
-                .into_iter()
-                .map(|it| (it, 0))
-                .collect(),
-            ..Remembered::default()
+        let remembered = stored.unwrap_or_else(|| {
+            let mut remembered = Remembered::default();
+            let marked = self.owner.marked_hosts().into_iter();
+            remembered.members.extend(marked.map(|it| (it, 0)));
+            remembered
         });
         ring.remember_hosts(&Vec::from_iter(remembered.members.keys().cloned()), now);
         // Without marks, a host that starts alone would take the others' keys for absent.

@@ -7,6 +7,8 @@ use proto::message::{Answer, FailureCode, LookupMode, Message, Notify, Request, 
 use proto::peer::Peer;
 use proto::time::Now;
 use proto::version::WriteId;
+use storage::wal::disk::DiskErrorKind;
+use storage::wal::settings::SyncPolicy;
 
 use super::core::Core;
 use super::operators::member::HostStatus;
@@ -14,8 +16,6 @@ use super::operators::{AdminAnswer, AdminRequest};
 use super::output::Output;
 use super::request::Ticket;
 use super::testnet::{TestNet, config, name, params};
-use super::wal::disk::DiskErrorKind;
-use super::wal::settings::SyncPolicy;
 
 fn key(i: usize) -> Key {
     Key::from_name(format!("key {i}"))

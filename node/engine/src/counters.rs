@@ -6,9 +6,9 @@ use std::time::Duration;
 use proto::chord::LookupResult;
 use proto::message::copies::{Ask, Reply};
 use proto::time::Now;
+use replication::replica::{PUSHED, ReplicaOutput};
 
 use super::latency::Latencies;
-use super::replica::{PUSHED, ReplicaOutput};
 use super::request::Terms;
 
 /// Counts since the core started.

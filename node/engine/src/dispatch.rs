@@ -2,20 +2,19 @@
 //! back to its sender. The rules depend on both the gateway and the owner. The core carries out the
 //! result.
 
-use crate::levels::Levels;
-use crate::redis::outcome::invalid;
-use crate::redis::table::NEEDS_FORMAT_5;
 use proto::key::DATABASES;
 use proto::message::level::Level;
-use proto::message::{Action, Edit, Failed};
-use proto::message::{Answer, FailureCode, Message, Request};
+use proto::message::{Action, Answer, Edit, Failed, FailureCode, Message, Request};
 use proto::peer::NodeName;
 use proto::time::Now;
+use redis_commands::outcome::invalid;
+use redis_commands::table::NEEDS_FORMAT_5;
+use storage::store::Probe;
 
 use super::gateway::Gateway;
 use super::owner::{Owner, Serving};
 use super::request::{Asker, Terms, failure};
-use super::store::Probe;
+use crate::levels::Levels;
 
 /// The way of a request that the core with its slot cannot serve now.
 pub(super) enum Detour {

@@ -5,13 +5,13 @@
 
 pub mod broker;
 pub mod clock;
+mod compat;
 pub mod core;
 #[cfg(test)]
 mod core_tests;
 pub mod counters;
 mod dispatch;
 mod gateway;
-pub mod glob;
 pub mod latency;
 pub mod levels;
 pub mod mail;
@@ -22,17 +22,12 @@ mod outbox;
 pub mod output;
 pub mod owner;
 pub mod peers;
-mod recent;
-pub mod redis;
-pub mod replica;
 pub mod request;
-pub mod rewind;
 pub mod roster;
 pub mod scan;
-pub mod shard;
-pub mod store;
 mod sweep;
 #[cfg(test)]
 mod testnet;
 pub mod values;
-pub mod wal;
+
+pub use compat::*;

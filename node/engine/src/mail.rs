@@ -1,9 +1,6 @@
 //! Messages between the cores of one node. They are moved, never shared. The shell delivers all
 //! mail that a turn has for a core at once.
 
-use std::sync::Arc;
-
-use proto::chord::RoutingView;
 use proto::frame::Header;
 use proto::key::Key;
 use proto::message::level::Level;
@@ -11,10 +8,11 @@ use proto::message::scan::{Page, Scan};
 use proto::message::{Answer, ReplyTo, Request, RequestId, Role};
 use proto::peer::NodeName;
 use proto::slot::Slot;
+pub use replication::SharedView;
+use storage::store::prefetch_start;
 
 use super::clock::Verdict;
 use super::request::{Asker, Terms, Ticket};
-use super::store::prefetch_start;
 use super::values::{Answers, Span, Values};
 
 /// All that a core has for another one at the end of a turn.
@@ -118,6 +116,3 @@ pub enum Mail {
         reason: String,
     },
 }
-
-/// The view that all cores route by.
-pub type SharedView = Arc<RoutingView>;

@@ -4,14 +4,14 @@
 use proto::codec;
 use proto::key::Key;
 use proto::message::{Answer, FailureCode, Message, Request, RequestId, Role};
+use storage::wal::disk::DiskOp;
+use storage::wal::settings::SyncPolicy;
 
 use super::core::Core;
 use super::mail::Mail;
 use super::output::Output;
 use super::request::{AtOnce, Taker, Ticket};
 use super::testnet::{TestNet, config, name};
-use super::wal::disk::DiskOp;
-use super::wal::settings::SyncPolicy;
 
 fn net_with_logs(cores: u8) -> TestNet {
     let mut net = TestNet::with_logs(1, cores, Some(SyncPolicy::Always));

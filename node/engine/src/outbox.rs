@@ -4,8 +4,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::iter;
 
-use crate::redis::outcome::invalid;
-use crate::redis::reply::WRONG_TYPE;
 use proto::codec;
 use proto::codec::batch;
 use proto::frame::RELAYED;
@@ -14,6 +12,8 @@ use proto::message::level::Level;
 use proto::message::{Answer, Message, ReplyTo, Request, RequestId};
 use proto::peer::NodeName;
 use proto::slot::Slot;
+use redis_commands::outcome::invalid;
+use redis_commands::reply::WRONG_TYPE;
 
 use super::mail::{Mail, Parcel};
 use super::output::Output;

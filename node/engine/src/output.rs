@@ -5,12 +5,12 @@ use std::time::Duration;
 use proto::message::ReplyTo;
 use proto::message::level::Level;
 use proto::peer::NodeName;
+use storage::wal::disk::DiskJob;
 
 use super::mail::Parcel;
 use super::operators::AdminAnswer;
 use super::request::Ticket;
 use super::values::Answers;
-use super::wal::disk::DiskJob;
 
 /// One effect. The shell matches every variant; it decides nothing.
 #[derive(Debug)]

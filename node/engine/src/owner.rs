@@ -27,52 +27,49 @@ mod txn;
 mod waits;
 
 use std::collections::{BTreeSet, VecDeque};
-
 use std::time::Duration;
 
-use self::absences::Absences;
-use self::calls::Programs;
-use self::confirmations::Confirmations;
-use self::eviction::Evictor;
-use crate::broker::Broker;
-use crate::store::Eviction;
-use crate::store::delta::Delta;
-use crate::store::record::Record;
+use proto::doubt::DoubtRules;
 use proto::id::Id;
 use proto::key::Key;
 use proto::label::Kind;
-use proto::message::Edit;
 use proto::message::copies::Copied;
-use proto::message::{Action, Answer, Failed, FailureCode, Request};
+use proto::message::{Action, Answer, Edit, Failed, FailureCode, Request};
 use proto::peer::{NodeName, Peer};
 use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
 use proto::version::VersionClock;
+pub use redis_commands::outcome::whole_number;
+use replication::SharedView;
+use replication::replica::Replica;
+use storage::ShortValue;
+use storage::shard::{Phase, Shard, ShardConfig, WriteError};
+use storage::store::delta::Delta;
+use storage::store::record::Record;
+use storage::store::{Eviction, Probe};
+use storage::wal::cipher::Encryption;
+use storage::wal::disk::{DiskDone, DiskJob};
+use storage::wal::names::Lsn;
+use storage::wal::recovery::FoundFile;
+use storage::wal::settings::LogConfig;
 
+use self::absences::Absences;
 pub use self::answers::LocalRead;
 use self::answers::refusal;
+use self::calls::Programs;
 pub(crate) use self::calls::handle_call;
 use self::clocks::PeerClocks;
 use self::commit_times::CommitTimes;
+use self::confirmations::Confirmations;
+use self::eviction::Evictor;
 use self::marks::Marking;
 use self::replies::{Replies, Wanted};
 use self::settling::Settling;
 use self::txn::Txn;
 use super::counters::Counters;
-use super::mail::SharedView;
-use super::replica::{DoubtRules, Replica};
 use super::request::{Terms, failure};
-use super::shard::{Phase, Shard, ShardConfig, WriteError};
-use super::store::Probe;
-use super::values::ShortValue;
-pub use crate::redis::outcome::whole_number;
-
 use super::sweep::{SWEEP_INTERVAL, Sweep};
-use super::wal::cipher::Encryption;
-use super::wal::disk::{DiskDone, DiskJob};
-use super::wal::names::Lsn;
-use super::wal::recovery::FoundFile;
-use super::wal::settings::LogConfig;
+use crate::broker::Broker;
 
 /// The settings of an owner.
 #[derive(Clone, Copy, Debug)]

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use proto::message::{Answer, Failed, FailureCode, ReplyTo};
 use proto::planted::{self, Bug};
-
-use super::store::Probe;
+use storage::store::Probe;
 
 /// The shell's number for a client's request. The answer has the same number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

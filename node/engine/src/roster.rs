@@ -14,6 +14,7 @@ use std::time::Duration;
 use proto::limits::PEERS_IN_MESSAGE_MAX;
 use proto::message::report::{FEATURE_REPORTS, Report, Vitals};
 use proto::peer::NodeName;
+pub use proto::roster::Remembered;
 use proto::time::Now;
 
 /// The roster of a node. Core 0 has it.
@@ -36,17 +37,6 @@ pub struct Roster {
     round_at: Option<Duration>,
     rounds: usize,
     outputs: VecDeque<RosterOutput>,
-}
-
-/// The part of a roster that outlasts the process. Times are milliseconds since 1970.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[non_exhaustive]
-pub struct Remembered {
-    /// The other hosts, each with the time since which it is known as a member.
-    pub members: BTreeMap<NodeName, u64>,
-    /// The hosts that have left or were forgotten, each with the time. This node is among them if
-    /// it has left.
-    pub gone: BTreeMap<NodeName, u64>,
 }
 
 #[derive(Debug)]
@@ -223,7 +213,7 @@ impl Roster {
     pub(crate) fn handle_probed(&mut self, host: &NodeName, is_member: bool, now: Now) {
         if is_member && self.listed.as_ref().is_some_and(|it| it.contains(host)) {
             self.missing.remove(host);
-            let Remembered { members, gone } = &mut self.remembered;
+            let Remembered { members, gone, .. } = &mut self.remembered;
             let after_ms = gone.remove(host).map_or(0, |it| it.saturating_add(1));
             if members.len() < HOSTS_MAX {
                 members
@@ -345,7 +335,7 @@ impl Roster {
 
     /// Ignores the news if the host has been a member since.
     fn note_gone(&mut self, host: &NodeName, at_ms: u64) {
-        let Remembered { members, gone } = &mut self.remembered;
+        let Remembered { members, gone, .. } = &mut self.remembered;
         if members
             .get(host)
             .or(gone.get(host))

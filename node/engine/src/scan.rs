@@ -20,9 +20,9 @@ use proto::message::{LookupMode, RequestId, RequestIds};
 use proto::peer::NodeName;
 use proto::slot::{Slot, SlotSet};
 use proto::time::Now;
+pub use redis_commands::glob;
 use thiserror::Error;
 
-pub use crate::glob;
 use crate::request::Ticket;
 
 /// A client's request for one step of a scan.

@@ -14,17 +14,17 @@ use proto::message::{Answer, LookupAnswer, LookupMode, Request, Role};
 use proto::peer::{NodeName, RingParams};
 use proto::slot::Slot;
 use proto::time::Now;
+use replication::replica::ReplicaConfig;
+use storage::shard::ShardConfig;
+use storage::wal::disk::DiskJob;
+use storage::wal::memory_disk::MemoryDisk;
+use storage::wal::settings::{LogConfig, SyncPolicy};
 
 use super::core::{Core, CoreConfig};
 use super::mail::Parcel;
 use super::operators::{AdminAnswer, AdminRequest};
 use super::output::Output;
-use super::replica::ReplicaConfig;
 use super::request::Ticket;
-use super::shard::ShardConfig;
-use super::wal::disk::DiskJob;
-use super::wal::memory_disk::MemoryDisk;
-use super::wal::settings::{LogConfig, SyncPolicy};
 
 /// A place frames go to: node, core.
 type Place = (usize, u8);

@@ -4,12 +4,9 @@
 use std::iter;
 
 use proto::message::{Answer, Changed, Route, Stored, Value};
+use storage::store::prefetch_start;
 
 use super::request::Ticket;
-use super::store::prefetch_start;
-
-/// A value that needs no allocation if it is as short as most counters.
-pub(crate) type ShortValue = smallvec::SmallVec<[u8; 16]>;
 
 /// Several values, one after another.
 #[derive(Debug, Default)]

@@ -16,7 +16,7 @@ mod transactions;
 
 /// The setting for io_uring. Where the kernel refuses that, the test says so and runs on epoll.
 fn on_io_uring() -> &'static str {
-    match node::runtime::check_io_uring() {
+    match runtime::check_io_uring() {
         Ok(_) => "io_driver = io_uring",
         Err(why) => {
             harness::skip::because(why);

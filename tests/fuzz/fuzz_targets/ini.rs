@@ -3,5 +3,5 @@
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
-    sim::fuzz::ini(data, |file| node::config::Config::load(Some(file), [], &[]));
+    sim::fuzz::ini(data, |file| files::config::Config::load(Some(file), [], &[]));
 });

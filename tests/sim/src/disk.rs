@@ -1,7 +1,7 @@
 //! A disk in memory that carries out the jobs of a shard's log. It keeps the files that a process
 //! sees apart from those that are durable. The driver decides which job completes next.
 //!
-//! The disk guarantees what `engine::wal::disk` says and nothing more. A durable write
+//! The disk guarantees what `storage::wal::disk` says and nothing more. A durable write
 //! survives a crash once it has completed. Other data needs a sync of its file that was *submitted*
 //! after the write, and names need a sync of the folder. Anything else may survive whole, in
 //! sectors, as noise or not at all.
@@ -15,10 +15,11 @@ pub mod fault;
 mod image;
 mod medium;
 
-use engine::wal::buffer::Buffer;
-use engine::wal::disk::{DiskDone, DiskError, DiskErrorKind, DiskJob, DiskOp};
-use engine::wal::names::FileName;
-use engine::wal::recovery::FoundFile;
+use harness::random::Dice;
+use storage::wal::buffer::Buffer;
+use storage::wal::disk::{DiskDone, DiskError, DiskErrorKind, DiskJob, DiskOp};
+use storage::wal::names::FileName;
+use storage::wal::recovery::FoundFile;
 
 pub use self::contract::describe;
 use self::contract::{Shown, assert_blocks, conflict, error};
@@ -26,7 +27,6 @@ use self::crash::{CrashChoice, Fate};
 use self::fault::{Fault, FaultPlan, Lie};
 pub use self::image::DiskImage;
 use self::medium::{Data, Effect, FileId, Medium};
-use harness::random::Dice;
 
 /// The folder of one shard on a disk that can lose its power.
 #[derive(Clone, Debug)]

@@ -11,9 +11,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use engine::store::{ScanCursor, Store};
 use proto::key::Key;
 use proto::version::Version;
+use storage::store::{ScanCursor, Store};
 
 #[derive(Clone, Debug)]
 pub struct Oracle {

@@ -7,11 +7,11 @@ use std::str::FromStr;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use engine::wal::cipher::MasterKey;
-use engine::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 use harness::random::Dice;
 use proto::key::Key;
 use proto::slot::Slot;
+use storage::wal::cipher::MasterKey;
+use storage::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 
 /// One step of a script.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

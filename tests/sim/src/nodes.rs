@@ -1,7 +1,7 @@
 //! The discrete-event simulator: whole nodes of production cores with their logs, run on virtual
 //! time under faults that a seed chooses.
 //!
-//! `World` takes the place of `node::runtime` around `engine::core::Core`: it simulates
+//! `World` takes the place of `runtime` around `engine::core::Core`: it simulates
 //! sockets, clocks, disks and mailboxes deterministically. It makes no decision about keys, owners
 //! or members, and it injects only what the real runtime can meet.
 

@@ -9,18 +9,18 @@ mod subject;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::wal::cipher::{Encryption, MasterKey};
-use engine::wal::log::{AppendError, LogReport};
-use engine::wal::settings::{LogConfig, SyncPolicy};
+use harness::random::Dice;
 use proto::key::Key;
 use proto::message::Request;
 use proto::time::Now;
+use storage::wal::cipher::{Encryption, MasterKey};
+use storage::wal::log::{AppendError, LogReport};
+use storage::wal::settings::{LogConfig, SyncPolicy};
 
 pub use self::subject::{Answer, Subject};
 use crate::disk::{SimDisk, describe};
 use crate::log_oracle::{Clocks, Found, Oracle, WriteId};
 use crate::log_script::{Action, key_of, value_of};
-use harness::random::Dice;
 
 pub struct SimShard {
     pub disk: SimDisk,

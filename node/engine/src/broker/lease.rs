@@ -7,9 +7,10 @@ use std::time::Duration;
 use proto::key::Key;
 use proto::message::{Answer, Changed, Edit, Request};
 use proto::peer::NodeName;
+use redis_commands::bulks;
+use redis_commands::bulks::Bulks;
 
 use super::Topic;
-use crate::redis::bulks::{self, Bulks};
 
 /// The pause between two requests, while no topic changes.
 pub const RENEWAL: Duration = Duration::from_millis(200);

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use proto::message::{Failed, FailureCode};
+use redis_commands::outcome::invalid;
 
-use crate::redis::outcome::invalid;
 use crate::request::failure;
 use crate::scan::glob;
 

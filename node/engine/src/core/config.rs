@@ -5,10 +5,9 @@ use std::time::Duration;
 use proto::chord::{ChordConfig, RouterConfig};
 use proto::peer::{NodeName, RingParams};
 use proto::slot::Slot;
-
-use crate::replica::ReplicaConfig;
-use crate::shard::ShardConfig;
-use crate::wal::settings::LogConfig;
+use replication::replica::ReplicaConfig;
+use storage::shard::ShardConfig;
+use storage::wal::settings::LogConfig;
 
 /// The settings of a core.
 #[derive(Clone, Debug)]

@@ -8,13 +8,12 @@ use proto::message::{Message, ReplyTo, RequestId};
 use proto::peer::NodeName;
 use proto::rank::Rank;
 use proto::slot::Slot;
+use replication::replica::{Effect, NO_ROUND, ReplicaOutput};
 
 use super::exchange::for_ring;
 use super::frames::{BrokenRule, Sender};
-use super::paths;
-use super::{Core, TAG_COPIES};
+use super::{Core, TAG_COPIES, paths};
 use crate::mail::Mail;
-use crate::replica::{Effect, NO_ROUND, ReplicaOutput};
 
 #[inline(never)]
 pub(super) fn take_slot_answers(
@@ -151,7 +150,7 @@ pub(super) fn take_ask(
 }
 
 /// Sends a message about the copies of a slot.
-pub(super) fn send_about_copies(core: &mut Core, Effect { output, rank }: Effect) {
+pub(super) fn send_about_copies(core: &mut Core, Effect { output, rank, .. }: Effect) {
     let id = |slot: u16, round| RequestId::of(core.config.core, TAG_COPIES, slot, round);
     match output {
         ReplicaOutput::Ask {

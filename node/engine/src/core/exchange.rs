@@ -9,34 +9,29 @@ use std::time::Duration;
 use proto::chord::{ChordOutput, Ring, RouterOutput};
 use proto::codec::{self, kind};
 use proto::frame::Frame;
-
 use proto::message::copies::Reply;
 use proto::message::health::ClockState;
 use proto::message::scan::{Page, Scan};
-
 use proto::message::{
     Action, Answer, FailureCode, GetNeighbours, LookupMode, Message, ReplyTo, Request, RequestId,
     Role,
 };
 use proto::peer::{NodeName, Peer};
-
 use proto::time::Now;
+use replication::SharedView;
 
-use super::batches;
-use super::copies;
-use super::fences;
-use super::formats;
 use super::frames::Sender;
-use super::{Core, NO_LINK, TAG_COPIES, TAG_HEALTH, TAG_ROSTER, TAG_SCAN};
+use super::{
+    Core, NO_LINK, TAG_COPIES, TAG_HEALTH, TAG_ROSTER, TAG_SCAN, batches, copies, fences, formats,
+};
 use crate::clock::RingClock;
 use crate::dispatch::{self, Detour};
 use crate::gateway::{GatewayOutput, Wanted};
 use crate::levels::Levels;
-use crate::mail::{Mail, Parcel, SharedView};
+use crate::mail::{Mail, Parcel};
 use crate::operators::{AdminAnswer, OperatorsOutput};
 use crate::output::Output;
-use crate::owner::Located;
-use crate::owner::handle_call;
+use crate::owner::{Located, handle_call};
 use crate::request::{Asker, Taker, Terms, failure};
 use crate::roster::RosterOutput;
 use crate::scan::{ScanError, ScanOutput};

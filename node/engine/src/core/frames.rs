@@ -18,16 +18,15 @@ use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
 use smallvec::SmallVec;
+use storage::shard::Phase;
+use storage::store::Probe;
 use thiserror::Error;
 
-use super::batches;
-use super::copies;
 use super::exchange::for_ring;
 use super::{
     Core, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_OPERATION, TAG_PEERS, TAG_RING,
-    TAG_ROSTER, TAG_ROUTER, TAG_SCAN,
+    TAG_ROSTER, TAG_ROUTER, TAG_SCAN, batches, copies, formats, paths,
 };
-use super::{formats, paths};
 use crate::dispatch;
 use crate::gateway::PASSED_TAGS;
 use crate::levels::TooOld;
@@ -36,10 +35,7 @@ use crate::operators::AdminAnswer;
 use crate::operators::inquiries::Inquiry;
 use crate::output::Output;
 use crate::peers::tunnels::is_tunnel;
-use crate::request::{AHEAD_MAX, Asker, Ticket};
-use crate::request::{TAG_BATCHED, TAG_MEMBER, Taker};
-use crate::shard::Phase;
-use crate::store::Probe;
+use crate::request::{AHEAD_MAX, Asker, TAG_BATCHED, TAG_MEMBER, Taker, Ticket};
 
 /// A message that its sender may not send (the peer's fault).
 #[derive(Debug, Error)]

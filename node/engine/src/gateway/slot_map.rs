@@ -4,8 +4,7 @@
 use proto::chord::Router;
 use proto::peer::NodeName;
 use proto::slot::{SLOTS, Slot};
-
-use crate::store::prefetch;
+use storage::store::prefetch;
 
 #[derive(Default)]
 pub(super) struct SlotMap {

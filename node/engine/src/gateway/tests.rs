@@ -3,6 +3,7 @@
 mod pipelines;
 
 use proto::codec::batch::FEATURE_BATCHES;
+use proto::doubt::DoubtRules;
 use proto::key::Key;
 use proto::message::level::FEATURE_FORMAT_3;
 use proto::message::stream::feature_streams;
@@ -11,7 +12,6 @@ use proto::message::{
 };
 
 use crate::operators::AdminRequest;
-use crate::replica::DoubtRules;
 use crate::request::Ticket;
 use crate::testnet::{TestNet, name};
 

@@ -3,11 +3,10 @@
 use proto::label::Kind;
 use proto::message::{Answer, Failed, FailureCode, Route, Value};
 use proto::slot::Slot;
-
-use crate::shard::WriteError;
-use crate::store::PutError;
-use crate::store::record::{RecordRef, TIME_MS_MAX};
-use crate::wal::log::{AppendError, Dropped};
+use storage::shard::WriteError;
+use storage::store::PutError;
+use storage::store::record::{RecordRef, TIME_MS_MAX};
+use storage::wal::log::{AppendError, Dropped};
 
 /// The result of a read that was tried on this core only.
 #[derive(Debug)]

@@ -6,19 +6,20 @@ use std::time::Duration;
 use proto::message::{Action, Answer, Changed, Edit, Failed, FailureCode, Request, Route};
 use proto::time::Now;
 use proto::version::Version;
+use redis_commands::abort::Abort;
+use redis_commands::budget::{Budget, Stopwatch};
+use redis_commands::bulks;
+use redis_commands::bulks::Bulks;
+use redis_commands::program::{COPIES, Outcome};
+use redis_commands::runner::{Absence, Runner};
+use redis_commands::view::{Indexes, Used, View};
+use storage::ShortValue;
 
 use super::eviction::RECORD_BYTES;
 use super::replies::Until;
 use super::txn::{Trace, Txn};
 use super::{Owner, WATCH_TIME, doubt};
-use crate::redis::abort::Abort;
-use crate::redis::budget::{Budget, Stopwatch};
-use crate::redis::bulks::{self, Bulks};
-use crate::redis::program::{COPIES, Outcome};
-use crate::redis::runner::{Absence, Runner};
-use crate::redis::view::{Indexes, Used, View};
 use crate::request::{Terms, failure};
-use crate::values::ShortValue;
 
 #[derive(Debug, Default)]
 pub(crate) struct Programs {

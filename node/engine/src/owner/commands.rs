@@ -4,11 +4,12 @@
 use proto::label::Kind;
 use proto::message::{Answer, Change, Failed, Returned, Route, Stored};
 use proto::version::Version;
+use redis_commands::change;
+use redis_commands::change::Target;
+use storage::ShortValue;
 
 use super::answers::expiry_ms;
 use super::txn::Txn;
-use crate::redis::change::{self, Target};
-use crate::values::ShortValue;
 
 pub(super) type Reply = Result<Answer<ShortValue>, Failed>;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::wal::disk::{DiskJob, DiskOp, JobId};
+use storage::wal::disk::{DiskJob, DiskOp, JobId};
 
 /// The batches that the disk is writing, and when each was started. There are only a few at a time.
 #[derive(Debug, Default)]

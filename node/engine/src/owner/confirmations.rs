@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use proto::key::Key;
 use proto::message::Answer;
+use storage::ShortValue;
 
 use crate::request::Terms;
-use crate::values::ShortValue;
 
 #[derive(Debug, Default)]
 pub(super) struct Confirmations {

@@ -6,34 +6,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::copy_rules::Zone;
+use proto::doubt::DoubtRules;
 use proto::key::Key;
 use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::level::Level;
 use proto::message::probe::{Confirmed, Probes};
-use proto::message::stream::Evict;
-use proto::message::stream::{Ack, Append, Span};
+use proto::message::stream::{Ack, Append, Evict, Span};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
 use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
-
+use replication::SharedView;
+use replication::replica::{CopiesReport, Effect, PUSHED, Replica, ReplicaOutput};
 use smallvec::SmallVec;
+use storage::ShortValue;
+use storage::store::Probe;
+use storage::wal::names::Lsn;
 
 use super::replies::{Until, Wanted};
 use super::settling::Change;
-use super::{Owner, Shard};
-use super::{answers, doubt};
-use crate::mail::SharedView;
-use crate::replica::Effect;
-use crate::replica::{Copies, CopiesReport, DoubtRules, PUSHED, Replica, ReplicaOutput};
+use super::{Owner, answers, doubt};
 use crate::request::{AHEAD_MAX, Terms};
-use crate::shard::WriteError;
-use crate::store::record::Record;
-use crate::store::{KeyRange, Probe};
-use crate::values::ShortValue;
-use crate::wal::names::Lsn;
-use proto::mark::Standing;
-use proto::message::level::Level;
 
 impl Owner {
     /// Takes over a new routing view. The copies follow when it has settled.
@@ -515,142 +509,4 @@ impl Owner {
 /// The slot that a request id names.
 fn slot_of(request: RequestId) -> Slot {
     Slot::new(request.instance())
-}
-
-impl Copies for Shard {
-    #[inline(always)]
-    fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError> {
-        self.apply_copy(record, slot, now).map(|_| ())
-    }
-
-    fn apply_all(
-        &mut self,
-        records: Vec<Record<'_>>,
-        slot: Slot,
-        now: Now,
-    ) -> Result<(), WriteError> {
-        self.apply_copied_group(records, slot, now)
-    }
-
-    fn dropped_stamp(&self, slot: Slot) -> u64 {
-        self.store().dropped_stamp(slot)
-    }
-
-    fn is_flushed(&self, record: &Record<'_>) -> bool {
-        self.pending().is_flushed(record)
-    }
-
-    fn is_writing(&self, key: &Key) -> bool {
-        self.pending()
-            .last_write(self.store().probe(key), key)
-            .is_some()
-    }
-
-    fn walk(&self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
-        self.store().walk(slot, 0, visit);
-    }
-
-    fn apply_beyond_cap(
-        &mut self,
-        record: &Record<'_>,
-        slot: Slot,
-        now: Now,
-    ) -> Result<(), WriteError> {
-        self.apply_beyond_cap(record, slot, now).map(|_| ())
-    }
-
-    fn walk_from(
-        &self,
-        slot: Slot,
-        after: Option<Key>,
-        visit: &mut dyn FnMut(&Record<'_>),
-    ) -> Option<Key> {
-        self.store().walk_from(slot, after, visit)
-    }
-
-    fn bound(&self, slot: Slot, after: Option<Key>, steps: usize) -> Option<Key> {
-        self.store().bound(slot, after, steps)
-    }
-
-    fn digest(&self, slot: Slot, range: KeyRange, at_ms: u64) -> u64 {
-        self.store().digest(slot, range, at_ms)
-    }
-
-    fn find(&self, _: Slot, key: &Key, visit: &mut dyn FnMut(&Record<'_>)) {
-        self.store().record(key).iter().for_each(visit);
-    }
-
-    fn take(&mut self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
-        self.take_step(slot, visit);
-    }
-
-    fn standing(&self, slot: Slot) -> &Standing {
-        self.standing(slot)
-    }
-
-    fn set_standing(&mut self, slot: Slot, standing: Standing) -> u64 {
-        self.set_standing(slot, standing)
-    }
-
-    fn rank(&self, slot: Slot) -> Option<Rank> {
-        self.rank(slot)
-    }
-
-    fn set_rank(&mut self, slot: Slot, rank: Option<Rank>) -> u64 {
-        self.set_rank(slot, rank)
-    }
-
-    fn position(&self, slot: Slot) -> u64 {
-        self.position(slot)
-    }
-
-    fn flush_standings(&mut self) -> bool {
-        self.flush_standings()
-    }
-
-    fn replace(
-        &mut self,
-        record: &Record<'_>,
-        slot: Slot,
-        is_bound: bool,
-        now: Now,
-    ) -> Result<(), WriteError> {
-        crate::shard::replace(self, record, slot, is_bound, now)
-    }
-
-    fn standings_synced(&self) -> u64 {
-        self.standings_synced()
-    }
-
-    fn is_full(&self) -> bool {
-        self.is_full()
-    }
-
-    fn is_stuck(&self) -> bool {
-        self.is_stuck()
-    }
-
-    fn has_records(&self, slot: Slot) -> bool {
-        self.store().has_records(slot)
-    }
-
-    fn is_storing(&self, slot: Slot) -> bool {
-        self.is_storing(slot)
-    }
-
-    fn appended(&self) -> Lsn {
-        self.appended()
-    }
-
-    fn committed(&self) -> Lsn {
-        self.committed()
-    }
-
-    fn stamp(&self) -> u64 {
-        self.stamp()
-    }
-
-    fn observe(&mut self, stamp: u64) {
-        self.observe(stamp);
-    }
 }

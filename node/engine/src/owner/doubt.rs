@@ -8,11 +8,11 @@ use proto::message::{
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
+use replication::replica::Replica;
+use storage::shard::Shard;
+use storage::store::record::RecordRef;
 
 use super::answers::show;
-use crate::replica::Replica;
-use crate::shard::Shard;
-use crate::store::record::RecordRef;
 
 /// The refusal of a request on a slot in doubt, unless the request may go on.
 #[cold]

@@ -14,13 +14,13 @@ use proto::message::stream::Evict;
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
+use storage::store::record::Record;
+use storage::store::{Eviction, ScanCursor, Store};
+use storage::wal::names::Lsn;
 
 use super::Owner;
 use super::recency::Recency;
 use super::txn::Txn;
-use crate::store::record::Record;
-use crate::store::{Eviction, ScanCursor, Store};
-use crate::wal::names::Lsn;
 
 #[derive(Debug, Default)]
 pub(super) struct Evictor {

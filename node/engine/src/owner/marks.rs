@@ -8,9 +8,8 @@ use proto::message::level::Level;
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::stamp_at;
-
-use crate::replica::Replica;
-use crate::shard::Shard;
+use replication::replica::Replica;
+use storage::shard::Shard;
 
 #[derive(Debug, Default)]
 pub(super) struct Marking {

@@ -2,8 +2,7 @@
 //! has two places in a shared table, and the older time counts.
 
 use proto::time::Now;
-
-use crate::store::Probe;
+use storage::store::Probe;
 
 /// It is empty unless the policy needs it.
 #[derive(Debug, Default)]

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use proto::key::Key;
 use proto::message::Answer;
+use storage::ShortValue;
+use storage::wal::names::Lsn;
 
 use crate::request::Terms;
-
-use crate::values::ShortValue;
-use crate::wal::names::Lsn;
 
 #[derive(Debug, Default)]
 pub(super) struct Replies {

@@ -9,13 +9,12 @@ mod waits;
 use std::collections::{BTreeMap, VecDeque};
 
 use proto::version::{Version, WriteId};
+use storage::store::ScanCursor;
+use storage::wal::memory_disk::MemoryDisk;
+use storage::wal::settings::SyncPolicy;
 
 use super::*;
-use crate::request::Asker;
-use crate::request::Ticket;
-use crate::store::ScanCursor;
-use crate::wal::memory_disk::MemoryDisk;
-use crate::wal::settings::SyncPolicy;
+use crate::request::{Asker, Ticket};
 
 /// An owner, its disk, and the jobs that the disk has not carried out yet.
 struct Rig {

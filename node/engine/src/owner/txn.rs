@@ -8,19 +8,19 @@ use proto::message::{Action, Failed, FailureCode, Request};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{Version, WriteId};
+use redis_commands::change::Target;
+use redis_commands::view::Used;
 use smallvec::SmallVec;
+use storage::ShortValue;
+use storage::shard::{Applied, WriteError};
+use storage::store::delta::{BASE_BYTES_MIN, Delta};
+use storage::store::record::{Record, RecordRef};
+use storage::store::{Newest, Probe};
 
 use super::Owner;
 use super::answers::refusal;
 use super::replies::Until;
-use crate::redis::change::Target;
-use crate::redis::view::Used;
 use crate::request::failure;
-use crate::shard::{Applied, WriteError};
-use crate::store::delta::{BASE_BYTES_MIN, Delta};
-use crate::store::record::{Record, RecordRef};
-use crate::store::{Newest, Probe};
-use crate::values::ShortValue;
 
 pub(super) struct Txn<'a> {
     owner: &'a mut Owner,

@@ -5,6 +5,8 @@ use proto::key::Key;
 use proto::message::{Answer, Changed, Failed, FailureCode, Request, Route, Stored};
 use proto::slot::Slot;
 use proto::time::Now;
+use storage::ShortValue;
+use storage::store::Probe;
 
 use super::answers::{self, given_up};
 use super::confirmations::{Held, Unwritten};
@@ -12,8 +14,6 @@ use super::replies::{Until, Wanted};
 use super::txn::Trace;
 use super::{Owner, doubt};
 use crate::request::{Asker, Terms};
-use crate::store::Probe;
-use crate::values::ShortValue;
 
 impl Owner {
     /// The next answer that had to wait, and where it goes.

@@ -12,11 +12,11 @@ use proto::limits::{FRAME_BODY_BYTES_MAX, NAME_BYTES_MAX};
 use proto::message::scan::{Listed, Page, Rank, Scan};
 use proto::slot::{SLOTS, Slot};
 use proto::time::Now;
+use redis_commands::packed::Type;
+use storage::store::Store;
+use storage::store::record::Record;
 
 use super::glob;
-use crate::redis::packed::Type;
-use crate::store::Store;
-use crate::store::record::Record;
 
 #[derive(Debug, Default)]
 pub(crate) struct Pager {
@@ -267,9 +267,9 @@ mod tests {
     use std::collections::BTreeSet;
 
     use proto::version::Version;
+    use storage::store::StoreLimits;
 
     use super::*;
-    use crate::store::StoreLimits;
 
     fn put(store: &mut Store, name: &str) {
         let key = Key::from_name(name);

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::{env, fs};
 
+use files::config::{Config, Flag, Settings};
 use harness::certs::Authority;
 use harness::deadline::secs;
 use harness::namespace::{self, Switch};
 use harness::process::Process;
 use harness::serve::{Plan, Serve};
 use harness::{binaries, http, workdir};
-use node::config::{Config, Flag, Settings};
 
 #[test]
 fn other_spellings_mean_the_same() {

@@ -94,7 +94,7 @@ fn only_an_admin_takes_backups_and_expired_values_replace_nothing() {
         );
     }
     let (file, mut block) = (node.plan.dir.join("old"), Vec::new());
-    node::backup::Entry {
+    data::backup::Entry {
         kind: Default::default(),
         key: proto::key::Key::from_name("k"),
         expiry_ms: 1,
@@ -103,7 +103,7 @@ fn only_an_admin_takes_backups_and_expired_values_replace_nothing() {
     }
     .write(&mut block);
     let mut writer = fs::File::create(&file)
-        .and_then(node::backup::Writer::new)
+        .and_then(data::backup::Writer::new)
         .expect("a file");
     writer
         .add(&block)

@@ -2,12 +2,12 @@
 
 use std::fs;
 
+use data::manifest::Manifest;
 use harness::certs::Authority;
 use harness::deadline::{self, secs};
 use harness::http;
 use harness::serve::{Plan, Serve};
 use harness::test_slots::Permit;
-use node::data::manifest::Manifest;
 use proto::message::level::Level;
 use rustix::process::Signal;
 

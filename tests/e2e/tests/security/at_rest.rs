@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs;
 
+use data::{keys, set_aside};
 use harness::deadline::secs;
 use harness::process::Process;
 use harness::{namespace, skip};
-use node::data::{keys, set_aside};
-use node::engine::wal::buffer::BLOCK_BYTES;
-use node::engine::wal::entry::Entry;
-use node::engine::wal::header::{KeyInfo, SegmentHeader};
+use storage::wal::buffer::BLOCK_BYTES;
+use storage::wal::entry::Entry;
+use storage::wal::header::{KeyInfo, SegmentHeader};
 
 use crate::hosts::shells::Hosts;
 

@@ -5,11 +5,11 @@ use std::cell::Cell;
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
+use files::config::Config;
 use harness::binaries::workspace_dir;
 use harness::ports;
 use harness::random::Dice;
 use harness::serve::Serve;
-use node::config::Config;
 
 /// Gives the target all inputs that the fuzzer has kept for it.
 fn replay(name: &str, target: impl Fn(&[u8])) {

@@ -12,23 +12,23 @@ use std::time::Instant;
 
 use harness::rounds;
 use harness::test_slots::Permit;
-use node::engine::wal::buffer::BLOCK_BYTES;
-use node::engine::wal::cipher::MasterKey;
-use node::engine::wal::disk::{DiskDone, DiskOp};
-use node::engine::wal::entry::Entry;
-use node::engine::wal::header::SegmentHeader;
-use node::engine::wal::names::{FileName, Lsn, SegmentNumber};
-use node::engine::wal::reader::{Piece, Reader};
-use node::engine::wal::recovery::{
-    DamagedRange, FoundFile, Recovery, RecoveryConfig, RecoveryError, RecoveryReport,
-};
-use node::engine::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 use proto::time::Now;
 use sim::disk::SimDisk;
 use sim::disk::crash::CrashChoice;
 use sim::log_oracle::Oracle;
 use sim::log_script::Action;
 use sim::shard::SimShard;
+use storage::wal::buffer::BLOCK_BYTES;
+use storage::wal::cipher::MasterKey;
+use storage::wal::disk::{DiskDone, DiskOp};
+use storage::wal::entry::Entry;
+use storage::wal::header::SegmentHeader;
+use storage::wal::names::{FileName, Lsn, SegmentNumber};
+use storage::wal::reader::{Piece, Reader};
+use storage::wal::recovery::{
+    DamagedRange, FoundFile, Recovery, RecoveryConfig, RecoveryError, RecoveryReport,
+};
+use storage::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 
 #[test]
 fn every_flipped_bit_is_noticed() {

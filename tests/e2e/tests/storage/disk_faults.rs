@@ -5,16 +5,13 @@
 //!
 //! A failure prints the line that replays it: `CHORDITE_FAULT='SCRIPT N FAULT once|for-ever'`.
 
-use std::env;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
 use std::time::Instant;
+use std::{env, thread};
 
 use harness::random::Dice;
 use harness::test_slots::Permit;
-use node::engine::wal::disk::DiskErrorKind;
-use node::engine::wal::log::AppendError;
 use proto::time::Now;
 use sim::disk::SimDisk;
 use sim::disk::crash::{CrashChoice, Fate};
@@ -22,6 +19,8 @@ use sim::disk::fault::{Fault, FaultPlan};
 use sim::log_oracle::Oracle;
 use sim::log_script::{Action, POLICIES, Script, Theme};
 use sim::shard::SimShard;
+use storage::wal::disk::DiskErrorKind;
+use storage::wal::log::AppendError;
 
 /// Actions in a script.
 const ACTIONS: usize = 40;

@@ -6,6 +6,10 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fs, io};
 
+use data::manifest::Manifest;
+use data::rewrite::generation::Generation;
+use data::rewrite::watch::{Progress, Watch};
+use data::rewrite::{Layout, RewriteError, reading, reshard};
 use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
 use harness::namespace::{self, Switch};
@@ -13,17 +17,13 @@ use harness::process::{Finished, Process};
 use harness::serve::{Plan, Serve};
 use harness::test_slots::Permit;
 use harness::{binaries, http, skip};
-use node::data::manifest::Manifest;
-use node::data::rewrite::generation::Generation;
-use node::data::rewrite::watch::{Progress, Watch};
-use node::data::rewrite::{Layout, RewriteError, reading, reshard};
-use node::engine::store::record::Record;
-use node::engine::wal::entry::Entry;
-use node::engine::wal::recovery::RecoveryConfig;
 use proto::key::Key;
 use proto::peer::{NodeName, Peer};
 use proto::time::Now;
 use rustix::process::Signal;
+use storage::store::record::Record;
+use storage::wal::entry::Entry;
+use storage::wal::recovery::RecoveryConfig;
 
 use crate::redis::{connect, run};
 

@@ -11,17 +11,14 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::time::Duration;
 
-use harness::deadline;
+use data::segments::DSYNC;
 use harness::dht::Client;
 use harness::durable::{self, Durable};
-use harness::mounts;
-use harness::payload;
 use harness::power::{Cache, Stack};
 use harness::random::Dice;
-use harness::rounds;
 use harness::test_slots::Permit;
 use harness::writer::{Mix, Writer};
-use node::data::segments::DSYNC;
+use harness::{deadline, mounts, payload, rounds};
 use rustix::fs::{Mode, OFlags};
 
 #[test]

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use data::backup::Reader;
+use data::manifest::Manifest;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::ring::Ring;
 use harness::serve::Serve;
 use harness::{binaries, http, workdir};
-use node::backup::Reader;
-use node::data::manifest::Manifest;
 use redis::Commands as _;
 use serde_json::json;
 

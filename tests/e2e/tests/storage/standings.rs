@@ -1,9 +1,6 @@
 //! Power cuts at every step of a shard that logs standings, compacts them, and starts again.
 
 use harness::random::Dice;
-use node::engine::shard::{Phase, Shard, ShardConfig};
-use node::engine::store::record::Record;
-use node::engine::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 use proto::key::Key;
 use proto::mark::Standing;
 use proto::slot::Slot;
@@ -11,6 +8,9 @@ use proto::time::Now;
 use proto::version::Version;
 use sim::disk::crash::CrashChoice;
 use sim::disk::{DiskImage, SimDisk};
+use storage::shard::{Phase, Shard, ShardConfig};
+use storage::store::record::Record;
+use storage::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 
 #[test]
 fn a_synced_standing_survives_every_power_cut_with_the_records_before_it() {

@@ -1,9 +1,6 @@
 //! Crash images of a log with transactions, and with the deletes and floors of a cache.
 
 use harness::random::Dice;
-use node::engine::shard::{Phase, Shard};
-use node::engine::store::record::Record;
-use node::engine::wal::settings::SyncPolicy;
 use proto::key::{ALL_DATABASES, Key};
 use proto::label::Kind;
 use proto::mark::Standing;
@@ -11,6 +8,9 @@ use proto::time::Now;
 use proto::version::{Version, stamp_at};
 use sim::disk::DiskImage;
 use sim::disk::crash::CrashChoice;
+use storage::shard::{Phase, Shard};
+use storage::store::record::Record;
+use storage::wal::settings::SyncPolicy;
 
 use super::standings::{start, step};
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::{env, fs};
 
+use files::config::keys::KEYS;
+use files::exit::Exit;
 use harness::deadline::secs;
 use harness::serve::Serve;
 use harness::{binaries, http};
-use node::config::keys::KEYS;
-use node::exit::Exit;
 use serde_json::Value;
 
 use crate::tools::help::{self, Entry};

@@ -1,4 +1,4 @@
-//! The sources as the tidy test reads them: lines, types and imports.
+//! The sources as the tidy test reads them: lines and imports.
 //!
 //! The reading relies on rustfmt, and on the tests of a file following its production code.
 
@@ -72,7 +72,16 @@ impl Source {
 
     /// Whether it has to be pure.
     pub(crate) fn is_pure(&self) -> bool {
-        self.path.starts_with("proto/src") || self.path.starts_with("node/engine/src")
+        let crates = [
+            "proto",
+            "node/engine",
+            "node/redis",
+            "node/replication",
+            "node/storage",
+        ];
+        self.path
+            .split_once("/src/")
+            .is_some_and(|(package, _)| crates.contains(&package))
     }
 
     /// The lines before the tests; none in a file that is all tests.
@@ -132,8 +141,7 @@ impl Source {
                 .map_or(0, |before| before + 1);
             let base = match &code[start..at] {
                 _ if code[..start].ends_with(':') => continue,
-                // The commands use the library by its name.
-                "crate" | "node" => &[],
+                "crate" => &[],
                 "self" => &module[..],
                 "super" => &module[..module.len().saturating_sub(1)],
                 _ => continue,
@@ -141,22 +149,6 @@ impl Source {
             read_paths(&code[at + 2..], base.to_vec(), &mut found);
         }
         found
-    }
-
-    /// The types for which the production code has an `impl` without a trait.
-    pub(crate) fn implemented_types(&self) -> BTreeSet<String> {
-        let heads = self.production().iter().filter(|line| {
-            line.starts_with("impl") && !line.contains(" for ") && line.ends_with(['{', '}'])
-        });
-        let names = heads.filter_map(|head| {
-            let mut depth = 0;
-            let name = head.strip_prefix("impl")?.trim_start_matches(|c| {
-                depth += i32::from(c == '<') - i32::from(c == '>');
-                depth > 0 || c == '>' || c == ' '
-            });
-            name.split(|c| !is_word(c)).next().map(str::to_owned)
-        });
-        names.collect()
     }
 }
 

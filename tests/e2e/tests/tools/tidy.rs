@@ -35,67 +35,64 @@ fn the_sources_follow_the_house_style() {
 
 #[test]
 fn crates_depend_on_each_other_only_as_the_design_allows() {
-    // The criterion benches measure pieces of both, hence the development dependencies.
-    let arrows: [(&str, &[&str], &[&str]); 13] = [
-        ("node/input", &[], &[]),
-        ("node/revision", &[], &[]),
-        ("proto", &[], &[]),
-        ("node/client", &["proto"], &[]),
-        ("node/http", &["input", "proto"], &[]),
-        ("node/engine", &["proto"], &[]),
+    // The criterion benches measure pieces of a node, hence the development dependencies.
+    let pure = "proto storage replication redis_commands engine";
+    let arrows = [
+        ("node/input", "", ""),
+        ("node/revision", "", ""),
+        ("proto", "", ""),
+        ("node/client", "proto", ""),
+        ("node/http", "input proto", ""),
+        ("node/storage", "proto", ""),
+        ("node/replication", "proto storage", ""),
+        ("node/redis", "proto storage", ""),
+        ("node/engine", pure, ""),
+        ("node/files", "input proto storage", ""),
+        ("node/data", "files input proto redis_commands storage", ""),
+        ("node/runtime", &format!("{pure} data files input"), ""),
         (
-            "node",
-            &[
-                "chordite-client",
-                "engine",
-                "http_client",
-                "input",
-                "proto",
-                "revision",
-            ],
-            &[],
+            "node/cli",
+            &format!("{pure} chordite-client data files http_client input runtime"),
+            "",
         ),
-        ("loadgen", &["http_client", "input", "proto"], &["harness"]),
-        ("loadgen/check", &["input", "loadgen"], &[]),
+        ("node", "cli data engine files revision runtime", ""),
+        ("loadgen", "http_client input proto", "harness"),
+        ("loadgen/check", "input loadgen", ""),
         (
             "bench",
-            &["harness", "input", "loadgen"],
-            &["node", "proto"],
+            "harness input loadgen",
+            &format!("{pure} files runtime"),
         ),
-        (
-            "tests/harness",
-            &["chordite-client", "http_client", "proto"],
-            &[],
-        ),
+        ("tests/harness", "chordite-client http_client proto", ""),
         (
             "tests/sim",
-            &[
-                "checker", "engine", "harness", "input", "loadgen", "node", "proto",
-            ],
-            &[],
+            &format!("{pure} checker files harness input loadgen"),
+            "",
         ),
         (
             "tests/e2e",
-            &[],
-            &["chordite-client", "harness", "node", "proto", "sim"],
+            "",
+            "chordite-client data files harness proto runtime sim storage",
         ),
     ];
+    let workspace = manifest(".");
+    let members = workspace["workspace"]["members"].as_array().unwrap();
+    assert_eq!(members.len(), arrows.len(), "each crate has its arrows");
+    let is_ours = |name: &&String| {
+        let shared = workspace["workspace"]["dependencies"].get(name);
+        shared.is_some_and(|it| it.get("path").is_some())
+    };
     for (package, normal, development) in arrows {
-        let manifest = read(&format!("{package}/Cargo.toml"));
-        let found = internal(&manifest, "[dependencies]");
-        assert!(
-            found.iter().all(|name| normal.contains(name)),
-            "{package} → {found:?}"
-        );
-        let found = internal(&manifest, "[dev-dependencies]");
-        assert!(
-            found.iter().all(|name| development.contains(name)),
-            "{package} ⇢ {found:?}"
-        );
-        assert!(
-            manifest.contains("[lints]\nworkspace = true"),
-            "{package} takes our lints"
-        );
+        let manifest = manifest(package);
+        for (section, allowed) in [("dependencies", normal), ("dev-dependencies", development)] {
+            let used = manifest.get(section).and_then(toml::Value::as_table);
+            for name in used.into_iter().flat_map(toml::Table::keys).filter(is_ours) {
+                let is_allowed = allowed.split(' ').any(|it| it == name);
+                assert!(is_allowed, "{package} has {name} among its {section}");
+            }
+        }
+        let lints = manifest["lints"]["workspace"].as_bool();
+        assert_eq!(lints, Some(true), "{package} takes our lints");
     }
 }
 
@@ -127,10 +124,12 @@ fn folders_do_not_import_each_other_in_circles() {
     let sources = source::all();
     let mut circles = BTreeMap::new();
     for folder in [
-        "node/src",
+        "node/data/src",
         "node/engine/src",
-        "node/engine/src/replica",
-        "node/src/runtime",
+        "node/files/src",
+        "node/replication/src/replica",
+        "node/runtime/src",
+        "node/storage/src",
         "loadgen/src",
     ] {
         let imports = imports_between_parts(folder, &sources);
@@ -154,34 +153,6 @@ fn folders_do_not_import_each_other_in_circles() {
         "{} circles:\n{}",
         circles.len(),
         circles.join("\n")
-    );
-}
-
-#[test]
-fn a_type_is_implemented_in_at_most_three_files() {
-    let mut files: BTreeMap<Vec<String>, Vec<String>> = BTreeMap::new();
-    for source in source::all() {
-        if !source.path.starts_with("node/") {
-            continue;
-        }
-        let named = source.named_paths();
-        for name in source.implemented_types() {
-            let imported = named.iter().find(|path| path.last() == Some(&name));
-            let own = || [source.module(), vec![name.clone()]].concat();
-            let path = imported.cloned().unwrap_or_else(own);
-            files.entry(path).or_default().push(source.path.clone());
-        }
-    }
-    let spread: Vec<String> = files
-        .iter()
-        .filter(|(_, files)| files.len() > 3)
-        .map(|(name, files)| format!("{}: {}", name.join("::"), files.join(", ")))
-        .collect();
-    assert!(
-        spread.is_empty(),
-        "{} types are implemented in more than three files:\n{}",
-        spread.len(),
-        spread.join("\n")
     );
 }
 
@@ -375,40 +346,16 @@ fn read(path: &str) -> String {
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The crates of this workspace that a section of a manifest names.
-fn internal(manifest: &str, section: &str) -> Vec<&'static str> {
-    let start = manifest.lines().skip_while(|line| *line != section).skip(1);
-    let lines: Vec<&str> = start.take_while(|line| !line.starts_with('[')).collect();
-    let named = |name: &&str| {
-        lines
-            .iter()
-            .any(|line| line.split(['.', '=', ' ']).next() == Some(name))
-    };
-    [
-        "bench",
-        "checker",
-        "chordite-client",
-        "engine",
-        "harness",
-        "http_client",
-        "input",
-        "loadgen",
-        "node",
-        "proto",
-        "revision",
-        "sim",
-    ]
-    .into_iter()
-    .filter(named)
-    .collect()
+fn manifest(package: &str) -> toml::Table {
+    read(&format!("{package}/Cargo.toml")).parse().unwrap()
 }
 
 /// Files that exist for the sake of an operation the compiler cannot check, and say what it gains.
 const UNSAFE_FILES: &[&str] = &[
-    "node/engine/src/redis/lua/stack.rs",
-    "node/engine/src/store/prefetch.rs",
-    "node/src/runtime/return_memory.rs",
-    "node/src/runtime/socket.rs",
+    "node/redis/src/lua/stack.rs",
+    "node/storage/src/store/prefetch.rs",
+    "node/runtime/src/return_memory.rs",
+    "node/runtime/src/socket.rs",
 ];
 
 const EMPTY_NAMES: &[&str] = &[

@@ -1,7 +1,7 @@
 //! For each rule of known slots, a story that breaks a promise without the rule. The tests run them
 //! as they are, and `sim planted` runs each with the bug that removes its rule.
 
-use engine::replica::DoubtRules;
+use proto::doubt::DoubtRules;
 use proto::planted::Bug;
 
 use super::plan::Step::{Crash, Cut, Deliver, Fill, Notice, Start, Sync, Write};

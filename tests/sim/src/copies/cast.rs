@@ -4,10 +4,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::replica::message::record_of;
-use engine::replica::{Copies as _, Effect, Replica, ReplicaConfig, ReplicaOutput, Share};
-use engine::store::record::Record;
-use engine::wal::names::Lsn;
 use proto::chord::{OwnMember, RoutingView};
 use proto::codec::decode;
 use proto::copy_rules::Zone;
@@ -19,6 +15,10 @@ use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{VersionClock, WriteId};
+use replication::replica::message::record_of;
+use replication::replica::{Copies as _, Effect, Replica, ReplicaConfig, ReplicaOutput, Share};
+use storage::store::record::Record;
+use storage::wal::names::Lsn;
 
 use super::log::Log;
 use super::plan::{Change, Plan, Start, Step};

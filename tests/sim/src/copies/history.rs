@@ -4,13 +4,13 @@
 //! beginning of a term is a state too. All states that a client can have seen must lie on one
 //! branch. A copy is recognised by its values, never by its rank.
 
-use engine::replica::Copies as _;
-use engine::store::record::is_expired;
-use engine::wal::names::Lsn;
 use proto::mark::Term;
 use proto::message::copies::Copied;
 use proto::rank::Rank;
 use proto::version::Version;
+use replication::replica::Copies as _;
+use storage::store::record::is_expired;
+use storage::wal::names::Lsn;
 
 use super::cast::Cast;
 use super::judge::latest_ms;

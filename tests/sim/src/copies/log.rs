@@ -5,13 +5,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use engine::replica::Copies;
-use engine::replica::message::{copy_of, record_of};
-use engine::shard::WriteError;
-use engine::store::record::{Record, is_forgotten};
-use engine::store::{Newest, PutError};
-use engine::wal::log::AppendError;
-use engine::wal::names::Lsn;
 use proto::key::Key;
 use proto::mark::Standing;
 use proto::message::copies::Copied;
@@ -19,6 +12,13 @@ use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::Version;
+use replication::replica::Copies;
+use replication::replica::message::{copy_of, record_of};
+use storage::shard::WriteError;
+use storage::store::record::{Record, is_forgotten};
+use storage::store::{Newest, PutError};
+use storage::wal::log::AppendError;
+use storage::wal::names::Lsn;
 
 /// The log of a host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]

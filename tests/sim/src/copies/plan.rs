@@ -1,6 +1,6 @@
 //! The plan of an exploration: the hosts, the events, and how often each event may happen.
 
-use engine::replica::DoubtRules;
+use proto::doubt::DoubtRules;
 use proto::version::WriteId;
 
 use super::world::Number;

@@ -1,11 +1,11 @@
 //! The events that only a ring with ranks has: transactions, confirmed reads, streams, and the finer
 //! faults of a log.
 
-use engine::replica::Copies as _;
-use engine::replica::message::record_of;
-use engine::store::record::Record;
 use proto::time::Now;
 use proto::version::{VersionClock, WriteId};
+use replication::replica::Copies as _;
+use replication::replica::message::record_of;
+use storage::store::record::Record;
 
 use super::cast::Cast;
 use super::plan::{Change, Ranks, Step};

@@ -1,14 +1,14 @@
 //! The stories of ranks that concern the log. They run on a real shard.
 
-use engine::replica::Copies;
-use engine::shard::{Phase, Shard, ShardConfig};
-use engine::store::record::Record;
-use engine::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 use proto::key::Key;
 use proto::mark::Term;
 use proto::rank::Rank;
 use proto::time::Now;
 use proto::version::{Version, stamp_at};
+use replication::replica::Copies;
+use storage::shard::{Phase, Shard, ShardConfig};
+use storage::store::record::Record;
+use storage::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};
 
 use super::story::Outcome;
 use crate::disk::SimDisk;

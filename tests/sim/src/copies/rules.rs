@@ -1,11 +1,11 @@
 //! The rules for single actions of a host. A host that breaks one of them loses a value only if
 //! further faults follow, and it takes far more events to find that loss.
 
-use engine::replica::{Copies as _, Share};
-use engine::store::record::is_expired;
 use proto::message::copies::Reply;
 use proto::message::group::GroupReply;
 use proto::version::Version;
+use replication::replica::{Copies as _, Share};
+use storage::store::record::is_expired;
 
 use super::cast::Cast;
 use super::judge::{is_over, lasting};

@@ -3,9 +3,9 @@
 //!
 //! Each story begins with three hosts in sync, of which host 0 serves. Both keys have a value.
 
-use engine::replica::Copies as _;
 use proto::message::copies::Ask;
 use proto::planted::Shortcut;
+use replication::replica::Copies as _;
 
 use super::plan::Change::{self, SetBoth, SetFirst, SetSecond};
 use super::plan::Step::{

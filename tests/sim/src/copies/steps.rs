@@ -1,6 +1,6 @@
 //! The events that are possible in a state.
 
-use engine::replica::Copies as _;
+use replication::replica::Copies as _;
 
 use super::cast::Cast;
 use super::plan::Step;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::replica::DoubtRules;
+use proto::doubt::DoubtRules;
 use proto::message::copies::Ask;
 
 use super::cast::Cast;

@@ -1,6 +1,6 @@
 //! Small explorations, and random walks with faults.
 
-use engine::replica::Copies as _;
+use replication::replica::Copies as _;
 
 use super::cast::Cast;
 use super::explore::{Explored, Scope, all};

@@ -5,8 +5,6 @@ use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 use std::time::Duration;
 
-use engine::replica::Replica;
-use engine::wal::names::Lsn;
 use proto::codec::AppendFrame;
 use proto::message::RequestId;
 use proto::message::copies::{Ask, Reply};
@@ -14,6 +12,8 @@ use proto::message::probe::{Confirmed, Probes};
 use proto::message::stream::Ack;
 use proto::rank::Rank;
 use proto::version::{Version, WriteId};
+use replication::replica::Replica;
+use storage::wal::names::Lsn;
 
 use super::history::History;
 use super::log::Log;

@@ -3,8 +3,8 @@
 
 use std::fmt::{self, Write as _};
 
-use engine::wal::buffer::BLOCK_BYTES;
-use engine::wal::disk::{DiskError, DiskErrorKind, DiskOp};
+use storage::wal::buffer::BLOCK_BYTES;
+use storage::wal::disk::{DiskError, DiskErrorKind, DiskOp};
 
 use super::medium::{Data, Effect, FileId, Medium};
 

@@ -1,7 +1,7 @@
 //! Faults of a simulated disk, planned by the number of the operation, and lies. Lies test the
 //! tests, which must notice a disk that claims what it has not done.
 
-use engine::wal::disk::{DiskErrorKind, DiskOp};
+use storage::wal::disk::{DiskErrorKind, DiskOp};
 
 /// A fault of an operation.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]

@@ -1,9 +1,9 @@
 //! The names and contents that a crash left on a medium. An image can be read, damaged by hand, or
 //! used to start a disk.
 
-use engine::wal::disk::{DiskDone, DiskError, DiskErrorKind, DiskJob, DiskOp};
-use engine::wal::names::FileName;
-use engine::wal::recovery::FoundFile;
+use storage::wal::disk::{DiskDone, DiskError, DiskErrorKind, DiskJob, DiskOp};
+use storage::wal::names::FileName;
+use storage::wal::recovery::FoundFile;
 
 use super::contract::describe;
 use super::medium::{self, Content, FileId, Medium};

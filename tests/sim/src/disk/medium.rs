@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use engine::wal::buffer::BLOCK_BYTES;
-use engine::wal::names::FileName;
 use harness::random::Dice;
+use storage::wal::buffer::BLOCK_BYTES;
+use storage::wal::names::FileName;
 
 use super::crash::Fate;
 

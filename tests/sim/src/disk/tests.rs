@@ -1,9 +1,9 @@
-//! Checks that the simulated disk keeps to `node/engine/src/wal/disk.rs`: the data that survives a
+//! Checks that the simulated disk keeps to `node/storage/src/wal/disk.rs`: the data that survives a
 //! crash, the data that may survive, and the mistakes of its user that it must notice.
 
-use engine::wal::buffer::BLOCK_BYTES;
-use engine::wal::disk::JobId;
-use engine::wal::names::SegmentNumber;
+use storage::wal::buffer::BLOCK_BYTES;
+use storage::wal::disk::JobId;
+use storage::wal::names::SegmentNumber;
 
 use super::*;
 

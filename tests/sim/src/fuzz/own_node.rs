@@ -4,11 +4,11 @@ use std::net::SocketAddr;
 use std::sync::OnceLock;
 use std::{process, thread};
 
+use files::config::Config;
 use harness::certs::Authority;
 use harness::deadline::{self, secs};
 use harness::serve::Plan;
 use harness::{http, ports};
-use node::config::Config;
 
 /// The HTTP address of a node that runs in this process, so that the fuzzer sees the ways through
 /// its code.
@@ -22,7 +22,7 @@ pub fn own_node() -> SocketAddr {
         let read = move || Config::load(Some(&ini), Vec::new(), &[]);
         let config = read().expect("the configuration is valid");
         thread::spawn(move || {
-            let ended = node::runtime::serve(&config, Box::new(read));
+            let ended = runtime::serve(&config, Box::new(read));
             // Ctrl-C stops the node first.
             process::exit(i32::from(ended.is_err()));
         });

@@ -8,17 +8,17 @@
 
 use std::collections::BTreeMap;
 
-use engine::store::record::Record;
-use engine::wal::buffer::{BLOCK_BYTES, Buffer};
-use engine::wal::disk::{DiskDone, DiskJob, DiskOp};
-use engine::wal::entry::{Commit, ENTRY_BYTES_MAX, Entry};
-use engine::wal::header::SegmentHeader;
-use engine::wal::log::LogStart;
-use engine::wal::names::{FileName, Lsn, SegmentNumber};
-use engine::wal::recovery::{FoundFile, Recovery, RecoveryConfig, RecoveryError, RecoveryReport};
 use proto::key::Key;
 use proto::slot::{SLOTS, Slot};
 use proto::version::Version;
+use storage::store::record::Record;
+use storage::wal::buffer::{BLOCK_BYTES, Buffer};
+use storage::wal::disk::{DiskDone, DiskJob, DiskOp};
+use storage::wal::entry::{Commit, ENTRY_BYTES_MAX, Entry};
+use storage::wal::header::SegmentHeader;
+use storage::wal::log::LogStart;
+use storage::wal::names::{FileName, Lsn, SegmentNumber};
+use storage::wal::recovery::{FoundFile, Recovery, RecoveryConfig, RecoveryError, RecoveryReport};
 
 use super::Input;
 

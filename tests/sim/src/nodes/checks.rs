@@ -1,12 +1,11 @@
 //! The checks while a seed runs: the invariant of the ring after every change in a calm seed, and
 //! from time to time the state of all nodes, which also yields most of the marks.
 
+use engine::core::Core;
 use proto::chord::Ring;
 use proto::chord::invariant::{MemberState, Violation, check, is_ideal};
-
-use engine::core::Core;
-use engine::shard::Phase;
-use engine::wal::log::AppendError;
+use storage::shard::Phase;
+use storage::wal::log::AppendError;
 
 use super::marks::Mark;
 use super::node_events::NodeState;

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use engine::wal::disk::{DiskDone, DiskErrorKind, DiskJob, DiskOp};
-use engine::wal::names::FileName;
-use engine::wal::recovery::FoundFile;
 use harness::random::Dice;
+use storage::wal::disk::{DiskDone, DiskErrorKind, DiskJob, DiskOp};
+use storage::wal::names::FileName;
+use storage::wal::recovery::FoundFile;
 
 use super::net::nanos;
 use super::tally::{FaultKind, Tally};

@@ -8,12 +8,12 @@ use std::fmt;
 use std::time::Duration;
 
 use engine::core::Core;
-use engine::replica::DoubtRules;
-use engine::wal::settings::SyncPolicy;
 use harness::random::Dice;
 use proto::chord::invariant::is_ideal;
+use proto::doubt::DoubtRules;
 use proto::kademlia::KademliaConfig;
 use proto::peer::RingParams;
+use storage::wal::settings::SyncPolicy;
 
 use self::counting::Clients;
 use super::{DiskMood, LogSetup, NodeEvent, NodeState, Setup, World};

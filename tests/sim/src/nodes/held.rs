@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use engine::replica::message::copy_of;
-use engine::store::record::is_expired;
-use engine::store::{ScanCursor, Store};
 use proto::key::Key;
 use proto::message::copies::Copied;
 use proto::version::Version;
+use replication::replica::message::copy_of;
+use storage::store::record::is_expired;
+use storage::store::{ScanCursor, Store};
 
 /// The records of a store, tombstones included.
 pub(super) type Held = BTreeMap<Key, Copied>;

@@ -1,24 +1,25 @@
 //! One simulated host: its clock, its disks and, while the node runs, the process with its cores.
 //! Inputs wait in a core's inbox until the core's next turn.
 
+use std::time::Duration;
+
 use engine::core::Core;
 use engine::mail::Parcel;
 use engine::operators::AdminRequest;
 use engine::request::Ticket;
-use engine::roster::Remembered;
 use engine::scan::ScanRequest;
-use engine::wal::disk::DiskDone;
 use proto::id::Id;
 use proto::message::level::Level;
 use proto::message::{LookupMode, Request};
 use proto::peer::NodeName;
+use proto::roster::Remembered;
 use proto::time::Now;
+use storage::wal::disk::DiskDone;
 
 use super::clock::HostClock;
 use super::drive::{DiskMood, Drive};
 use super::link::LinkId;
 use super::net::Side;
-use std::time::Duration;
 
 /// The address of a core within one process. When a node restarts, its cores get new places.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::wal::names::FileName;
+use storage::wal::names::FileName;
 
 use super::drive::DiskMood;
 use super::host::{Input, Place};

@@ -1,5 +1,5 @@
 //! Starts and ends the processes of nodes: recovery from the disks, graceful shutdown as in
-//! `node/src/runtime/node/stop.rs`, kills and power cuts.
+//! `node/runtime/src/node/stop.rs`, kills and power cuts.
 
 use std::mem;
 use std::time::Duration;
@@ -468,7 +468,7 @@ const STALL_SPREAD: Duration = Duration::from_secs(2);
 /// The time between two checks of a stopping process.
 const DRAIN_PAUSE: Duration = Duration::from_millis(5);
 
-// The same values as in `node/src/runtime/limits.rs`.
+// The same values as in `node/runtime/src/limits.rs`.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(5);
 const LEAVE_DEADLINE: Duration = Duration::from_secs(10);
 const FINISH_DEADLINE: Duration = Duration::from_secs(3);

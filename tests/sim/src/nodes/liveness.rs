@@ -5,21 +5,20 @@
 use std::time::Duration;
 
 use engine::request::Ticket;
-use engine::store::record::is_expired;
 use proto::id::Id;
 use proto::message::level::Level;
 use proto::message::{Answer, FailureCode, LookupMode};
+use storage::store::record::is_expired;
 
 use super::checks::shown;
 use super::clients::{Clients, name, sight};
 use super::history::History;
 use super::marks::Mark;
 use super::node_events::NodeState;
-use super::pipelines;
 use super::run::{Run, Todo};
-use super::scans;
 use super::swarm::Profile;
 use super::world::World;
+use super::{pipelines, scans};
 use crate::log_oracle::Found;
 use crate::log_script::key_of;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use engine::operators::AdminAnswer;
 use engine::request::Ticket;
-use engine::wal::recovery::RecoveryReport;
+use storage::wal::recovery::RecoveryReport;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NodeState {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use engine::core::Core;
 use engine::output::Output;
 use engine::peers::PeerState;
-use engine::wal::disk::{DiskDone, DiskOp};
 use proto::slot::Slot;
+use storage::wal::disk::{DiskDone, DiskOp};
 
 use super::entries::CLIENT_LINKS;
 use super::host::{Asked, Input, Place};

@@ -4,11 +4,11 @@
 
 use std::collections::HashMap;
 
-use engine::store::record::{Record, is_expired};
-use engine::wal::entry::Entry;
-use engine::wal::recovery::{Recovery, RecoveryConfig};
 use proto::key::Key;
 use proto::version::Version;
+use storage::store::record::{Record, is_expired};
+use storage::wal::entry::Entry;
+use storage::wal::recovery::{Recovery, RecoveryConfig};
 
 use crate::disk::DiskImage;
 

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::store::record::is_expired;
 use proto::id::Id;
 use proto::key::Key;
 use proto::message::copies::Entry;
 use proto::peer::Peer;
 use proto::slot::Slot;
+use storage::store::record::is_expired;
 
 use super::held::held_in;
 use super::marks::Mark;

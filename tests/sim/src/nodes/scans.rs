@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use engine::core::Core;
 use engine::scan::{Listing, ScanRequest};
-use engine::store::record::is_expired;
 use proto::key::Key;
 use proto::message::level::Level;
+use storage::store::record::is_expired;
 
 use super::host::Input;
 use super::ledger::LEDGER_KEYS;

@@ -4,15 +4,16 @@
 use std::time::Duration;
 
 use engine::core::CoreConfig;
-use engine::replica::{DoubtRules, ReplicaConfig};
-use engine::shard::ShardConfig;
-use engine::store::Eviction;
-use engine::wal::settings::{LogConfig, SyncPolicy};
 use proto::chord::{ChordConfig, Pace, RouterConfig};
 use proto::copy_rules::Zone;
+use proto::doubt::DoubtRules;
 use proto::kademlia::KademliaConfig;
 use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::Slot;
+use replication::replica::ReplicaConfig;
+use storage::shard::ShardConfig;
+use storage::store::Eviction;
+use storage::wal::settings::{LogConfig, SyncPolicy};
 
 use super::drive::DiskMood;
 use super::net::Path;
@@ -154,7 +155,7 @@ impl Setup {
         Zone::parse(&zone).expect("a letter and a number")
     }
 
-    /// The configuration of a core, as `node::runtime` builds it.
+    /// The configuration of a core, as `runtime` builds it.
     pub(super) fn core(
         &self,
         name: &NodeName,

@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use engine::wal::settings::{SEGMENT_BYTES_MIN, SyncPolicy};
 use harness::random::Dice;
 use proto::kademlia::KademliaConfig;
 use proto::slot::Slot;
+use storage::wal::settings::{SEGMENT_BYTES_MIN, SyncPolicy};
 
 use super::drive::DiskMood;
 use super::ledger::LEDGER_KEYS;

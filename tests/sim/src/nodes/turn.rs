@@ -1,4 +1,4 @@
-//! One turn of a core, as `node::runtime` runs it: the core handles its timer and its inputs, its
+//! One turn of a core, as `runtime` runs it: the core handles its timer and its inputs, its
 //! outputs are carried out, and the next timer is set. A core that is busy or paused takes its turn
 //! later.
 
@@ -8,8 +8,6 @@ use std::time::Duration;
 use engine::core::{Core, CoreRenewal};
 use engine::mail::Parcel;
 use engine::output::Output;
-use engine::shard::Phase;
-use engine::wal::disk::DiskJob;
 use proto::codec::batch::FEATURE_BATCHES;
 use proto::codec::frames;
 use proto::message::Role;
@@ -18,6 +16,8 @@ use proto::message::peers::FEATURE_PEERS;
 use proto::message::report::FEATURE_REPORTS;
 use proto::message::stream::feature_streams;
 use proto::time::Now;
+use storage::shard::Phase;
+use storage::wal::disk::DiskJob;
 
 use super::clock::NANOS_PER_MS;
 use super::entries::CLIENT_LINKS;

@@ -1,12 +1,13 @@
-//! Links between nodes, as `node::runtime` has them: dialled on the first send, with a handshake
+//! Links between nodes, as `runtime` has them: dialled on the first send, with a handshake
 //! and deadlines. A link keeps the order of its messages.
 //!
 //! The kernels below are simulated as well: they refuse connections, retransmit, and reset
 //! connections that they do not know.
 
+use std::time::Duration;
+
 use proto::codec::{frames, kind};
 use proto::peer::NodeName;
-use std::time::Duration;
 
 use super::host::{Input, Place};
 use super::link::{Cargo, Link, LinkId, Status};
@@ -358,7 +359,7 @@ fn repeatable(bytes: &[u8]) -> Option<Vec<u8>> {
 /// The speed of a link: one gigabit per second.
 const NANOS_PER_BYTE: u64 = 8;
 
-// The same values as in `node/src/runtime/limits.rs`.
+// The same values as in `node/runtime/src/limits.rs`.
 const DIAL_DEADLINE: Duration = Duration::from_secs(2);
 const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
 const DIALLING_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -2,7 +2,7 @@
 //! run on every machine.
 //!
 //! Time passes only while the driver calls [`World::step`] or a method that runs it. `inject` holds
-//! the faults, `life` starts and ends processes, and `turn` and `wire` do what `node::runtime` does
+//! the faults, `life` starts and ends processes, and `turn` and `wire` do what `runtime` does
 //! around a core.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -13,7 +13,6 @@ use engine::core::Core;
 use engine::mail::Parcel;
 use engine::operators::AdminRequest;
 use engine::request::Ticket;
-use engine::wal::recovery::RecoveryConfig;
 use harness::random::Dice;
 use proto::chord::Phase;
 use proto::chord::invariant::MemberState;
@@ -21,6 +20,7 @@ use proto::message::{Answer, Request};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
+use storage::wal::recovery::RecoveryConfig;
 
 use super::agenda::Agenda;
 use super::drive::Drive;

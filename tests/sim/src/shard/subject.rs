@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::owner::{Owner, OwnerConfig};
-use engine::replica::{Replica, ReplicaConfig};
 use engine::request::{Asker, Terms, Ticket};
-use engine::shard::{Phase, ShardConfig};
-use engine::wal::cipher::Encryption;
-use engine::wal::disk::{DiskDone, DiskJob};
-use engine::wal::log::LogReport;
-use engine::wal::recovery::FoundFile;
-use engine::wal::settings::LogConfig;
 use proto::copy_rules::Zone;
 use proto::key::Key;
 use proto::message::{self, FailureCode, Request};
 use proto::peer::{NodeName, RingParams};
 use proto::time::Now;
 use proto::version::Version;
+use replication::replica::{Replica, ReplicaConfig};
+use storage::shard::{Phase, ShardConfig};
+use storage::wal::cipher::Encryption;
+use storage::wal::disk::{DiskDone, DiskJob};
+use storage::wal::log::LogReport;
+use storage::wal::recovery::FoundFile;
+use storage::wal::settings::LogConfig;
 
 use crate::log_oracle::{Found, values_in};
 

@@ -1,8 +1,9 @@
 //! The owner's log: batches, restarts, compaction, and disks that are full or fail.
 
+use storage::wal::disk::{DiskErrorKind, DiskOp};
+use storage::wal::recovery::RecoveryError;
+
 use super::*;
-use crate::wal::disk::{DiskErrorKind, DiskOp};
-use crate::wal::recovery::RecoveryError;
 
 #[test]
 fn the_writes_of_a_turn_are_one_batch() {

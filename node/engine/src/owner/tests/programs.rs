@@ -2,10 +2,11 @@
 
 use std::cell::Cell;
 
+use redis_commands::bulks::Bulks;
+use redis_commands::program::{Mode, Outcome, Program};
+use storage::wal::disk::DiskOp;
+
 use super::*;
-use crate::redis::bulks::Bulks;
-use crate::redis::program::{Mode, Outcome, Program};
-use crate::wal::disk::DiskOp;
 
 const MOVE_ONE: &str = "redis.call('decr', KEYS[1]) return redis.call('hincrby', KEYS[2], 'n', 1)";
 

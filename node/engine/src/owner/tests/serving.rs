@@ -6,11 +6,11 @@ use proto::chord::{OwnMember, RoutingView};
 use proto::message::copies::{Ask, Reply};
 use proto::message::{ReplyTo, RequestId};
 use proto::peer::Peer;
+use replication::replica::message::copy_of;
+use replication::replica::{ReplicaConfig, ReplicaOutput};
+use storage::store::record::Record;
 
 use super::*;
-use crate::replica::message::copy_of;
-use crate::replica::{ReplicaConfig, ReplicaOutput};
-use crate::store::record::Record;
 use crate::testnet::{name, no_copies, params};
 
 fn peer(node: usize) -> Peer {

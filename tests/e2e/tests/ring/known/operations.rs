@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::PathBuf;
 
+use data::manifest::Manifest;
+use data::peers;
 use harness::deadline::{self, secs};
-use node::data::manifest::Manifest;
-use node::data::peers;
 use proto::message::level::Level;
 use rustix::process::Signal;
 

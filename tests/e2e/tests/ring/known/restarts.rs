@@ -144,7 +144,7 @@ fn a_founder_whose_logs_are_lost_does_not_found_again() {
     let mut stock = Stock::fill(hosts.resp(0));
     hosts.kill(0..2);
     for shard in 0..2 {
-        let folder = node::data::manifest::shard_path(&hosts.plans[0].dir.join("data"), 0, shard);
+        let folder = data::manifest::shard_path(&hosts.plans[0].dir.join("data"), 0, shard);
         fs::remove_dir_all(&folder)
             .and_then(|()| fs::create_dir(&folder))
             .expect("the folder is ours");

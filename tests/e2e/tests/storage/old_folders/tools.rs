@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use data::manifest::Manifest;
 use harness::serve::{Plan, Serve};
 use harness::{skip, workdir};
-use node::data::manifest::Manifest;
 use proto::key::Key;
 use proto::message::level::Level;
 

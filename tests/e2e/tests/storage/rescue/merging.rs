@@ -4,15 +4,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use data::manifest::Manifest;
 use harness::serve::Plan;
 use harness::workdir;
-use node::data::manifest::Manifest;
-use node::engine::store::record::Record;
-use node::engine::wal::buffer::{BLOCK_BYTES, Buffer};
-use node::engine::wal::entry::{Commit, Entry};
-use node::engine::wal::header::SegmentHeader;
-use node::engine::wal::names::{Lsn, SegmentNumber};
-use node::engine::wal::standing::EncodedStanding;
 use proto::key::Key;
 use proto::mark::{Mark, Standing, Term};
 use proto::message::level::Level;
@@ -20,6 +14,12 @@ use proto::peer::NodeName;
 use proto::rank::{Rank, RankState};
 use proto::slot::Slot;
 use proto::version::{Version, stamp_at};
+use storage::store::record::Record;
+use storage::wal::buffer::{BLOCK_BYTES, Buffer};
+use storage::wal::entry::{Commit, Entry};
+use storage::wal::header::SegmentHeader;
+use storage::wal::names::{Lsn, SegmentNumber};
+use storage::wal::standing::EncodedStanding;
 
 use super::{expect, values};
 

@@ -4,10 +4,10 @@ mod commands;
 
 use std::{env, fs};
 
+use files::config::keys::{KEYS, Section};
 use harness::deadline::secs;
 use harness::serve::Serve;
 use harness::{binaries, http};
-use node::config::keys::{KEYS, Section};
 
 #[test]
 fn the_reference_agrees_with_the_program() {

@@ -95,7 +95,10 @@ impl Tree {
                 });
             };
             match item {
-                Item::Use(import) => flatten(&import.tree, Vec::new(), &mut add),
+                Item::Use(import) => {
+                    let root = import.leading_colon.map(|_| "::".to_owned());
+                    flatten(&import.tree, Vec::from_iter(root), &mut add);
+                }
                 Item::Mod(child) => {
                     let items = child.content.take().expect("it is loaded").1;
                     let child = self.add(items, &dir.join(&text), Some(number));
@@ -135,6 +138,15 @@ impl Tree {
 
     /// The definitions of a path in a module. A function and a module may share a name.
     pub(super) fn resolve(&self, module: usize, path: &[String]) -> Vec<Definition> {
+        // A leading `::` names a crate, even if the module has a child of that name.
+        if let [root, name, rest @ ..] = path
+            && root == "::"
+        {
+            return match self.crates.get(name) {
+                Some(own) => self.resolve(*own, rest),
+                None => vec![Definition::Foreign(path[1..].join("::"))],
+            };
+        }
         let mut found = vec![Definition::Module(module)];
         for (depth, segment) in path.iter().enumerate() {
             let at = match found.into_iter().min() {

@@ -3,8 +3,6 @@
 
 use std::collections::BTreeMap;
 
-use engine::redis::bulks::Bulks;
-use engine::redis::program::{Mode, Outcome, Program};
 use engine::request::Ticket;
 use harness::random::Dice;
 use proto::key::Key;
@@ -12,6 +10,8 @@ use proto::message::{
     Action, Answer, Change, Condition, Edit, Expiry, FailureCode, Request, Returned,
 };
 use proto::slot::Slot;
+use redis_commands::bulks::Bulks;
+use redis_commands::program::{Mode, Outcome, Program};
 
 use super::judge::{End, Step, Value};
 use crate::nodes::tags::tag_of;

@@ -6,10 +6,10 @@
 use std::cell::Cell;
 use std::time::Duration;
 
-use engine::shard::Phase;
 use harness::random::Dice;
 use proto::key::Key;
 use proto::planted::Shortcut;
+use storage::shard::Phase;
 
 use super::judge::{End, Promise, Step, judge};
 use super::pipeline::{Pipeline, any_step};

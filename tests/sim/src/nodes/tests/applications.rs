@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::broker::{self, HUB, Lease, RENEWAL, Topic};
-use engine::redis::bulks::{self, Bulks};
-use engine::redis::program::{Mode, Outcome, Program};
-use engine::store::Eviction;
 use harness::random::Dice;
 use proto::key::Key;
 use proto::message::{Answer, Request};
+use redis_commands::bulks;
+use redis_commands::bulks::Bulks;
+use redis_commands::program::{Mode, Outcome, Program};
+use storage::store::Eviction;
 
 use super::{Asked, Setup, World, ring, seconds, settle};
 

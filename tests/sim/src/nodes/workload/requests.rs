@@ -1,10 +1,10 @@
 //! Turns calls into the requests that the Redis server makes of them, and answers into outcomes.
 
-use engine::redis::bulks::Bulks;
-use engine::redis::program::{self, Mode, Program};
-use engine::redis::reply;
 use loadgen::history::{Call, Outcome, accounts};
 use proto::message::{Action, Answer, Change, Condition, Edit, Expiry, Request, Returned};
+use redis_commands::bulks::Bulks;
+use redis_commands::program::{Mode, Program};
+use redis_commands::{program, reply};
 
 use super::object::{Kind, Object};
 

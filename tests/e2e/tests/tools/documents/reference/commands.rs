@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use node::exit::Exit;
+use files::exit::Exit;
 
 use super::{head, row};
 use crate::hosts::shells::document;
@@ -33,7 +33,7 @@ pub(super) fn commands() -> Vec<String> {
 }
 
 pub(super) fn exit_codes() -> Vec<String> {
-    let source = document("node/src/exit.rs");
+    let source = document("node/files/src/exit.rs");
     let source = Vec::from_iter(source.lines().map(str::trim));
     let of_chordite = Exit::ALL.iter().filter(|it| **it != Exit::Ok).map(|exit| {
         let variant = format!("{exit:?} = {},", exit.code());

@@ -1,11 +1,11 @@
 //! Long values that change by deltas, and flushes, while one host at a time fails.
 
-use engine::store::record::Record;
-use engine::wal::settings::SEGMENT_BYTES_LEAST;
 use proto::key::ALL_DATABASES;
 use proto::message::{Action, Change, Condition, Edit, Expiry};
 use proto::peer::Peer;
 use proto::version::{VersionClock, WriteId};
+use storage::store::record::Record;
+use storage::wal::settings::SEGMENT_BYTES_LEAST;
 
 use super::*;
 use crate::nodes::LogSetup;

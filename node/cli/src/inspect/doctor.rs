@@ -1,0 +1,205 @@
+//! `chordite doctor`: checks whether this host and a configuration can run a node. It prints a line
+//! for each check, with advice where something is wrong, and changes nothing.
+
+mod data;
+mod founding;
+mod host;
+mod running;
+mod setup;
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use files::config::Config;
+use files::exit::Exit;
+
+use crate::failure::Failure;
+use crate::listener::Process;
+use crate::print;
+use crate::start::bundle::INSTALLED;
+use crate::start::serve;
+
+/// Check whether this host, and with -c a configuration, can run a node well
+#[derive(Args, Debug)]
+pub(crate) struct Doctor {
+    /// Check this configuration too: its keys, certificates, ports and folders. Its node may be running
+    #[arg(short = 'c', long = "config", value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// Print a JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+struct Finding {
+    subject: &'static str,
+    verdict: Verdict,
+    detail: String,
+    /// The remedy; empty when there is nothing to do.
+    advice: &'static str,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Verdict {
+    Fine,
+    /// A node runs, but not as well as it could.
+    Warn,
+    /// A node would end with this exit code.
+    Fail(Exit),
+}
+
+impl Doctor {
+    pub(crate) fn run(&self) -> Result<Exit, Failure> {
+        let mut findings = host::examine();
+        if let Some(file) = &self.config {
+            match serve::load(Some(file), &serve::SettingArgs::default()) {
+                Ok(config) => {
+                    findings.push(Finding::fine("configuration", file.display().to_string()));
+                    let notes = config.notes.iter();
+                    findings.extend(notes.map(|note| Finding::warn("configuration", note, "")));
+                    let is_installed = file
+                        .canonicalize()
+                        .is_ok_and(|it| it.parent() == Some(INSTALLED.as_ref()));
+                    let config = match file.parent().filter(|_| is_installed) {
+                        Some(folder) => of_service(&config, folder),
+                        None => config,
+                    };
+                    findings.extend(setup::examine(&config, running::find(&config).as_ref()));
+                }
+                Err(failure) => {
+                    findings.push(Finding::fail("configuration", failure, "correct it"));
+                }
+            }
+        }
+        print::text(&if self.json {
+            let findings: Vec<_> = findings.iter().map(Finding::object).collect();
+            print::json(&serde_json::json!({ "schema": print::SCHEMA, "findings": findings }))?
+        } else {
+            findings.iter().map(Finding::line).collect()
+        })?;
+        Ok(exit(&findings))
+    }
+}
+
+/// Prints the checks for a service. A running one has to get new files even if a bootstrapper is refused.
+pub(crate) fn before_install(
+    config: &Config,
+    bundle: &Path,
+    running: Option<&Process>,
+) -> Result<(), Failure> {
+    let mut findings = host::examine();
+    findings.extend(setup::examine(&of_service(config, bundle), running));
+    // The unit sets its own limits.
+    findings.retain(|it| !matches!(it.subject, "open files" | "locked memory" | "memory"));
+    if running.is_some() {
+        findings.retain(|it| it.subject != "bootstrapper");
+    }
+    print::text(&findings.iter().map(Finding::line).collect::<String>())?;
+    match exit(&findings) {
+        Exit::Ok => Ok(()),
+        exit => Err(Failure::new(exit, "a check has failed")),
+    }
+}
+
+/// The configuration from `folder`, with a relative `data_dir` at the place where the service has it.
+fn of_service(config: &Config, folder: &Path) -> Config {
+    let moved = |dir: &Path| {
+        let rest = dir.strip_prefix(folder).ok()?;
+        let beside = Path::new(INSTALLED).join(rest);
+        Some(if beside.exists() {
+            beside
+        } else {
+            Path::new(SERVICE_STATE).join(rest)
+        })
+    };
+    Config {
+        data_dir: config.data_dir.clone().map(|it| moved(&it).unwrap_or(it)),
+        ..config.clone()
+    }
+}
+
+/// The exit code of the first check that failed.
+fn exit(findings: &[Finding]) -> Exit {
+    let failed = findings.iter().find_map(|finding| match finding.verdict {
+        Verdict::Fail(exit) => Some(exit),
+        Verdict::Fine | Verdict::Warn => None,
+    });
+    failed.unwrap_or(Exit::Ok)
+}
+
+impl Finding {
+    fn fine(subject: &'static str, detail: impl Into<String>) -> Self {
+        Self {
+            subject,
+            verdict: Verdict::Fine,
+            detail: detail.into(),
+            advice: "",
+        }
+    }
+
+    fn warn(subject: &'static str, detail: impl Into<String>, advice: &'static str) -> Self {
+        Self {
+            subject,
+            verdict: Verdict::Warn,
+            detail: detail.into(),
+            advice,
+        }
+    }
+
+    fn fail(subject: &'static str, failure: Failure, advice: &'static str) -> Self {
+        Self {
+            subject,
+            verdict: Verdict::Fail(failure.exit),
+            detail: failure.message,
+            advice,
+        }
+    }
+
+    const fn verdict(&self) -> &'static str {
+        match self.verdict {
+            Verdict::Fine => "ok",
+            Verdict::Warn => "warn",
+            Verdict::Fail(_) => "fail",
+        }
+    }
+
+    fn object(&self) -> serde_json::Value {
+        serde_json::json!({
+            "subject": self.subject,
+            "verdict": self.verdict(),
+            "detail": self.detail,
+            "advice": self.advice,
+        })
+    }
+
+    fn line(&self) -> String {
+        let verdict = self.verdict();
+        let advice = if self.advice.is_empty() { "" } else { "; " };
+        format!(
+            "{verdict:<4}  {:<13}  {}{advice}{}\n",
+            self.subject, self.detail, self.advice
+        )
+    }
+}
+
+/// The `StateDirectory` of the unit.
+pub(crate) const SERVICE_STATE: &str = "/var/lib/chordite";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_failure_gives_the_exit_code() {
+        let fine = Finding::fine("kernel", "Linux 6.1");
+        assert_eq!(fine.line(), "ok    kernel         Linux 6.1\n");
+        let warn = Finding::warn("open files", "1024", "raise it");
+        assert_eq!(warn.line(), "warn  open files     1024; raise it\n");
+        assert_eq!(exit(&[fine, warn.clone()]), Exit::Ok);
+        let fail = Finding::fail("port", Failure::new(Exit::Network, "in use"), "");
+        assert_eq!(
+            exit(&[warn, fail, Finding::fail("x", Failure::usage("y"), "")]),
+            Exit::Network
+        );
+    }
+}

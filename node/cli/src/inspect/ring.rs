@@ -1,0 +1,170 @@
+//! `chordite ring`: shows the whole ring as one node sees it, or checks its invariant.
+
+mod check;
+mod dot;
+mod hosts;
+mod reports;
+mod share;
+mod svg;
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use engine::operators::member::{MemberName, RingMember, advise_on_doubt};
+use files::exit::Exit;
+
+pub(crate) use check::{check, is_inside};
+pub(crate) use hosts::doubt;
+pub(crate) use reports::survey;
+pub(crate) use share::shares;
+
+#[cfg(test)]
+pub(crate) use check::tests::member;
+
+use self::reports::Reports;
+use crate::admin;
+use crate::admin::AdminArgs;
+use crate::failure::Failure;
+use crate::{print, table};
+
+/// Show the hosts of the ring and their members
+#[derive(Args, Debug)]
+pub(crate) struct Ring {
+    #[command(flatten)]
+    admin: AdminArgs,
+    /// Print a JSON object with all members
+    #[arg(long, group = "form")]
+    json: bool,
+    /// Print a graph for Graphviz: `chordite ring --dot | circo -Tsvg > ring.svg`
+    #[arg(long, group = "form")]
+    dot: bool,
+    /// Print a picture: `chordite ring --svg > ring.svg`
+    #[arg(long, group = "form")]
+    svg: bool,
+    /// Check the ring's invariant: exit 0 when it holds, 1 otherwise
+    #[arg(long, group = "form")]
+    check: bool,
+    /// Show each member in the table or the graph, also if the hosts have many
+    #[arg(long, conflicts_with_all = ["json", "svg", "check"])]
+    members: bool,
+}
+
+impl Ring {
+    pub(crate) fn run(&self) -> Result<Exit, Failure> {
+        if self.json {
+            let answer = self.admin.get("/ring")?;
+            print::node_json(admin::parse(&answer)?, "members")?;
+            return Ok(Exit::Ok);
+        }
+        let (members, reports) = survey(&self.admin)?;
+        if self.check {
+            let verdict = check(&members, self.admin.successors()?)?;
+            print::text(&format!("{}{verdict}", reports.warnings(&members)))?;
+            return Ok(if verdict.is_clean() {
+                Exit::Ok
+            } else {
+                Exit::Absent
+            });
+        }
+        print::text(&if self.dot && !self.members && is_crowded(&members) {
+            dot::render_hosts(&members)
+        } else if self.dot {
+            dot::render(&members)
+        } else if self.svg {
+            svg::render(&members)
+        } else if self.members {
+            render_members(&members)
+        } else {
+            render(&members, &reports)
+        })?;
+        Ok(Exit::Ok)
+    }
+}
+
+/// Asks a node for the ring, and returns the tables of `chordite ring`.
+pub(crate) fn overview(admin: &AdminArgs) -> Result<String, Failure> {
+    survey(admin).map(|(members, reports)| render(&members, &reports))
+}
+
+/// The hosts of the ring, and its members.
+fn render(members: &[RingMember], reports: &Reports) -> String {
+    let places = if is_crowded(members) {
+        hosts::render_shares(members)
+    } else {
+        render_members(members)
+    };
+    let mut text = format!("{}\n{places}", hosts::render(members, reports));
+    let warnings = reports.warnings(members);
+    if !warnings.is_empty() {
+        text += &format!("\n{warnings}");
+    }
+    let (slots, awaited) = doubt(members);
+    if slots > 0 {
+        text += &format!(
+            "\n{}\n",
+            advise_on_doubt(slots, awaited, reports.exclusion())
+        );
+    }
+    for RingMember { node, host, .. } in members {
+        if let Some(slots @ 1..) = host.as_ref().map(|it| it.slots_without_room) {
+            text += &format!("\n{node} has no room for {slots} of its slots\n");
+        }
+    }
+    text
+}
+
+/// The members of one node: as a table, or as a line if there are many.
+pub(crate) fn render_places(members: &[RingMember]) -> String {
+    if !is_crowded(members) {
+        return render_members(members);
+    }
+    format!(
+        "phases of its members: {}; `chordite ring --members` lists them\n",
+        hosts::phases(members)
+    )
+}
+
+/// Whether the hosts have too many members to show each.
+fn is_crowded(members: &[RingMember]) -> bool {
+    let hosts: BTreeSet<_> = members.iter().map(|member| &member.node).collect();
+    members.len() > 4 * hosts.len()
+}
+
+/// A table with one row for each member, in the order of the circle.
+fn render_members(members: &[RingMember]) -> String {
+    let rows: Vec<_> = members
+        .iter()
+        .map(|member| {
+            [
+                short(&member.id).to_owned(),
+                shown_name(member),
+                member.phase.clone(),
+                member
+                    .predecessor
+                    .as_ref()
+                    .map_or_else(|| "-".into(), shown),
+                member.successors.first().map_or_else(|| "-".into(), shown),
+                member.successors.len().to_string(),
+            ]
+        })
+        .collect();
+    table::render(
+        ["ID", "MEMBER", "PHASE", "PREDECESSOR", "SUCCESSOR", "LIST"],
+        &rows,
+    )
+}
+
+/// The name of a member: `host:port/vnode`.
+pub(crate) fn shown(member: &MemberName) -> String {
+    format!("{}/{}", member.node, member.vnode)
+}
+
+/// The same as [`shown`] for a [`RingMember`].
+fn shown_name(member: &RingMember) -> String {
+    format!("{}/{}", member.node, member.vnode)
+}
+
+/// The first eight digits of an id: enough to tell members apart.
+pub(crate) fn short(id: &str) -> &str {
+    id.get(..8).unwrap_or(id)
+}

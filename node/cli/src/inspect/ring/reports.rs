@@ -1,0 +1,72 @@
+//! The reports of the hosts in `/ring`: their limits, their warnings, and the hosts that they miss.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use engine::operators::member::{HostReport, RingMember};
+use serde::Deserialize;
+
+use crate::admin;
+use crate::admin::AdminArgs;
+use crate::failure::Failure;
+
+/// The reports by host.
+#[derive(Default)]
+pub(crate) struct Reports(pub(super) BTreeMap<String, HostReport>);
+
+#[derive(Deserialize)]
+struct Member {
+    node: String,
+    host: Option<Host>,
+}
+
+#[derive(Deserialize)]
+struct Host {
+    #[serde(flatten)]
+    report: Option<HostReport>,
+}
+
+/// All members in the order of the circle, and the reports of their hosts.
+pub(crate) fn survey(admin: &AdminArgs) -> Result<(Vec<RingMember>, Reports), Failure> {
+    let answer = admin.get("/ring")?;
+    let mut members: Vec<RingMember> = admin::parse(&answer)?;
+    members.sort_by(|a, b| a.id.cmp(&b.id));
+    let reports = admin::parse::<Vec<Member>>(&answer)?.into_iter();
+    let reports = reports.filter_map(|it| Some((it.node, it.host?.report?)));
+    Ok((members, Reports(reports.collect())))
+}
+
+impl Reports {
+    /// The missed hosts that do not answer the asked node as members either.
+    pub(super) fn down(&self, members: &[RingMember]) -> BTreeSet<&String> {
+        let mut down = BTreeSet::from_iter(self.0.values().flat_map(|it| &it.down));
+        for member in members.iter().filter(|it| super::is_inside(it)) {
+            down.remove(&member.node);
+        }
+        down
+    }
+
+    /// Why running hosts may serve without the asked one.
+    pub(crate) fn exclusion(&self) -> Option<&str> {
+        self.0.values().find_map(|it| it.exclusion.as_deref())
+    }
+
+    /// A line for each host that is down, and for each warning.
+    pub(super) fn warnings(&self, members: &[RingMember]) -> String {
+        let down = self
+            .down(members)
+            .into_iter()
+            .map(|host| match self.exclusion() {
+                Some(_) => format!("{host} is down for this node"),
+                None => format!(
+                    "{host} is down: start it; if it is gone for good, run `chordite forget {host}` and add a new host"
+                ),
+            });
+        let others = self
+            .0
+            .values()
+            .flat_map(|it| it.exclusion.iter().chain(&it.warnings));
+        down.chain(others.cloned())
+            .map(|it| format!("warning: {it}\n"))
+            .collect()
+    }
+}

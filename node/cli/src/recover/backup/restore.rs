@@ -1,0 +1,183 @@
+//! `chordite restore`: checks a whole backup, and then sends it to a node one block at a time.
+
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Read, Seek as _};
+use std::path::PathBuf;
+
+use clap::Args;
+use data::backup::{Block, ReadError, Reader};
+use files::exit::Exit;
+use serde_json::json;
+
+use super::Contents;
+use super::progress::Progress;
+use super::ring::RingArgs;
+use super::spool::Spool;
+use crate::failure::Failure;
+use crate::print;
+use crate::values::private::{DecryptArgs, Identities};
+
+/// Store the values of a backup in a running ring of any size
+///
+/// They replace present values of their keys, and deleted keys come back. Other keys stay. The whole
+/// file is checked first. The command needs the role admin, and may be repeated after an error.
+#[derive(Args, Debug)]
+pub(crate) struct Restore {
+    /// A file of `chordite backup`; `-` is standard input
+    file: PathBuf,
+    /// Only check the file: exit 0 if it is complete, 1 if it is partial, 6 if it is damaged
+    #[arg(long)]
+    check: bool,
+    #[command(flatten)]
+    decrypt: DecryptArgs,
+    #[command(flatten)]
+    ring: RingArgs,
+}
+
+impl Restore {
+    pub(crate) fn run(&self) -> Result<Exit, Failure> {
+        let file = self.open()?;
+        let identities = self.decrypt.identities()?;
+        let keys = identities.as_ref();
+        match file {
+            Some(mut file) if self.check => self.report(&mut file, keys),
+            None if self.check => self.report(&mut io::stdin(), keys),
+            Some(mut file) => {
+                let contents = self.prepare(&mut file, keys)?;
+                file.rewind()
+                    .map_err(|error| self.unreadable(&error.into()))?;
+                self.send(&mut file, keys, &contents)
+            }
+            None => {
+                let mut spool = Spool::new();
+                let contents = self.prepare(&mut spool, keys)?;
+                let mut copy = spool
+                    .replay()
+                    .map_err(|error| self.unreadable(&error.into()))?;
+                self.send(&mut copy, keys, &contents)
+            }
+        }
+    }
+
+    /// `None` is standard input.
+    fn open(&self) -> Result<Option<File>, Failure> {
+        let name = self.name();
+        if self.file.as_os_str() == "-" {
+            if io::stdin().is_terminal() {
+                return Err(Failure::usage(
+                    "`-` needs a pipe or a file as standard input",
+                ));
+            }
+            return Ok(None);
+        }
+        if self.file.metadata().is_ok_and(|it| !it.is_file()) {
+            return Err(Failure::usage(format!(
+                "{name} is not a plain file: name one, or `-` for standard input"
+            )));
+        }
+        File::open(&self.file)
+            .map(Some)
+            .map_err(|error| Failure::usage(format!("cannot read {name}: {error}")))
+    }
+
+    fn report(&self, input: &mut dyn Read, keys: Option<&Identities>) -> Result<Exit, Failure> {
+        let (Contents { all, lack }, _) = self.examine(input, keys)?;
+        let (name, amount) = (self.name(), all.amount());
+        let (said, exit) = match &lack {
+            Some(lack) => (format!("{name} is partial: {amount}; {lack}"), Exit::Absent),
+            None => (format!("{name} is complete: {amount}"), Exit::Ok),
+        };
+        print::done(
+            &said,
+            self.ring.json,
+            json!({ "keys": all.keys, "partial": lack.is_some() }),
+        )?;
+        Ok(exit)
+    }
+
+    /// Checks the backup, and that the ring takes it.
+    fn prepare(
+        &self,
+        input: &mut dyn Read,
+        keys: Option<&Identities>,
+    ) -> Result<Contents, Failure> {
+        self.examine(input, keys)
+            .and_then(|(contents, longest)| self.ring.check_takes(longest).map(|()| contents))
+            .map_err(|it| it.and("nothing was restored"))
+    }
+
+    /// The contents of the backup, and the length of its longest value.
+    fn examine(
+        &self,
+        input: &mut dyn Read,
+        keys: Option<&Identities>,
+    ) -> Result<(Contents, usize), Failure> {
+        let (mut all, mut longest) = (Progress::new("checked", None), 0);
+        let lack = self.each_block(input, keys, |block| {
+            longest = block
+                .entries
+                .iter()
+                .map(|it| it.value.len())
+                .fold(longest, usize::max);
+            all.add(&block.entries);
+            Ok(())
+        })?;
+        Ok((Contents { all, lack }, longest))
+    }
+
+    fn send(
+        &self,
+        input: &mut dyn Read,
+        keys: Option<&Identities>,
+        contents: &Contents,
+    ) -> Result<Exit, Failure> {
+        let total = contents.all.keys;
+        let (mut progress, mut stored) = (Progress::new("restored", Some(total)), 0);
+        let sent = self.each_block(input, keys, |block| {
+            stored += self.ring.store(&block)?;
+            progress.add(&block.entries);
+            Ok(())
+        });
+        sent.map_err(|it| it.and(&format!("at least {stored} of {total} keys are restored: mend that and run the command again")))?;
+        let expired = progress.keys - stored;
+        print::done(
+            &format!(
+                "restored {}, {expired} had expired{}",
+                print::count(stored, "key"),
+                contents.warning()
+            ),
+            self.ring.json,
+            json!({ "stored": stored, "expired": expired, "partial": contents.lack.is_some() }),
+        )
+    }
+
+    /// Returns the reason why the backup is partial, if it is.
+    fn each_block(
+        &self,
+        input: &mut dyn Read,
+        keys: Option<&Identities>,
+        mut take: impl FnMut(Block<'_>) -> Result<(), Failure>,
+    ) -> Result<Option<String>, Failure> {
+        let failed = |error| self.unreadable(&error);
+        let input: Box<dyn Read> = match keys {
+            Some(keys) => Box::new(keys.open(input, &self.name(), Exit::Storage)?),
+            None => Box::new(input),
+        };
+        let mut reader = Reader::new(input).map_err(failed)?;
+        while let Some(block) = reader.block().map_err(failed)? {
+            take(block)?;
+        }
+        Ok(reader.lack().map(str::to_owned))
+    }
+
+    fn unreadable(&self, error: &ReadError) -> Failure {
+        Failure::new(Exit::Storage, format!("{}: {error}", self.name()))
+    }
+
+    fn name(&self) -> String {
+        match self.file.to_str() {
+            Some("-") => "standard input".into(),
+            _ => self.file.display().to_string(),
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! The requests with which a backup is taken from a running node, or restored through one.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use data::backup::{BLOCK_BYTES, Block, Entry};
+use files::exit::Exit;
+use proto::key::Key;
+use proto::label::Kind;
+use serde::Deserialize;
+use storage::store::record::is_expired;
+
+use super::{Sink, wall_ms};
+use crate::admin::AdminArgs;
+use crate::failure::Failure;
+use crate::http::Response;
+use crate::{admin, duration};
+
+#[derive(Args, Debug)]
+pub(super) struct RingArgs {
+    #[command(flatten)]
+    pub(super) admin: AdminArgs,
+    /// How long to repeat a step that fails, as while a node restarts
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration::parse_or_zero)]
+    retry: Duration,
+    /// Print a JSON object
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+impl RingArgs {
+    /// Reads all values of the ring.
+    pub(super) fn copy_ring(&self, sink: &mut Sink<'_>) -> Result<(), Failure> {
+        let mut cursor = 0;
+        loop {
+            let listed = self.ask("GET", &format!("/backup?cursor={cursor}"), &[])?;
+            let mut left = &Entry::read_all(&listed.body).ok_or_else(garbled)?[..];
+            let mut count = KEYS_MAX;
+            while !left.is_empty() {
+                let mut keys = Vec::new();
+                for entry in left.iter().take(count) {
+                    if keys.len() < BLOCK_BYTES {
+                        entry.write(&mut keys);
+                    }
+                }
+                let block = self.ask("POST", "/backup", &keys)?;
+                let done = number(&block, "chordite-count")? as usize;
+                left = left.get(done..).filter(|_| done > 0).ok_or_else(garbled)?;
+                count = KEYS_MAX.min(2 * done);
+                sink(&block.body)?;
+            }
+            cursor = number(&listed, "chordite-cursor")?;
+            if cursor == 0 {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Reads the values that the node itself stores.
+    pub(super) fn copy_host(&self, sink: &mut Sink<'_>) -> Result<(), Failure> {
+        let too_old = || {
+            Failure::new(
+                Exit::Network,
+                "the node's version has no partial backups: stop it, and read its folder with --from",
+            )
+        };
+        let mut cursor = "0".to_owned();
+        loop {
+            let page = self.ask("GET", &format!("/backup?copies={cursor}"), &[])?;
+            cursor = page.header("chordite-next").ok_or_else(too_old)?.into();
+            sink(&page.body)?;
+            if cursor == "0" {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns how many entries of the block were stored. All others have expired.
+    pub(super) fn store(&self, block: &Block<'_>) -> Result<u64, Failure> {
+        let answer = self.ask("POST", "/restore", block.bytes)?;
+        let (sent, stored) = (
+            block.entries.len() as u64,
+            number(&answer, "chordite-count")?,
+        );
+        // An older node does not count the expired entries.
+        let expired = number(&answer, "chordite-expired").unwrap_or_else(|_| {
+            let latest_ms = wall_ms() + CLOCK_SKEW_MS_MAX;
+            block
+                .entries
+                .iter()
+                .filter(|it| is_expired(it.expiry_ms, latest_ms))
+                .count() as u64
+        });
+        if sent
+            .checked_sub(stored)
+            .is_none_or(|skipped| skipped > expired)
+        {
+            return Err(Failure::new(
+                Exit::Network,
+                format!(
+                    "the node has stored {stored} of {sent} keys, and {expired} had expired: check the clocks, and any proxy on the way"
+                ),
+            ));
+        }
+        Ok(stored)
+    }
+
+    pub(super) fn value_max(&self) -> Result<usize, Failure> {
+        #[derive(Deserialize)]
+        struct Status {
+            value_max: usize,
+        }
+        Ok(admin::parse::<Status>(&self.admin.get("/status")?)?.value_max)
+    }
+
+    /// Checks the role, and that the ring takes values of this length.
+    pub(super) fn check_takes(&self, value_bytes: usize) -> Result<(), Failure> {
+        let value_max = self.value_max()?;
+        if value_bytes > value_max {
+            return Err(Failure::usage(format!(
+                "the backup has a value of {value_bytes} bytes: raise the ring's value_max of {value_max}"
+            )));
+        }
+        let mut expired = Vec::new();
+        Entry {
+            key: Key::from_name("probe"),
+            expiry_ms: 1,
+            name: &[],
+            value: &[],
+            kind: Kind::String,
+        }
+        .write(&mut expired);
+        self.ask("POST", "/restore", &expired).map(drop)
+    }
+
+    fn ask(&self, method: &str, path: &str, body: &[u8]) -> Result<Response, Failure> {
+        let start = Instant::now();
+        loop {
+            let failure = match self.admin.ask(method, path, body) {
+                Ok((_, answer)) if answer.status == 200 => return Ok(answer),
+                Ok((node, answer)) if matches!(answer.status, 429 | 503 | 504) => {
+                    admin::refusal(node, &answer)
+                }
+                Ok((node, answer)) if answer.status == 404 => {
+                    return Err(Failure::new(
+                        Exit::Network,
+                        format!("{node} is no admin address, or its version has no backups"),
+                    ));
+                }
+                Ok((node, answer)) => return Err(admin::refusal(node, &answer)),
+                Err(failure) => failure,
+            };
+            if start.elapsed() >= self.retry {
+                return Err(failure);
+            }
+            eprintln!("trying again: {}", failure.message);
+            thread::sleep(PAUSE);
+        }
+    }
+}
+
+fn number(answer: &Response, header: &str) -> Result<u64, Failure> {
+    answer
+        .header(header)
+        .and_then(|it| it.parse().ok())
+        .ok_or_else(garbled)
+}
+
+pub(super) fn garbled() -> Failure {
+    Failure::new(Exit::Network, "cannot parse the node's answer")
+}
+
+/// The most keys in a block, so that a request ends within its time limit on a slow ring too.
+const KEYS_MAX: usize = 1_024;
+const PAUSE: Duration = Duration::from_secs(1);
+/// A node that is further from the time of its ring is not ready.
+const CLOCK_SKEW_MS_MAX: u64 = 2_000;

@@ -1,0 +1,163 @@
+//! Shows an entry with the term, the mark and the rank of some slots, or with their positions.
+
+use proto::mark::Term;
+use proto::rank::Rank;
+use serde::Serialize;
+use storage::wal::standing::StandingEntry;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub(super) struct StandingReport {
+    slots: Vec<u16>,
+    term: String,
+    mark: Option<MarkReport>,
+    /// The host's own name when it got the mark.
+    name: Option<String>,
+    is_void: bool,
+    is_stale: bool,
+    floor: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rank: Option<RankReport>,
+    /// Slots, each with the least position of its whole copy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    positions: Vec<(u16, u64)>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+struct RankReport {
+    state: String,
+    term: String,
+    /// `None` for a whole copy, whose position moves with its records.
+    position: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+struct MarkReport {
+    term: String,
+    step: u32,
+    origin: String,
+    group: Vec<String>,
+}
+
+impl StandingReport {
+    pub(super) fn of(entry: StandingEntry<'_>) -> Self {
+        let standing = entry.standing();
+        Self {
+            slots: entry.slots().iter().map(|slot| slot.number()).collect(),
+            term: show(standing.term),
+            mark: standing.mark.map(|mark| MarkReport {
+                term: show(mark.term),
+                step: mark.step,
+                origin: format!("{:016x}", mark.origin),
+                group: mark.group.iter().map(ToString::to_string).collect(),
+            }),
+            name: standing.name.map(|name| name.to_string()),
+            is_void: standing.is_void,
+            is_stale: standing.is_stale,
+            floor: standing.floor,
+            rank: entry.rank().map(RankReport::of),
+            positions: (entry.positions().into_iter())
+                .map(|(slot, stamp)| (slot.number(), stamp))
+                .collect(),
+        }
+    }
+
+    pub(super) fn line(&self) -> String {
+        match self.positions[..] {
+            [] => {}
+            [(slot, stamp)] => return format!("slot {slot}, position {stamp}"),
+            _ => return format!("positions of {} slots", self.positions.len()),
+        }
+        let slots = match &self.slots[..] {
+            [slot] => format!("slot {slot}"),
+            slots => format!("{} slots", slots.len()),
+        };
+        let mark = self.mark.as_ref().map_or("no mark".to_owned(), |mark| {
+            let group = mark.group.join(" ");
+            format!("mark {} step {} for {group}", mark.term, mark.step)
+        });
+        let void = if self.is_void { ", dropped" } else { "" };
+        let stale = if self.is_stale { ", stale" } else { "" };
+        let rank = self.rank.as_ref().map_or(String::new(), RankReport::words);
+        format!("{slots}, term {}, {mark}{void}{stale}{rank}", self.term)
+    }
+}
+
+impl RankReport {
+    fn of(rank: Rank) -> Self {
+        Self {
+            state: format!("{:?}", rank.state).to_lowercase(),
+            term: show(rank.term),
+            position: (!rank.is_whole()).then_some(rank.position),
+        }
+    }
+
+    fn words(&self) -> String {
+        let position = self
+            .position
+            .map_or(String::new(), |it| format!(" at {it}"));
+        format!(", rank {} in term {}{position}", self.state, self.term)
+    }
+}
+
+fn show(term: Term) -> String {
+    format!("{}.{:016x}", term.counter, term.tie)
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::mark::{Mark, Standing};
+    use proto::peer::NodeName;
+    use proto::slot::Slot;
+    use storage::wal::standing::EncodedStanding;
+
+    use super::*;
+
+    #[test]
+    fn a_standing_shows_its_slots_and_its_group() {
+        let term = Term { counter: 2, tie: 3 };
+        let group = ["a:1", "b:2"].map(|it| NodeName::parse(it).unwrap()).into();
+        let mark = Some(Mark {
+            term,
+            step: 4,
+            origin: 5,
+            group,
+        });
+        let standing = Standing {
+            term,
+            mark,
+            is_void: true,
+            ..Standing::default()
+        };
+        let encoded = EncodedStanding::new(&standing, &[7, 9].map(Slot::new));
+        let report = StandingReport::of(encoded.entry());
+        assert_eq!(report.slots, [7, 9]);
+        assert_eq!(
+            report.line(),
+            "2 slots, term 2.0000000000000003, mark 2.0000000000000003 step 4 for a:1 b:2, dropped"
+        );
+    }
+
+    #[test]
+    fn ranks_and_positions_are_shown() {
+        let line = |encoded: EncodedStanding| StandingReport::of(encoded.entry()).line();
+        let (term, slot) = (Term { counter: 2, tie: 3 }, Slot::new(7));
+        let rank = Rank {
+            term,
+            position: 9,
+            state: proto::rank::RankState::Partial,
+        };
+        let shown = line(EncodedStanding::ranked(
+            &Standing::BLANK,
+            Some(rank),
+            &[slot],
+        ));
+        assert!(
+            shown.ends_with(", rank partial in term 2.0000000000000003 at 9"),
+            "{shown}"
+        );
+        assert_eq!(
+            line(EncodedStanding::of_positions(&[(slot, 9)])),
+            "slot 7, position 9"
+        );
+    }
+}

@@ -1,0 +1,71 @@
+//! The folder with all files of one host. `init` writes it, and `install` copies it to [`INSTALLED`].
+
+use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::{fs, io};
+
+use files::config::Config;
+use files::exit::Exit;
+use files::whole_file;
+
+use crate::failure::Failure;
+use crate::{address, listener};
+
+pub(crate) const INSTALLED: &str = "/etc/chordite";
+pub(crate) const CONFIG_FILE: &str = "node.ini";
+pub(crate) const PASSWORD_FILE: &str = "password";
+
+/// The configuration as the service sees it, without the variables of this process.
+pub(crate) fn config(dir: &Path) -> Result<Config, Failure> {
+    Ok(Config::load(Some(&dir.join(CONFIG_FILE)), [], &[])?)
+}
+
+pub(crate) fn password(dir: &Path) -> Result<String, Failure> {
+    password_in(&dir.join(PASSWORD_FILE))
+}
+
+pub(crate) fn password_in(file: &Path) -> Result<String, Failure> {
+    let password = read(file)?.trim().to_owned();
+    if password.is_empty() || password.contains(char::is_control) {
+        return Err(Failure::usage(format!(
+            "{}: the file has to be one line with the password",
+            file.display()
+        )));
+    }
+    Ok(password)
+}
+
+/// The password of the installed node, if it has this admin address and this user may read it.
+pub(crate) fn installed_password(admin: SocketAddr) -> Option<String> {
+    let dir = Path::new(INSTALLED);
+    let own = address::of_own(config(dir).ok()?.admin_address);
+    password(dir)
+        .ok()
+        .filter(|_| own == address::of_own(admin) && is_of_service(admin.port()) == Some(true))
+}
+
+/// Whether only the service's user listens at a port. While the node is down, any user can.
+fn is_of_service(port: u16) -> Option<bool> {
+    let user = fs::metadata("/var/lib/chordite").ok()?.uid();
+    let users = listener::users_at(port);
+    Some(!users.is_empty() && users.iter().all(|it| *it == user))
+}
+
+pub(crate) fn read(path: &Path) -> Result<String, Failure> {
+    input::text(path)
+        .map_err(|error| Failure::usage(format!("cannot read {}: {error}", path.display())))
+}
+
+pub(crate) fn write(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
+    whole_file::replace(path, text.as_bytes(), mode).map_err(unwritable(path))
+}
+
+pub(crate) fn unwritable(path: &Path) -> impl Fn(io::Error) -> Failure {
+    move |error| {
+        Failure::new(
+            Exit::Storage,
+            format!("cannot write {}: {error}", path.display()),
+        )
+    }
+}

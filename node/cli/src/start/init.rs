@@ -1,0 +1,291 @@
+//! `chordite init`: the authority, the password and the bundles of a ring, in one folder.
+
+mod change;
+mod folder;
+mod passwords;
+mod plan;
+mod report;
+
+use std::net::{IpAddr, Ipv6Addr};
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
+use files::ca;
+use files::exit::Exit;
+use proto::peer::NodeName;
+
+use self::change::{Change, Draft, Mode};
+use self::folder::Folder;
+use self::passwords::Passwords;
+use self::plan::{Plan, Settings};
+use self::report::Report;
+use super::bundle::{self, PASSWORD_FILE};
+use super::serve;
+use crate::address;
+use crate::failure::Failure;
+
+/// Make the authority, a password and one bundle for each host of a ring
+///
+/// A bundle is a folder for `chordite install`. Later runs keep all keys and your changes to
+/// node.ini, give all bundles the present ca/ca.pem and password, and name those to install again.
+#[derive(Args, Debug)]
+#[command(group(ArgGroup::new("all_bundles").multiple(true).conflicts_with_all(["hosts", "add", "remove", "cache"])))]
+pub(crate) struct Init {
+    /// The names or addresses under which peers and clients reach the hosts
+    #[arg(value_name = "HOST[:PORT]", required_unless_present = "all_bundles", value_parser = parse_host, value_delimiter = ',')]
+    hosts: Vec<NodeName>,
+    /// Make bundles for further hosts of an existing ring, and list them in all others
+    #[arg(long)]
+    add: bool,
+    /// Take hosts out of all bundles, after `chordite leave` or their loss
+    #[arg(long, conflicts_with_all = ["add", "cache", "set", "san", "days"])]
+    remove: bool,
+    /// Bring all bundles of an existing ring up to date, and apply --set and --san to them
+    #[arg(long, group = "all_bundles")]
+    update: bool,
+    /// Give all bundles a new password. The old one works too, until --drop-old-password
+    #[arg(long, group = "all_bundles")]
+    new_password: bool,
+    /// Take the old password out of all bundles
+    #[arg(long, group = "all_bundles")]
+    drop_old_password: bool,
+    /// Set up a cache: full hosts evict the least recently used values, reads are local, and FLUSHDB works
+    #[arg(long, conflicts_with = "add")]
+    cache: bool,
+    /// The folder for all files. It has the ring's secrets
+    #[arg(
+        long,
+        visible_alias = "out",
+        value_name = "DIR",
+        default_value = "chordite-ring"
+    )]
+    dir: PathBuf,
+    /// The ring's name [default: chordite]
+    #[arg(long, value_parser = crate::certificates::ca::parse_ring)]
+    ring: Option<String>,
+    /// One more name or address in the certificates, such as that of a load balancer
+    #[arg(long, value_name = "HOST", value_parser = parse_host)]
+    san: Vec<NodeName>,
+    /// A setting of all hosts; with --add, of the named ones
+    #[arg(long, value_name = "KEY=VALUE")]
+    set: Vec<String>,
+    /// Days until new certificates expire
+    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
+    /// Print a JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+impl Init {
+    pub(crate) fn run(&self) -> Result<Exit, Failure> {
+        let folder = Folder(&self.dir);
+        let _lock = folder.lock()?;
+        let change = self.change(folder)?;
+        let drafts = change.drafts()?;
+        if drafts.is_empty() {
+            return Err(self.refusal("would have no bundle: use --add first"));
+        }
+        let needs_stop = change.mode == Mode::Update
+            && drafts.iter().any(|draft| {
+                bundle::config(&folder.bundle(&draft.name))
+                    .is_ok_and(|old| !plan::can_link(&old, &draft.config))
+            });
+        let mut changed = self.write(&change, &drafts)?;
+        if needs_stop {
+            // `install` starts the stopped nodes again.
+            changed = drafts.iter().map(|it| &it.name).collect();
+        }
+        Report {
+            change: &change,
+            drafts: &drafts,
+            changed,
+            needs_stop,
+        }
+        .print(self.json)
+    }
+
+    /// Checks the flags against the folder. It writes nothing.
+    fn change<'a>(&'a self, folder: Folder<'a>) -> Result<Change<'a>, Failure> {
+        let stored = folder.plan()?;
+        let (mode, settings) = (self.mode(stored.is_some())?, self.settings()?);
+        let san: Vec<_> = self.san.iter().map(|it| it.host().to_owned()).collect();
+        let mut plan = stored.unwrap_or_else(|| {
+            Plan::new(
+                self.ring.as_deref().unwrap_or("chordite"),
+                &self.hosts,
+                &settings,
+            )
+        });
+        if self.ring.as_ref().is_some_and(|it| *it != plan.ring) {
+            return Err(self.refusal("has a ring with another name: choose another --dir"));
+        }
+        let known = folder.hosts(&plan)?;
+        self.check_hosts(mode, &known)?;
+        if mode == Mode::Repeat && !plan.covers(&settings, &san) {
+            return Err(self.refusal(
+                "has a ring with other flags: change them with --update, or choose another --dir",
+            ));
+        }
+        let extended = plan.with(&settings, &san);
+        plan::check(&extended.settings)?;
+        if mode != Mode::Add {
+            plan = extended;
+        }
+        let named = if self.remove { &[] } else { &self.hosts[..] };
+        let (mut hosts, mut gone) = (Vec::new(), Vec::new());
+        for name in known
+            .iter()
+            .chain(named.iter().filter(|it| !known.contains(it)))
+        {
+            let is_named = self.hosts.iter().any(|it| it.host() == name.host());
+            let is_gone = if is_named {
+                self.remove
+            } else {
+                folder.is_revoked(name)?
+            };
+            if is_gone { &mut gone } else { &mut hosts }.push(name.clone());
+        }
+        plan.set_hosts(&hosts, &gone);
+        Ok(Change {
+            mode,
+            folder,
+            plan,
+            hosts,
+            gone,
+            named,
+            settings,
+            san,
+            expires: ca::in_days(self.days),
+            passwords: self.passwords(mode)?,
+        })
+    }
+
+    fn mode(&self, has_ring: bool) -> Result<Mode, Failure> {
+        let asked = [
+            (self.add, Mode::Add),
+            (self.remove, Mode::Remove),
+            (
+                self.update || self.new_password || self.drop_old_password,
+                Mode::Update,
+            ),
+        ];
+        match (asked.into_iter().find(|(is_set, _)| *is_set), has_ring) {
+            (None, false) => Ok(Mode::Create),
+            (None, true) => Ok(Mode::Repeat),
+            (Some((_, mode)), true) => Ok(mode),
+            (Some(_), false) => Err(self
+                .refusal("has no ring: name the folder of the first `chordite init` with --dir")),
+        }
+    }
+
+    fn settings(&self) -> Result<Settings, Failure> {
+        let flags = serve::parse_set(&self.set)?;
+        let cache = [
+            ("eviction", "allkeys-lru"),
+            ("flush", "allow"),
+            ("reads", "local"),
+        ]
+        .into_iter()
+        .filter(|_| self.cache);
+        let all = cache.chain(flags.iter().map(|it| (it.key(), it.value())));
+        Ok(all.map(|(key, value)| (key.into(), value.into())).collect())
+    }
+
+    fn check_hosts(&self, mode: Mode, known: &[NodeName]) -> Result<(), Failure> {
+        for (index, name) in self.hosts.iter().enumerate() {
+            let host = name.host();
+            if self.hosts[..index].iter().any(|it| it.host() == host) {
+                return Err(Failure::usage(format!(
+                    "{host} is named twice: a host has one node"
+                )));
+            }
+            let why = match known.iter().find(|it| it.host() == host) {
+                Some(own) if own != name && mode != Mode::Remove => format!(
+                    "has this host as {own}: to change its port, use --remove and then --add"
+                ),
+                None if mode == Mode::Repeat => {
+                    "has a ring with other hosts: use --add, or another --dir".into()
+                }
+                None if mode == Mode::Remove && !Folder(&self.dir).removed(name).exists() => {
+                    format!("has no host {host}, only {}", plan::list(known))
+                }
+                _ => continue,
+            };
+            return Err(self.refusal(&why));
+        }
+        Ok(())
+    }
+
+    fn passwords(&self, mode: Mode) -> Result<Passwords, Failure> {
+        let file = self.dir.join(PASSWORD_FILE);
+        if mode != Mode::Create && !file.exists() {
+            if mode != Mode::Repeat {
+                return Err(Failure::usage(format!(
+                    "{} is missing: copy it from a bundle",
+                    file.display()
+                )));
+            }
+            eprintln!("chordite: the password is new: install all bundles again");
+        }
+        Passwords::choose(&self.dir, self.new_password, self.drop_old_password)
+    }
+
+    /// Returns the hosts that are not named and whose bundles have changed.
+    fn write<'a>(
+        &self,
+        change: &Change<'_>,
+        drafts: &'a [Draft],
+    ) -> Result<Vec<&'a NodeName>, Failure> {
+        let authority = change.folder.authority();
+        folder::create(&self.dir)?;
+        if change.mode == Mode::Create && !authority.join(ca::CA_CERT_FILE).exists() {
+            ca::init(&authority)?;
+        }
+        ca::export(&authority)?;
+        change.passwords.write(&self.dir)?;
+        let mut changed = Vec::new();
+        for draft in drafts {
+            if change.write(draft)? && !change.named.contains(&draft.name) {
+                changed.push(&draft.name);
+            }
+        }
+        // These steps come last, so that the same command finishes an interrupted run.
+        if change.mode != Mode::Repeat {
+            change.folder.write_plan(&change.plan)?;
+        }
+        for name in self.hosts.iter().filter(|_| self.remove) {
+            change.folder.remove(name)?;
+        }
+        change.passwords.forget_dropped(&self.dir)?;
+        Ok(changed)
+    }
+
+    fn refusal(&self, why: &str) -> Failure {
+        Failure::usage(format!("{} {why}", self.dir.display()))
+    }
+}
+
+fn parse_host(text: &str) -> Result<NodeName, String> {
+    let name = address::parse(&match text {
+        _ if text.parse::<Ipv6Addr>().is_ok() => format!("[{text}]:{PORT}"),
+        _ if text.ends_with(']') || !text.contains(':') => format!("{text}:{PORT}"),
+        _ => text.to_owned(),
+    })?;
+    let host = name.host();
+    let is_reachable = match host.parse::<IpAddr>() {
+        Ok(address) => !address.is_unspecified(),
+        Err(_) => tokio_rustls::rustls::pki_types::DnsName::try_from(host).is_ok(),
+    };
+    if !is_reachable {
+        return Err("this is no name or address at which other hosts can reach one".into());
+    }
+    if folder::is_reserved(host) {
+        return Err(
+            "a file of `init` has this name: use the host's full name or its address".into(),
+        );
+    }
+    Ok(name)
+}
+
+const PORT: u16 = 7501;

@@ -1,0 +1,289 @@
+//! The output of `chordite init`: the commands for each host, warnings, the commands that measure
+//! the ring, and the URL for applications.
+
+use std::{fs, path};
+
+use files::ca;
+use files::config::{Config, Minority};
+use files::exit::Exit;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use proto::chord::FoundingRule;
+use proto::peer::NodeName;
+
+use super::change::{Change, Draft, Mode};
+use super::{passwords, plan};
+use crate::failure::Failure;
+use crate::print;
+
+pub(super) struct Report<'a> {
+    pub(super) change: &'a Change<'a>,
+    /// At least one.
+    pub(super) drafts: &'a [Draft],
+    /// The hosts whose bundles have changed, without those that the command names.
+    pub(super) changed: Vec<&'a NodeName>,
+    /// Whether nodes with the new settings refuse those with the old ones.
+    pub(super) needs_stop: bool,
+}
+
+impl Report<'_> {
+    pub(super) fn print(&self, is_json: bool) -> Result<Exit, Failure> {
+        let change = self.change;
+        let [ca_file, app_file] = [ca::CA_CERT_FILE, ca::APP_CA_FILE].map(|name| {
+            let file = change.folder.authority().join(name);
+            fs::canonicalize(&file)
+                .unwrap_or(file)
+                .display()
+                .to_string()
+        });
+        let url = url(&self.drafts[0].config, &change.passwords.current, &app_file);
+        let said = format!(
+            "{} has the authority's key, the password and the bundles: keep it secret.\n{}{}\n{}{}{}{}\
+             Applications use any host, and need the authority's certificate:\n\n  {url}",
+            change.folder.0.display(),
+            self.installed_again(),
+            self.installed_first(),
+            self.hosts(),
+            self.warnings(),
+            self.minority(),
+            self.measuring()
+        );
+        let bundles: Vec<_> = change.named.iter().map(|it| self.bundle(it)).collect();
+        let again: Vec<_> = self.changed.iter().map(|it| self.bundle(it)).collect();
+        let fields = serde_json::json!({ "bundles": bundles, "install_again": again, "url": url, "ca_cert": ca_file, "app_ca_cert": app_file });
+        print::done(&said, is_json, fields)
+    }
+
+    fn installed_again(&self) -> String {
+        if self.changed.is_empty() {
+            return if self.change.named.is_empty() {
+                "No bundle has changed.\n".into()
+            } else {
+                String::new()
+            };
+        }
+        let on_all = |command: &str| -> String {
+            self.change
+                .hosts
+                .iter()
+                .map(|it| format!("  ssh root@{} {command}\n", it.host()))
+                .collect()
+        };
+        let mut said = String::new();
+        if self.needs_stop {
+            said += "\nNodes with the new settings refuse those with the old ones. Stop the whole ring when its copies are in sync:\n\n";
+            said += &on_all("chordite ready --level --wait 10m");
+            said += &on_all("systemctl stop chordite");
+        }
+        said += "\nThese bundles have changed. Install them again:\n\n";
+        said.extend(self.changed.iter().map(|name| self.commands(name, false)));
+        said
+    }
+
+    fn installed_first(&self) -> String {
+        if self.change.named.is_empty() {
+            return String::new();
+        }
+        let mut said = "\nCopy the package (`just package` puts it in target/dist) and the bundle to each host, and install them:\n".to_owned();
+        said.extend(
+            self.change
+                .named
+                .iter()
+                .map(|name| format!("\n{}", self.commands(name, true))),
+        );
+        let first = &self.drafts[0].config;
+        let http = first
+            .http_address
+            .map(|it| format!(", {} (HTTP)", it.port()))
+            .unwrap_or_default();
+        said + &format!(
+            "\nOpen port {} between the hosts, and for clients {} (Redis), {} (Redis Cluster){http}.",
+            first.advertise.port(),
+            first.resp_address.port(),
+            first.cluster_address.port()
+        )
+    }
+
+    fn commands(&self, name: &NodeName, with_package: bool) -> String {
+        let (host, bundle) = (name.host(), quoted(&self.bundle(name)));
+        let target = quoted(&format!("root@{}:", bracketed(name)));
+        let copy = if with_package {
+            format!(
+                "  scp -r chordite.deb {bundle} {target}\n  ssh root@{host} dpkg -i chordite.deb"
+            )
+        } else {
+            format!("  scp -r {bundle} {target}")
+        };
+        format!("{copy}\n  ssh root@{host} chordite install {host}\n")
+    }
+
+    fn hosts(&self) -> String {
+        let Change {
+            mode,
+            folder,
+            hosts,
+            gone,
+            ..
+        } = self.change;
+        let only_joins = self
+            .drafts
+            .iter()
+            .any(|it| it.config.founding_rule() == FoundingRule::Never);
+        if matches!(mode, Mode::Create | Mode::Repeat) && !only_joins {
+            return "A new ring starts when all its bootstrappers run.\n".into();
+        }
+        let mut said = format!("The hosts are {}.\n", plan::list(hosts));
+        for name in gone {
+            if folder.has_bundle(name) {
+                said += &format!("{name} is revoked, and is left out.\n");
+            } else if folder.removed(name).exists() {
+                said += &format!(
+                    "The bundle of {name} is now {}. Its key is valid unless `chordite ca revoke` revokes it.\n",
+                    folder.removed(name).display()
+                );
+            }
+        }
+        let is_unchanged =
+            |it: &&NodeName| !self.changed.contains(it) && !self.change.named.contains(it);
+        let unchanged = Vec::from_iter(hosts.iter().filter(is_unchanged).cloned());
+        if !unchanged.is_empty() {
+            let names = plan::list(&unchanged);
+            said += &format!(
+                "Install the bundles of {names} too, unless you have since the last run.\n"
+            );
+        }
+        if only_joins {
+            said += "These bundles only join a ring. If it has never run, start it with `chordite found` on one host.\n";
+        }
+        said
+    }
+
+    fn warnings(&self) -> String {
+        let Change {
+            folder,
+            hosts,
+            passwords,
+            ..
+        } = self.change;
+        let mut said = String::new();
+        for name in hosts.iter().filter(|it| !folder.has_bundle(it)) {
+            said += &format!(
+                "Warning: {name} has no bundle here. Put it back and use --update, or take the host out with --remove.\n"
+            );
+        }
+        let (first, password) = (&self.drafts[0], passwords::digest(&passwords.current));
+        for Draft { name, config, .. } in self.drafts {
+            if !config.requirepass.iter().any(|it| it.password == password) {
+                said += &format!(
+                    "Warning: requirepass of {name} was changed by hand, and lacks the password of the URL.\n"
+                );
+            }
+        }
+        if let Some(other) = self
+            .drafts
+            .iter()
+            .find(|it| !plan::can_link(&it.config, &first.config))
+        {
+            said += &format!(
+                "Warning: {} and {} refuse each other, because their settings differ. `--update --set` changes all bundles.\n",
+                first.name, other.name
+            );
+        }
+        if passwords.accepted_old().is_some() {
+            said += &format!(
+                "The old password works too. When all applications have the new one, run `{}`.\n",
+                self.init("--drop-old-password")
+            );
+        }
+        said
+    }
+
+    fn minority(&self) -> String {
+        let first = &self.drafts[0].config;
+        let risk = "minority = serve: in a cut network, a lock can be granted twice";
+        match (first.minority, self.change.hosts.len()) {
+            (Minority::Serve, 3..) if self.change.mode == Mode::Add && first.data_dir.is_some() => {
+                format!(
+                    "The ring still has {risk}. With three hosts or more, refuse prevents that.\n\
+                 When the new hosts have joined, run `{}` and the commands that it prints.\n\
+                 They restart the whole ring, and keep its data. Then run `chordite upgrade`.\n",
+                    self.init("--update --set minority=refuse")
+                )
+            }
+            (Minority::Serve, _) => format!("The ring has {risk}.\n"),
+            (Minority::Refuse, 2) => {
+                "The ring has two hosts and minority = refuse: it serves only while both run.\n"
+                    .into()
+            }
+            (Minority::Refuse, _) => String::new(),
+        }
+    }
+
+    fn measuring(&self) -> String {
+        let Change { mode, folder, .. } = self.change;
+        if !matches!(mode, Mode::Create | Mode::Repeat) {
+            return String::new();
+        }
+        let first = &self.drafts[0].config;
+        let authority = folder.authority();
+        let authority = path::absolute(&authority).unwrap_or(authority);
+        let port = first.advertise.port();
+        let entry = match port == Config::defaults().p2p_address.port() {
+            true => bracketed(&first.advertise),
+            false => first.advertise.as_str(),
+        };
+        format!(
+            "To measure latency and hops from a machine that reaches port {port}:\n\n  \
+             chordite ca issue {} --ring={} --role client --advertise loadgen:1 --out client\n  \
+             loadgen run --ring {} --identity client\n\n",
+            quoted(&authority.display().to_string()),
+            first.ring,
+            quoted(entry)
+        )
+    }
+
+    fn init(&self, flags: &str) -> String {
+        format!(
+            "chordite init --dir {} {flags}",
+            quoted(&self.change.folder.0.display().to_string())
+        )
+    }
+
+    fn bundle(&self, name: &NodeName) -> String {
+        let dir = self.change.folder.bundle(name);
+        path::absolute(&dir).unwrap_or(dir).display().to_string()
+    }
+}
+
+fn url(config: &Config, password: &str, ca_file: &str) -> String {
+    let (host, port) = (bracketed(&config.advertise), config.resp_address.port());
+    let secret = utf8_percent_encode(password, NON_ALPHANUMERIC);
+    match config.client_cert {
+        Some(_) => format!(
+            "rediss://default:{secret}@{host}:{port}?ssl_ca_certs={}",
+            utf8_percent_encode(ca_file, ESCAPED)
+        ),
+        None => format!("redis://default:{secret}@{host}:{port}"),
+    }
+}
+
+/// The host as in a URL.
+fn bracketed(name: &NodeName) -> &str {
+    name.as_str().rsplit_once(':').map_or("", |(host, _)| host)
+}
+
+/// The text as one word of a shell.
+fn quoted(text: &str) -> String {
+    if text
+        .chars()
+        .all(|it| it.is_ascii_alphanumeric() || "/._-@:".contains(it))
+    {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'/')
+    .remove(b'.')
+    .remove(b'-')
+    .remove(b'_');

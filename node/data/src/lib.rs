@@ -1,0 +1,26 @@
+//! The stored data of a node: its data folder, and backups.
+//!
+//! A data folder has a [`manifest`] and the [`segments`] of one log for each shard. [`folder`] locks
+//! and opens it. [`rewrite`] gives it another number of shards or another key, and [`rebuild`]
+//! replaces a lost manifest. [`export`] reads the records of stopped nodes for a [`backup`].
+//!
+//! The machines of the log are in `chordite-storage`. This crate carries out their disk jobs with
+//! blocking calls. Its loops visit every record, so it is built with optimisation.
+
+#![doc(hidden)]
+
+pub mod backup;
+pub mod distrust;
+pub mod export;
+pub mod folder;
+#[doc(hidden)]
+pub mod keys;
+pub mod manifest;
+pub mod peers;
+pub mod rebuild;
+pub mod rewrite;
+pub mod segments;
+pub mod set_aside;
+mod standings;
+mod survey;
+pub mod watch;

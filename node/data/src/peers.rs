@@ -1,0 +1,54 @@
+//! `peers.json`: the hosts that a node remembers. The file is replaced as a whole, and a node can do
+//! without it. Times are milliseconds since 1970.
+//!
+//! ```text
+//! {"members": {"HOST:PORT": known since, …}, "gone": {"HOST:PORT": left or forgotten at, …}}
+//! ```
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+use files::whole_file;
+use proto::peer::NodeName;
+use proto::roster::Remembered;
+use serde::{Deserialize, Serialize};
+
+pub const FILE: &str = "peers.json";
+
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    members: BTreeMap<String, u64>,
+    gone: BTreeMap<String, u64>,
+}
+
+/// Reads the file of the data folder `dir`; `None` when it has none.
+pub fn read(dir: &Path) -> io::Result<Option<Remembered>> {
+    let stored: Stored = match input::text(&dir.join(FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        text => serde_json::from_str(&text?)?,
+    };
+    let parse = |hosts: BTreeMap<String, u64>| {
+        let hosts = hosts
+            .into_iter()
+            .map(|(host, at)| NodeName::parse(&host).map(|it| (it, at)));
+        hosts.collect::<Result<_, _>>().map_err(io::Error::other)
+    };
+    let mut remembered = Remembered::default();
+    (remembered.members, remembered.gone) = (parse(stored.members)?, parse(stored.gone)?);
+    Ok(Some(remembered))
+}
+
+#[doc(hidden)]
+pub fn write(dir: &Path, remembered: &Remembered) -> io::Result<()> {
+    let [members, gone] = [&remembered.members, &remembered.gone].map(|hosts| {
+        hosts
+            .iter()
+            .map(|(host, at)| (host.to_string(), *at))
+            .collect()
+    });
+    let text = serde_json::to_string_pretty(&Stored { members, gone })? + "\n";
+    let path = dir.join(FILE);
+    whole_file::replace(&path, text.as_bytes(), whole_file::PRIVATE)?;
+    files::disk::inherit_owner(&path)
+}

@@ -1,0 +1,236 @@
+//! Collects the records to keep: the newest one of every key, unless it is no longer needed. Each
+//! record goes into the store of its new shard.
+
+use std::time::Duration;
+
+use proto::slot::Slot;
+use proto::time::Now;
+use storage::shard::{end_replay, restore};
+use storage::store::record::Record;
+use storage::store::{Store, StoreLimits};
+use storage::wal::entry::Entry;
+use storage::wal::names::{FileName, SegmentNumber};
+use storage::wal::recovery::RecoveryError;
+use storage::wal::standing::EncodedStanding;
+
+use crate::standings::Standings;
+
+/// The records of the new generation.
+pub(crate) struct Survivors {
+    stores: Vec<Store>,
+    standings: Standings,
+    /// The greatest version stamp seen.
+    stamp: u64,
+    now: Now,
+    /// The shards and files with deltas whose base a salvage has not found.
+    pub(super) lost: Vec<(u16, FileName)>,
+}
+
+impl Survivors {
+    /// No records yet, for `shards` shards with `memory_max` bytes in total. `seed` is secret.
+    pub(crate) fn new(shards: u8, memory_max: u64, seed: u64, now: Now) -> Self {
+        let shards = shards.max(1);
+        let memory_max = memory_max / u64::from(shards);
+        let store = |shard| {
+            Store::new(
+                StoreLimits { memory_max },
+                seed.wrapping_add(u64::from(shard)),
+            )
+        };
+        Self {
+            stores: (0..shards).map(store).collect(),
+            standings: Standings::default(),
+            stamp: 0,
+            now,
+            lost: Vec::new(),
+        }
+    }
+
+    /// Applies an entry of a log. The logs may be read in any order, but the entries of each
+    /// one must keep theirs: an order to forget lets an older version follow.
+    pub(crate) fn apply(&mut self, entry: &Entry<'_>) -> Result<(), String> {
+        self.standings.apply(entry);
+        let slot = match entry {
+            Entry::Commit(commit) => {
+                self.observe(commit.stamp);
+                return Ok(());
+            }
+            Entry::Standing(_) => return Ok(()),
+            Entry::Record(record) => record.key.slot(),
+            Entry::DroppedSlot(slot) => *slot,
+        };
+        let shard = shard_of(slot, self.stores.len());
+        let store = &mut self.stores[shard];
+        restore(
+            store,
+            &mut self.stamp,
+            SegmentNumber(0),
+            &[*entry],
+            self.now,
+        )
+        .map_err(|error| error.to_string())
+    }
+
+    /// Applies an entry of format 1. Nodes of that format kept their records when a key got another
+    /// owner. So a deleted or expired value leaves a tombstone, which hides such older records.
+    pub(crate) fn migrate(
+        &mut self,
+        entry: &Entry<'_>,
+        tombstone_age: Duration,
+    ) -> Result<(), String> {
+        match entry {
+            Entry::Record(record) if record.is_forget() => self.apply(entry),
+            Entry::Record(record) if record.shown(self.now.wall_ms).is_none() => {
+                let end_ms = self.now.wall_ms + tombstone_age.as_secs() * 1_000;
+                let tombstone = Record::tombstone(record.key, record.version, end_ms);
+                // A later delta may prolong the value, and a flush mark has its effect however old it is.
+                if record.value.is_some() || record.key.flushed_database().is_some() {
+                    self.apply(entry)?;
+                }
+                self.apply(&Entry::Record(tombstone))
+            }
+            _ => self.apply(entry),
+        }
+    }
+
+    /// Call this after the last entry of each log. It fails if the log has only deltas of a value.
+    pub(crate) fn end_log(&mut self) -> Result<(), RecoveryError> {
+        let ends = self
+            .stores
+            .iter_mut()
+            .map(|it| end_replay(it, self.stamp, self.now));
+        ends.fold(Ok(()), Result::and)
+    }
+
+    /// Notes a version stamp that was found in a log.
+    pub(crate) fn observe(&mut self, stamp: u64) {
+        self.stamp = self.stamp.max(stamp);
+    }
+
+    /// The greatest version stamp found.
+    pub(crate) const fn stamp(&self) -> u64 {
+        self.stamp
+    }
+
+    /// The number of values to keep, without tombstones.
+    pub(crate) fn records(&self) -> u64 {
+        self.stores.iter().map(Store::len).sum()
+    }
+
+    /// The number of tombstones to keep: they are written as well.
+    pub(crate) fn tombstones(&self) -> u64 {
+        self.stores.iter().map(Store::tombstones).sum()
+    }
+
+    /// The entries with the standings and ranks of a new shard's slots.
+    pub(crate) fn standings(&self, shard: u16) -> Vec<EncodedStanding> {
+        self.standings
+            .entries(|slot| shard_of(slot, self.stores.len()) == usize::from(shard))
+    }
+
+    pub(crate) fn stores(&self) -> &[Store] {
+        &self.stores
+    }
+
+    /// The time that decides which records have expired.
+    pub(crate) const fn now(&self) -> Now {
+        self.now
+    }
+}
+
+/// The shard that holds a slot.
+fn shard_of(slot: Slot, shards: usize) -> usize {
+    usize::from(slot.core(u8::try_from(shards).unwrap_or(u8::MAX)))
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::key::Key;
+    use proto::version::Version;
+    use storage::store::record::RecordRef;
+
+    use super::*;
+
+    const NOW_MS: u64 = 1_000_000;
+
+    fn survivors(shards: u8) -> Survivors {
+        Survivors::new(shards, u64::MAX, 7, Now::at_ms(NOW_MS))
+    }
+
+    fn key(tag: u8) -> Key {
+        Key::from_bytes([tag; 32])
+    }
+
+    const fn version(stamp: u64) -> Version {
+        Version { stamp, source: 1 }
+    }
+
+    fn put(tag: u8, stamp: u64, expiry_ms: u64) -> Entry<'static> {
+        Entry::Record(Record::new(key(tag), version(stamp), expiry_ms, b"value"))
+    }
+
+    fn delete(tag: u8, stamp: u64) -> Entry<'static> {
+        Entry::Record(Record::tombstone(key(tag), version(stamp), NOW_MS + 9))
+    }
+
+    /// The record of a key that survives.
+    fn found(survivors: &Survivors, tag: u8) -> Option<RecordRef<'_>> {
+        let stores = survivors.stores();
+        stores[shard_of(key(tag).slot(), stores.len())].get(&key(tag), NOW_MS)
+    }
+
+    /// The stamp of the version of key 1 that is left after these entries.
+    fn left(entries: &[Entry<'_>]) -> Option<u64> {
+        let mut survivors = survivors(3);
+        for entry in entries {
+            survivors.apply(entry).unwrap();
+        }
+        found(&survivors, 1).map(|record| record.version.stamp)
+    }
+
+    #[test]
+    fn the_newest_version_wins_in_whatever_order_logs_are_read() {
+        let (old, new) = (put(1, 5, 0), put(1, 6, 0));
+        assert_eq!(left(&[old, new]), Some(6));
+        assert_eq!(left(&[new, old]), Some(6));
+        for end in [delete(1, 7), put(1, 7, NOW_MS)] {
+            assert_eq!(left(&[old, new, end]), None);
+            assert_eq!(left(&[end, old, new]), None);
+            assert_eq!(left(&[old, end, new]), None);
+            assert_eq!(left(&[old, end, put(1, 8, 0)]), Some(8));
+            assert_eq!(left(&[put(1, 8, 0), end, old]), Some(8));
+            assert_eq!(left(&[end, put(1, 8, 0), old, end]), Some(8));
+        }
+    }
+
+    #[test]
+    fn records_go_to_the_shard_of_their_key_and_stamps_are_kept() {
+        let mut survivors = survivors(5);
+        for tag in 0..100 {
+            survivors
+                .apply(&put(tag, u64::from(tag), NOW_MS + 1))
+                .unwrap();
+        }
+        survivors.apply(&delete(200, 777)).unwrap();
+        for tag in 0..100 {
+            let record = found(&survivors, tag).unwrap();
+            assert_eq!(record.version, version(u64::from(tag)));
+            assert_eq!(record.expiry_ms, NOW_MS + 1);
+        }
+        assert_eq!((survivors.records(), survivors.stamp()), (100, 777));
+        survivors.observe(900);
+        assert_eq!(survivors.stamp(), 900);
+    }
+
+    #[test]
+    fn what_does_not_fit_the_memory_is_refused() {
+        // The lists of the slots take 64 KiB of each shard.
+        let mut survivors = Survivors::new(2, 400_000, 7, Now::at_ms(NOW_MS));
+        let full = (0..=255).find_map(|tag| survivors.apply(&put(tag, 1, 0)).err());
+        assert_eq!(full, None);
+        let value = vec![1; 60_000];
+        let long = |tag| Entry::Record(Record::new(key(tag), version(9), 0, &value));
+        let full = (0..=255).find_map(|tag| survivors.apply(&long(tag)).err());
+        assert!(full.is_some_and(|words| words.contains("memory is full")));
+    }
+}

@@ -1,0 +1,83 @@
+//! The last standing and the rank of each slot in the logs of a folder, as its node would restore
+//! them.
+
+use std::collections::BTreeMap;
+use std::iter;
+
+use proto::mark::Standing;
+use proto::rank::Rank;
+use proto::slot::Slot;
+use storage::wal::entry::Entry;
+use storage::wal::standing::{EncodedStanding, STANDING_COPIES};
+
+#[derive(Default)]
+pub(crate) struct Standings {
+    /// The rank of a whole copy has no position here, so that many slots are equal.
+    of_slot: BTreeMap<Slot, (Standing, Option<Rank>)>,
+    /// The greatest stamp of each slot. Its record may have ended since.
+    positions: BTreeMap<Slot, u64>,
+}
+
+impl Standings {
+    /// Applies the next entry of a log.
+    pub(crate) fn apply(&mut self, entry: &Entry<'_>) {
+        match entry {
+            Entry::Standing(entry) => {
+                let ranked = iter::repeat((entry.standing(), entry.rank()));
+                self.of_slot.extend(entry.slots().into_iter().zip(ranked));
+                for (slot, stamp) in entry.positions() {
+                    self.raise(slot, stamp);
+                }
+            }
+            Entry::Record(record) if !record.is_forget() => {
+                self.raise(record.key.slot(), record.version.stamp);
+            }
+            Entry::Record(_) | Entry::Commit(_) | Entry::DroppedSlot(_) => {}
+        }
+    }
+
+    pub(crate) fn get(&self, slot: Slot) -> Option<&Standing> {
+        self.of_slot.get(&slot).map(|(standing, _)| standing)
+    }
+
+    pub(crate) fn rank(&self, slot: Slot) -> Option<Rank> {
+        let mut rank = self.of_slot.get(&slot)?.1?;
+        if rank.is_whole() {
+            rank.position = self.positions.get(&slot).copied().unwrap_or(0);
+        }
+        Some(rank)
+    }
+
+    pub(crate) fn has_marks(&self) -> bool {
+        self.of_slot.values().any(|(it, _)| it.mark.is_some())
+    }
+
+    /// The entries that give some slots the same standings and ranks in a new log.
+    pub(crate) fn entries(&self, is_wanted: impl Fn(Slot) -> bool) -> Vec<EncodedStanding> {
+        let (mut equals, mut positions) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        for (&slot, ranked) in self.of_slot.iter().filter(|(slot, _)| is_wanted(**slot)) {
+            equals.entry(ranked).or_default().push(slot);
+            let rank = self
+                .rank(slot)
+                .filter(|it| it.is_whole() && it.position > 0);
+            positions.extend(rank.map(|it| (slot, it.position)));
+        }
+        let standings = equals
+            .iter()
+            .map(|((standing, rank), slots)| EncodedStanding::ranked(standing, *rank, slots));
+        let positions = positions.chunks(POSITIONS_IN_ENTRY_MAX);
+        let entries = positions
+            .map(EncodedStanding::of_positions)
+            .chain(standings);
+        let entries = Vec::from_iter(entries);
+        iter::repeat_n(entries, STANDING_COPIES).flatten().collect()
+    }
+
+    fn raise(&mut self, slot: Slot, stamp: u64) {
+        let position = self.positions.entry(slot).or_default();
+        *position = stamp.max(*position);
+    }
+}
+
+/// An entry fits into one block of the log.
+const POSITIONS_IN_ENTRY_MAX: usize = 384;

@@ -1,0 +1,441 @@
+//! Relations between settings: defaults that depend on another setting, and pairs that must fit
+//! together although each is in its own range.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::path::Path;
+
+use proto::chord::FoundingRule;
+use proto::dht_api;
+use proto::peer::NodeName;
+use storage::store::SLOT_TABLE_BYTES;
+use storage::wal::buffer::BLOCK_BYTES;
+use storage::wal::settings::SEGMENT_BYTES_MORE;
+
+use super::error::ConfigError;
+use super::keys::REQUESTS_MAX;
+use super::layers::{Setting, Settings};
+use super::value::{is_none, show_duration, show_size};
+use super::{Config, Minority, memory};
+
+/// Names the files that a node of an open ring makes itself, unless the operator has.
+pub(super) fn name_own_files(
+    file: Option<&Path>,
+    settings: &mut Settings,
+) -> Result<(), ConfigError> {
+    let Setting { text, at, .. } = settings["admission"].clone();
+    if !text.eq_ignore_ascii_case("work") {
+        let difficulty = &settings["difficulty"];
+        if difficulty.is_default() || settings.contains_key("hostcert") {
+            return Ok(());
+        }
+        return Err(ConfigError::Relation {
+            at: difficulty.at.clone(),
+            key: "difficulty",
+            value: difficulty.text.clone(),
+            why: "applies only to an open ring: add `admission = work`, and the node makes its \
+                  own key and certificate"
+                .into(),
+        });
+    }
+    let (data_dir, port) = (
+        &settings["data_dir"].text,
+        settings["p2p_address"]
+            .text
+            .rsplit(':')
+            .next()
+            .unwrap_or_default(),
+    );
+    // Several nodes may have their configurations in one folder.
+    let stem = match data_dir.is_empty() {
+        true => file
+            .and_then(Path::parent)
+            .unwrap_or(Path::new(""))
+            .join(format!("node-{port}")),
+        false => Path::new(data_dir).join("node"),
+    };
+    for (key, what) in [("hostkey", "key"), ("hostcert", "cert")] {
+        settings
+            .entry(key)
+            .or_insert_with(|| Setting::new(&format!("{}-{what}.pem", stem.display()), at.clone()));
+    }
+    match settings.insert("ca_cert", settings["hostcert"].clone()) {
+        Some(set) if !is_none(&set.text) => Err(ConfigError::Relation {
+            at: set.at,
+            key: "ca_cert",
+            value: set.text,
+            why: format!("keeps no host out with admission = work ({at}): remove one of them"),
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Sets the fields whose default depends on another setting.
+pub(super) fn complete(config: &mut Config, settings: &mut Settings) -> Result<(), ConfigError> {
+    // The segments give way, because all members must have the same `value_max`.
+    if settings["value_max"].is_default()
+        && !segment_rule(config).holds
+        && let Some(setting) = settings.get_mut("segment_bytes")
+    {
+        config.segment_bytes =
+            (config.value_max + SEGMENT_BYTES_MORE).next_multiple_of(BLOCK_BYTES as u32);
+        setting.text = show_size(config.segment_bytes.into());
+        config.notes.push(format!(
+            "{}: segment_bytes is raised to {}, so that a segment has room for value_max",
+            setting.at, setting.text
+        ));
+    }
+    let shards = usize::from(config.shards);
+    if let Some(setting) = settings
+        .get_mut("requests_max")
+        .filter(|it| it.is_default())
+    {
+        config.requests_max = (config.requests_max * shards).min(REQUESTS_MAX);
+        setting.text = config.requests_max.to_string();
+    }
+    if let Some(setting) = settings.get_mut("buffers_max").filter(|it| it.is_default()) {
+        config.buffers_max = config
+            .buffers_max
+            .max(memory::BUFFERS_BYTES_PER_SHARD * shards as u64);
+        setting.text = show_size(config.buffers_max);
+    }
+    let limit = memory::cgroup_limit();
+    if let Some(setting) = settings.get_mut("memory_max").filter(|it| it.is_default())
+        && let Some(fitting) = limit.map(memory::within)
+        && fitting < config.memory_max
+    {
+        config.memory_max = fitting.max(u64::from(config.shards) << 21);
+        setting.text = show_size(config.memory_max);
+    }
+    // Like the segments, the default memory gives way to the ring's `value_max`.
+    let least = (u64::from(config.value_max) + (1 << 20)) * u64::from(config.shards);
+    if let Some(setting) = settings.get_mut("memory_max").filter(|it| it.is_default())
+        && least > config.memory_max
+    {
+        config.memory_max = least;
+        setting.text = show_size(least);
+    }
+    if let Some(setting) = settings.get_mut("buffers_max").filter(|it| it.is_default())
+        && let Some(limit) = limit
+    {
+        config.buffers_max =
+            memory::buffers_within(limit, config.memory_max).min(config.buffers_max);
+        setting.text = show_size(config.buffers_max);
+    }
+    if settings["virtual_nodes"].is_auto() {
+        config.virtual_nodes = config.virtual_nodes.min(config.virtual_nodes_max);
+    }
+    if is_none(&settings["advertise"].text) {
+        config.advertise = name_of_p2p(config, settings)?;
+    }
+    Ok(())
+}
+
+/// The broken relations with which a node does not start.
+pub(super) fn errors(config: &Config, settings: &Settings) -> Vec<ConfigError> {
+    let reads = reads_rules(config, settings).into_iter();
+    let fatal = broken(config)
+        .chain(reads.filter(|rule| !rule.holds))
+        .filter(|rule| !rule.is_excused(config, settings));
+    fatal.map(|rule| rule.error(settings)).collect()
+}
+
+/// The broken relations with which it does.
+pub(super) fn notes(config: &Config, settings: &Settings) -> Vec<String> {
+    let excused = broken(config).filter(|rule| rule.is_excused(config, settings));
+    excused
+        .map(|rule| format!("{}; the node starts nevertheless", rule.error(settings)))
+        .collect()
+}
+
+pub(super) fn may_move(key: &str, settings: &Settings) -> bool {
+    matches!(key, "resp_address" | "cluster_address" | "admin_address")
+        && settings.get(key).is_some_and(Setting::is_default)
+}
+
+fn broken(c: &Config) -> impl Iterator<Item = Rule> {
+    let has_rate = c.requests_per_second.is_some();
+    let rules = [
+        Rule {
+            why: "has no effect without requests_per_second".into(),
+            ..Rule::new(
+                "burst_size",
+                "requests_per_second",
+                has_rate || c.burst_size.is_none(),
+            )
+        },
+        Rule {
+            why: "client_cert and client_key have to be set together".into(),
+            ..Rule::new(
+                "client_cert",
+                "client_key",
+                c.client_cert.is_some() == c.client_key.is_some(),
+            )
+        },
+        Rule {
+            why: "has no effect without client_cert".into(),
+            ..Rule::new(
+                "client_ca",
+                "client_cert",
+                c.client_cert.is_some() || c.client_ca.is_none(),
+            )
+        },
+        Rule::new(
+            "write_quorum",
+            "replication",
+            c.write_quorum <= c.replication,
+        )
+        .above(c.replication),
+        Rule::new(
+            "write_quorum_min",
+            "write_quorum",
+            c.write_quorum_min <= c.write_quorum,
+        )
+        .above(c.write_quorum),
+        Rule::new(
+            "replication",
+            "successors",
+            c.replication <= c.successors + 1,
+        )
+        .above(format!("{} + 1", c.successors)),
+        Rule::new(
+            "virtual_nodes",
+            "virtual_nodes_max",
+            c.virtual_nodes <= c.virtual_nodes_max,
+        )
+        .above(c.virtual_nodes_max),
+        Rule::new("ttl_min", "ttl_default", c.ttl_min <= c.ttl_default)
+            .above(show_duration(c.ttl_default)),
+        Rule::new("ttl_default", "ttl_max", c.ttl_default <= c.ttl_max)
+            .above(show_duration(c.ttl_max)),
+        Rule::new(
+            "ttl_default",
+            "tombstone_age",
+            c.ttl_default <= c.tombstone_age,
+        )
+        .above(show_duration(c.tombstone_age)),
+        Rule {
+            why: "needs a data folder: set data_dir".into(),
+            ..Rule::new(
+                "minority",
+                "data_dir",
+                c.minority == Minority::Serve || c.data_dir.is_some(),
+            )
+        },
+        Rule {
+            why: "needs a password: set requirepass".into(),
+            ..Rule::new(
+                "local_clients",
+                "requirepass",
+                c.trusts_local_clients || !c.requirepass.is_empty(),
+            )
+        },
+        Rule::either(
+            "encryption_key_file",
+            "encryption_key",
+            c.encryption_key_file.is_none() || c.encryption_key.is_none(),
+        ),
+        Rule::either(
+            "encryption_previous_key_file",
+            "encryption_previous_key",
+            c.encryption_previous_key_file.is_none() || c.encryption_previous_key.is_none(),
+        ),
+        memory_rule(c),
+        segment_rule(c),
+    ];
+    let rules = rules
+        .into_iter()
+        .chain(founding_rules(c))
+        .chain(address_rules(c));
+    rules.filter(|rule| !rule.holds)
+}
+
+/// The rules for a number in `bootstrap_expect`. They do not apply to a node that only joins.
+fn founding_rules(c: &Config) -> [Rule; 2] {
+    let only_joins = !c.bootstrapper.is_empty() && !c.bootstrapper.contains(&c.advertise);
+    let is_exempt = only_joins || !matches!(c.founding_rule(), FoundingRule::Votes(_));
+    let count = BTreeSet::from_iter(&c.bootstrapper).len().max(1);
+    let least = match c.minority {
+        Minority::Serve => 1,
+        Minority::Refuse => count / 2 + 1,
+    };
+    [
+        Rule {
+            why: format!("must be at most {count}, the number of nodes in bootstrapper"),
+            ..Rule::new(
+                "bootstrap_expect",
+                "bootstrapper",
+                is_exempt || c.bootstrap_expect <= count,
+            )
+        },
+        Rule {
+            why: format!(
+                "must be at least {least} with {count} bootstrappers and minority = refuse"
+            ),
+            ..Rule::new(
+                "bootstrap_expect",
+                "minority",
+                is_exempt || c.bootstrap_expect >= least,
+            )
+        },
+    ]
+}
+
+/// No two servers of the node can have the same address.
+fn address_rules(c: &Config) -> Vec<Rule> {
+    let http = c.http_address.map(|address| ("http_address", address));
+    let mut addresses = vec![
+        ("p2p_address", c.p2p_address),
+        ("api_address", c.api_address),
+        ("admin_address", c.admin_address),
+        ("resp_address", c.resp_address),
+        ("cluster_address", c.cluster_address),
+    ];
+    addresses.extend(http);
+    let mut rules = Vec::new();
+    for (later, (key, address)) in addresses.iter().enumerate() {
+        let earlier = addresses[..later].iter();
+        rules.extend(
+            earlier.map(|(other, taken)| Rule::new(key, other, address != taken).equal(taken)),
+        );
+    }
+    rules
+}
+
+/// The node's name as `p2p_address` gives it. A host name is not replaced by its address: the node
+/// then keeps its place on the ring when the address changes.
+fn name_of_p2p(config: &Config, settings: &Settings) -> Result<NodeName, ConfigError> {
+    let setting = &settings["p2p_address"];
+    if config.p2p_address.ip().is_unspecified() {
+        return Err(ConfigError::Relation {
+            at: setting.at.clone(),
+            key: "p2p_address",
+            value: setting.text.clone(),
+            why: "other nodes cannot connect to this address; set `advertise` to HOST:PORT".into(),
+        });
+    }
+    Ok(NodeName::parse(&setting.text).expect("an address that was parsed is a name"))
+}
+
+/// Only a ring whose copies have ranks can confirm reads.
+fn reads_rules(c: &Config, settings: &Settings) -> [Rule; 2] {
+    let is_confirmed = settings
+        .get("reads")
+        .is_some_and(|it| it.text.eq_ignore_ascii_case("confirmed"));
+    let rule = |other, holds: bool, why: &str| Rule {
+        why: why.into(),
+        ..Rule::new("reads", other, holds || !is_confirmed)
+    };
+    [
+        rule(
+            "minority",
+            c.minority == Minority::Refuse,
+            "needs a majority: set minority = refuse on all hosts, or reads = local",
+        ),
+        rule(
+            "admission",
+            c.work().is_none(),
+            "is not possible in an open ring: set reads = local",
+        ),
+    ]
+}
+
+fn memory_rule(c: &Config) -> Rule {
+    let shard_bytes = c.memory_max / u64::from(c.shards);
+    let value_max = u64::from(c.value_max);
+    Rule {
+        key: "memory_max",
+        other: "value_max",
+        holds: shard_bytes > SLOT_TABLE_BYTES + value_max,
+        why: format!(
+            "each of {} shards gets {}, which must be above {} + value_max = {}",
+            c.shards,
+            show_size(shard_bytes),
+            show_size(SLOT_TABLE_BYTES),
+            show_size(value_max),
+        ),
+    }
+}
+
+fn segment_rule(c: &Config) -> Rule {
+    let least = c.value_max + SEGMENT_BYTES_MORE;
+    Rule {
+        key: "segment_bytes",
+        other: "value_max",
+        holds: c.data_dir.is_none() || c.segment_bytes >= least,
+        why: format!(
+            "must be at least value_max + {} = {}",
+            show_size(u64::from(SEGMENT_BYTES_MORE)),
+            show_size(u64::from(least)),
+        ),
+    }
+}
+
+/// One relation between `key` and `other`.
+struct Rule {
+    key: &'static str,
+    other: &'static str,
+    holds: bool,
+    why: String,
+}
+
+impl Rule {
+    const fn new(key: &'static str, other: &'static str, holds: bool) -> Self {
+        Self {
+            key,
+            other,
+            holds,
+            why: String::new(),
+        }
+    }
+
+    fn either(key: &'static str, other: &'static str, holds: bool) -> Self {
+        Self {
+            why: format!("cannot be set together with {other}"),
+            ..Self::new(key, other, holds)
+        }
+    }
+
+    fn above(self, limit: impl Display) -> Self {
+        let why = format!("must be at most {} = {limit}", self.other);
+        Self { why, ..self }
+    }
+
+    fn equal(self, other: impl Display) -> Self {
+        let why = format!("must differ from {} = {other}", self.other);
+        Self { why, ..self }
+    }
+
+    /// Whether the relation is broken only by a default that the first release did not have. Files
+    /// of that release have to start.
+    fn is_excused(&self, c: &Config, settings: &Settings) -> bool {
+        let is_default = settings[self.other].is_default();
+        match (self.key, self.other) {
+            (_, "tombstone_age") => is_default,
+            ("memory_max", _) => {
+                is_default
+                    && c.memory_max / u64::from(c.shards)
+                        > SLOT_TABLE_BYTES + dht_api::VALUE_BYTES_MAX as u64
+            }
+            (key, other) => may_move(key, settings) || may_move(other, settings),
+        }
+    }
+
+    /// The error points at the setting of `key`, unless only `other` was set and `key` has its
+    /// default.
+    fn error(self, settings: &Settings) -> ConfigError {
+        let (own, other) = (&settings[self.key], &settings[self.other]);
+        let at = if own.is_default() && !other.is_default() {
+            other
+        } else {
+            own
+        };
+        let why = format!("{} ({})", self.why, other.at);
+        ConfigError::Relation {
+            at: at.at.clone(),
+            key: self.key,
+            value: own.text.clone(),
+            why,
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Reloads the configuration of a running node: it applies some keys at once, and the others need a
+//! restart.
+
+use super::error::ConfigError;
+use super::{Config, keys, relations};
+
+/// The result of reading the configuration again.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub struct Renewal {
+    /// The configuration that the node uses from now on.
+    #[doc(hidden)]
+    pub config: Config,
+    /// The keys whose new values apply at once.
+    #[doc(hidden)]
+    pub changed: Vec<&'static str>,
+    /// The keys whose new values need a restart.
+    #[doc(hidden)]
+    pub waiting: Vec<&'static str>,
+}
+
+impl Config {
+    /// Combines this configuration with those keys of `new` that a running node can change.
+    ///
+    /// Fails when the new values do not fit to the old ones of keys that need a restart.
+    #[doc(hidden)]
+    pub fn renewed(&self, new: &Self) -> Result<Renewal, ConfigError> {
+        let mut renewal = Renewal {
+            config: self.clone(),
+            changed: Vec::new(),
+            waiting: Vec::new(),
+        };
+        for key in keys::KEYS {
+            let Some(setting) = new.settings.get(key.name) else {
+                continue;
+            };
+            if self.may_move(key.name) && new.may_move(key.name) {
+                continue;
+            }
+            if self.is_auto(key.name) && new.is_auto(key.name) {
+                continue;
+            }
+            // These defaults follow the number of shards, which changes only at a restart.
+            let is_default = |config: &Self| config.settings[key.name].is_default();
+            if matches!(key.name, "requests_max" | "buffers_max")
+                && new.shards != self.shards
+                && is_default(self)
+                && is_default(new)
+            {
+                continue;
+            }
+            let mut config = renewal.config.clone();
+            // Cannot fail: the same text was parsed for `new`.
+            if key.apply(&mut config, setting).is_err() || config == renewal.config {
+                continue;
+            }
+            if key.is_live {
+                config.settings.insert(key.name, setting.clone());
+                renewal.config = config;
+                renewal.changed.push(key.name);
+            } else {
+                renewal.waiting.push(key.name);
+            }
+        }
+        // When `advertise` is blank, the name follows from `p2p_address`.
+        if new.advertise != self.advertise && !renewal.waiting.contains(&"advertise") {
+            renewal.waiting.push("advertise");
+        }
+        // The loop sees only settings that have a field.
+        for (key, word) in [("reads", "local"), ("proximity", "off")] {
+            if new.has_word(key, word) != self.has_word(key, word) {
+                renewal.waiting.push(key);
+            }
+        }
+        ConfigError::of_all(relations::errors(&renewal.config, &renewal.config.settings))?;
+        Ok(renewal)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Flag;
+
+    fn config(settings: &[&str]) -> Config {
+        let files = ["hostkey=a", "hostcert=b", "ca_cert=c"];
+        let all = files.iter().chain(settings);
+        let flags: Vec<Flag> = all.map(|text| Flag::set(text).unwrap()).collect();
+        Config::load(None, [], &flags).unwrap()
+    }
+
+    #[test]
+    fn the_default_of_requests_max_grows_with_the_shards() {
+        let requests_max = |settings: &[&str]| config(settings).requests_max;
+        assert_eq!(requests_max(&["shards=1"]), 800);
+        assert_eq!(requests_max(&["shards=16"]), 12_800);
+        assert_eq!(requests_max(&["shards=16", "requests_max=800"]), 800);
+    }
+
+    #[test]
+    fn a_change_of_proximity_waits_for_a_restart() {
+        let (old, new) = (config(&[]), config(&["proximity=no"]));
+        assert!(old.has_proximity() && !new.has_proximity());
+        assert_eq!(old.renewed(&new).unwrap().waiting, ["proximity"]);
+        let admission = crate::config::Admission::Work;
+        assert!(!Config { admission, ..old }.has_proximity());
+    }
+
+    #[test]
+    fn keys_that_need_a_restart_keep_their_old_values() {
+        let old = config(&["shards=2", "log_level=info"]);
+        let new = config(&[
+            "shards=3",
+            "log_level=debug",
+            "memory_max=64MiB",
+            "p2p_address=[::1]:9",
+        ]);
+        let renewal = old.renewed(&new).unwrap();
+        assert_eq!(renewal.changed, ["memory_max", "log_level"]);
+        assert_eq!(renewal.waiting, ["p2p_address", "shards", "advertise"]);
+        let local = old.renewed(&config(&["shards=2", "reads=local"])).unwrap();
+        assert_eq!(local.waiting, ["reads"]);
+        let now = &renewal.config;
+        assert_eq!((now.shards, now.memory_max), (2, 64 << 20));
+        assert_eq!(
+            now.renewed(&old).unwrap().changed,
+            ["memory_max", "log_level"]
+        );
+        let same = old
+            .renewed(&config(&["shards=2", "memory_max=1024MiB"]))
+            .unwrap();
+        assert!(
+            same.changed.is_empty() && same.waiting.is_empty(),
+            "{same:?}"
+        );
+    }
+}

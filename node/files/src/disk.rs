@@ -1,0 +1,152 @@
+//! Files and folders of a data folder: for their owner only, and synchronised.
+
+use std::fs::{self, DirBuilder, File, Metadata, OpenOptions};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, fchown};
+use std::path::Path;
+use std::time::Duration;
+use std::{io, thread};
+
+use rustix::fs::{Mode, OFlags, openat};
+use rustix::io::Errno;
+use rustix::process::geteuid;
+
+/// Device and inode number of a file or folder.
+pub type Place = (u64, u64);
+
+/// Opens the file at `path`, or creates it, with access for its owner only.
+pub fn private_file(path: &Path, is_emptied: bool) -> io::Result<File> {
+    let file = OpenOptions::new()
+        .read(true)
+        .write(true)
+        .create(true)
+        .truncate(is_emptied)
+        .mode(FILE_MODE)
+        .open(path)?;
+    inherit_owner(path)?;
+    Ok(file)
+}
+
+/// Gives a file or folder that root has created to the owner of the folder that contains it, so that
+/// the service can still read its data after root has run a command on them.
+pub fn inherit_owner(path: &Path) -> io::Result<()> {
+    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+        return Ok(());
+    };
+    if !geteuid().is_root() || fs::metadata(parent)?.uid() == 0 {
+        return Ok(());
+    }
+    // The folder's owner must not gain a file elsewhere by placing a link to it here.
+    let parent = patient(|| File::open(parent))?;
+    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+    let file = patient(|| Ok(openat(&parent, name, flags, Mode::empty())?.into()))?;
+    copy_owner(&parent.metadata()?, &file)
+}
+
+/// Gives a file or folder of root the user and group of `model`.
+pub fn copy_owner(model: &Metadata, file: &File) -> io::Result<()> {
+    let own = file.metadata()?;
+    if own.uid() != 0 || model.uid() == 0 || own.is_file() && own.nlink() > 1 {
+        return Ok(());
+    }
+    fchown(file, Some(model.uid()), Some(model.gid())).or_else(|error| {
+        match Errno::from_io_error(&error) {
+            // In some containers and file systems root cannot give files away, and a node still has to run.
+            Some(Errno::PERM | Errno::INVAL | Errno::NOTSUP | Errno::NOSYS) => Ok(()),
+            _ => Err(error),
+        }
+    })
+}
+
+/// Creates the folder of a shard, and that of its generation, for the owner of the data folder.
+pub fn make_shard_folder(path: &Path) -> io::Result<()> {
+    make_folder(path)?;
+    path.parent().map_or(Ok(()), inherit_owner)?;
+    inherit_owner(path)
+}
+
+/// Creates a folder and the missing ones above it, for this user only. They survive a power cut.
+pub fn make_folder(path: &Path) -> io::Result<()> {
+    let parent = path.parent().filter(|parent| *parent != Path::new(""));
+    match DirBuilder::new().mode(FOLDER_MODE).create(path) {
+        Ok(()) => sync_folder(parent.unwrap_or(Path::new("."))),
+        Err(error) => match (error.kind(), parent) {
+            (io::ErrorKind::NotFound, Some(parent)) => {
+                make_folder(parent)?;
+                make_folder(path)
+            }
+            (io::ErrorKind::AlreadyExists, _) if path.is_dir() => Ok(()),
+            (io::ErrorKind::AlreadyExists, _) => Err(io::ErrorKind::NotADirectory.into()),
+            _ => Err(error),
+        },
+    }
+}
+
+/// Syncs the folder at `path`, so that the names in it survive a power cut.
+pub fn sync_folder(path: &Path) -> io::Result<()> {
+    patient(|| File::open(path))?.sync_all()
+}
+
+/// Opens a file. While no file descriptor is free, most likely because clients use them all, it
+/// waits and retries: the disk is healthy then, and a log that gave up would refuse writes until a
+/// restart.
+pub fn patient(open: impl FnMut() -> io::Result<File>) -> io::Result<File> {
+    open_after(OPEN_PAUSE, open)
+}
+
+fn open_after(pause: Duration, mut open: impl FnMut() -> io::Result<File>) -> io::Result<File> {
+    let mut attempts = 0_u64;
+    loop {
+        match open() {
+            Err(error) if is_exhausted(&error) => {
+                if attempts.is_multiple_of(TELL_ATTEMPTS) {
+                    tracing::warn!("the log waits until it can open its next file: {error}");
+                }
+                attempts += 1;
+                thread::sleep(pause);
+            }
+            opened => return opened,
+        }
+    }
+}
+
+fn is_exhausted(error: &io::Error) -> bool {
+    let errno = Errno::from_io_error(error);
+    matches!(errno, Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM))
+}
+
+/// The device and inode in `metadata`.
+pub fn place(metadata: &Metadata) -> Place {
+    (metadata.dev(), metadata.ino())
+}
+
+/// Only the owner may read and write the files of a data folder.
+pub const FILE_MODE: u32 = 0o600;
+
+/// Only the owner has access.
+const FOLDER_MODE: u32 = 0o700;
+
+/// Pause before the next attempt to open a file when no descriptor was free.
+const OPEN_PAUSE: Duration = Duration::from_millis(100);
+
+/// Attempts between two warnings in the log: one a minute.
+const TELL_ATTEMPTS: u64 = 600;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_descriptor_is_waited_for_as_long_as_it_takes() {
+        for errno in [Errno::MFILE, Errno::NFILE, Errno::NOMEM] {
+            let mut left = 10 * TELL_ATTEMPTS;
+            let opened = open_after(Duration::ZERO, || {
+                left -= 1;
+                if left > 0 {
+                    return Err(errno.into());
+                }
+                File::open("/dev/null")
+            });
+            assert!(opened.is_ok() && left == 0, "{opened:?}");
+        }
+    }
+}

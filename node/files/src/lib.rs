@@ -1,0 +1,20 @@
+//! The files that an operator gives to a node: its settings, certificates and keys.
+//!
+//! [`config`] merges the file, the environment and the flags, and checks the result. [`ca`] issues
+//! certificates, and [`trust`] loads them. Every error names the file and has an [`exit`] code.
+//!
+//! This code runs at a start, at a reload and in commands. It is built without optimisation, so a
+//! loop over records belongs into `chordite-data`.
+
+#![doc(hidden)]
+
+pub mod ca;
+#[doc(hidden)]
+pub mod config;
+pub mod disk;
+pub mod exit;
+pub mod random;
+pub mod signed;
+pub mod trust;
+pub mod utc;
+pub mod whole_file;

@@ -1,0 +1,853 @@
+//! The copies of a core's slots, and which host serves each slot.
+//!
+//! For each slot one host serves: the live host nearest to the slot's position. It keeps copies on
+//! the hosts after it. A host that begins to serve first *claims* the slot: each host that it can
+//! reach hands over the records that the claimant lacks, and follows it from then on. The *marks*
+//! in the answers tell whether a complete copy was among them. If not, the slot is *in doubt*.
+//!
+//! Each slot has these machines, which `slot` connects:
+//!
+//! - `leadership` claims the slot. `catch_up`, `evidence` and `group` are its stages, and
+//!   `follower` is its other side.
+//! - `repair` makes copies equal, with a `session` for each other host. With ranks, a claim
+//!   makes a `choice` of one copy, and the others `mirror` it. A holder's `tip` finds gaps.
+//! - `stream` sends the writes, and counts the hosts that have them. `writes` has their way,
+//!   through `senders` and `receipts`, which all slots share. `reads` and `prober` confirm the
+//!   answers that have written nothing.
+//!
+//! This file passes each input to the slots that it concerns. The slots
+//! share `reach` (the other hosts), `scheduler` (the pace of their work) and `outbox`.
+//!
+//! After any call that takes `&mut self`, call [`Replica::poll_output`] until it returns `None`,
+//! then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
+
+mod catch_up;
+mod choice;
+mod context;
+mod copies;
+mod detours;
+mod doubt;
+mod evidence;
+mod floor_table;
+mod floors;
+mod follower;
+mod group;
+mod leadership;
+mod leaving;
+pub mod message;
+mod mirror;
+mod outbox;
+mod output;
+mod placement;
+mod priming;
+mod prober;
+mod queries;
+mod reach;
+mod reads;
+mod receipts;
+mod records;
+mod repair;
+mod room;
+mod route;
+mod scheduler;
+mod senders;
+mod session;
+mod slot;
+mod slots;
+
+mod stream;
+mod timers;
+mod tip;
+mod unhashed;
+mod writes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use proto::copy_rules::Zone;
+use proto::message::ReplyTo;
+use proto::message::copies::{Ask, Reply};
+use proto::message::group::{GroupAsk, GroupReply};
+use proto::peer::{NodeName, RingParams};
+use proto::planted::{self, Bug};
+use proto::rank::Rank;
+use proto::slot::Slot;
+use proto::time::Now;
+use storage::wal::names::Lsn;
+
+use self::context::{Context, Host};
+pub use self::doubt::DoubtReport;
+use self::evidence::Evidence;
+use self::message::{HAS_ROOM, PROBE_ROUND, ROOM_ROUND};
+pub use self::message::{NO_ROUND, PUSHED};
+pub use self::output::{Copies, CopiesReport, Effect, ReplicaConfig, ReplicaOutput};
+pub use self::placement::{Placement, Placement as Places, choose_hosts};
+use self::reach::{LOOK_PAUSE, PROBE_PAUSE};
+use self::receipts::Receipts;
+use self::scheduler::Scheduler;
+use self::slot::Loss;
+pub use self::slot::{SlotState, SlotState as Share};
+use self::slots::Slots;
+use self::unhashed::Unhashed;
+use crate::SharedView;
+pub use proto::doubt::DoubtRules;
+
+/// The copies of a core's slots.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Replica {
+    host: Host,
+    slots: Slots,
+    receipts: Receipts,
+    /// Whether this host has left the ring on purpose, and whether it had no records then.
+    is_retired: bool,
+    was_empty: bool,
+    /// It leaves when its writes are answered, and at this time at the latest.
+    leaves_by: Option<Duration>,
+    /// Hosts that were told that this one leaves, and those of them that have not confirmed it.
+    told: BTreeSet<NodeName>,
+    untold: BTreeSet<NodeName>,
+    /// When the hosts are tried next that slots in doubt wait for, or that a full host may yield to.
+    probe_at: Option<Duration>,
+    /// No slot has anything to do before this time.
+    next_look: Option<Duration>,
+    steps: Unhashed<u64>,
+}
+
+impl Replica {
+    /// The copies of `slots`, which are those of one core of the host `name`, in ascending order.
+    /// The host follows no other one, serves nothing, and keeps no marks.
+    #[must_use]
+    pub fn new(
+        config: ReplicaConfig,
+        params: &RingParams,
+        name: &NodeName,
+        slots: Vec<Slot>,
+    ) -> Self {
+        let mut placement = Placement::new(params, name, config.copies);
+        placement.set_zone(name, config.zone);
+        Self {
+            host: Host::new(config, placement, Scheduler::new(&slots)),
+            slots: Slots::new(slots),
+            receipts: Receipts::default(),
+            is_retired: false,
+            was_empty: false,
+            leaves_by: None,
+            told: BTreeSet::new(),
+            untold: BTreeSet::new(),
+            probe_at: None,
+            next_look: None,
+            steps: Unhashed(0),
+        }
+    }
+
+    /// Replaces the rules of a node with a data folder. Call this before any input.
+    pub const fn set_doubt_rules(&mut self, rules: DoubtRules) {
+        self.host.rules = rules;
+    }
+
+    /// Keeps marks from now on. `tie` is a random number of this process. The slots that this host
+    /// serves get their first marks, and all slots if it `founds` the ring.
+    pub fn begin_marks(&mut self, tie: u64, founds: bool, copies: &mut impl Copies, now: Now) {
+        self.host.tie = Some(tie);
+        self.host.outbox.prober.seed(tie);
+        let floor = copies.stamp();
+        self.tell_each(self.slots.all(), copies, now, |state, cx| {
+            state.begin_marks(founds.then_some(tie), floor, cx);
+        });
+    }
+
+    /// Sets whether all hosts know ranks. With `minority = refuse`, the slots that this host serves are
+    /// then claimed again. Without ranks, the copies lose those that they have.
+    pub fn set_ranks(&mut self, may_rank: bool, copies: &mut impl Copies, now: Now) {
+        let is_ranked = may_rank && self.host.rules.needs_majority;
+        self.host.outbox.flush();
+        self.host.outbox.senders.is_ranked = is_ranked;
+        let is_new = std::mem::replace(&mut self.host.may_rank, is_ranked) != is_ranked;
+        let outdated = self
+            .slots
+            .all()
+            .into_iter()
+            .filter(|it| !is_ranked && copies.rank(*it).is_some());
+        self.step_each(outdated.collect(), copies, now, |state, cx| {
+            state.follower.tip.lose();
+            cx.log_rank(None);
+        });
+        if is_new {
+            self.advance_all(copies, now);
+        }
+    }
+
+    /// The disk may have lost acknowledged writes, so no copy counts for a majority until it is mirrored.
+    /// Call this before any message.
+    pub fn distrust(&mut self, copies: &mut impl Copies, now: Now) {
+        self.step_each(self.slots.all(), copies, now, |_, cx| {
+            if cx.host.keeps_ranks()
+                && (cx.standing().mark.is_some() || cx.copies.has_records(cx.slot))
+            {
+                cx.log_rank(Some(Rank::default()));
+            }
+        });
+    }
+
+    /// Keeps no marks any more, because the ring has given way to one with old nodes.
+    pub fn end_marks(&mut self, copies: &mut impl Copies, now: Now) {
+        self.host.tie = None;
+        self.step_each(self.slots.all(), copies, now, SlotState::end_marks);
+    }
+
+    /// This host was off for longer than `tombstone_age`. Call this before any message.
+    pub fn handle_absence(&mut self, copies: &mut impl Copies, now: Now) {
+        self.step_each(self.slots.all(), copies, now, |_, cx| {
+            if cx.copies.has_records(cx.slot) {
+                cx.log(|standing| standing.is_stale = true);
+            }
+        });
+    }
+
+    /// Makes the slots that are in doubt known, with the records of the hosts in reach.
+    pub fn accept_loss(&mut self, copies: &mut impl Copies, now: Now) {
+        let is_in_doubt = |state: &SlotState| state.leadership.awaited().is_some();
+        self.step_all(is_in_doubt, copies, now, |state, _| {
+            state.leadership.accept_loss();
+        });
+    }
+
+    /// Takes over a new routing view.
+    pub fn handle_view(&mut self, view: &SharedView, copies: &mut impl Copies, now: Now) {
+        let is_member = view.is_serving();
+        if self.places().is_member() && !is_member {
+            leaving::leave(self, copies, now);
+        }
+        let host = &mut self.host;
+        host.is_new |= !host.placement.is_member();
+        // A host that has left remembers its neighbours, because they take over its records.
+        if host.is_leaving && (view.own.is_empty() || self.is_retired && view.hops.is_empty()) {
+            return;
+        }
+        let is_back = is_member && host.is_leaving && !self.is_retired;
+        if !host
+            .placement
+            .set_view(view, now.mono + host.config.repair_delay)
+            && !is_back
+        {
+            return;
+        }
+        host.outbox.number_at_change = host.outbox.number;
+        if is_back {
+            host.is_leaving = false;
+            self.told.clear();
+        }
+        self.expect(self.places().next_given_up());
+        if self.host.is_leaving {
+            leaving::tell_leaving(self);
+        }
+        let named = view.own_slots();
+        for slot in self.slots.all() {
+            let is_named = !self.host.is_leaving && named.contains(slot);
+            if !is_named && !is_back && !self.slots.active.contains(slot) {
+                continue;
+            }
+            self.slots.active.set(slot, true);
+            let state = self.slots.get_mut(slot);
+            state.leadership.set_named(is_named, now.mono);
+            if is_back {
+                state.follower.owe(false, false, now.mono);
+            }
+            let is_served = self.is_serving(slot) || self.is_in_doubt(|| slot);
+            self.slots.unserved.set(slot, is_named && !is_served);
+        }
+        self.host.is_new &= !is_member || !self.is_whole();
+        self.check_partners(copies, now);
+        self.advance_all(copies, now);
+    }
+
+    /// Notes the zone of a host.
+    pub fn handle_zone(&mut self, host: &NodeName, zone: Zone, copies: &mut impl Copies, now: Now) {
+        if self.host.placement.set_zone(host, zone) {
+            self.host.outbox.number_at_change = self.host.outbox.number;
+            self.advance_all(copies, now);
+        }
+    }
+
+    /// Notes the number of copies that a host asks for.
+    #[doc(hidden)]
+    pub fn handle_replication(
+        &mut self,
+        host: &NodeName,
+        wanted: usize,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        if self.host.placement.set_wanted(host, wanted) {
+            self.host.outbox.number_at_change = self.host.outbox.number;
+            self.advance_all(copies, now);
+        }
+    }
+
+    /// Handles a request of another host about a slot.
+    pub fn handle_ask(
+        &mut self,
+        from: &NodeName,
+        to: ReplyTo,
+        slot: Slot,
+        ask: Ask,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        self.handle_ranked_ask(from, to, slot, (ask, None), copies, now);
+    }
+
+    /// The same with the rank of its [`Effect`].
+    pub fn handle_ranked_ask(
+        &mut self,
+        from: &NodeName,
+        to: ReplyTo,
+        slot: Slot,
+        (ask, rank): (Ask, Option<Rank>),
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        if self.slots.get(slot).is_none() {
+            return;
+        }
+        let is_gone = matches!(
+            ask,
+            Ask::Spare { is_gone: true, .. } | Ask::Group(GroupAsk::Offer { is_gone: true, .. })
+        );
+        if is_gone
+            && self
+                .host
+                .placement
+                .forget_lost(from, now.mono + self.host.config.repair_delay)
+        {
+            self.advance_all(copies, now);
+        }
+        // After many joins at once, the serving host is not among the successors of its other slots either.
+        if ask == Ask::Remind
+            && !self.slots.doubtful.is_empty()
+            && self.host.reach.reminding.insert(from.clone())
+        {
+            let has_missed = |it: &SlotState| {
+                it.leadership
+                    .doubtful()
+                    .is_some_and(|it| !it.was_asked(from))
+            };
+            self.step_all(has_missed, copies, now, |state, cx| {
+                state.leadership.add_witness(from);
+                state.reclaim(cx);
+            });
+        }
+        let is_back = self.host.reach.hear(from);
+        self.step(slot, copies, now, |state, cx| {
+            state.handle_ask((from, to), (ask, rank), cx);
+        });
+        if is_back {
+            self.advance_all(copies, now);
+        }
+    }
+
+    /// Handles the answer of a host. `round` is that of the request.
+    pub fn handle_reply(
+        &mut self,
+        from: &NodeName,
+        slot: Slot,
+        round: u32,
+        reply: Reply,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        self.handle_ranked_reply(from, slot, round, (reply, None), copies, now);
+    }
+
+    /// The same with the rank of its [`Effect`].
+    pub fn handle_ranked_reply(
+        &mut self,
+        from: &NodeName,
+        slot: Slot,
+        round: u32,
+        (reply, rank): (Reply, Option<Rank>),
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        let Some(state) = self.slots.get(slot) else {
+            return;
+        };
+        self.host.reach.note_answer(from, now.mono);
+        if round == ROOM_ROUND {
+            if self.host.room.note_other(from, reply == HAS_ROOM) {
+                // Writes fail here until their slots step aside, so they cannot wait for a sweep.
+                self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
+            }
+            return;
+        }
+        let is_refusal = reply == Reply::Failed && state.leadership.is_leading();
+        if is_refusal {
+            self.host.reach.refuse(slot, from, now.mono);
+            self.expect(self.host.reach.retry_at());
+        }
+        let is_back = self.host.reach.hear(from);
+        match reply {
+            Reply::Stored { number } if number != PUSHED => {
+                let peer = self.host.outbox.senders.id(from);
+                self.host.outbox.senders.end_single(peer, number);
+                self.confirm(slot, peer, number, copies.committed());
+                self.after_answers(copies, now);
+            }
+            Reply::Fetched { .. } if round == PROBE_ROUND => {
+                let misses = |evidence: &Evidence| evidence.missing().any(|it| it == from);
+                self.step_all(
+                    |it| it.leadership.doubtful().is_some_and(misses),
+                    copies,
+                    now,
+                    SlotState::reclaim,
+                );
+            }
+            reply => self.step(slot, copies, now, |state, cx| {
+                if is_refusal {
+                    state.lose(from, Loss::Refusal, cx);
+                }
+                let may_refuse_write = round == NO_ROUND
+                    && matches!(
+                        reply,
+                        Reply::Failed
+                            | Reply::Follows { .. }
+                            | Reply::Group(GroupReply::Outdated(_))
+                    );
+                state.handle_reply(from, round, (reply, rank), cx);
+                if may_refuse_write {
+                    let upto = if is_refusal {
+                        u64::MAX
+                    } else {
+                        state.stream.closed_at()
+                    };
+                    cx.host.outbox.senders.end_singles(from, slot, upto);
+                }
+            }),
+        }
+        if is_back {
+            self.advance_all(copies, now);
+        }
+    }
+
+    /// Stretches the deadlines of progress, because this core or a peer is short of processor time.
+    #[doc(hidden)]
+    pub const fn set_slack(&mut self, slack: Duration) {
+        self.host.reach.slack.0 = slack;
+    }
+
+    /// The core has had requests of clients, so background work has to leave time for the next ones.
+    #[doc(hidden)]
+    pub fn note_clients(&mut self, now: Now) {
+        self.host.scheduler.note_clients(now.mono);
+    }
+
+    /// A host has a path again.
+    #[doc(hidden)]
+    pub fn handle_up(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
+        if self.host.reach.hear(host) {
+            self.advance_all(copies, now);
+        }
+    }
+
+    /// A partition has healed. The other side has probably served the slots that are in doubt here, or
+    /// all if this host was alone. Returns whether there are any: they wait for [`Replica::end_merge`].
+    #[doc(hidden)]
+    pub fn begin_merge(&mut self, copies: &mut impl Copies, now: Now) -> bool {
+        let was_alone = self.lacks_hosts() && self.keeps_marks();
+        let slots = self
+            .slots
+            .select(|it| !it.leadership.is_holder() && (was_alone || it.leadership.has_doubt()));
+        self.host.is_merging |= !slots.is_empty();
+        self.step_each(slots, copies, now, SlotState::give_way);
+        self.host.is_merging
+    }
+
+    /// The rings of both sides have become one.
+    #[doc(hidden)]
+    pub fn end_merge(&mut self, copies: &mut impl Copies, now: Now) {
+        self.host.is_merging = false;
+        self.advance_all(copies, now);
+    }
+
+    /// A client waits for a slot, so its next step needs no credit.
+    #[doc(hidden)]
+    pub fn hurry(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {
+        if self.host.scheduler.is_waiting(slot) && !self.is_serving(slot) {
+            self.step_hurried(slot, copies, now);
+        }
+    }
+
+    #[cold]
+    fn step_hurried(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {
+        self.host.scheduler.hurried = Some(slot);
+        self.step(slot, copies, now, |_, _| {});
+    }
+
+    /// Whether a slot has become known since the last call.
+    #[doc(hidden)]
+    pub fn take_opened(&mut self) -> bool {
+        std::mem::take(&mut self.slots.has_opened.0)
+    }
+
+    /// The path to a host has ended: the link is refused, broken or silent.
+    pub fn handle_unreachable(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
+        // A host that leaves has to remember which others have left.
+        if !self.host.is_leaving {
+            self.host.reach.left.remove(host);
+        }
+        self.untold.remove(host);
+        self.host.room.note_other(host, false);
+        self.host.outbox.senders.close(host);
+        self.lose(host, Loss::Link, copies, now);
+    }
+
+    /// A host leaves the ring. It serves nothing any more, but still hands over records.
+    pub fn handle_leaving(&mut self, host: &NodeName, copies: &mut impl Copies, now: Now) {
+        self.host.reach.left.insert(host.clone());
+        let is_meant = |state: &SlotState| state.leadership.is_leading() || state.depends_on(host);
+        self.tell_each(self.slots.select(is_meant), copies, now, |state, cx| {
+            state.handle_leaving(host, cx);
+        });
+    }
+
+    /// This core did not run for longer than [`ReplicaConfig::pause_max`], so that others may have
+    /// begun to serve its slots. Claims these again before it answers anybody.
+    pub fn handle_pause(&mut self, copies: &mut impl Copies, now: Now) {
+        if self.has_partners() && !planted::is(Bug::SleeperAnswers) {
+            self.step_each(self.slots.all(), copies, now, SlotState::handle_pause);
+        }
+    }
+
+    /// Other hosts have taken this one for down, and may have begun to serve its slots.
+    #[doc(hidden)]
+    pub fn handle_given_up(&mut self, copies: &mut impl Copies, now: Now) {
+        if !planted::is(Bug::SleeperAnswers) {
+            self.step_each(self.slots.all(), copies, now, SlotState::handle_given_up);
+        }
+    }
+
+    /// The log has dropped all records from this lsn on.
+    pub fn handle_dropped(&mut self, from: Lsn, copies: &mut impl Copies, now: Now) {
+        let kept = Lsn(from.0.saturating_sub(1));
+        for slot in self.receipts.handle_dropped(kept) {
+            self.lapse(slot);
+        }
+        self.receipts
+            .flush(copies.committed(), &mut self.host.outbox.outputs);
+        self.step_all(
+            |it| it.is_waiting(kept) || it.stream.last_lsn() > Some(kept),
+            copies,
+            now,
+            |state, cx| state.handle_dropped(kept, cx),
+        );
+    }
+
+    /// Call this when the log has committed more records or standings, or is stuck.
+    pub fn handle_committed(&mut self, copies: &mut impl Copies, now: Now) {
+        self.commit_writes(copies.committed());
+        for slot in self.slots.take_waiting() {
+            self.step(slot, copies, now, |_, _| {});
+        }
+        self.after_answers(copies, now);
+        if self.keeps_marks() && copies.is_full() && self.host.room.note_own(true, now.mono) {
+            self.probe_at = Some(now.mono);
+            timers::probe(self, copies, now);
+            self.expect(self.probe_at);
+        }
+    }
+
+    /// The version stamp of the next write of a slot, if the clock must not give it.
+    pub fn next_stamp(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) -> Option<u64> {
+        if !self.needs_majority() || !self.is_serving(slot) || planted::is(Bug::StampsUnbounded) {
+            return None;
+        }
+        let stream = &mut self.slots.get_mut(slot).stream;
+        let stamp = stream.next_stamp(now);
+        copies.observe(stream.bound());
+        Some(stamp)
+    }
+
+    /// Compares all copies now.
+    pub fn compare_all(&mut self, now: Now) {
+        for slot in self.slots.select(|it| it.leadership.is_leading()) {
+            self.slots.get_mut(slot).compare_at = Some(now.mono);
+            self.slots.plan(slot, now.mono);
+            self.expect(Some(now.mono));
+        }
+    }
+
+    /// When [`Replica::handle_timeout`] is due, in monotonic time.
+    #[must_use]
+    pub const fn poll_timeout(&self) -> Option<Duration> {
+        match (self.next_look, self.host.scheduler.sweep_at()) {
+            (Some(look), Some(sweep)) if sweep.as_nanos() < look.as_nanos() => Some(sweep),
+            (None, sweep) => sweep,
+            (look, _) => look,
+        }
+    }
+
+    /// A host has confirmed that it knows that this one leaves.
+    pub fn handle_told(&mut self, host: &NodeName) {
+        self.untold.remove(host);
+    }
+
+    /// Call this at the time given by [`Replica::poll_timeout`].
+    pub fn handle_timeout(&mut self, copies: &mut impl Copies, now: Now) {
+        self.sweep(copies, now);
+        if self.next_look.take_if(|at| *at <= now.mono).is_some() {
+            timers::look(self, copies, now);
+        }
+    }
+
+    /// Finishes the writes in progress and stops to serve, because this host is about to leave the
+    /// ring: for good, or until it starts again. See [`Replica::has_handed_over`].
+    pub fn retire(&mut self, is_for_good: bool, copies: &impl Copies, now: Now) {
+        leaving::begin(self, is_for_good, copies, now);
+    }
+
+    /// The next effect in a ring without ranks.
+    pub fn poll_output(&mut self) -> Option<ReplicaOutput> {
+        self.poll_effect().map(|it| it.output)
+    }
+
+    /// The next effect. A ring with ranks also has [`Replica::poll_probes`] and [`Replica::poll_verdict`].
+    #[inline]
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        self.host.outbox.flush();
+        loop {
+            let effect = self.host.outbox.outputs.pop_front()?;
+            match effect.output {
+                // A later request of the same turn counts on the records.
+                ReplicaOutput::Drop { slot }
+                    if !self.slots.get_mut(slot).follower.is_dropping() => {}
+                _ => return Some(effect),
+            }
+        }
+    }
+}
+
+impl Replica {
+    /// Passes an input to a slot, and lets it take its next steps. Then the slots go on that have
+    /// waited for the credit that it returns.
+    fn step(
+        &mut self,
+        slot: Slot,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
+    ) {
+        self.step_alone(slot, copies, now, input);
+        self.resume(copies, now);
+    }
+
+    fn step_alone(
+        &mut self,
+        slot: Slot,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl FnOnce(&mut SlotState, &mut Context<'_>),
+    ) {
+        let was_whole = self.is_whole();
+        self.steps.0 += 1;
+        let state = self.slots.get_mut(slot);
+        let mut cx = Context {
+            slot,
+            now,
+            host: &mut self.host,
+            copies,
+        };
+        input(state, &mut cx);
+        state.advance(&mut cx);
+        self.host.scheduler.note_step(slot);
+        self.refile(slot, copies, now);
+        if self.is_whole() && !was_whole {
+            self.host.reach.reminding.clear();
+            self.host.is_new = false;
+        }
+    }
+
+    fn resume(&mut self, copies: &mut dyn Copies, now: Now) {
+        while let Some(slot) = self.host.scheduler.next(now.mono) {
+            self.step_alone(slot, copies, now, |_, _| {});
+        }
+        self.expect(self.host.scheduler.next_due(now.mono));
+    }
+
+    /// The same for the slots that are meant, and not idle.
+    fn step_all(
+        &mut self,
+        is_meant: impl Fn(&SlotState) -> bool,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl Fn(&mut SlotState, &mut Context<'_>),
+    ) {
+        self.step_each(self.slots.select(is_meant), copies, now, input);
+    }
+
+    fn step_each(
+        &mut self,
+        slots: Vec<Slot>,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl Fn(&mut SlotState, &mut Context<'_>),
+    ) {
+        for slot in slots {
+            self.step_alone(slot, copies, now, &input);
+        }
+        self.resume(copies, now);
+    }
+
+    /// Lets all slots take a step that may have something to do: those with writes or in doubt
+    /// now, and the others in a sweep.
+    fn advance_all(&mut self, copies: &mut dyn Copies, now: Now) {
+        if !self.places().has_others() {
+            // Without other hosts, one step makes a slot ready.
+            return self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
+        }
+        self.host.reach.void_routes();
+        self.host
+            .scheduler
+            .sweep(self.slots.active.iter(), now.mono);
+        let urgent = self.slots.writing.iter().chain(self.slots.doubtful.iter());
+        self.step_each(urgent.collect(), copies, now, |_, _| {});
+        self.sweep(copies, now);
+    }
+
+    /// Passes an input to the slots that are meant. Those at rest take their next steps in a sweep.
+    fn tell_each(
+        &mut self,
+        slots: Vec<Slot>,
+        copies: &mut dyn Copies,
+        now: Now,
+        input: impl Fn(&mut SlotState, &mut Context<'_>),
+    ) {
+        for slot in slots {
+            let state = self.slots.get_mut(slot);
+            if !state.is_at_rest() {
+                self.step_alone(slot, copies, now, &input);
+                continue;
+            }
+            let mut cx = Context {
+                slot,
+                now,
+                host: &mut self.host,
+                copies,
+            };
+            input(state, &mut cx);
+            state.stream.set_route(None);
+            *self.slots.admitted(slot).expect("the core has the slot") = None;
+            let state = self.slots.get_mut(slot);
+            // A slot without a majority must answer no further request.
+            if state.is_at_rest() && !state.lacks_majority(&self.host) {
+                self.host.scheduler.sweep([slot].into_iter(), now.mono);
+            } else {
+                self.step_alone(slot, copies, now, |_, _| {});
+            }
+        }
+        self.sweep(copies, now);
+    }
+
+    /// Steps the next portion of the sweep, if that is due.
+    fn sweep(&mut self, copies: &mut dyn Copies, now: Now) {
+        let is_meant = |slot| self.slots.get(slot).is_some_and(SlotState::is_of_interest);
+        let portion = self.host.scheduler.take_portion(is_meant, now.mono);
+        self.step_each(portion, copies, now, |_, _| {});
+    }
+
+    fn refile(&mut self, slot: Slot, copies: &dyn Copies, now: Now) {
+        let due = self
+            .slots
+            .refile(slot, &mut self.host, copies.committed(), now.mono);
+        self.expect(due.map(|at| {
+            if at < now.mono {
+                now.mono + LOOK_PAUSE
+            } else {
+                at
+            }
+        }));
+        self.expect(
+            self.host
+                .setting_aside
+                .first()
+                .map(|_| now.mono + LOOK_PAUSE),
+        );
+        if self.probe_at.is_none() && !self.slots.doubtful.is_empty() {
+            self.probe_at = Some(now.mono + PROBE_PAUSE);
+            self.expect(self.probe_at);
+        }
+    }
+
+    fn expect(&mut self, due: Option<Duration>) {
+        self.next_look = self.next_look.into_iter().chain(due).min();
+    }
+
+    /// Goes on with the hand-overs and the departure that have waited for the answers to writes.
+    #[inline]
+    fn after_answers(&mut self, copies: &mut dyn Copies, now: Now) {
+        while let Some(slot) = self.slots.drained.pop() {
+            self.step(slot, copies, now, |_, _| {});
+        }
+        if self
+            .leaves_by
+            .is_some_and(|at| at <= now.mono || self.is_quiet())
+        {
+            leaving::leave(self, copies, now);
+        }
+    }
+
+    /// Goes on without a host that is out of reach or does not do its part.
+    fn lose(&mut self, host: &NodeName, loss: Loss, copies: &mut dyn Copies, now: Now) {
+        self.host.outbox.senders.give_up(host);
+        let peer = self.host.outbox.senders.find(host);
+        peer.into_iter()
+            .for_each(|it| self.host.outbox.prober.give_up(it));
+        self.host.reach.detours.0.lose(host);
+        let retry_at = self.host.reach.lose(host, now.mono);
+        self.expect(Some(retry_at));
+        // Each send to a dead host ends here, which must not cost a pass over all slots.
+        let slots = match (loss == Loss::Link)
+            .then(|| self.host.reach.take_askers(host))
+            .flatten()
+        {
+            Some(mut slots) => {
+                slots.extend(self.slots.writing.iter());
+                slots
+                    .into_iter()
+                    .filter(|it| self.share(*it).is_some_and(|it| it.depends_on(host)))
+                    .collect()
+            }
+            None => self.slots.select(|it| it.depends_on(host)),
+        };
+        self.tell_each(slots, copies, now, |state, cx| state.lose(host, loss, cx));
+    }
+
+    /// After a change of the ring, asks each followed host about one slot, and each host of a group
+    /// that is no holder any more. Nothing else would tell that such a host is gone.
+    fn check_partners(&mut self, copies: &mut dyn Copies, now: Now) {
+        let mut asked = BTreeMap::new();
+        for (slot, state) in self.slots.iter_active() {
+            let holders = state
+                .leadership
+                .group()
+                .map(|_| self.places().holders(slot));
+            let is_former = |it: &&NodeName| holders.as_ref().is_some_and(|all| !all.contains(it));
+            let in_sync = state.repair.in_sync().iter();
+            for host in in_sync.filter(is_former).chain(state.followed()) {
+                if !asked.contains_key(host) {
+                    asked.insert(host.clone(), slot);
+                }
+            }
+        }
+        for (host, slot) in asked {
+            self.step(slot, copies, now, |state, cx| {
+                match state.leadership.is_complete() {
+                    true => state.repair.compare(&host, true, cx),
+                    false => state.follower.check(cx),
+                }
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

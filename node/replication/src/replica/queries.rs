@@ -1,0 +1,369 @@
+//! The questions that the owner and the operators ask about the copies. They change nothing.
+
+use std::time::Duration;
+
+use proto::key::Key;
+use proto::peer::{NodeName, Peer};
+use proto::slot::Slot;
+use storage::wal::names::Lsn;
+
+use super::catch_up::CatchUp;
+use super::{Copies, CopiesReport, DoubtReport, Placement, Replica, SlotState};
+use crate::SharedView;
+
+impl Replica {
+    /// Whether this host answers all requests on a slot.
+    #[inline]
+    #[must_use]
+    pub fn is_serving(&self, slot: Slot) -> bool {
+        self.slots.known.contains(slot)
+    }
+
+    /// Whether this host answers for a slot, and cannot tell whether it has all records.
+    #[inline]
+    #[must_use]
+    pub fn is_in_doubt(&self, slot: impl FnOnce() -> Slot) -> bool {
+        !self.slots.in_doubt.is_empty() && self.slots.in_doubt.contains(slot())
+    }
+
+    /// The hosts that a slot in doubt waits for.
+    #[must_use]
+    pub fn awaited(&self, slot: Slot) -> &[NodeName] {
+        self.slots
+            .get(slot)
+            .and_then(|it| it.leadership.awaited())
+            .unwrap_or_default()
+    }
+
+    /// The number of steps that the slots have taken, as a measure of work.
+    #[must_use]
+    pub const fn steps(&self) -> u64 {
+        self.steps.0
+    }
+
+    /// The ticket of the last standing that was set.
+    #[doc(hidden)]
+    pub const fn ticket(&self) -> u64 {
+        self.host.ticket
+    }
+
+    /// The number of copies of each slot: the largest `replication` of this host and its peers.
+    #[must_use]
+    pub const fn replication(&self) -> usize {
+        self.host.placement.copies()
+    }
+
+    /// Whether the ring keeps marks.
+    #[must_use]
+    pub const fn keeps_marks(&self) -> bool {
+        self.host.keeps_marks()
+    }
+
+    /// Whether a write needs a majority of its slot's group.
+    #[inline]
+    #[must_use]
+    pub const fn needs_majority(&self) -> bool {
+        self.host.needs_majority()
+    }
+
+    /// This host's part in a slot, unless the slot belongs to another core.
+    #[must_use]
+    pub fn share(&self, slot: Slot) -> Option<&SlotState> {
+        self.slots.get(slot)
+    }
+
+    /// Begins to load this host's part in a slot into the processor's cache.
+    pub fn prefetch(&self, slot: Slot) {
+        self.slots.prefetch(slot);
+    }
+
+    /// The place of this host in the ring.
+    #[must_use]
+    pub const fn places(&self) -> &Placement {
+        &self.host.placement
+    }
+
+    /// Whether this host serves slots and knows no other host for their copies.
+    #[must_use]
+    pub fn lacks_hosts(&self) -> bool {
+        let is_idle = self.slots.known.is_empty() && self.slots.doubtful.is_empty();
+        !is_idle && !self.has_neighbours()
+    }
+
+    #[doc(hidden)]
+    pub fn has_neighbours(&self) -> bool {
+        self.places().neighbours().next().is_some()
+    }
+
+    /// Whether this host answers for all slots that the ring names it for.
+    #[must_use]
+    pub const fn is_whole(&self) -> bool {
+        self.slots.unserved.is_empty()
+    }
+
+    /// Whether these slots are all known, and their writes go only to the holders.
+    #[must_use]
+    pub const fn is_plain(&self) -> bool {
+        self.is_whole()
+            && self.slots.doubtful.is_empty()
+            && self.slots.shared.is_empty()
+            && !self.needs_majority()
+            && !(self.host.is_leaving && self.keeps_marks())
+    }
+
+    /// Whether other hosts may go on without this one. They need not be in its view of the ring.
+    #[must_use]
+    pub fn has_partners(&self) -> bool {
+        self.places().has_others()
+            || self.keeps_marks() && !(self.is_whole() && self.slots.shared.is_empty())
+    }
+
+    /// Whether a write of a slot concerns no other host now.
+    #[must_use]
+    pub fn is_single(&self, slot: Slot) -> bool {
+        let is_shared = self.slots.shared.contains(slot) || self.needs_majority();
+        !is_shared && (self.host.placement.copies() < 2 || self.places().holders(slot).is_empty())
+    }
+
+    #[doc(hidden)]
+    pub fn is_in_sync(&self, slot: Slot, host: &NodeName) -> bool {
+        self.slots
+            .get(slot)
+            .is_some_and(|it| it.repair.is_in_sync(host))
+    }
+
+    /// Whether no write waits for other hosts.
+    #[must_use]
+    pub fn is_quiet(&self) -> bool {
+        self.slots.is_quiet()
+    }
+
+    /// The last write of a key, up to `upto`, that not enough hosts have confirmed.
+    #[must_use]
+    pub fn unconfirmed(&self, slot: Slot, key: &Key, upto: Lsn) -> Option<Lsn> {
+        if !self.slots.writing.contains(slot) {
+            return None;
+        }
+        self.slots.get(slot)?.stream.last_of(key, upto)
+    }
+
+    /// The last write of a slot that not enough hosts have confirmed.
+    #[doc(hidden)]
+    pub fn last_unconfirmed(&self, slot: Slot) -> Option<Lsn> {
+        self.slots.get(slot)?.stream.last_lsn()
+    }
+
+    /// Whether enough hosts are in reach for a write.
+    #[must_use]
+    #[inline(always)]
+    pub fn may_write(&self, slot: impl FnOnce() -> Slot) -> bool {
+        self.host.config.write_quorum_min <= 1 && !self.needs_majority() || self.has_hosts(slot())
+    }
+
+    #[inline]
+    fn has_hosts(&self, slot: Slot) -> bool {
+        // The route is in the processor's cache, and the group is not.
+        let route = self.slots.get(slot).and_then(|it| it.stream.route());
+        match route.filter(|it| it.epoch == self.host.reach.epoch()) {
+            Some(route) => {
+                debug_assert_eq!(route.has_hosts, self.count_hosts(slot));
+                route.has_hosts
+            }
+            None => self.count_hosts(slot),
+        }
+    }
+
+    fn count_hosts(&self, slot: Slot) -> bool {
+        let is_there = |host: &NodeName| !self.host.reach.is_away(slot, host);
+        let group = self.slots.get(slot).and_then(|it| it.leadership.group());
+        let has_majority = !self.needs_majority()
+            || group.is_some_and(|it| it.is_majority(self.host.name(), is_there));
+        let hosts = 1 + self
+            .places()
+            .holders(slot)
+            .iter()
+            .filter(|it| is_there(it))
+            .count();
+        has_majority && hosts >= self.host.config.write_quorum_min
+    }
+
+    /// Whether the next write of a slot has to wait until a majority has confirmed earlier ones.
+    #[must_use]
+    pub fn lacks_stamps(&self, slot: Slot) -> bool {
+        self.slots
+            .get(slot)
+            .is_some_and(|it| !it.stream.has_stamps() && !it.stream.is_empty())
+    }
+
+    /// Whether the next host on the ring may serve a slot of this core: this one has not begun to
+    /// claim it, and follows no other.
+    #[must_use]
+    pub fn may_serve(&self, slot: Slot, next: &NodeName) -> bool {
+        let own = self.places().own_distance(slot);
+        let follows_nearer = |it: &SlotState| it.follower.nearer_than(own).is_some();
+        self.server(slot, Some(next)) == Some(next) && !self.share(slot).is_some_and(follows_nearer)
+    }
+
+    /// The host that probably serves a slot until this one claims it: the one that it follows, or else
+    /// the `next` one on the ring.
+    #[doc(hidden)]
+    pub fn server<'a>(&'a self, slot: Slot, next: Option<&'a NodeName>) -> Option<&'a NodeName> {
+        let state = self
+            .slots
+            .get(slot)
+            .filter(|it| it.leadership.is_holder() && it.leadership.catch_up().is_none())
+            .filter(|it| !it.leadership.was_refused())?;
+        state.followed().or(next)
+    }
+
+    /// The members that the ring has lost lately, if their hosts may have served a slot meanwhile.
+    #[doc(hidden)]
+    pub fn returning(&self, slot: Slot) -> impl Iterator<Item = &Peer> {
+        let has_rival = self.share(slot).is_some_and(|it| it.leadership.has_rival());
+        let reach = &self.host.reach;
+        let is_out = |host: &NodeName| reach.is_lost(host) || reach.left.contains(host);
+        let lost = self
+            .places()
+            .lost()
+            .take_while(move |_| has_rival || self.host.is_merging);
+        lost.filter(move |it| !is_out(it.name()))
+    }
+
+    /// The next host on the way to the one that serves a slot although another one claims it.
+    #[doc(hidden)]
+    pub fn detour(&self, slot: Slot, now: Duration) -> Option<&NodeName> {
+        let (host, state) = (
+            self.host.reach.detours.0.get(slot, now)?,
+            self.slots.get(slot)?,
+        );
+        let is_rejected = state.leadership.is_named() && state.leadership.is_rejected();
+        state
+            .followed()
+            .map_or(is_rejected, |it| it == host)
+            .then_some(host)
+    }
+
+    /// The hosts that have told this one that they leave the ring, and still run.
+    #[doc(hidden)]
+    pub fn leavers(&self) -> impl Iterator<Item = &NodeName> {
+        self.host.reach.left.iter()
+    }
+
+    /// The hosts that owe answers. Some come twice.
+    #[doc(hidden)]
+    pub fn awaited_hosts(&self) -> impl Iterator<Item = &NodeName> {
+        let streams = self.host.outbox.senders.waiting().map(|(host, _)| host);
+        let outbox = &self.host.outbox;
+        let probes = outbox.prober.awaited().map(|it| outbox.senders.name(it));
+        streams
+            .chain(probes)
+            .chain(self.host.scheduler.awaited_hosts())
+    }
+
+    /// The host that serves a slot until this one has its records.
+    #[must_use]
+    pub fn deputy(&self, slot: Slot) -> Option<&NodeName> {
+        let catch_up = self.slots.get(slot)?.leadership.catch_up()?;
+        catch_up.is_served().then(|| catch_up.source())
+    }
+
+    /// Whether a host that the ring names has asked this one to serve a slot.
+    #[must_use]
+    pub fn is_deputy(&self, slot: Slot) -> bool {
+        self.slots.shared.contains(slot)
+            && self
+                .slots
+                .get(slot)
+                .is_some_and(|it| !it.learners.is_empty())
+    }
+
+    /// Whether all hosts after this one know that it leaves.
+    #[must_use]
+    pub fn has_told(&self) -> bool {
+        self.untold.is_empty() && self.leaves_by.is_none()
+    }
+
+    /// Whether this host, which has left the ring, may end. If it has left for good, all hosts that
+    /// should have copies must have all of its records. Otherwise other hosts must serve what this
+    /// one served, or have left the ring as well.
+    #[must_use]
+    pub fn has_handed_over(&self) -> bool {
+        let mut followers = self.slots.iter().map(|(_, state)| &state.follower);
+        let is_out = |it: &NodeName| {
+            self.host.reach.left.contains(it) || self.was_empty && self.host.reach.is_lost(it)
+        };
+        let is_last = self.places().neighbours().all(is_out);
+        match self.host.is_gone {
+            true => self.was_empty && is_last || followers.all(|it| !it.is_needed()),
+            false => is_last || followers.all(|it| !it.is_owing()),
+        }
+    }
+
+    /// The state of all copies.
+    #[must_use]
+    pub fn report(&self, copies: &impl Copies) -> CopiesReport {
+        let mut report = CopiesReport::default();
+        for (slot, state) in self.slots.iter() {
+            if self.slots.in_sync.contains(slot) && !self.host.scheduler.is_unswept(slot) {
+                debug_assert!(state.is_level(&self.places().holders(slot), copies.committed()));
+                report.served += 1;
+                continue;
+            }
+            report.leaving += u64::from(state.follower.is_needed());
+            if self.is_serving(slot) || self.is_in_doubt(|| slot) {
+                report.served += 1;
+                report.lacking +=
+                    u64::from(!state.is_level(&self.places().holders(slot), copies.committed()));
+                report.misplaced += u64::from(!state.leadership.is_named());
+            } else if is_excused(state) {
+                report.lacking += 1;
+            } else {
+                report.unserved += u64::from(state.leadership.is_named());
+                let is_loose = state.follower.is_loose() && !self.host.is_leaving;
+                report.loose += u64::from(is_loose && copies.has_records(slot));
+            }
+        }
+        report
+    }
+
+    /// The number of slots that a view names this host for, and that it does not serve.
+    #[must_use]
+    pub fn count_unserved(&self, view: &SharedView) -> u64 {
+        let named = view.own_slots();
+        let unserved = self.slots.iter().filter(|(slot, state)| {
+            named.contains(*slot) && !self.is_serving(*slot) && !is_excused(state)
+        });
+        unserved.count() as u64
+    }
+
+    /// The slots that need an operator's attention.
+    #[must_use]
+    pub fn doubt_report(&self) -> DoubtReport {
+        let mut report = DoubtReport {
+            presumed: self.host.presumed,
+            given_up: self.host.given_up,
+            ..DoubtReport::default()
+        };
+        if self.is_whole() && self.slots.doubtful.is_empty() {
+            return report;
+        }
+        for (_, state) in self.slots.iter_active() {
+            if lacks_room(state) {
+                report.without_room += 1;
+            } else if let Some(awaited) = state.leadership.awaited() {
+                report.in_doubt += 1;
+                report.awaited.extend(awaited.iter().cloned());
+            }
+        }
+        report
+    }
+}
+
+/// Whether this host does all that it can for a slot that it does not serve as known.
+fn is_excused(state: &SlotState) -> bool {
+    state.leadership.awaited().is_some() || lacks_room(state)
+}
+
+fn lacks_room(state: &SlotState) -> bool {
+    state.leadership.catch_up().is_some_and(CatchUp::lacks_room)
+}

@@ -1,0 +1,521 @@
+//! The way of a write or a probe from the serving host to the holders, and of its answer back. While
+//! nothing else happens to a slot, its machines take no step for that.
+
+use proto::key::Key;
+use proto::message::copies::Reply;
+use proto::message::group::GroupReply;
+use proto::message::probe::{Confirmed, Probes};
+use proto::message::stream::{Ack, Span, Streamed};
+use proto::message::{ReplyTo, RequestId};
+use proto::peer::NodeName;
+use proto::rank::Rank;
+use proto::slot::Slot;
+use proto::time::Now;
+use storage::store::record::Record;
+use storage::wal::names::Lsn;
+
+use super::follower::Asker;
+use super::message::{NO_ROUND, unstreamed};
+use super::priming::Priming;
+use super::route::{PeerId, Peers};
+use super::senders::Sent;
+use super::slot::Loss;
+use super::{Copies, Replica};
+
+impl Replica {
+    /// Whether all hosts that get the next write of a key should have its present value.
+    #[doc(hidden)]
+    pub fn takes_delta(&mut self, slot: Slot, key: &Key) -> bool {
+        if !self.is_replicated(slot) {
+            return true;
+        }
+        let (_, peers) = self.split_targets(slot);
+        Priming::takes_delta(self.slots.get_mut(slot).stream.priming(), peers, key)
+    }
+
+    /// The number of other hosts that have all writes of a slot up to [`Replica::last_sent`] `upto`.
+    #[doc(hidden)]
+    pub fn count_caught_up(&mut self, slot: Slot, upto: u64) -> usize {
+        if !self.is_replicated(slot) {
+            return 0;
+        }
+        let (in_sync, _) = self.split_targets(slot);
+        let hosts = in_sync.iter().map(|it| self.host.outbox.senders.name(*it));
+        hosts.filter(|it| !self.is_lagging(it, upto)).count()
+    }
+
+    /// The hosts that get the writes of a slot: those whose copies are in sync, and the others.
+    fn split_targets(&mut self, slot: Slot) -> (Peers, Peers) {
+        let state = self.slots.get_mut(slot);
+        let targets = Peers::from_slice(&state.route(slot, &mut self.host).targets);
+        let senders = &self.host.outbox.senders;
+        targets
+            .into_iter()
+            .partition(|it| state.repair.is_in_sync(senders.name(*it)))
+    }
+
+    /// This core's link to a host is up, and the host takes a stream for each of so many cores.
+    pub fn handle_streams(&mut self, host: &NodeName, cores: u8) {
+        self.host.outbox.senders.open(host, cores);
+    }
+
+    /// Whether this host answers for a slot, and its writes concern other hosts.
+    #[inline(always)]
+    #[doc(hidden)]
+    pub fn is_replicated(&mut self, slot: Slot) -> bool {
+        (self.is_serving(slot) || self.is_in_doubt(|| slot))
+            && !self
+                .slots
+                .get_mut(slot)
+                .route(slot, &mut self.host)
+                .is_single
+    }
+
+    /// Sends a write to the holders. This host serves the slot, and has appended the record with
+    /// this lsn. Ends in a [`super::ReplicaOutput::Stored`] or [`super::ReplicaOutput::Unknown`].
+    #[inline(always)]
+    pub fn write(
+        &mut self,
+        slot: Slot,
+        record: &Record<'_>,
+        lsn: Lsn,
+        copies: &impl Copies,
+        now: Now,
+    ) {
+        let state = self.slots.get_mut(slot);
+        let is_repairing = state.route(slot, &mut self.host).is_repairing;
+        state.stream.send((slot, record, lsn), &mut self.host, now);
+        if is_repairing || self.host.scheduler.is_unswept(slot) {
+            self.slots.waiting.insert(slot);
+        }
+        self.answer_writes(slot, copies.committed());
+        self.expect(Some(now.mono + self.host.urgent_patience()));
+    }
+
+    /// Like [`Replica::write`], for the records of a transaction.
+    pub fn write_group(
+        &mut self,
+        slot: Slot,
+        records: &[Record<'_>],
+        lsns: &[Lsn],
+        copies: &impl Copies,
+        now: Now,
+    ) {
+        for (record, lsn) in records.iter().zip(lsns) {
+            self.host.outbox.senders.is_continued = Some(lsn) != lsns.last();
+            self.write(slot, record, *lsn, copies, now);
+        }
+    }
+
+    /// Stores records of a stream. `span` has the position of the first one.
+    pub fn handle_append(
+        &mut self,
+        asker: (&NodeName, ReplyTo),
+        span: Span,
+        records: &[Streamed<'_>],
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        self.handle_ranked_append(asker, span, (records, &[]), copies, now);
+    }
+
+    /// The same with the rank that the sender expects before each record, if the ring keeps ranks.
+    pub fn handle_ranked_append(
+        &mut self,
+        (from, to): (&NodeName, ReplyTo),
+        mut span: Span,
+        (mut records, ranks): (&[Streamed<'_>], &[Option<Rank>]),
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        let (peer, is_back) = (
+            self.host.outbox.senders.id(from),
+            self.host.reach.hear(from),
+        );
+        let first = span.first;
+        while !records.is_empty() {
+            let (mut stored, mut refused) = (0, 0);
+            for group in records.chunk_by(|it, next| it.is_continued && it.slot == next.slot) {
+                let expected = ranks
+                    .get((span.first - first) as usize + stored)
+                    .copied()
+                    .flatten();
+                if !self.store((from, to), peer, (group, expected), copies, now) {
+                    refused = group.len();
+                    break;
+                }
+                stored += group.len();
+            }
+            for (count, is_stored) in [(stored, true), (refused, false)] {
+                if count > 0
+                    && let Some(part) = records.split_off(..count)
+                {
+                    span.count = count as u32;
+                    self.receipts.push(
+                        to,
+                        Ack { span, is_stored },
+                        part.iter().map(|it| it.slot),
+                        copies.appended(),
+                    );
+                    span.first = span.end();
+                }
+            }
+        }
+        self.receipts
+            .flush(copies.committed(), &mut self.host.outbox.outputs);
+        if is_back {
+            self.advance_all(copies, now);
+        }
+    }
+
+    /// Refuses records of a stream that this core has not got. `slots` has the slot of each.
+    #[doc(hidden)]
+    pub fn handle_missed(
+        &mut self,
+        to: ReplyTo,
+        span: Span,
+        slots: Vec<Slot>,
+        copies: &impl Copies,
+    ) {
+        slots.iter().for_each(|slot| self.lapse(*slot));
+        self.receipts.push(
+            to,
+            Ack {
+                span,
+                is_stored: false,
+            },
+            slots.into_iter(),
+            copies.appended(),
+        );
+        self.receipts
+            .flush(copies.committed(), &mut self.host.outbox.outputs);
+    }
+
+    /// Handles a holder's answer to records of a stream.
+    pub fn handle_ack(&mut self, from: &NodeName, ack: &Ack, copies: &mut impl Copies, now: Now) {
+        self.host.reach.note_answer(from, now.mono);
+        let (peer, is_back) = (
+            self.host.outbox.senders.id(from),
+            self.host.reach.hear(from),
+        );
+        let acked = || {
+            self.host
+                .outbox
+                .senders
+                .acked(peer, ack)
+                .map(|it| it.slot)
+                .filter(|it| self.slots.writing.contains(*it))
+        };
+        acked().for_each(|slot| self.slots.prefetch(slot));
+        acked().for_each(|slot| self.slots.warm(slot));
+        while let Some((sent, is_stored)) = self.host.outbox.senders.pop_acked(peer, ack) {
+            if is_stored {
+                self.confirm(sent.slot, peer, sent.number, copies.committed());
+            } else {
+                self.fail(from, sent, copies, now);
+            }
+        }
+        self.after_answers(copies, now);
+        if is_back {
+            self.advance_all(copies, now);
+        }
+    }
+
+    #[doc(hidden)]
+    pub const fn set_eviction(&mut self, eviction: storage::store::Eviction) {
+        self.host.floors.0.eviction = eviction;
+    }
+
+    #[doc(hidden)]
+    pub fn log_floors(&mut self, copies: &mut impl Copies) {
+        let live = self.slots.iter().filter(|(_, it)| it.is_live());
+        let live = live.map(|(slot, _)| slot).collect();
+        self.host.floors.0.log(self.slots.all(), live, copies);
+    }
+
+    /// The number of cores of another host, or 1 if this core has no link to it.
+    #[doc(hidden)]
+    pub fn cores_of(&self, host: &NodeName) -> u8 {
+        self.host.outbox.senders.streams_len(host).max(1)
+    }
+
+    /// The number of the last write that was sent to holders.
+    #[doc(hidden)]
+    pub const fn last_sent(&self) -> u64 {
+        self.host.outbox.number
+    }
+
+    /// Whether a host has yet to acknowledge a write up to this number.
+    #[doc(hidden)]
+    pub fn is_lagging(&self, host: &NodeName, upto: u64) -> bool {
+        self.host.outbox.senders.is_lagging(host, upto)
+    }
+
+    /// No answer may say that a copy is live once it lacks a record.
+    pub(super) fn lapse(&mut self, slot: Slot) {
+        if self.slots.get(slot).is_some() {
+            let follower = &mut self.slots.get_mut(slot).follower;
+            follower.lapse();
+            follower.tip.lose();
+        }
+    }
+
+    /// A holder that no write waits for must not fall behind without end. One that answers loses the
+    /// slots of its overdue writes. Returns the others.
+    pub(super) fn check_streams(&mut self, copies: &mut impl Copies, now: Now) -> Vec<NodeName> {
+        let Some(by) = now.mono.checked_sub(self.host.patience()) else {
+            return Vec::new();
+        };
+        let behind = self
+            .host
+            .outbox
+            .senders
+            .waiting()
+            .filter(|(_, since)| *since <= by);
+        let (slow, silent): (Vec<_>, Vec<_>) = behind
+            .map(|(host, _)| host.clone())
+            .partition(|host| self.host.reach.has_answered(host, by));
+        for host in slow {
+            let peer = self.host.outbox.senders.id(&host);
+            while let Some(sent) = self.host.outbox.senders.pop_overdue(peer, by) {
+                self.fail(&host, sent, copies, now);
+            }
+        }
+        silent
+    }
+
+    /// A host has not stored a write.
+    fn fail(
+        &mut self,
+        host: &NodeName,
+        Sent { number, slot, .. }: Sent,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        if number > self.slots.get_mut(slot).stream.closed_at()
+            && !self.host.reach.is_refusing(slot, host)
+        {
+            self.host.reach.refuse(slot, host, now.mono);
+            self.expect(self.host.reach.retry_at());
+            self.step(slot, copies, now, |state, cx| {
+                state.lose(host, Loss::Refusal, cx);
+            });
+        }
+    }
+
+    #[inline]
+    pub(super) fn confirm(&mut self, slot: Slot, peer: PeerId, number: u64, committed: Lsn) {
+        if self.slots.writing.contains(slot) {
+            self.slots.get_mut(slot).stream.confirm(peer, number);
+            self.answer_writes(slot, committed);
+        }
+    }
+
+    /// Sends the acknowledgements and the answers that have waited for this host's disk.
+    pub(super) fn commit_writes(&mut self, committed: Lsn) {
+        self.receipts
+            .flush(committed, &mut self.host.outbox.outputs);
+        let unsynced = std::mem::take(&mut self.host.outbox.unsynced.0);
+        unsynced.iter().for_each(|slot| self.slots.prefetch(*slot));
+        for slot in unsynced {
+            self.slots.get_mut(slot).stream.note_commit();
+            self.answer_writes(slot, committed);
+        }
+    }
+
+    #[inline]
+    fn answer_writes(&mut self, slot: Slot, committed: Lsn) {
+        let state = self.slots.get_mut(slot);
+        state.answer_writes(slot, committed, &mut self.host);
+        let is_writing = !state.stream.is_empty();
+        if !is_writing && state.stream.is_closed() {
+            self.slots.drained.push(slot);
+        }
+        self.slots.writing.set(slot, is_writing);
+    }
+
+    /// Applies a record or a transaction of a stream. Returns false if it is refused.
+    #[inline]
+    fn store(
+        &mut self,
+        (from, to): Asker<'_>,
+        peer: PeerId,
+        (group, expected): (&[Streamed<'_>], Option<Rank>),
+        copies: &mut impl Copies,
+        now: Now,
+    ) -> bool {
+        let streamed = &group[0];
+        let (slot, mandate) = (
+            streamed.slot,
+            streamed.mandate.filter(|_| self.keeps_marks()),
+        );
+        let sender = Some((peer, mandate.map(|it| it.term).unwrap_or_default()));
+        let Some(is_admitted) = self.slots.admitted(slot).map(|it| *it == sender) else {
+            return false;
+        };
+        let record = Record {
+            name: mandate.and(streamed.name),
+            ..unstreamed(streamed)
+        };
+        let stamp = record.version.stamp.max(mandate.map_or(0, |it| it.clock));
+        let is_admitted = is_admitted
+            && expected.is_none_or(|it| self.slots.get_mut(slot).follower.tip.is_at(it));
+        let position = || {
+            group
+                .iter()
+                .map(|it| it.entry.version.stamp)
+                .fold(0, u64::max)
+        };
+        if is_admitted && apply(copies, &record, group, stamp, now) {
+            if expected.is_some() {
+                self.slots.get_mut(slot).follower.tip.note_write(position());
+            }
+            return true;
+        }
+        // The reason for a refusal goes to the sender's slot.
+        let request = RequestId::of(to.request.core(), to.request.tag(), slot.number(), NO_ROUND);
+        let (asker, mut is_stored) = ((from, ReplyTo { request, ..to }), false);
+        self.step(slot, copies, now, |state, cx| {
+            if state.admit_stream(asker, streamed.member, (mandate, expected), cx) {
+                is_stored = !is_admitted && apply(cx.copies, &record, group, stamp, now);
+                match is_stored {
+                    true => state.follower.tip.note_write(position()),
+                    false => state.refuse_record(asker, cx),
+                }
+            }
+        });
+        if is_stored
+            && self.slots.get_mut(slot).follower.is_settled(from)
+            && let Some(admitted) = self.slots.admitted(slot)
+        {
+            *admitted = sender;
+        }
+        is_stored
+    }
+}
+
+/// The way of a probe.
+impl Replica {
+    /// Whether the answers of a slot that this host serves have to be confirmed.
+    #[inline]
+    #[must_use]
+    pub const fn confirms(&self) -> bool {
+        self.host.keeps_ranks()
+    }
+
+    /// Lets a request on a slot that this host serves wait for a majority. It ends with the same
+    /// `ticket` in [`Replica::poll_verdict`].
+    #[inline]
+    pub fn confirm_read(&mut self, slot: Slot, ticket: u32, copies: &impl Copies, now: Now) {
+        let state = self.slots.get_mut(slot);
+        state.route(slot, &mut self.host);
+        let (reads, route) = state.stream.reads();
+        reads.add(ticket, slot, route, &mut self.host.outbox, now.mono);
+        self.answer_writes(slot, copies.committed());
+        self.expect(Some(now.mono + self.host.urgent_patience()));
+    }
+
+    /// Call this after [`Replica::confirm_read`]. If too few hosts count for a majority, their
+    /// comparisons must not wait for the sweep or for credit.
+    #[inline]
+    #[doc(hidden)]
+    pub fn hurry_read(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) {
+        if self.host.scheduler.is_waiting(slot)
+            && !self
+                .slots
+                .get_mut(slot)
+                .route(slot, &mut self.host)
+                .is_majority(|_| true)
+        {
+            self.step_hurried(slot, copies, now);
+        }
+    }
+
+    /// The ticket of the next request that waits no longer, and whether it is confirmed.
+    #[inline]
+    pub fn poll_verdict(&mut self) -> Option<(u32, bool)> {
+        self.host.outbox.prober.verdicts.pop_front()
+    }
+
+    /// The next probes, for the core of a host that has their first slot. That core passes them to
+    /// [`Replica::handle_probes`]. Call this until it returns `None`.
+    pub fn poll_probes(&mut self) -> Option<(&NodeName, Probes)> {
+        let outbox = &mut self.host.outbox;
+        let (peer, probes) = outbox.prober.pop()?;
+        Some((outbox.senders.name(peer), probes))
+    }
+
+    /// Answers the probes of an owner, which passes the result to [`Replica::handle_confirmed`]. Its
+    /// slots that have a later term here get that as their answer.
+    pub fn handle_probes(
+        &mut self,
+        to: ReplyTo,
+        probes: &Probes,
+        copies: &impl Copies,
+    ) -> Confirmed {
+        let mut slots = Vec::with_capacity(probes.slots.len());
+        for &(slot, term) in &probes.slots {
+            let own = copies.standing(slot).term;
+            if own == term {
+                slots.push(slot);
+            } else if own > term {
+                let request =
+                    RequestId::of(to.request.core(), to.request.tag(), slot.number(), NO_ROUND);
+                let refusal = Reply::Group(GroupReply::Outdated(own));
+                self.host.outbox.reply(ReplyTo { request, ..to }, refusal);
+            }
+        }
+        let round = probes.round;
+        Confirmed { round, slots }
+    }
+
+    /// Handles a holder's answer to probes.
+    pub fn handle_confirmed(
+        &mut self,
+        from: &NodeName,
+        confirmed: &Confirmed,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        self.host.reach.note_answer(from, now.mono);
+        let peer = self.host.outbox.senders.id(from);
+        if !self.host.outbox.prober.note_answer(peer, confirmed.round) {
+            return;
+        }
+        let waiting = confirmed
+            .slots
+            .iter()
+            .filter(|it| self.slots.writing.contains(**it));
+        waiting.for_each(|slot| self.slots.prefetch(*slot));
+        for &slot in &confirmed.slots {
+            if self.slots.writing.contains(slot) {
+                let state = self.slots.get_mut(slot);
+                state.route(slot, &mut self.host);
+                let (reads, route) = state.stream.reads();
+                reads.confirm(peer, confirmed.round);
+                if reads.answer(route, &mut self.host.outbox) {
+                    reads.extend_wait(now.mono);
+                    self.answer_writes(slot, copies.committed());
+                }
+            }
+        }
+        self.after_answers(copies, now);
+    }
+}
+
+/// `first` is the first record of the group.
+#[inline(always)]
+fn apply(
+    copies: &mut (impl Copies + ?Sized),
+    first: &Record<'_>,
+    group: &[Streamed<'_>],
+    stamp: u64,
+    now: Now,
+) -> bool {
+    copies.observe(stamp);
+    match group {
+        [only] => copies.apply(first, only.slot, now),
+        _ => copies.apply_all(group.iter().map(unstreamed).collect(), group[0].slot, now),
+    }
+    .is_ok()
+}

@@ -1,0 +1,109 @@
+//! Pages through the values that this node stores, whether it serves them, replicates them or holds
+//! them in doubt. It asks no other node.
+
+use std::fmt;
+
+use axum::http::StatusCode;
+use data::backup::{BLOCK_BYTES, Entry};
+use hex::FromHex as _;
+use proto::key::{KEY_BYTES, Key};
+use proto::slot::{SLOTS, Slot};
+use storage::store::Store;
+
+use crate::admin::{Refusal, bad};
+use crate::node::Node;
+use crate::node::control::Call;
+
+/// A position in the stores, written as `NUMBER` or `NUMBER-KEY`.
+#[derive(Clone, Copy)]
+struct Cursor {
+    /// Counts through all slots of core 0, then through those of core 1, and so on.
+    number: usize,
+    /// The last key of that slot that is done.
+    after: Option<Key>,
+}
+
+/// The block of entries at `cursor`, and the next cursor. The first and the last cursor are 0.
+pub(super) async fn page(
+    node: &Node,
+    cursor: &str,
+    wall_ms: u64,
+) -> Result<(String, Vec<u8>), Refusal> {
+    let cores = usize::from(node.current().config.shards);
+    let cursor = Cursor::parse(cursor).filter(|it| it.core() < cores);
+    let cursor =
+        cursor.ok_or_else(|| bad("copies is 0, or the header chordite-next of the last answer"))?;
+    let read = |reply| {
+        Call::front(
+            move |api| {
+                api.shell.look(|core| {
+                    let shard = core.shard();
+                    shard
+                        .is_serving()
+                        .then(|| fill(shard.store(), cursor, wall_ms))
+                })
+            },
+            reply,
+        )
+    };
+    let (mut next, block) = node.ask(cursor.core(), read).await?.ok_or_else(|| {
+        Refusal(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "the node has not read its log yet".into(),
+        )
+    })?;
+    next.number %= cores * usize::from(SLOTS);
+    Ok((next.to_string(), block))
+}
+
+fn fill(store: &Store, mut at: Cursor, wall_ms: u64) -> (Cursor, Vec<u8>) {
+    let (core, mut block, mut records) = (at.core(), Vec::new(), 0);
+    while at.core() == core && records < RECORDS_MAX {
+        let (slot, mut keys) = (
+            Slot::new((at.number % usize::from(SLOTS)) as u16),
+            Vec::new(),
+        );
+        let last = store.walk_from(slot, at.after, |record| {
+            records += 1;
+            keys.extend(record.shown(wall_ms).map(|_| record.key));
+        });
+        keys.sort_unstable();
+        for record in keys.iter().filter_map(|key| store.record(key)) {
+            Entry::of(&record).write(&mut block);
+            if block.len() >= BLOCK_BYTES {
+                at.after = Some(record.key);
+                return (at, block);
+            }
+        }
+        at.after = last;
+        at.number += usize::from(last.is_none());
+    }
+    (at, block)
+}
+
+impl Cursor {
+    fn parse(text: &str) -> Option<Self> {
+        let (number, after) = match text.split_once('-') {
+            Some((number, key)) => (number, Some(<[u8; KEY_BYTES]>::from_hex(key).ok()?)),
+            None => (text, None),
+        };
+        Some(Self {
+            number: number.parse().ok()?,
+            after: after.map(Key::from_bytes),
+        })
+    }
+
+    fn core(self) -> usize {
+        self.number / usize::from(SLOTS)
+    }
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.number)?;
+        self.after.map_or(Ok(()), |key| write!(f, "-{key}"))
+    }
+}
+
+/// Bounds the time that a page takes from its core.
+const RECORDS_MAX: usize = 4_096;

@@ -1,0 +1,145 @@
+//! `POST /leave`: retires the node, unless the other hosts plainly cannot take its values. A node
+//! that has begun to leave serves nothing, so the check comes first.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use files::config::{Config, Minority};
+use proto::peer::NodeName;
+use replication::replica::choose_hosts;
+use serde::Deserialize;
+use storage::store::{Eviction, SLOT_TABLE_BYTES};
+
+use super::survey::Survey;
+use super::{Refusal, bad_query, is_on};
+use crate::node::Node;
+use crate::node::control::Call;
+
+#[derive(Deserialize)]
+pub(super) struct LeaveQuery {
+    force: Option<String>,
+    /// The node begins to leave if silent hosts hold up the check for longer.
+    check_ms: Option<u32>,
+}
+
+/// Answers when other nodes have all values of this one.
+pub(super) async fn post(
+    State(node): State<Arc<Node>>,
+    query: Result<Query<LeaveQuery>, QueryRejection>,
+) -> Result<String, Refusal> {
+    let Query(query) = query.map_err(bad_query)?;
+    let relieved = node.retirement.done.notified();
+    if node.ask(0, Call::Report).await?.members_known == 0 {
+        let why = "there is no other node to take the values".to_owned();
+        return Err(Refusal(StatusCode::CONFLICT, why));
+    }
+    if !is_on(query.force.as_deref()) {
+        check(&node, query.check_ms.unwrap_or(u32::MAX)).await?;
+    }
+    node.retirement.begun.notify_one();
+    relieved.await;
+    let done = "other nodes have all values of this node\n";
+    Ok(match node.retirement.warning.get() {
+        Some(warning) => format!("{done}warning: {warning}\n"),
+        None => done.to_owned(),
+    })
+}
+
+/// Refuses if there is an obstacle. Leaves a warning if the hosts do not answer in time.
+async fn check(node: &Node, limit_ms: u32) -> Result<(), Refusal> {
+    let limit = Duration::from_millis(limit_ms.into());
+    let Ok(survey) = tokio::time::timeout(limit, Survey::take(node)).await else {
+        let warning = format!(
+            "not all hosts answered within {limit_ms} ms, so the node leaves without the check of \
+             their room and majority: run `chordite ring` on another host"
+        );
+        tracing::warn!("{warning}");
+        node.retirement.warning.get_or_init(|| warning);
+        return Ok(());
+    };
+    let survey = survey?;
+    let absent = survey.absent_voters(node).await?;
+    let Some(why) = obstacle(&survey, &absent, &node.current().config) else {
+        return Ok(());
+    };
+    let why = format!("the node stays, because {why}; --force begins to leave nevertheless");
+    Err(Refusal(StatusCode::CONFLICT, why))
+}
+
+fn obstacle(survey: &Survey, absent: &[NodeName], config: &Config) -> Option<String> {
+    let mut others = survey.hosts();
+    let own = others.remove(survey.own.as_str())?;
+    if config.minority == Minority::Refuse
+        && others.len() < survey.majority(absent.len())
+        && let Some(down) = absent.first()
+    {
+        return Some(format!(
+            "{down} is down, so the others would have no majority: start it, or add a host"
+        ));
+    }
+    let bytes = own
+        .store_bytes
+        .saturating_sub(SLOT_TABLE_BYTES * u64::from(config.shards));
+    let shares = shares(survey);
+    let keep_all = others.len() < survey.replication();
+    others.iter().find_map(|(name, host)| {
+        let records = match keep_all {
+            true => own.records.saturating_sub(host.records) as f64,
+            false => own.records as f64 * shares.get(name)?,
+        };
+        let needed = (bytes as f64 * records / own.records.max(1) as f64) as u64;
+        if needed > 0 && host.state == "read-only" {
+            return Some(format!("{name} cannot write to its disk: free space there"));
+        }
+        let free = survey.reports.get(*name)?.vitals.memory_max.saturating_sub(host.store_bytes);
+        (needed > free && config.eviction == Eviction::None).then(|| {
+            format!(
+                "{name} would get about {} KiB of values, and has room for {} KiB: raise its memory_max, or add a host",
+                needed.div_ceil(1024),
+                free / 1024
+            )
+        })
+    })
+}
+
+/// The part of this host's copies that each other host would get, if keys are spread evenly.
+fn shares(survey: &Survey) -> BTreeMap<&str, f64> {
+    let (hosts, copies) = (survey.hosts(), survey.replication());
+    let members = survey
+        .members
+        .iter()
+        .filter(|it| hosts.contains_key(it.node.as_str()));
+    let place = |id: &str| u32::from_str_radix(id.get(..8)?, 16).ok();
+    let ring = Vec::from_iter(members.filter_map(|it| Some((place(&it.id)?, it.node.as_str()))));
+    let mut shares = BTreeMap::<_, f64>::new();
+    for (at, (end, _)) in ring.iter().enumerate() {
+        let mut after = Vec::new();
+        for (_, host) in ring[at..].iter().chain(&ring[..at]) {
+            if after.len() > copies * HOSTS_PER_COPY {
+                break;
+            }
+            after.extend((!after.contains(host)).then_some(*host));
+        }
+        let choose = |after: &[_]| {
+            choose_hosts(after.iter().copied(), copies, |it: &str| {
+                hosts[it].zone.as_ref()
+            })
+        };
+        let before = choose(&after);
+        after.retain(|it| *it != survey.own);
+        let length = end.wrapping_sub(ring[at.checked_sub(1).unwrap_or(ring.len() - 1)].0);
+        for heir in choose(&after).into_iter().filter(|it| !before.contains(it)) {
+            *shares.entry(heir).or_default() += f64::from(length);
+        }
+    }
+    let total: f64 = shares.values().sum();
+    shares.values_mut().for_each(|it| *it /= total);
+    shares
+}
+
+/// The estimate looks so far along the ring for a host of another zone.
+const HOSTS_PER_COPY: usize = 5;

@@ -1,0 +1,134 @@
+//! Answers the commands of the Redis protocol that concern the whole node or the ring.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use engine::scan::ScanRequest;
+use redis_commands::packed::Type;
+use redis_commands::reply;
+
+use super::{Refusal, cluster, flush, info, keys, sentinel};
+use crate::front::resp::question::{About, Question};
+use crate::node::Node;
+use crate::node::control::Call;
+
+/// Answers questions until the node ends. A connection has at most one in progress.
+pub(super) async fn serve(node: Arc<Node>) {
+    while let Ok(question) = node.questions.recv_async().await {
+        if !matches!(question.about, About::Info(_) | About::SlotSize(_)) {
+            // The answer may have to wait for other nodes.
+            let node = Arc::clone(&node);
+            tokio::spawn(async move { answer(&node, question).await });
+        } else {
+            answer(&node, question).await;
+        }
+    }
+}
+
+async fn answer(node: &Arc<Node>, question: Question) {
+    let mut out = Vec::new();
+    if let Err(Refusal(status, why)) = write_answer(node, &question, &mut out).await {
+        out.clear();
+        let code = if status == StatusCode::BAD_REQUEST {
+            "ERR"
+        } else {
+            "TRYAGAIN"
+        };
+        reply::error(&mut out, &format!("{code} {why}"));
+    }
+    let _ = question.reply.send(out);
+}
+
+async fn write_answer(
+    node: &Arc<Node>,
+    question: &Question,
+    out: &mut Vec<u8>,
+) -> Result<(), Refusal> {
+    // A client of Redis Cluster asks every node itself.
+    let scope = ScanRequest {
+        is_own: question.is_cluster,
+        database: question.database,
+        pattern: b"*".into(),
+        ..ScanRequest::default()
+    };
+    match &question.about {
+        About::Size => reply::integer(out, keys::count(node, scope).await?.cast_signed()),
+        About::Info(wanted) => reply::text(
+            out,
+            &info::text(node, wanted, question.is_cluster).await?,
+            question.is_resp3,
+        ),
+        About::Clients(filter) => reply::text(
+            out,
+            &info::clients(node, filter.clone()).await?,
+            question.is_resp3,
+        ),
+        About::Slowlog(part) => info::slowlog(node, *part, out).await?,
+        About::RandomKey => reply::maybe(
+            out,
+            keys::random(node, scope).await?.as_deref(),
+            question.is_resp3,
+        ),
+        About::Keys(pattern) => names(
+            out,
+            &keys::all(
+                node,
+                ScanRequest {
+                    pattern: pattern.clone(),
+                    ..scope
+                },
+            )
+            .await?
+            .names,
+        ),
+        About::Scan {
+            of,
+            cursor,
+            pattern,
+            count,
+        } => {
+            let request = ScanRequest {
+                cursor: *cursor,
+                pattern: pattern.clone(),
+                count: u32::try_from(*count).unwrap_or(u32::MAX),
+                kind: of.map(Type::kind),
+                database: scope.database | of.map_or(0, Type::scan_bits),
+                ..scope
+            };
+            let found = keys::some(node, request).await?;
+            reply::array(out, 2);
+            reply::bulk(out, found.cursor.to_string().as_bytes());
+            names(out, &found.names);
+        }
+        About::Cluster(part) => {
+            let map = cluster::current(node).await?;
+            cluster::write(&map, *part, question.is_resp3, out);
+        }
+        About::Sentinel(part, service) => {
+            sentinel::write(node, (*part, service), question.is_resp3, out).await;
+        }
+        About::SlotSize(slot) => {
+            let core = usize::from(slot.core(u8::try_from(node.cores.len()).unwrap_or(1)));
+            let tally = node.ask(core, |reply| Call::Tally(*slot, reply)).await?;
+            match tally {
+                Some(tally) => reply::integer(out, tally.values.into()),
+                None => reply::error(
+                    out,
+                    "NOREPLICAS the slot is in doubt, so its keys are not known",
+                ),
+            }
+        }
+        About::Flush { is_all, has_marks } => {
+            match flush::run(node, scope, *is_all, *has_marks).await {
+                Ok(()) => reply::ok(out),
+                Err(why) => reply::error(out, &why),
+            }
+        }
+    }
+    Ok(())
+}
+
+fn names(out: &mut Vec<u8>, names: &[Vec<u8>]) {
+    reply::array(out, names.len());
+    names.iter().for_each(|name| reply::bulk(out, name));
+}

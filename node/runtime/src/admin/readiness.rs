@@ -1,0 +1,123 @@
+//! The checks of `/readyz`: whether the node can take requests, and what it lacks. The cores are
+//! asked each time.
+
+use proto::message::health::ClockState;
+use storage::wal::log::AppendError;
+
+use crate::clock::explain_correction;
+use crate::node::control::{CoreReport, doubt_advice, total_doubt};
+use crate::node::start::Progress;
+use crate::node::{NoAnswer, Node, Phase, wall_clock};
+
+/// One condition: whether it is met, and its name with the reason when it is not.
+pub(super) type Check = (bool, String);
+
+/// All conditions that apply at this point of the node's start. `reports` come from its cores.
+pub(super) fn checks(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Check> {
+    match (node.phase(), reports) {
+        (Phase::Preparing(why), _) => vec![(false, why)],
+        (Phase::Recovering(since), Ok(cores)) => {
+            vec![(false, Progress::of(cores, since.elapsed()).to_string())]
+        }
+        (Phase::Recovering(_), Err(error)) => vec![(false, error.to_string())],
+        (Phase::Serving { .. }, reports) => of_serving(node, reports),
+    }
+}
+
+/// Whether all conditions are met.
+pub(super) fn is_ready(checks: &[Check]) -> bool {
+    checks.iter().all(|(is_met, _)| *is_met)
+}
+
+/// The conditions for a node whose start is complete.
+fn of_serving(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Check> {
+    let cores = reports.unwrap_or_default();
+    let now = wall_clock();
+    let current = node.current();
+    let certificate = match current.identity.expiry.notice(now) {
+        None => "certificate".into(),
+        Some(notice) => format!("certificate: {notice}"),
+    };
+    let mut checks = vec![
+        (reports.is_ok(), "cores answer".into()),
+        membership(cores),
+        (!node.is_stopping(), "not stopping".into()),
+        (!current.identity.expiry.has_passed(now), certificate),
+    ];
+    let for_clients = current
+        .identity
+        .clients
+        .as_ref()
+        .and_then(|it| it.expiry.notice(now));
+    checks.extend(for_clients.map(|notice| (true, format!("certificate: {notice}"))));
+    checks.push(clock(cores));
+    let unserved: u64 = cores.iter().map(|core| core.copies.unserved).sum();
+    checks.push(match unserved {
+        0 => (true, "serves its slots".into()),
+        slots => (false, format!("serves its slots: {slots} are missing")),
+    });
+    if current.config.data_dir.is_some() {
+        checks.push(match refusal(cores) {
+            None => (true, "log writes".into()),
+            Some((shard, why)) => (false, format!("log writes: shard {shard}: {why}")),
+        });
+    }
+    checks
+}
+
+pub(super) fn membership(cores: &[CoreReport]) -> Check {
+    let is_member = !cores.is_empty() && cores.iter().all(|core| core.is_member);
+    match cores.first().and_then(|core| core.waiting.as_ref()) {
+        Some(why) if !is_member => (false, format!("member of the ring: {why}")),
+        _ => (is_member, "member of the ring".into()),
+    }
+}
+
+/// Whether the node goes by the clock of its host.
+fn clock(cores: &[CoreReport]) -> Check {
+    match cores.first().map_or(0, |core| core.clock_correction_ms) {
+        0 if cores.iter().any(|core| core.clock == ClockState::Comparing) => {
+            (false, "clock: not yet compared with other hosts".into())
+        }
+        0 => (true, "clock".into()),
+        ms => (false, format!("clock: {}", explain_correction(ms))),
+    }
+}
+
+/// The further conditions of `/readyz?level`. Doubt is not among the plain ones, or hosts that are
+/// started in turn would wait for each other.
+pub(super) fn level(cores: &[CoreReport]) -> [Check; 3] {
+    let doubt = total_doubt(cores.iter().map(|core| &core.doubt));
+    let known = match doubt_advice(cores) {
+        None => (true, "knows its slots".into()),
+        Some(advice) => (false, format!("knows its slots: {advice}")),
+    };
+    let room = match doubt.without_room {
+        0 => (true, "room".into()),
+        slots => (
+            false,
+            format!("room: other hosts serve {slots} slots that do not fit here"),
+        ),
+    };
+    [known, room, copies(cores)]
+}
+
+/// Whether all copies are there: those of this node, and those of its values on other nodes.
+fn copies(cores: &[CoreReport]) -> Check {
+    let missing = cores.iter().map(|core| core.copies.incomplete());
+    match missing.sum::<u64>() {
+        0 => (!cores.is_empty(), "copies".into()),
+        slots => (
+            false,
+            format!("copies: those of {slots} slots may lack values"),
+        ),
+    }
+}
+
+/// The first shard whose log refuses writes, and the reason.
+pub(super) fn refusal(cores: &[CoreReport]) -> Option<(usize, &AppendError)> {
+    cores.iter().enumerate().find_map(|(shard, core)| {
+        let refusal = core.log.as_ref()?.lasting_refusal()?;
+        Some((shard, refusal))
+    })
+}

@@ -1,0 +1,352 @@
+//! Accepts the connections of the HTTP servers, up to a limit, and closes those without a request.
+//! Checks rate limit and rights before `admin` answers.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::{self, IpAddr};
+use std::pin::pin;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use axum::body::HttpBody as _;
+use axum::http::{Request, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use futures_util::future::join_all;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use proto::server_tls::{self, ServerTls};
+use proto::tls::Chain;
+use socket2::SockRef;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+use super::access::{self, Asked, Grant};
+use super::{questions, router, serving, values_router};
+use crate::limits::{
+    ACCEPT_PAUSE, ADMIN_CONNECTIONS_MAX, ADMIN_PEER_DEADLINE, LINGER_DEADLINE, PLACE_PAUSE,
+};
+use crate::node::Node;
+use crate::rate_limits::{Client, RateLimits, Service};
+
+/// Serves at all addresses, until the task is dropped.
+pub(crate) async fn serve(node: Arc<Node>, listeners: Vec<(Service, net::TcpListener)>) {
+    tokio::spawn(questions::serve(Arc::clone(&node)));
+    tokio::spawn(serving::watch(Arc::clone(&node)));
+    let servers = listeners.into_iter().map(|(service, listener)| {
+        let server = Server {
+            service,
+            node: Arc::clone(&node),
+            limits: Arc::clone(&node.rate_limits),
+            pages: TowerToHyperService::new(router(Arc::clone(&node))),
+            values: TowerToHyperService::new(values_router(Arc::clone(&node))),
+        };
+        server.accept(listener)
+    });
+    join_all(servers).await;
+}
+
+/// Shared by all connections of an address.
+#[derive(Clone)]
+struct Server {
+    service: Service,
+    node: Arc<Node>,
+    limits: Arc<RateLimits>,
+    pages: TowerToHyperService<axum::Router>,
+    values: TowerToHyperService<axum::Router>,
+}
+
+/// The client of one connection.
+struct Visitor {
+    is_local: bool,
+    has_tls: bool,
+    /// The rate limits of its address.
+    client: Option<Client>,
+    /// The grant of its latest request.
+    grant: Mutex<Option<Grant>>,
+}
+
+impl Visitor {
+    fn grant(&self) -> MutexGuard<'_, Option<Grant>> {
+        self.grant.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A connection as the accepting task sees it.
+#[derive(Default)]
+struct Seat {
+    has_asked: AtomicBool,
+    /// Whether the client waits for an answer, or gets one without an end.
+    is_busy: AtomicBool,
+    /// Notified when another connection needs its place.
+    wanted: Notify,
+}
+
+/// The connections of an address, oldest first.
+#[derive(Default)]
+struct Seats(Vec<Arc<Seat>>);
+
+impl Seats {
+    fn add(&mut self) -> Arc<Seat> {
+        self.forget_closed();
+        let seat = Arc::default();
+        self.0.push(Arc::clone(&seat));
+        seat
+    }
+
+    /// Asks a connection to end: idle ones first, and then those that have lasted longest.
+    fn evict(&mut self) {
+        self.forget_closed();
+        let idle = self.0.iter().position(|seat| !seat.is_busy.load(Relaxed));
+        if !self.0.is_empty() {
+            self.0.remove(idle.unwrap_or(0)).wanted.notify_one();
+        }
+    }
+
+    fn forget_closed(&mut self) {
+        self.0.retain(|seat| Arc::strong_count(seat) > 1);
+    }
+}
+
+impl Server {
+    async fn accept(self, listener: net::TcpListener) {
+        let listener = match TcpListener::from_std(listener) {
+            Ok(listener) => listener,
+            Err(error) => return tracing::error!(%error, "cannot start an HTTP server"),
+        };
+        let places = Arc::new(Semaphore::new(ADMIN_CONNECTIONS_MAX));
+        let mut seats = Seats::default();
+        loop {
+            let Ok((stream, peer)) = listener.accept().await else {
+                // There is no free file descriptor, or the client has gone again.
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            };
+            let Ok(client) = self.limits.admit(self.service, peer.ip()) else {
+                continue;
+            };
+            let place = loop {
+                if let Ok(place) = Arc::clone(&places).try_acquire_owned() {
+                    break place;
+                }
+                seats.evict();
+                let _ = timeout(PLACE_PAUSE, places.acquire()).await;
+            };
+            let seat = seats.add();
+            tokio::spawn(
+                self.clone()
+                    .receive((stream, peer.ip()), client, seat, place),
+            );
+        }
+    }
+
+    /// Serves the requests of a connection. A client that sends none loses its place when another
+    /// client needs it, and at the deadline in any case. A client that does not read an answer
+    /// loses its place after the same time.
+    async fn receive(
+        self,
+        (stream, from): (TcpStream, IpAddr),
+        client: Option<Client>,
+        seat: Arc<Seat>,
+        _place: OwnedSemaphorePermit,
+    ) -> io::Result<()> {
+        SockRef::from(&stream).set_tcp_user_timeout(Some(ADMIN_PEER_DEADLINE))?;
+        let own = stream.local_addr()?.ip();
+        let clients = self.node.current().identity.clients.clone();
+        let clients = clients.filter(|_| self.service == Service::Http);
+        let visitor = Visitor {
+            is_local: from == own || from.to_canonical().is_loopback(),
+            has_tls: clients.is_some(),
+            client,
+            grant: Mutex::default(),
+        };
+        if let Some(clients) = clients {
+            let stream = tokio::select! {
+                stream = timeout(ADMIN_PEER_DEADLINE, secure(stream, &clients.tls)) => stream??,
+                () = seat.wanted.notified() => return Ok(()),
+            };
+            let chain = stream
+                .get_ref()
+                .1
+                .peer_certificates()
+                .unwrap_or_default()
+                .to_vec();
+            tokio::select! {
+                biased;
+                () = self.distrust(Some(clients.tls), chain) => {}
+                () = self.withdrawal(&visitor) => {}
+                () = self.converse(stream, &visitor, seat) => {}
+            }
+        } else {
+            tokio::select! {
+                biased;
+                () = self.distrust(None, Chain::new()), if self.service == Service::Http => {}
+                () = self.withdrawal(&visitor) => {}
+                () = self.converse(stream, &visitor, seat) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until `client_ca` refuses the certificates that were accepted with `first`.
+    async fn distrust(&self, first: Option<ServerTls>, chain: Chain) {
+        loop {
+            let renewed = self.node.renewed.notified();
+            let current = self.node.current();
+            let trust = current
+                .identity
+                .clients
+                .as_ref()
+                .and_then(|it| it.tls.trust());
+            if trust != first.as_ref().and_then(ServerTls::trust)
+                && trust.is_some_and(|it| !it.accepts(&chain))
+            {
+                return;
+            }
+            renewed.await;
+        }
+    }
+
+    /// Waits until a reload removes the client's password or lowers its role.
+    async fn withdrawal(&self, visitor: &Visitor) {
+        let holds = |grant: &Grant| grant.holds(&self.node.current().config);
+        loop {
+            let renewed = self.node.renewed.notified();
+            if !visitor.grant().as_ref().is_none_or(holds) {
+                return;
+            }
+            renewed.await;
+        }
+    }
+
+    async fn converse(
+        &self,
+        mut stream: impl AsyncRead + AsyncWrite + Unpin,
+        visitor: &Visitor,
+        seat: Arc<Seat>,
+    ) {
+        let (server, seat) = (self, &seat);
+        let answer = service_fn(|request| async move {
+            seat.has_asked.store(true, Relaxed);
+            seat.is_busy.store(true, Relaxed);
+            let answer = server.answer(visitor, request).await?;
+            let has_end = answer.body().size_hint().exact().is_some();
+            seat.is_busy.store(!has_end, Relaxed);
+            Ok::<_, Infallible>(answer)
+        });
+        let connection = http1::Builder::new()
+            .half_close(true)
+            .timer(TokioTimer::new())
+            .header_read_timeout(ADMIN_PEER_DEADLINE)
+            .serve_connection(TokioIo::new(&mut stream), answer);
+        {
+            let mut connection = pin!(connection);
+            // An error here concerns only this client.
+            tokio::select! {
+                _ = connection.as_mut() => {}
+                () = seat.wanted.notified() => {
+                    // The client may still wait for its last answer, or read it.
+                    connection.as_mut().graceful_shutdown();
+                    let mut may_read = seat.has_asked.load(Relaxed);
+                    while may_read {
+                        let ended = timeout(ADMIN_PEER_DEADLINE, connection.as_mut()).await;
+                        may_read = ended.is_err() && seat.is_busy.load(Relaxed);
+                    }
+                    return;
+                }
+            }
+        }
+        // The client may still send a value that was refused.
+        linger(stream).await;
+    }
+
+    async fn answer(
+        &self,
+        visitor: &Visitor,
+        request: Request<Incoming>,
+    ) -> Result<Response, Infallible> {
+        if let Some(Err(wait)) = visitor.client.as_ref().map(|client| client.take(1)) {
+            let seconds = wait.as_secs() + 1;
+            let head = [(header::RETRY_AFTER, seconds.to_string())];
+            let why = "your address sends more requests than `requests_per_second` allows\n";
+            return Ok((StatusCode::TOO_MANY_REQUESTS, head, why).into_response());
+        }
+        let mut codings = request.headers().get_all(header::TRANSFER_ENCODING).iter();
+        if codings.any(|coding| !coding.as_bytes().eq_ignore_ascii_case(b"chunked")) {
+            let head = [(header::CONNECTION, "close")];
+            let why = "the only transfer coding that this node knows is `chunked`\n";
+            return Ok((StatusCode::NOT_IMPLEMENTED, head, why).into_response());
+        }
+        let current = self.node.current();
+        let is_guarded = visitor.has_tls && !current.config.requirepass.is_empty();
+        let asked = Asked {
+            is_local: visitor.is_local,
+            is_guarded,
+            method: request.method(),
+            path: request.uri().path(),
+            headers: request.headers(),
+        };
+        match access::check(self.service, &current.config, &asked) {
+            Ok(grant) => *visitor.grant() = grant,
+            Err(refusal) => return Ok(refusal.into_response()),
+        }
+        if is_guarded || self.service == Service::Admin {
+            self.pages.call(request).await
+        } else {
+            self.values.call(request).await
+        }
+    }
+}
+
+/// Waits for the TLS handshake of a client.
+async fn secure(mut stream: TcpStream, tls: &ServerTls) -> io::Result<TlsStream<TcpStream>> {
+    let mut first = [0];
+    if stream.peek(&mut first).await? > 0 && !server_tls::begins_tls(first[0]) {
+        stream.write_all(NEEDS_TLS).await?;
+        linger(stream).await;
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let accepted = TlsAcceptor::from(tls.config()).accept(stream);
+    match accepted.into_fallible().await {
+        Ok(stream) => Ok(stream),
+        Err((error, stream)) => {
+            linger(stream).await;
+            Err(error)
+        }
+    }
+}
+
+/// Reads on for a moment. A socket that is closed with unread bytes sends a reset, and the client
+/// may then lose the answer.
+async fn linger(mut stream: impl AsyncRead + AsyncWrite + Unpin) {
+    let read = async {
+        stream.shutdown().await?;
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+    };
+    let _ = timeout(LINGER_DEADLINE, read).await;
+}
+
+/// The answer to a client without TLS that has to use it.
+const NEEDS_TLS: &[u8] =
+    b"HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-length: 32\r\n\r\n\
+                           this port needs TLS: use https:\n";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn connections_in_a_row_leave_nothing_behind() {
+        let mut seats = Seats::default();
+        let _open = seats.add();
+        (0..1000).for_each(|_| drop(seats.add()));
+        assert_eq!(seats.0.len(), 2);
+    }
+}

@@ -1,0 +1,138 @@
+//! The check of `/readyz?serving`: whether the node can serve or relay any slot. If it is cut off,
+//! it steps aside.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::peer::NodeName;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use super::info::each_core;
+use super::readiness::{self, Check};
+use super::sentinel;
+use super::survey::Survey;
+use crate::aside::judge::Sight;
+use crate::front::resp::dismissal;
+use crate::limits::ADMIN_DEADLINE;
+use crate::node::control::CoreReport;
+use crate::node::{NoAnswer, Node, roster};
+
+/// The conditions of `/readyz?serving`.
+pub(super) async fn checks(node: &Node, reports: Result<&[CoreReport], &NoAnswer>) -> Vec<Check> {
+    if !node.is_serving() {
+        return readiness::checks(node, reports);
+    }
+    let has_answered = reports.is_ok() && look(node).await.is_ok();
+    let reach = match node.cluster.aside.is_on() {
+        true => (false, format!("serves or relays: {CUT_OFF}")),
+        false => (true, "serves or relays".into()),
+    };
+    vec![
+        (has_answered, "cores answer".into()),
+        readiness::membership(reports.unwrap_or_default()),
+        (!node.is_stopping(), "not stopping".into()),
+        reach,
+    ]
+}
+
+/// Whether these conditions are met, at less cost.
+pub(super) async fn is_usable(node: &Node) -> bool {
+    let is_member = look(node).await.is_ok_and(|it| it.is_member);
+    is_member && !node.is_stopping() && !node.cluster.aside.is_on()
+}
+
+/// Whether the node is aside now. It may have come back since the last look.
+pub(super) async fn is_aside(node: &Node) -> bool {
+    if node.cluster.aside.is_on() {
+        let _ = look(node).await;
+    }
+    node.cluster.aside.is_on()
+}
+
+/// Looks whenever a core has news, and regularly while the node may be cut off.
+pub(super) async fn watch(node: Arc<Node>) {
+    let mut survey: Option<JoinHandle<()>> = None;
+    let mut hosts = BTreeSet::new();
+    loop {
+        let sight = look(&node).await.ok();
+        if sight.is_some_and(Sight::depends_on_others)
+            && survey.as_ref().is_none_or(JoinHandle::is_finished)
+        {
+            // Silent hosts hold up a survey for seconds, so the looks go on meanwhile.
+            survey = Some(tokio::spawn(ask_others(Arc::clone(&node))));
+        }
+        tell_losses(&node, &mut hosts).await;
+        let news = node.cluster.aside.news.notified();
+        if node.cluster.aside.is_on() || sight.is_none_or(Sight::is_uncertain) {
+            let _ = timeout(LOOK_PAUSE, news).await;
+        } else {
+            news.await;
+        }
+    }
+}
+
+/// Asks the cores, and steps aside or comes back if that is due.
+async fn look(node: &Node) -> Result<Sight, NoAnswer> {
+    let judge = timeout(ADMIN_DEADLINE, node.cluster.aside.judge.lock()).await;
+    let mut judge = judge.map_err(|_| NoAnswer::Late)?;
+    let was_aside = node.cluster.aside.is_on();
+    let cores = each_core(node, move |api| {
+        api.shell.look(|core| Sight::of(core, was_aside))
+    });
+    let sight = Sight::of_node(&cores.await?);
+    let is_aside = judge.is_aside(sight, node.start.elapsed());
+    let is_change = node.cluster.aside.set(is_aside);
+    match (is_change, is_aside) {
+        (true, true) => tracing::warn!("sending clients to other nodes: {CUT_OFF}"),
+        (true, false) => tracing::info!("serving clients again"),
+        (false, _) => {}
+    }
+    if is_change {
+        node.cluster.aside.news.notify_one();
+    }
+    if is_aside {
+        each_core(node, move |api| dismissal::close(api, is_change)).await?;
+    }
+    Ok(sight)
+}
+
+/// Finds out whether any host in reach serves a slot.
+async fn ask_others(node: Arc<Node>) {
+    if let Ok(survey) = Survey::take(&node).await {
+        let mut hosts = survey.hosts().into_values();
+        let do_serve = hosts.any(|it| it.slots_served > it.slots_in_doubt);
+        node.cluster
+            .aside
+            .judge
+            .lock()
+            .await
+            .handle_survey(do_serve);
+        node.cluster.aside.news.notify_one();
+    }
+    tokio::time::sleep(SURVEY_PAUSE).await;
+}
+
+/// Tells the clients of Sentinel about each of `hosts` that is no longer up, and renews the list.
+async fn tell_losses(node: &Node, hosts: &mut BTreeSet<NodeName>) {
+    let up = roster::with(node, |roster, _| {
+        let mut up = BTreeSet::from_iter(roster.remembered().members.keys().cloned());
+        for (host, _) in roster.down() {
+            up.remove(host);
+        }
+        up
+    });
+    let Ok(up) = up.await else { return };
+    if let Some(lost) = hosts.difference(&up).next()
+        && is_usable(node).await
+    {
+        sentinel::announce(node, lost).await;
+    }
+    *hosts = up;
+}
+
+const CUT_OFF: &str = "this node reaches no majority for any slot, and no host that serves one";
+
+const LOOK_PAUSE: Duration = Duration::from_millis(250);
+const SURVEY_PAUSE: Duration = Duration::from_secs(1);

@@ -1,0 +1,266 @@
+//! The answer of `/status`: settings of the node, and the figures of its cores as sums.
+
+use std::collections::BTreeMap;
+
+use engine::operators::member::RingStatus;
+use files::config;
+use serde::Serialize;
+use storage::wal::log::LogReport;
+
+use super::routing::{DelayStatus, KademliaStatus};
+use super::{metrics, readiness};
+use crate::node::control::{CoreReport, doubt_advice, total_doubt};
+use crate::node::{Node, resident_bytes};
+
+#[derive(Serialize)]
+pub(super) struct NodeStatus {
+    version: &'static str,
+    name: String,
+    ring: String,
+    /// `None` if the node has no zone.
+    zone: Option<String>,
+    admission: String,
+    /// `None` unless the ring is open.
+    difficulty: Option<u8>,
+    is_encrypted: bool,
+    successors: u8,
+    routing: String,
+    /// `None` with Chord.
+    kademlia: Option<KademliaStatus>,
+    /// `None` unless links are delayed for an experiment.
+    delay: Option<DelayStatus>,
+    finger_bits: u8,
+    lookup_shortcuts: bool,
+    proximity: bool,
+    minority: String,
+    /// `confirmed` or `local`.
+    reads: &'static str,
+    /// The format of new records: 2 until the ring is upgraded, and 4 if its copies have ranks.
+    format: u8,
+    /// The way to format 4, while a ring with `minority = refuse` lacks it.
+    format_advice: Option<&'static str>,
+    stabilize_interval_ms: u128,
+    replication: u8,
+    virtual_nodes_max: u16,
+    value_max: u32,
+    api_address: String,
+    p2p_address: String,
+    admin_address: String,
+    cores: u8,
+    io_driver: &'static str,
+    io_driver_reason: String,
+    uptime_s: u64,
+    is_ready: bool,
+    memory: MemoryStatus,
+    records: u64,
+    copies: CopiesStatus,
+    doubt: DoubtStatus,
+    /// The hosts that this node misses, each with the reason.
+    hosts_down: BTreeMap<String, String>,
+    /// Present while the node leaves although the check of the other hosts has not ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leave_warning: Option<String>,
+    /// The ring's time minus that of the host, while the host's clock is wrong; otherwise 0.
+    clock_correction_ms: i64,
+    /// `None` without a data folder.
+    wal: Option<LogStatus>,
+    recovery: RecoveryStatus,
+    clients: usize,
+    links_accepted: usize,
+    links_dialled: usize,
+    #[serde(flatten)]
+    status: RingStatus,
+}
+
+#[derive(Serialize)]
+struct MemoryStatus {
+    resident_bytes: u64,
+    store_bytes: u64,
+    payload_bytes: u64,
+    overhead_bytes: u64,
+    store_bytes_max: u64,
+}
+
+/// The copies of the node's values.
+#[derive(Serialize)]
+struct CopiesStatus {
+    /// Slots whose values this node serves.
+    slots_served: u64,
+    /// Slots that it should serve, and does not yet.
+    slots_unserved: u64,
+    /// Slots of which some copy may lack values.
+    slots_lacking: u64,
+    /// Slots whose values a leaving node still has to move.
+    slots_leaving: u64,
+    /// Records sent since the start to other nodes that lacked them.
+    records_sent: u64,
+    bytes_sent: u64,
+    /// The greatest difference between the clocks of this node and another one.
+    clock_skew_ms: u64,
+}
+
+/// The fields of the engine's `DoubtReport`.
+#[derive(Serialize)]
+struct DoubtStatus {
+    slots: u64,
+    awaited: Vec<String>,
+    /// The way out, while slots are in doubt.
+    advice: Option<String>,
+    without_room: u64,
+    presumed: u64,
+    given_up: u64,
+}
+
+/// The logs of all shards together.
+#[derive(Serialize)]
+struct LogStatus {
+    fsync: String,
+    /// Whether all shards accept writes. If not, `refusal` is the reason of the first one that does
+    /// not.
+    is_writing: bool,
+    refusal: Option<String>,
+    segments: u64,
+    bytes: u64,
+    live_bytes: u64,
+    appended_lsn: u64,
+    durable_lsn: u64,
+    batches: u64,
+    records: u64,
+    syncs: u64,
+    moved_bytes: u64,
+    segments_freed: u64,
+    /// Released fields without a value: compaction copies from memory, and reads no segment.
+    compacted_bytes: u64,
+    damage: Option<String>,
+}
+
+/// The log as it was read at the node's start.
+#[derive(Serialize)]
+struct RecoveryStatus {
+    seconds: f64,
+    records: u64,
+    bytes: u64,
+    torn_bytes: u64,
+}
+
+impl NodeStatus {
+    /// The status of a node. `status` comes from core 0, `reports` come from all cores.
+    pub(super) fn of(node: &Node, status: RingStatus, reports: &[CoreReport]) -> Self {
+        let current = node.current();
+        let config = &current.config;
+        let sum = |field: fn(&CoreReport) -> u64| reports.iter().map(field).sum();
+        Self {
+            version: env!("CARGO_PKG_VERSION"),
+            name: config.advertise.to_string(),
+            ring: config.ring.clone(),
+            zone: (!config.zone.is_blank()).then(|| config.zone.as_str().to_owned()),
+            admission: config.admission.to_string(),
+            difficulty: config.work(),
+            is_encrypted: config.data_dir.is_some()
+                && (config.encryption_key.is_some() || config.encryption_key_file.is_some()),
+            successors: config.successors,
+            routing: config.routing.to_string(),
+            kademlia: KademliaStatus::of(config, reports),
+            delay: DelayStatus::of(config),
+            finger_bits: config.finger_bits,
+            lookup_shortcuts: config.lookup_shortcuts,
+            proximity: config.has_proximity(),
+            minority: config.minority.to_string(),
+            reads: config.reads(),
+            format: reports.iter().map(|core| core.format).min().unwrap_or(2),
+            format_advice: reports.iter().all(|core| core.awaits_upgrade).then_some(
+                "the ring is not linearizable before format 4: install this version on all \
+                     hosts, then run `chordite upgrade`").or_else(|| reports.iter().all(|core| core.lacks_format_5).then_some("the ring has no sets and deltas before format 5: install this version on all hosts, then run `chordite upgrade`")),
+            stabilize_interval_ms: config.stabilize_interval.as_millis(),
+            replication: config.replication,
+            virtual_nodes_max: config.virtual_nodes_max,
+            value_max: config.value_max,
+            api_address: config.api_address.to_string(),
+            p2p_address: config.p2p_address.to_string(),
+            admin_address: config.admin_address.to_string(),
+            cores: config.shards,
+            io_driver: node.choice.driver.name(),
+            io_driver_reason: node.choice.reason.clone(),
+            uptime_s: node.start.elapsed().as_secs(),
+            is_ready: readiness::is_ready(&readiness::checks(node, Ok(reports))),
+            memory: MemoryStatus {
+                resident_bytes: resident_bytes(),
+                store_bytes: sum(|core| core.memory.bytes_used),
+                payload_bytes: sum(|core| core.memory.payload_bytes),
+                overhead_bytes: sum(|core| core.memory.overhead_bytes),
+                store_bytes_max: sum(|core| core.memory.memory_max),
+            },
+            records: sum(|core| core.memory.records),
+            copies: CopiesStatus {
+                slots_served: sum(|core| core.copies.served),
+                slots_unserved: sum(|core| core.copies.unserved),
+                slots_lacking: sum(|core| core.copies.incomplete()),
+                slots_leaving: sum(|core| core.copies.leaving),
+                records_sent: sum(|core| core.counters.copied_records),
+                bytes_sent: sum(|core| core.counters.copied_bytes),
+                clock_skew_ms: metrics::clock_skew_ms(reports),
+            },
+            doubt: DoubtStatus::of(reports),
+            hosts_down: reports
+                .iter()
+                .flat_map(|it| it.hosts_down.clone())
+                .collect(),
+            leave_warning: node.retirement.warning.get().cloned(),
+            clock_correction_ms: reports.first().map_or(0, |core| core.clock_correction_ms),
+            wal: config
+                .data_dir
+                .as_ref()
+                .map(|_| LogStatus::of(node, reports)),
+            recovery: RecoveryStatus {
+                seconds: node.phase().recovery().as_secs_f64(),
+                records: sum(|core| core.recovery.records),
+                bytes: sum(|core| core.recovery.bytes_read),
+                torn_bytes: sum(|core| core.recovery.torn_bytes),
+            },
+            clients: reports.iter().map(|core| core.api_open).sum(),
+            links_accepted: reports.iter().map(|core| core.links_open.0).sum(),
+            links_dialled: reports.iter().map(|core| core.links_open.1).sum(),
+            status,
+        }
+    }
+}
+
+impl DoubtStatus {
+    fn of(reports: &[CoreReport]) -> Self {
+        let doubt = total_doubt(reports.iter().map(|core| &core.doubt));
+        Self {
+            slots: doubt.in_doubt,
+            awaited: doubt.awaited.iter().map(ToString::to_string).collect(),
+            advice: doubt_advice(reports),
+            without_room: doubt.without_room,
+            presumed: doubt.presumed,
+            given_up: doubt.given_up,
+        }
+    }
+}
+
+impl LogStatus {
+    fn of(node: &Node, reports: &[CoreReport]) -> Self {
+        let logs = || reports.iter().filter_map(|core| core.log.as_ref());
+        let sum = |field: fn(&LogReport) -> u64| logs().map(field).sum();
+        let refusal =
+            readiness::refusal(reports).map(|(shard, why)| format!("shard {shard}: {why}"));
+        Self {
+            fsync: config::show_sync(node.current().config.fsync),
+            is_writing: refusal.is_none(),
+            refusal,
+            segments: sum(|log| log.segments),
+            bytes: sum(|log| log.bytes),
+            live_bytes: sum(|log| log.live_bytes),
+            appended_lsn: sum(|log| log.appended.0),
+            durable_lsn: sum(|log| log.durable.0),
+            batches: sum(|log| log.batches),
+            records: sum(|log| log.records),
+            syncs: sum(|log| log.syncs),
+            moved_bytes: sum(|log| log.moved_bytes),
+            segments_freed: sum(|log| log.segments_freed),
+            compacted_bytes: 0,
+            damage: None,
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! Whether the node has stepped aside: it can neither serve nor relay any slot, and sends its
+//! clients elsewhere. The admin thread decides that, and the cores tell it when to look.
+
+pub(crate) mod judge;
+
+use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use engine::core::Core;
+use tokio::sync::{Mutex, Notify};
+
+use self::judge::Judge;
+
+/// The decision, shared by all threads.
+#[derive(Debug, Default)]
+pub(crate) struct Aside {
+    is_on: AtomicBool,
+    /// Notified when the decision may be out of date.
+    pub(crate) news: Notify,
+    /// The lock is held during a look at the cores, so that an old sight never follows a newer one.
+    pub(crate) judge: Mutex<Judge>,
+}
+
+impl Aside {
+    #[inline]
+    pub(crate) fn is_on(&self) -> bool {
+        self.is_on.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether that is a change.
+    pub(crate) fn set(&self, is_on: bool) -> bool {
+        self.is_on.swap(is_on, Ordering::Relaxed) != is_on
+    }
+}
+
+/// Notices changes of one core, so that the admin thread of a quiet node need not poll.
+#[derive(Default)]
+pub(crate) struct Lookout(Cell<Signs>);
+
+/// Facts that are cheap enough to read in every turn.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+struct Signs {
+    is_whole: bool,
+    has_others: bool,
+    /// The numbers of remembered hosts, and of those that are down.
+    hosts: Option<(usize, usize)>,
+}
+
+impl Lookout {
+    pub(crate) fn look(&self, core: &Core, aside: &Aside) {
+        let roster = core.roster();
+        let signs = Signs {
+            is_whole: core.replica().is_whole(),
+            has_others: core.replica().places().has_others(),
+            hosts: roster.map(|it| (it.remembered().members.len(), it.down().count())),
+        };
+        if self.0.replace(signs) != signs {
+            aside.news.notify_one();
+        }
+    }
+}
+
+/// The error for clients of Redis Cluster, which then ask another node for its map.
+pub(crate) const CLUSTER_DOWN: &str =
+    "CLUSTERDOWN this node reaches no majority, and nothing was changed: use another node";

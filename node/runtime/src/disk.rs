@@ -1,0 +1,591 @@
+//! Carries out the disk jobs of one core's log. With io_uring, the worker's ring reads, writes and
+//! syncs segments, and a separate thread does all other jobs, because those block. With epoll, the
+//! thread does every job. Writes into the page cache are the exception: with io_uring, the worker
+//! makes these system calls itself, as long as they are fast.
+//!
+//! The thread opens a file for the first job that needs it, and sends the ring a handle together
+//! with the answer. The ring and the thread may work at the same time: the log never starts a job
+//! that depends on one still in progress.
+
+use std::cell::{Cell, RefCell};
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
+
+use data::segments::{Access, DiskFolder, OpenFile, disk_error};
+use data::watch::FolderWatch;
+use flume::RecvTimeoutError;
+use monoio::buf::{IoBuf as _, IoBufMut as _, SliceMut};
+use monoio::fs::File;
+use storage::wal::batch::BATCH_BYTES_MAX;
+use storage::wal::buffer::{BLOCK_BYTES, Buffer};
+use storage::wal::disk::{DiskDone, DiskJob, DiskOp, JobId};
+use storage::wal::names::FileName;
+use storage::wal::recovery::FoundFile;
+
+use super::limits::{DISK_QUEUE, RING_FILES_MAX};
+use super::tasks::Tasks;
+
+pub(crate) struct Disk {
+    orders: flume::Sender<DiskJob>,
+    reports: flume::Receiver<Report>,
+    /// Segments that the ring can use, the most recently used last.
+    open: RefCell<Vec<(FileName, Rc<RingFile>)>>,
+    /// The newest segment, if it is written through the page cache.
+    cached: RefCell<Option<CachedFile>>,
+    /// Until then the ring writes to that segment, because a write was slow.
+    slow_until: Cell<Instant>,
+    /// Bytes that the worker has written itself in this turn.
+    turn_bytes: Cell<usize>,
+    /// Jobs in progress.
+    pub(crate) jobs: Tasks,
+    is_closed: Cell<bool>,
+}
+
+/// The state of a job after it was submitted.
+pub(crate) enum Submitted {
+    /// It has ended already.
+    Done(DiskDone),
+    /// The caller has to run it on its ring.
+    Ring(RingJob),
+    /// The disk thread has it, or the disk is closed.
+    Passed,
+}
+
+/// A job for the caller to run on its ring.
+pub(crate) struct RingJob {
+    id: JobId,
+    file: Rc<RingFile>,
+    work: RingWork,
+}
+
+enum RingWork {
+    Write { offset: u64, buffer: Buffer },
+    Read { offset: u64, buffer: Buffer },
+    Sync,
+}
+
+/// An open file for the ring.
+struct RingFile {
+    file: File,
+    path: PathBuf,
+    is_durable: bool,
+}
+
+/// An open file for the worker's own writes.
+struct CachedFile {
+    name: FileName,
+    file: fs::File,
+    path: PathBuf,
+}
+
+/// A message of the disk thread.
+enum Report {
+    /// A job has ended. The ring may get a handle of its file.
+    Done(DiskDone, Option<(FileName, OpenFile)>),
+    /// A restart would not find the log, for this reason.
+    Lost(String),
+}
+
+/// An event of the disk thread, for the caller.
+pub(crate) enum DiskNews {
+    Done(DiskDone),
+    /// A restart would not find the log, for this reason. Repeated every second while that is so.
+    Lost(String),
+}
+
+impl Disk {
+    /// Starts the disk thread, called `name`, for the log in the folder `path`, which has the
+    /// segments `files`.
+    pub(crate) fn start(
+        path: PathBuf,
+        files: &[FoundFile],
+        access: Access,
+        is_uring: bool,
+        name: String,
+    ) -> io::Result<Self> {
+        let (orders, order_queue) = flume::bounded(DISK_QUEUE);
+        let (report_queue, reports) = flume::bounded(DISK_QUEUE);
+        let segments = files.iter().map(|file| file.name);
+        let thread = DiskThread {
+            watch: FolderWatch::new(path.clone(), segments)?,
+            folder: DiskFolder::new(path, access),
+            is_uring,
+        };
+        let run = move || thread.run(&order_queue, &report_queue);
+        thread::Builder::new().name(name).spawn(run)?;
+        Ok(Self {
+            orders,
+            reports,
+            open: RefCell::default(),
+            cached: RefCell::default(),
+            slow_until: Cell::new(Instant::now()),
+            turn_bytes: Cell::default(),
+            jobs: Tasks::default(),
+            is_closed: Cell::default(),
+        })
+    }
+
+    /// Starts a job. When it has ended, the caller calls `end` of [`Disk::jobs`].
+    pub(crate) fn submit(&self, job: DiskJob) -> Submitted {
+        if self.is_closed.get() {
+            return Submitted::Passed;
+        }
+        self.jobs.start();
+        self.forget(&job.op);
+        let job = match self.write_at_once(job) {
+            Ok(done) => return Submitted::Done(done),
+            Err(job) => job,
+        };
+        match self.on_ring(&job.op) {
+            Some(file) => Submitted::Ring(RingJob::new(job, file)),
+            None => {
+                // The channel never fills: the log has only a few jobs in progress. The thread
+                // lives until this sender is dropped.
+                let is_taken = self.orders.try_send(job).is_ok();
+                assert!(is_taken, "the disk thread accepts every job");
+                Submitted::Passed
+            }
+        }
+    }
+
+    /// Call this at the end of every turn.
+    pub(crate) fn end_turn(&self) {
+        self.turn_bytes.set(0);
+    }
+
+    /// Ignores further jobs: the worker is stopping and waits only for those in progress.
+    pub(crate) fn close(&self) {
+        self.is_closed.set(true);
+    }
+
+    /// Waits for the next event of the disk thread; `None` when the thread has ended.
+    pub(crate) async fn next_news(&self) -> Option<DiskNews> {
+        match self.reports.recv_async().await.ok()? {
+            Report::Done(done, opened) => {
+                if let Some((name, opened)) = opened {
+                    self.keep(name, opened);
+                }
+                Some(DiskNews::Done(done))
+            }
+            Report::Lost(reason) => Some(DiskNews::Lost(reason)),
+        }
+    }
+
+    /// Writes a batch into the page cache. That takes less time than the ring needs to pass it to a
+    /// thread of the kernel. Returns any other job, and all batches after a slow write or beyond
+    /// the bytes of a turn.
+    fn write_at_once(&self, job: DiskJob) -> Result<DiskDone, DiskJob> {
+        let cached = self.cached.borrow();
+        let (
+            DiskOp::Write {
+                file,
+                offset,
+                buffer,
+                is_durable: false,
+            },
+            Some(cached),
+        ) = (&job.op, &*cached)
+        else {
+            return Err(job);
+        };
+        let (turn_bytes, start) = (self.turn_bytes.get() + buffer.len(), Instant::now());
+        if *file != cached.name || turn_bytes > TURN_BYTES_MAX || start < self.slow_until.get() {
+            return Err(job);
+        }
+        self.turn_bytes.set(turn_bytes);
+        let result = cached.file.write_at(buffer.as_bytes(), *offset);
+        if start.elapsed() > SLOW_WRITE {
+            self.slow_until.set(Instant::now() + SLOW_PAUSE);
+        }
+        let result = result.map_err(|error| disk_error("write", &cached.path, &error));
+        Ok(DiskDone {
+            id: job.id,
+            result: result.map(|bytes| bytes as u64),
+            buffer: job.op.into_buffer(),
+        })
+    }
+
+    /// The open file of a job that the ring can run.
+    fn on_ring(&self, op: &DiskOp) -> Option<Rc<RingFile>> {
+        let (name, needs_durable) = match op {
+            DiskOp::Write {
+                file, is_durable, ..
+            } => (file, *is_durable),
+            DiskOp::Read { file, .. } | DiskOp::Sync { file } => (file, false),
+            DiskOp::Create { .. }
+            | DiskOp::Zero { .. }
+            | DiskOp::Rename { .. }
+            | DiskOp::Remove { .. }
+            | DiskOp::SyncFolder => return None,
+        };
+        let mut open = self.open.borrow_mut();
+        let place = open.iter().position(|(open, _)| open == name)?;
+        let entry = open.remove(place);
+        let file = Rc::clone(&entry.1);
+        open.push(entry);
+        (file.is_durable || !needs_durable).then_some(file)
+    }
+
+    /// Drops handles whose file name will lead to another file, or to none, after this job.
+    fn forget(&self, op: &DiskOp) {
+        let gone = match op {
+            DiskOp::Create { file } | DiskOp::Remove { file } => [Some(*file), None],
+            DiskOp::Rename { from, to } => [Some(*from), Some(*to)],
+            DiskOp::Zero { .. }
+            | DiskOp::Write { .. }
+            | DiskOp::Sync { .. }
+            | DiskOp::SyncFolder
+            | DiskOp::Read { .. } => return,
+        };
+        let mut open = self.open.borrow_mut();
+        open.retain(|(name, _)| !gone.contains(&Some(*name)));
+        let mut cached = self.cached.borrow_mut();
+        cached.take_if(|cached| gone.contains(&Some(cached.name)));
+    }
+
+    fn keep(&self, name: FileName, opened: OpenFile) {
+        let mut cached = self.cached.borrow_mut();
+        if !opened.is_durable
+            && cached.as_ref().is_none_or(|last| last.name < name)
+            && let Ok(file) = opened.file.try_clone()
+        {
+            let path = opened.path.clone();
+            *cached = Some(CachedFile { name, file, path });
+        }
+        // If the event loop cannot take the file, the disk thread keeps doing its jobs.
+        let Ok(file) = File::from_std(opened.file) else {
+            return;
+        };
+        let file = RingFile {
+            file,
+            path: opened.path,
+            is_durable: opened.is_durable,
+        };
+        let mut open = self.open.borrow_mut();
+        open.retain(|(open, _)| *open != name);
+        if open.len() >= RING_FILES_MAX {
+            open.remove(0);
+        }
+        open.push((name, Rc::new(file)));
+    }
+}
+
+impl RingJob {
+    fn new(job: DiskJob, file: Rc<RingFile>) -> Self {
+        let work = match job.op {
+            DiskOp::Write { offset, buffer, .. } => RingWork::Write { offset, buffer },
+            DiskOp::Read { offset, buffer, .. } => RingWork::Read { offset, buffer },
+            DiskOp::Sync { .. }
+            | DiskOp::Create { .. }
+            | DiskOp::Zero { .. }
+            | DiskOp::Rename { .. }
+            | DiskOp::Remove { .. }
+            | DiskOp::SyncFolder => RingWork::Sync,
+        };
+        Self {
+            id: job.id,
+            file,
+            work,
+        }
+    }
+
+    pub(crate) async fn run(self) -> DiskDone {
+        let Self { id, file, work } = self;
+        let (what, result, buffer) = match work {
+            RingWork::Write { offset, buffer } => {
+                let (result, buffer) = write(&file.file, offset, buffer).await;
+                ("write", result, Some(buffer))
+            }
+            RingWork::Read { offset, buffer } => {
+                let (result, buffer) = read(&file.file, offset, buffer).await;
+                ("read", result, Some(buffer))
+            }
+            RingWork::Sync => ("sync", file.file.sync_data().await.map(|()| 0), None),
+        };
+        let result = result.map_err(|error| disk_error(what, &file.path, &error));
+        DiskDone { id, result, buffer }
+    }
+}
+
+/// The disk thread, which does one job after the other until the worker has ended.
+struct DiskThread {
+    folder: DiskFolder,
+    watch: FolderWatch,
+    is_uring: bool,
+}
+
+impl DiskThread {
+    fn run(mut self, orders: &flume::Receiver<DiskJob>, reports: &flume::Sender<Report>) {
+        let mut look_at = Instant::now() + LOOK_PAUSE;
+        loop {
+            let report = match orders.recv_deadline(look_at) {
+                Ok(job) => Some(self.carry_out(job)),
+                Err(RecvTimeoutError::Timeout) => None,
+                Err(RecvTimeoutError::Disconnected) => return,
+            };
+            let now = Instant::now();
+            let mut loss = None;
+            if now >= look_at {
+                loss = self.watch.look(&self.folder).map(Report::Lost);
+                look_at = now + LOOK_PAUSE;
+            }
+            for report in report.into_iter().chain(loss) {
+                if reports.send(report).is_err() {
+                    return;
+                }
+            }
+        }
+    }
+
+    fn carry_out(&mut self, job: DiskJob) -> Report {
+        let name = handed_out(&job.op).filter(|_| self.is_uring);
+        let made = self.watch.begin(&job.op);
+        let done = self.folder.carry_out(job);
+        if done.result.is_ok() {
+            made.into_iter().for_each(|file| self.watch.expect(file));
+        }
+        // Without O_DIRECT a durable write may block the thread that owns the ring: leave such
+        // files to the disk thread.
+        let name = name.filter(|_| done.result.is_ok() && !self.folder.is_direct_refused());
+        let opened = name.and_then(|name| Some((name, self.folder.hand_out(name).ok()?)));
+        Report::Done(done, opened)
+    }
+}
+
+/// The segment that the ring can use after this job. A segment that is still being made stays with
+/// the disk thread: it will be renamed and opened in another way.
+const fn handed_out(op: &DiskOp) -> Option<FileName> {
+    match op {
+        DiskOp::Write { file, .. } | DiskOp::Read { file, .. } | DiskOp::Sync { file } => {
+            match file {
+                FileName::Segment(_) => Some(*file),
+                FileName::Fresh(_) => None,
+            }
+        }
+        DiskOp::Create { .. }
+        | DiskOp::Zero { .. }
+        | DiskOp::Rename { .. }
+        | DiskOp::Remove { .. }
+        | DiskOp::SyncFolder => None,
+    }
+}
+
+async fn write(file: &File, offset: u64, buffer: Buffer) -> (io::Result<u64>, Buffer) {
+    let (memory, start, capacity) = buffer.into_parts();
+    let (result, slice) = file.write_at(memory.slice(start..), offset).await;
+    let buffer = Buffer::from_parts((slice.into_inner(), start, capacity));
+    (result.map(|written| written as u64), buffer)
+}
+
+/// Reads until the buffer is full or the file ends. A read with O_DIRECT must start at the
+/// beginning of a block; it ends within a block only at the end of the file.
+async fn read(file: &File, offset: u64, buffer: Buffer) -> (io::Result<u64>, Buffer) {
+    let (mut memory, start, capacity) = buffer.into_parts();
+    let (end, mut done) = (memory.len(), 0);
+    let result = loop {
+        let at = start + done;
+        if at == end || !done.is_multiple_of(BLOCK_BYTES) {
+            break Ok(done as u64);
+        }
+        let slice: SliceMut<Vec<u8>> = memory.slice_mut(at..end);
+        let (result, slice) = file.read_at(slice, offset + done as u64).await;
+        memory = slice.into_inner();
+        // monoio has shortened the buffer to the bytes that it read.
+        memory.resize(end, 0);
+        match result {
+            Ok(0) => break Ok(done as u64),
+            Ok(read) => done += read,
+            Err(error) => break Err(error),
+        }
+    };
+    (result, Buffer::from_parts((memory, start, capacity)))
+}
+
+/// Bytes that the worker writes itself in one turn, which takes about 0.2 ms.
+const TURN_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX;
+
+/// A write into the page cache that takes longer has waited for the disk.
+const SLOW_WRITE: Duration = Duration::from_millis(10);
+
+/// After such a write, the worker leaves all writes to its ring for so long.
+const SLOW_PAUSE: Duration = Duration::from_secs(1);
+
+/// How often the thread checks that the log is still in its folder.
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use files::config::IoDriver;
+    use storage::wal::disk::DiskErrorKind;
+    use storage::wal::names::SegmentNumber;
+
+    use super::*;
+    use crate::driver;
+
+    const SEGMENT: FileName = FileName::Segment(SegmentNumber(1));
+    const FRESH: FileName = FileName::Fresh(SegmentNumber(1));
+    const BLOCK: u64 = BLOCK_BYTES as u64;
+
+    /// Runs one job. Also returns whether the worker did it, with or without its ring.
+    async fn run(disk: &Disk, op: DiskOp) -> (DiskDone, bool) {
+        let id = JobId(3);
+        let (done, is_on_ring) = match disk.submit(DiskJob { id, op }) {
+            Submitted::Done(done) => (done, true),
+            Submitted::Ring(job) => (job.run().await, true),
+            Submitted::Passed => match disk.next_news().await {
+                Some(DiskNews::Done(done)) => (done, false),
+                Some(DiskNews::Lost(reason)) => panic!("{reason}"),
+                None => panic!("the disk thread has ended"),
+            },
+        };
+        disk.jobs.end();
+        assert_eq!(done.id, id);
+        (done, is_on_ring)
+    }
+
+    async fn done(disk: &Disk, op: DiskOp) -> u64 {
+        run(disk, op).await.0.result.unwrap()
+    }
+
+    fn write(file: FileName, offset: u64, byte: u8, is_durable: bool) -> DiskOp {
+        let mut buffer = Buffer::zeroed(BLOCK_BYTES);
+        buffer.as_mut_bytes().fill(byte);
+        DiskOp::Write {
+            file,
+            offset,
+            buffer,
+            is_durable,
+        }
+    }
+
+    fn read(offset: u64, blocks: usize) -> DiskOp {
+        DiskOp::Read {
+            file: SEGMENT,
+            offset,
+            buffer: Buffer::zeroed(blocks * BLOCK_BYTES),
+        }
+    }
+
+    async fn make(disk: &Disk) {
+        let zero = DiskOp::Zero {
+            file: FRESH,
+            offset: 0,
+            bytes: 4 * BLOCK,
+        };
+        let rename = DiskOp::Rename {
+            from: FRESH,
+            to: SEGMENT,
+        };
+        for op in [
+            DiskOp::Create { file: FRESH },
+            zero,
+            write(FRESH, 0, 1, true),
+            DiskOp::Sync { file: FRESH },
+            rename,
+            DiskOp::SyncFolder,
+        ] {
+            assert!(!run(disk, op).await.1, "a blocking job is not for the ring");
+        }
+    }
+
+    /// Runs `test` on every kind of disk. Its second argument says whether there is a ring.
+    fn with_disks(test: impl AsyncFn(Disk, bool)) {
+        for setting in [IoDriver::Epoll, IoDriver::Auto] {
+            for access in [Access::Buffered, Access::Durable] {
+                let choice = driver::choose(setting).unwrap();
+                let (mut runtime, choice) = driver::build(&choice, setting).unwrap();
+                let is_uring = choice.driver.is_uring();
+                let dir = tempfile::tempdir().unwrap();
+                let path = dir.path().to_path_buf();
+                let disk = Disk::start(path, &[], access, is_uring, "disk".into()).unwrap();
+                runtime.block_on(test(disk, is_uring));
+            }
+        }
+    }
+
+    #[test]
+    fn a_segment_goes_over_to_the_ring_after_its_first_job() {
+        with_disks(async |disk, is_uring| {
+            make(&disk).await;
+            let (first, is_on_ring) = run(&disk, write(SEGMENT, BLOCK, 2, false)).await;
+            assert_eq!((first.result, is_on_ring), (Ok(BLOCK), false));
+            let (second, is_on_ring) = run(&disk, write(SEGMENT, 2 * BLOCK, 3, false)).await;
+            assert_eq!((second.result, is_on_ring), (Ok(BLOCK), is_uring));
+            assert_eq!(second.buffer.unwrap().as_bytes(), [3; BLOCK_BYTES]);
+            assert_eq!(done(&disk, DiskOp::Sync { file: SEGMENT }).await, 0);
+            // Read from the second block to beyond the end of the file.
+            let (third, _) = run(&disk, read(BLOCK, 8)).await;
+            assert_eq!(third.result, Ok(3 * BLOCK));
+            let buffer = third.buffer.unwrap();
+            assert_eq!(buffer.len(), 8 * BLOCK_BYTES);
+            let firsts: Vec<u8> = buffer.as_bytes().iter().step_by(4096).copied().collect();
+            assert_eq!(firsts, [2, 3, 0, 0, 0, 0, 0, 0]);
+            let (past, _) = run(&disk, read(4 * BLOCK, 1)).await;
+            assert_eq!(past.result, Ok(0));
+            assert_eq!(disk.jobs.live(), 0);
+        });
+    }
+
+    #[test]
+    fn the_worker_writes_into_the_page_cache_itself_unless_that_was_slow() {
+        with_disks(async |disk, is_uring| {
+            make(&disk).await;
+            done(&disk, write(SEGMENT, BLOCK, 1, false)).await;
+            let is_cached = is_uring && !disk.open.borrow()[0].1.is_durable;
+            let at_once = |is_durable| {
+                let (id, op) = (JobId(1), write(SEGMENT, BLOCK, 2, is_durable));
+                disk.write_at_once(DiskJob { id, op })
+                    .ok()
+                    .map(|done| done.result)
+            };
+            assert_eq!(at_once(true), None);
+            assert_eq!(at_once(false), is_cached.then_some(Ok(BLOCK)));
+            disk.turn_bytes.set(TURN_BYTES_MAX);
+            assert_eq!(at_once(false), None);
+            disk.end_turn();
+            disk.slow_until.set(Instant::now() + 60 * SLOW_PAUSE);
+            assert_eq!(at_once(false), None);
+        });
+    }
+
+    #[test]
+    fn an_old_name_never_finds_the_new_file() {
+        with_disks(async |disk, _| {
+            make(&disk).await;
+            done(&disk, write(SEGMENT, BLOCK, 7, true)).await;
+            done(&disk, write(SEGMENT, BLOCK, 8, true)).await;
+            done(&disk, DiskOp::Remove { file: SEGMENT }).await;
+            let error = run(&disk, read(0, 1)).await.0.result.unwrap_err();
+            assert_eq!(error.kind, DiskErrorKind::Broken);
+            make(&disk).await;
+            let (again, is_on_ring) = run(&disk, read(BLOCK, 1)).await;
+            assert!(!is_on_ring);
+            assert_eq!(again.buffer.unwrap().as_bytes(), [0; BLOCK_BYTES]);
+        });
+    }
+
+    #[test]
+    fn more_segments_than_the_ring_keeps_are_read() {
+        with_disks(async |disk, _| {
+            let files = (0..RING_FILES_MAX as u64 * 2).map(|n| FileName::Segment(SegmentNumber(n)));
+            for (file, byte) in files.clone().zip(1..) {
+                done(&disk, DiskOp::Create { file }).await;
+                done(&disk, write(file, 0, byte, true)).await;
+            }
+            for (file, byte) in files.clone().zip(1..).chain(files.clone().zip(1..)) {
+                let buffer = Buffer::zeroed(BLOCK_BYTES);
+                let op = DiskOp::Read {
+                    file,
+                    offset: 0,
+                    buffer,
+                };
+                let (read, _) = run(&disk, op).await;
+                assert_eq!(read.buffer.unwrap().as_bytes(), [byte; BLOCK_BYTES]);
+                assert!(disk.open.borrow().len() <= RING_FILES_MAX);
+            }
+        });
+    }
+}

@@ -1,0 +1,118 @@
+//! Passes the answers of the core to the connections.
+
+use std::rc::Rc;
+
+use proto::dht_api;
+use proto::key::Key;
+use proto::message::Answer;
+use redis_commands::program::Outcome;
+use redis_commands::reply;
+
+use super::connection::ApiConnection;
+use super::connections::ApiConnections;
+use super::dht::write_value;
+use super::ordered::{Form, Number};
+use super::resp::programs;
+use super::ticket::ApiTicket;
+use crate::count::bump;
+use crate::limits::BYTES_PER_WORK;
+
+/// The connection whose requests are being answered. Answers to one connection come in a row, so
+/// that most of the work after an answer is done once for all of them.
+#[derive(Default)]
+pub(crate) struct Answered(Option<Rc<ApiConnection>>);
+
+impl ApiConnections {
+    /// Passes an answer of the core to its connection. After the last one, call
+    /// [`ApiConnections::end_answers`].
+    #[inline(always)]
+    pub(crate) fn answer(
+        self: &Rc<Self>,
+        ticket: ApiTicket,
+        answer: &Answer<&[u8]>,
+        answered: &mut Answered,
+    ) {
+        if let Number::Task(number) = ticket.number {
+            return self.asks.answer(number, answer);
+        }
+        self.counts.refusals.note_answer(answer);
+        if let Answer::Value(found) = answer {
+            self.shell.spend(found.value.len() / BYTES_PER_WORK);
+        }
+        if answered
+            .0
+            .as_ref()
+            .is_none_or(|it| it.place != ticket.place)
+        {
+            self.end_answers(answered);
+            self.figures.set_time(self.shell.now());
+            answered.0 = self.places.borrow().get_place(ticket.place).map(Rc::clone);
+        }
+        let Some(connection) = &answered.0 else {
+            return;
+        };
+        match ticket.number {
+            Number::Asked(number) => {
+                if let Answer::Changed(_) = answer {
+                    let form = connection.queue.borrow().form(number);
+                    if let Some(Form::Program(replies)) = form {
+                        return programs::answer((self, connection), number, replies, answer);
+                    }
+                }
+                bump(
+                    &self.counts.hits,
+                    u64::from(matches!(answer, Answer::Value(_))),
+                );
+                if let Answer::Value(found) = answer {
+                    let usual = self.answer_bytes.get();
+                    self.answer_bytes
+                        .set(usual - usual / 16 + found.value.len() / 16);
+                }
+                let encode = |key: &Key, form, out: &mut Vec<u8>| match (form, answer) {
+                    (Form::Resp(reply), _) => reply.write(answer, self.shell.now().wall_ms, out),
+                    (Form::Program(replies), _) => {
+                        programs::write(&Outcome::of(answer), replies, out);
+                    }
+                    (Form::Dht, Answer::Value(found)) => write_value(out, key, found.value),
+                    (Form::Dht, _) => dht_api::encode_failure(out, key),
+                };
+                connection.queue.borrow_mut().end(number, encode);
+            }
+            Number::Write(number) => {
+                self.counts.note_put(answer);
+                connection.queue.borrow_mut().end_write(number);
+            }
+            Number::Task(_) => unreachable!("a task has got its answer"),
+            Number::Part(number) => {
+                let counted = reply::counted(answer);
+                connection.queue.borrow_mut().end_part(number, counted);
+            }
+        }
+    }
+
+    /// Lets the connection go on whose requests were answered last.
+    pub(crate) fn end_answers(&self, answered: &mut Answered) {
+        if let Some(connection) = answered.0.take() {
+            self.go_on(&connection);
+        }
+    }
+
+    /// Lets a connection go on after some of its requests were answered.
+    pub(super) fn go_on(&self, connection: &ApiConnection) {
+        connection.queue.borrow_mut().wake_publisher();
+        connection.send_at_once(&self.shell);
+        connection.wake_writer();
+        connection.account();
+        connection.resume();
+        self.release(connection);
+    }
+
+    /// The answer to a GET that another core serves has to wait for that core's disk.
+    pub(crate) fn wait(&self, ticket: ApiTicket) {
+        let connection = self.places.borrow().get_place(ticket.place).map(Rc::clone);
+        if let (Some(connection), Number::Asked(number)) = (connection, ticket.number) {
+            connection.queue.borrow_mut().wait(number);
+            connection.writer.notify();
+        }
+    }
+}

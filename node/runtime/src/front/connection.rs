@@ -1,0 +1,360 @@
+//! One connection of a client: its parts of the limits, and the loop that serves its requests.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::batch::Slice;
+use super::connections::ApiConnections;
+use super::dht::{self, Dht};
+use super::ordered::ApiQueue;
+use super::resp::{self, Session};
+use crate::deadlines::Watchdog;
+use crate::limits::{KERNEL_BYTES, REST_MIN, SILENCE_MIN, time_earned};
+use crate::notify::Notify;
+use crate::rate_limits::Client;
+use crate::receive_buffer::ReceiveBuffer;
+use crate::share::Part;
+use crate::shell::Shell;
+
+/// One connection, shared by its reader task, its writer task and the code that passes answers to
+/// it.
+pub(crate) struct ApiConnection {
+    /// The number of its place in [`ApiConnections`], which its tickets contain.
+    pub(crate) place: u32,
+    pub(super) protocol: Protocol,
+    /// The certificates that the client has shown.
+    pub(super) chain: RefCell<proto::tls::Chain>,
+    /// Keeps the answers in order.
+    pub(crate) queue: RefCell<ApiQueue>,
+    pub(super) written: resp::wait::Written,
+    /// Notified when there may be something to write.
+    pub(crate) writer: Notify,
+    /// Notified when reading may go on, or the connection ends.
+    pub(crate) reader: Rc<Notify>,
+    /// Ends the connection when a deadline passes.
+    pub(crate) watchdog: Rc<Watchdog>,
+    /// The rate limits of the client's address; `None` if none are configured.
+    client: Option<Client>,
+    /// The load of its requests in progress, as a part of the core's limit.
+    requests: Part,
+    /// The memory of its buffers, as a part of the core's limit.
+    pub(super) memory: Part,
+    received_bytes: Cell<usize>,
+    /// Bytes of its open transaction, and of messages that wait for the end of an answer.
+    pub(super) kept_bytes: Cell<usize>,
+    /// `None` if the connection is not encrypted.
+    tls_bytes: Cell<Option<usize>>,
+    sending_bytes: Cell<usize>,
+    /// When the first bytes arrived during the send in progress, in monotonic time.
+    blocked_since: Cell<Option<Duration>>,
+    /// The time that the client has earned by sending since then.
+    earned: Cell<Duration>,
+    /// Whether the client has got more time for that send.
+    is_extended: Cell<bool>,
+    /// When the client last sent or received anything, in monotonic time.
+    pub(super) moved: Cell<Duration>,
+    /// Whether the client has not sent anything yet.
+    pub(super) is_silent: Cell<bool>,
+    /// Whether a send of answers has been completed.
+    pub(super) has_taken: Cell<bool>,
+    /// Whether the reader waits for the client, or for memory to receive more.
+    pub(crate) is_receiving: Cell<bool>,
+    pub(super) awaits_memory: Cell<bool>,
+    /// Whether the next request was already counted towards the rate limit of the client's address.
+    is_paid: Cell<bool>,
+    is_paused: Cell<bool>,
+    is_ended: Cell<bool>,
+    pub(super) is_closed: Cell<bool>,
+}
+
+/// The reason why the node stopped serving the requests in a receive buffer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Served {
+    /// All complete requests are served. The next one has not arrived completely.
+    All,
+    /// The connection has used up its slice of work: other connections have their turn first.
+    Slice,
+    /// The next request has to wait until answers arrive or are sent.
+    Paused,
+    /// The next request has to wait until fewer requests of all clients are in progress.
+    Full,
+    /// The next request has to wait for this time, because of the rate limit.
+    Limited(Duration),
+    /// The next bytes are not a valid request.
+    Violation,
+    /// The client has ended the session with a request.
+    Finished,
+}
+
+/// The protocol that a client speaks.
+pub(crate) enum Protocol {
+    Dht,
+    Resp(Box<RefCell<Session>>),
+}
+
+impl ApiConnection {
+    pub(super) fn new(
+        shell: &Shell,
+        place: u32,
+        watchdog: Rc<Watchdog>,
+        client: Option<Client>,
+        protocol: Protocol,
+    ) -> Self {
+        Self {
+            place,
+            protocol,
+            chain: RefCell::default(),
+            queue: RefCell::default(),
+            written: Default::default(),
+            writer: Notify::default(),
+            reader: Rc::default(),
+            watchdog,
+            client,
+            requests: Part::of(&shell.requests),
+            memory: Part::of(&shell.memory),
+            received_bytes: Cell::default(),
+            kept_bytes: Cell::default(),
+            tls_bytes: Cell::default(),
+            sending_bytes: Cell::default(),
+            blocked_since: Cell::default(),
+            earned: Cell::default(),
+            is_extended: Cell::default(),
+            moved: Cell::new(shell.now().mono),
+            is_silent: Cell::new(true),
+            has_taken: Cell::default(),
+            is_receiving: Cell::default(),
+            awaits_memory: Cell::default(),
+            is_paid: Cell::default(),
+            is_paused: Cell::new(false),
+            is_ended: Cell::new(false),
+            is_closed: Cell::new(false),
+        }
+    }
+
+    /// Notes that the client has sent `bytes` of requests at `now`.
+    pub(crate) fn received(&self, bytes: usize, now: Duration) {
+        self.is_silent.set(false);
+        self.moved(now);
+        if self.is_blocked() {
+            // The time to read the answers counts from the end of a pipeline, unless it trickles.
+            let since = self.blocked_since.get().unwrap_or(now);
+            self.blocked_since.set(Some(since));
+            let earned = self.earned.get() + time_earned(bytes);
+            self.earned.set(earned);
+            if now > since + REST_MIN {
+                self.watchdog
+                    .closer()
+                    .extend_timeout(earned.min(now - since));
+                self.is_extended.set(true);
+            }
+        }
+    }
+
+    /// Whether the writer waits for a Redis client. Many of these read no answer until they have
+    /// sent their whole pipeline.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.sending_bytes.get() > 0 && self.is_logged_in()
+    }
+
+    /// Notes that the client has sent or received something at `now`.
+    pub(crate) fn moved(&self, now: Duration) {
+        self.moved.set(now);
+    }
+
+    /// Sets the length of the reader's buffer.
+    pub(crate) fn set_received(&self, bytes: usize) {
+        self.received_bytes.set(bytes);
+        self.account();
+    }
+
+    /// Notes that the connection is encrypted, and the memory that TLS needs for it.
+    pub(super) fn set_tls(&self, bytes: usize) {
+        self.tls_bytes.set(Some(bytes));
+        self.account();
+    }
+
+    /// Whether the client speaks the protocol of Redis.
+    pub(super) const fn speaks_resp(&self) -> bool {
+        matches!(self.protocol, Protocol::Resp(_))
+    }
+
+    pub(super) fn end(&self) {
+        self.is_ended.set(true);
+        self.watchdog.closer().end();
+        self.reader.notify();
+    }
+
+    /// Whether the node serves no further requests of the client.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.is_ended.get() || self.queue.borrow().is_abandoned()
+    }
+
+    /// Sets the length of the answers that are being sent, 0 if there are none.
+    pub(crate) fn sending(&self, bytes: usize) {
+        let kernel_bytes = if bytes > 0 { KERNEL_BYTES } else { 0 };
+        self.sending_bytes.set(bytes + kernel_bytes);
+        self.blocked_since.set(None);
+        self.earned.set(Duration::ZERO);
+        if self.is_extended.take() {
+            self.watchdog.closer().extend_timeout(Duration::ZERO);
+        }
+        self.account();
+    }
+
+    /// Whether memory is so scarce that the client has to read its answers before its next request
+    /// is served.
+    pub(super) fn is_scarce(&self, queue: &ApiQueue) -> bool {
+        let waits = queue.has_output() || queue.in_flight() > 0 || self.sending_bytes.get() > 0;
+        waits && self.memory.is_used_up(self.buffer_bytes() + queue.memory())
+    }
+
+    /// Whether the connection is idle: the node waits for the client, which has neither sent nor
+    /// received anything for a while.
+    pub(super) fn has_rested(&self, now: Duration) -> bool {
+        let is_client_due = self.is_receiving.get() || self.sending_bytes.get() > 0;
+        let rest = now.saturating_sub(self.moved.get());
+        let rest_min = if self.is_silent.get() {
+            SILENCE_MIN
+        } else {
+            REST_MIN
+        };
+        let is_resting = rest >= rest_min;
+        let is_idle = || self.queue.borrow().in_flight() == 0;
+        !self.is_ended.get() && is_client_due && is_resting && is_idle() && !self.is_subscriber()
+    }
+
+    /// Updates its parts of the limits that all connections share.
+    pub(super) fn account(&self) {
+        let queue = self.queue.borrow();
+        self.requests.set(queue.load());
+        self.memory.set(self.buffer_bytes() + queue.memory());
+    }
+
+    /// Memory of the received requests and of the answers that are being sent.
+    fn buffer_bytes(&self) -> usize {
+        let tls_bytes = self.tls_bytes.get().unwrap_or(0);
+        self.received_bytes.get() + self.kept_bytes.get() + tls_bytes + self.sending_bytes.get()
+    }
+
+    /// Wakes the reader if it has paused, and has room for many requests.
+    pub(crate) fn resume(&self) {
+        if self.is_paused.get() && !self.queue.borrow().is_half_full() {
+            self.is_paused.set(false);
+            self.reader.notify();
+        }
+    }
+
+    /// Serves the complete requests in `buffer`, up to a slice of work. `is_called` says that the
+    /// connection has waited until fewer requests were in progress.
+    pub(crate) fn serve(
+        &self,
+        connections: &Rc<ApiConnections>,
+        buffer: &mut ReceiveBuffer,
+        mut is_called: bool,
+    ) -> Served {
+        if self.awaits_more(buffer.unread()) {
+            self.set_received(buffer.capacity());
+            return Served::All;
+        }
+        let shell = &connections.shell;
+        let now = shell.now();
+        let (mut unread, mut work) = (usize::MAX, 0);
+        let mut served = loop {
+            let served = shell.input(|core, _| {
+                let has_many = || match &self.protocol {
+                    Protocol::Dht => dht::has_many(buffer.unread()),
+                    Protocol::Resp(session) => resp::has_many(&session.borrow(), buffer.unread()),
+                };
+                let room = { &shell.ready }.requests_allowed(&self.requests, is_called, has_many);
+                let mut slice = Slice {
+                    connections,
+                    connection: self,
+                    queue: &mut self.queue.borrow_mut(),
+                    now,
+                    room,
+                    work: &mut work,
+                };
+                match &self.protocol {
+                    Protocol::Dht => slice.serve(&mut Dht::default(), core, buffer),
+                    Protocol::Resp(session) => session.borrow_mut().serve(&mut slice, core, buffer),
+                }
+            });
+            // The next request may wait for an answer that is in the core's outputs already. Carry
+            // these out and try again first.
+            let waits = matches!(served, Served::Paused | Served::Full);
+            if !waits || buffer.unread().len() == unread {
+                break served;
+            }
+            unread = buffer.unread().len();
+            // Having waited counts once.
+            is_called = false;
+            shell.settle_decided();
+        };
+        if served == Served::Paused
+            && self.is_blocked()
+            && shell.buffers.has_backlog_room()
+            && self.queue.borrow_mut().set_aside()
+        {
+            served = Served::Slice;
+        }
+        self.is_paused.set(served == Served::Paused);
+        if served == Served::All {
+            self.send_at_once(shell);
+        }
+        self.wake_writer();
+        self.set_received(buffer.capacity());
+        shell.spend(work);
+        served
+    }
+
+    /// Sends the answers without the writer, if that is idle and need not encrypt them. This works
+    /// for the first sends of a turn. Without load, an answer then waits for no other task.
+    pub(super) fn send_at_once(&self, shell: &Shell) {
+        let is_encrypted = self.tls_bytes.get().is_some();
+        if is_encrypted || self.sending_bytes.get() > 0 {
+            return;
+        }
+        self.queue.borrow_mut().offer_output(|output| {
+            // After an error the writer's send fails as well, and ends the connection.
+            let Some(Ok(sent)) = shell.first_sends.send(self.watchdog.closer(), output) else {
+                return 0;
+            };
+            self.moved(shell.last_turn());
+            if sent == output.len() {
+                self.has_taken.set(true);
+            }
+            shell.ready.note_room();
+            sent
+        });
+    }
+
+    /// Wakes the writer if it has something to send.
+    pub(super) fn wake_writer(&self) {
+        if self.queue.borrow().may_send() {
+            self.writer.notify();
+        }
+    }
+
+    /// Counts the next request towards the rate limit of the client's address, once. The error is
+    /// the time for which the request has to wait.
+    pub(super) fn pay(&self) -> Result<(), Duration> {
+        if let Some(client) = &self.client
+            && !self.is_paid.get()
+        {
+            client.take(1)?;
+            self.is_paid.set(true);
+        }
+        Ok(())
+    }
+
+    /// The next request was served, so the one after it counts anew.
+    pub(super) fn note_paid(&self) {
+        self.is_paid.set(false);
+    }
+
+    /// Updates its part of the limit of requests in progress.
+    pub(super) fn note_load(&self, queue: &ApiQueue) {
+        self.requests.set(queue.load());
+    }
+}

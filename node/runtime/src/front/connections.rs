@@ -1,0 +1,348 @@
+//! All connections of a core's clients, whatever protocol they speak.
+
+use std::cell::{Cell, Ref, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::request::AHEAD_MAX;
+use files::config::Config;
+use monoio::time;
+use proto::lifetimes::Lifetimes;
+use proto::message::Answer;
+use proto::peer::NodeName;
+use proto::resp::Words;
+use proto::server_tls::ServerTls;
+use redis_commands::lua::Interpreter;
+use storage::store::Eviction;
+
+use super::asks::Asks;
+use super::batch::Head;
+use super::connection::{ApiConnection, Protocol};
+use super::meter::Figures;
+use super::resp::Session;
+use super::resp::question::Question;
+use super::resp::script_cache::Scripts;
+use super::subscribers::Subscribers;
+use super::users::Users;
+use crate::cluster::Cluster;
+use crate::count::bump;
+use crate::deadlines::Watchdog;
+use crate::descriptors::accepts_per_turn;
+use crate::limits::{MEMORY_ALLOWANCE, REST_MIN};
+use crate::notify::{Gate, Notify, race};
+use crate::rate_limits::Client;
+use crate::shell::Shell;
+use crate::slots::Slots;
+
+/// All connections of a core's clients.
+pub(crate) struct ApiConnections {
+    pub(crate) shell: Rc<Shell>,
+    /// How long the values of clients live.
+    pub(super) lifetimes: Cell<Lifetimes>,
+    pub(super) value_max: usize,
+
+    /// The map of the ring for clients of Redis Cluster.
+    pub(crate) cluster: Arc<Cluster>,
+    /// Where questions about the whole node go.
+    pub(super) questions: flume::Sender<Question>,
+    /// The number of the next session.
+    sessions: Cell<u64>,
+    /// The words of the next commands of the connection that is being served.
+    pub(super) words: RefCell<[Words; AHEAD_MAX]>,
+    pub(super) heads: RefCell<Vec<Head>>,
+    /// The users of the Redis protocol.
+    users: RefCell<Users>,
+    /// If it is set, these clients have to use TLS.
+    tls: RefCell<Option<ServerTls>>,
+    pub(super) places: RefCell<Slots<Rc<ApiConnection>>>,
+    /// The average length of the values that were not found at once, where recent ones count more.
+    pub(super) answer_bytes: Cell<usize>,
+    /// The place at which the next search for an idle connection begins.
+    next_look: Cell<usize>,
+    /// A search that frees no memory is not repeated before this time.
+    next_relief: Cell<Duration>,
+    /// Notified when a connection closes.
+    pub(crate) closed: Notify,
+    /// Opened when the core stops to accept connections.
+    pub(crate) closing: Gate,
+    pub(crate) counts: ApiCounts,
+    pub(super) name: NodeName,
+    pub(super) asks: Asks,
+    pub(crate) subscribers: Subscribers,
+    pub(crate) figures: Rc<Figures>,
+    /// Checks the syntax of new scripts.
+    pub(super) interpreter: RefCell<Interpreter>,
+    pub(super) scripts: RefCell<Scripts>,
+    pub(super) splits_multi: Cell<bool>,
+    pub(super) memory_max: Cell<u64>,
+    pub(super) eviction: Eviction,
+}
+
+/// The counts of clients' connections on one core.
+#[derive(Default)]
+pub(crate) struct ApiCounts {
+    pub(crate) connections: Cell<u64>,
+    /// Commands of the Redis protocol.
+    pub(crate) commands: Cell<u64>,
+    /// GETs of the DHT API.
+    pub(crate) gets: Cell<u64>,
+    /// PUTs of the DHT API.
+    pub(crate) puts: Cell<u64>,
+    /// GETs answered with a value.
+    pub(crate) hits: Cell<u64>,
+    /// PUTs that were refused or lost; the client is not told.
+    pub(crate) failed_puts: Cell<u64>,
+    /// Connections closed because of what they sent.
+    pub(crate) violations: Cell<u64>,
+    /// Idle connections that were closed to make room for others.
+    pub(crate) displaced: Cell<u64>,
+    /// Transactions that ran as one step for each slot.
+    pub(crate) split_transactions: Cell<u64>,
+    pub(crate) refusals: super::resp::refusals::Refusals,
+}
+
+impl ApiCounts {
+    /// Counts a PUT of the DHT API if it has failed.
+    pub(super) fn note_put(&self, answer: &Answer<&[u8]>) {
+        bump(
+            &self.failed_puts,
+            u64::from(!matches!(answer, Answer::Stored(_))),
+        );
+    }
+}
+
+impl ApiConnections {
+    pub(crate) fn new(
+        shell: Rc<Shell>,
+        config: &Config,
+        tls: Option<ServerTls>,
+        cluster: Arc<Cluster>,
+        questions: flume::Sender<Question>,
+    ) -> Self {
+        Self {
+            shell,
+            lifetimes: Cell::new(config.lifetimes()),
+            value_max: config.value_max as usize,
+
+            cluster,
+            questions,
+            words: RefCell::default(),
+            heads: RefCell::default(),
+            sessions: Cell::default(),
+            users: RefCell::new(Users::of(config)),
+            tls: RefCell::new(tls),
+            places: RefCell::default(),
+            answer_bytes: Cell::default(),
+            next_look: Cell::default(),
+            next_relief: Cell::default(),
+            closed: Notify::default(),
+            closing: Gate::default(),
+            counts: ApiCounts::default(),
+            name: config.advertise.clone(),
+            asks: Asks::default(),
+            scripts: RefCell::default(),
+            subscribers: Subscribers::default(),
+            figures: Rc::new(Figures::new(config.slowlog_after)),
+            interpreter: RefCell::default(),
+            splits_multi: config.splits_multi.into(),
+            memory_max: config.memory_max.into(),
+            eviction: config.eviction,
+        }
+    }
+
+    /// Applies new lifetimes to later PUTs, and new certificates to later connections. Closes
+    /// clients that have lost their password or role, and those that `client_ca` no longer trusts.
+    pub(crate) fn renew(&self, config: &Config, tls: Option<ServerTls>) {
+        self.lifetimes.set(config.lifetimes());
+        self.users.replace(Users::of(config));
+        for connection in self.places.borrow().iter() {
+            if connection.has_lost_rights(&self.users()) {
+                connection.end();
+            }
+        }
+        self.figures.set_slow(config.slowlog_after);
+        self.splits_multi.set(config.splits_multi);
+        self.memory_max.set(config.memory_max);
+        if let Some(trust) = tls.as_ref().and_then(ServerTls::trust)
+            && self.tls.borrow().as_ref().and_then(ServerTls::trust) != Some(trust)
+        {
+            for connection in self.places.borrow().iter() {
+                if connection.speaks_resp() && !trust.accepts(&connection.chain.borrow()) {
+                    connection.end();
+                }
+            }
+        }
+        self.tls.replace(tls);
+    }
+
+    /// The certificate for clients that have to use TLS.
+    pub(super) fn tls(&self) -> Option<ServerTls> {
+        self.tls.borrow().clone()
+    }
+
+    /// The users of the Redis protocol.
+    pub(super) fn users(&self) -> Ref<'_, Users> {
+        self.users.borrow()
+    }
+
+    /// A session for a new client. No two sessions of a node have the same number.
+    pub(super) fn new_session(&self, is_local: bool, is_cluster: bool) -> Session {
+        let number = self.sessions.replace(self.sessions.get() + 1);
+        let id = number << 8 | u64::from(self.shell.number);
+        Session::new(
+            id + 1,
+            &self.users(),
+            is_local,
+            is_cluster,
+            self.shell.now().mono,
+        )
+    }
+
+    /// The usual length of values that were not found at once.
+    pub(super) fn usual_answer_bytes(&self) -> usize {
+        self.answer_bytes.get()
+    }
+
+    /// Takes a place for a new connection.
+    pub(crate) fn insert(
+        &self,
+        watchdog: Rc<Watchdog>,
+        client: Option<Client>,
+        protocol: Protocol,
+    ) -> Rc<ApiConnection> {
+        let shell = &self.shell;
+        let mut places = self.places.borrow_mut();
+        let make = |number| {
+            let place = number as u32;
+            Rc::new(ApiConnection::new(shell, place, watchdog, client, protocol))
+        };
+        let number = places.insert(make);
+        bump(&self.counts.connections, 1);
+        let connection = places.get(number).expect("the place was just taken");
+        if places.len() > shell.connections_max.api / 2 {
+            // Silence in the kernel's queue counts. Otherwise a new client would wait there until
+            // all silent connections before it have had their time.
+            let silence = connection.watchdog.closer().silence();
+            connection.moved(connection.moved.get().saturating_sub(silence));
+        }
+        Rc::clone(connection)
+    }
+
+    /// Call this when a connection has ended. Its place stays in use until the core has answered
+    /// all requests of the connection.
+    pub(crate) fn close(&self, connection: &ApiConnection) {
+        connection.is_closed.set(true);
+        self.release(connection);
+    }
+
+    /// The number of places in use.
+    pub(crate) fn open(&self) -> usize {
+        self.places.borrow().len()
+    }
+
+    /// Waits until there is room for the connections that one turn may accept. Closes idle
+    /// connections to make room. If all clients are busy, new ones wait in the kernel's queue.
+    pub(super) async fn close_idle(&self) {
+        let shell = &self.shell;
+        let max = shell.connections_max.api;
+        let room = max - accepts_per_turn(max);
+        while self.open() > room {
+            let excess = self.open() - room;
+            let now = shell.now().mono;
+            let displace = |_: &usize| self.displace(now, |_| true);
+            let displaced = (0..excess).take_while(displace).count();
+            let left = self.open() - displaced;
+            let ended = async {
+                while self.open() > left.min(room) {
+                    self.closed.notified().await;
+                }
+            };
+            let _ = race(ended, time::sleep(ROOM_PAUSE)).await;
+        }
+    }
+
+    /// Closes idle connections if memory is scarce, beginning with those that hold much of it.
+    pub(crate) fn relieve(&self) {
+        if !self.shell.memory.is_overdrawn() {
+            return;
+        }
+        let now = self.shell.last_turn();
+        if now < self.next_relief.get() {
+            return;
+        }
+
+        let is_large = |it: &ApiConnection| it.memory.held() > MEMORY_ALLOWANCE;
+        let holds_any = |it: &ApiConnection| it.memory.held() > 0;
+        let relieve = |_| self.displace(now, is_large) || self.displace(now, holds_any);
+        if !(0..RELIEFS_PER_TURN).all(relieve) {
+            self.next_relief.set(now + ROOM_PAUSE);
+        }
+    }
+
+    /// Closes an idle connection. Returns false if it finds none.
+    fn displace(&self, now: Duration, is_meant: fn(&ApiConnection) -> bool) -> bool {
+        let windows = self.places.borrow().span().div_ceil(LOOKS_MAX);
+        (0..windows.min(WINDOWS_MAX)).any(|_| self.displace_in_window(now, is_meant))
+    }
+
+    /// Looks at a few connections, and closes the one that has been idle for the longest time.
+    /// Returns false if none of them is idle.
+    fn displace_in_window(&self, now: Duration, is_meant: fn(&ApiConnection) -> bool) -> bool {
+        let places = self.places.borrow();
+        let start = self.next_look.get();
+        self.next_look
+            .set((start + LOOKS_MAX) % places.span().max(1));
+        let looked_at = (start..start + LOOKS_MAX.min(places.span())).map(|at| at % places.span());
+        // Connections that wait for memory are not idle as long as their line advances.
+        let advances = now < self.shell.buffers.repaid_at() + REST_MIN;
+        let resting = looked_at
+            .filter_map(|at| places.get_place(at as u32))
+            .filter(|it| !(advances && it.awaits_memory.get()))
+            .filter(|it| it.has_rested(now) && is_meant(it));
+        let Some(longest) = resting.min_by_key(|it| it.moved.get()) else {
+            return false;
+        };
+        if longest.is_silent.get() && longest.watchdog.closer().has_unread() {
+            // Its first request has just arrived.
+            longest.moved(now);
+            return false;
+        }
+        longest.watchdog.closer().discard();
+        longest.end();
+        bump(&self.counts.displaced, 1);
+        true
+    }
+
+    /// Stops reading on every connection. Requests that were already received are still answered.
+    pub(crate) fn stop_reading(&self) {
+        for connection in self.places.borrow().iter() {
+            connection.watchdog.closer().stop_reading();
+        }
+    }
+
+    pub(crate) fn end_all(&self) {
+        for connection in self.places.borrow().iter() {
+            connection.end();
+        }
+    }
+
+    pub(super) fn release(&self, connection: &ApiConnection) {
+        if connection.is_closed.get() && connection.queue.borrow().in_flight() == 0 {
+            self.places.borrow_mut().remove_place(connection.place);
+            self.closed.notify();
+        }
+    }
+}
+
+/// The most idle connections that are closed in one turn to free memory.
+const RELIEFS_PER_TURN: usize = 8;
+
+/// Groups of connections that are searched for an idle one before a full node waits.
+const WINDOWS_MAX: usize = 64;
+
+/// Pause between two searches for idle connections, while there is no room for another connection.
+const ROOM_PAUSE: Duration = Duration::from_millis(20);
+
+/// Connections in a group that is searched for an idle one.
+const LOOKS_MAX: usize = 16;

@@ -1,0 +1,187 @@
+//! Serves the requests of the DHT API. They are parsed in place.
+//!
+//! If this core has the key of a GET, the value is copied from the store straight into the
+//! connection's output. All other requests go through the core, which returns the answer with the
+//! request's ticket.
+
+use engine::core::Core;
+use engine::owner::{LocalRead, Located};
+use engine::request::AtOnce;
+use proto::dht_api::{self, Parse, Request, Violation};
+use proto::key::Key;
+use proto::message;
+
+use super::batch::{Dialect, Head, Slice};
+use super::connection::Served;
+use super::ordered::{Form, Number, load};
+use crate::count::bump;
+use crate::limits::{BYTES_PER_WORK, REQUESTS_ALLOWANCE};
+
+/// The DHT API, with the number of PUTs since the core's outputs were carried out.
+#[derive(Default)]
+pub(super) struct Dht {
+    puts: usize,
+}
+
+impl Dialect for Dht {
+    type Gap = Option<Violation>;
+
+    #[inline(always)]
+    fn parse(&mut self, _: usize, bytes: &[u8]) -> Result<(Key, usize), Self::Gap> {
+        match dht_api::parse(bytes) {
+            Parse::Message {
+                message: Request::Get { key } | Request::Put { key, .. },
+                consumed,
+            } => Ok((key, consumed)),
+            Parse::NeedMore => Err(None),
+            Parse::Violation(reason) => Err(Some(reason)),
+        }
+    }
+
+    #[inline(always)]
+    fn must_pause(&self, slice: &Slice<'_>) -> bool {
+        self.puts >= PUTS_PER_BATCH
+            || slice.queue.is_full()
+            || slice.connection.is_scarce(slice.queue)
+    }
+
+    #[inline(always)]
+    fn serve(
+        &mut self,
+        slice: &mut Slice<'_>,
+        core: &mut Core,
+        (head, located): (&Head, &Located),
+        bytes: &[u8],
+    ) -> Result<(), Served> {
+        let counts = &slice.connections.counts;
+        if let Parse::Message {
+            message: Request::Put { ttl_s, value, .. },
+            ..
+        } = dht_api::parse(bytes)
+        {
+            let ttl_s = slice.connections.lifetimes.get().of_put(ttl_s);
+            put(
+                slice,
+                core,
+                &mut message::Request::put(head.key, ttl_s, value),
+                located,
+            )?;
+            self.puts += 1;
+            bump(&counts.puts, 1);
+        } else {
+            get(slice, core, &head.key, located)?;
+            bump(&counts.gets, 1);
+        }
+        Ok(())
+    }
+
+    fn end(&mut self, _: &mut Slice<'_>, gap: Self::Gap) -> Served {
+        gap.map_or(Served::All, violated)
+    }
+}
+
+/// Passes a PUT to the core. The error says why the PUT may not start yet.
+fn put(
+    slice: &mut Slice<'_>,
+    core: &mut Core,
+    request: &mut message::Request<&[u8]>,
+    located: &Located,
+) -> Result<(), Served> {
+    let bytes = request.value_bytes();
+    *slice.work += PUT_WORK + bytes / BYTES_PER_WORK;
+    if slice.queue.must_write_wait(&request.key) {
+        return Err(Served::Paused);
+    }
+    slice.room = slice
+        .room
+        .checked_sub(load(bytes))
+        .filter(|_| core.has_room(bytes))
+        .ok_or(Served::Full)?;
+    let number = slice.queue.next_write();
+    request.slot = located.slot;
+    let at_once = AtOnce {
+        probe: located.probe(),
+        on_answer: &mut |answer| slice.connections.counts.note_put(answer),
+    };
+    let taker = core.handle_or_answer(
+        slice.ticket(Number::Write(number)),
+        request,
+        slice.now,
+        at_once,
+    );
+    slice.queue.start_write(number, request.key, bytes, taker);
+    Ok(())
+}
+
+/// Answers a GET at once if this core has the key and no write of it waits for the disk.
+/// Otherwise passes the GET to the core. The error says why the GET may not start yet.
+#[inline(always)]
+fn get(slice: &mut Slice<'_>, core: &mut Core, key: &Key, located: &Located) -> Result<(), Served> {
+    let queue = &mut *slice.queue;
+    if queue.must_read_wait(key) {
+        return Err(Served::Paused);
+    }
+    match core.read_local(located.prepared, key, slice.now) {
+        LocalRead::Value(found) => {
+            queue.answer_now(|out| write_value(out, key, found.value));
+            queue.note_local_read(found.value.len());
+            bump(&slice.connections.counts.hits, 1);
+            *slice.work += found.value.len() / BYTES_PER_WORK;
+        }
+        LocalRead::Absent => {
+            queue.answer_now(|out| dht_api::encode_failure(out, key));
+            queue.note_local_read(0);
+        }
+        LocalRead::Elsewhere(_) if queue.must_leave_wait(key) => return Err(Served::Paused),
+        LocalRead::Pending | LocalRead::Near(_) | LocalRead::Elsewhere(_) => {
+            let load = queue.read_load(slice.connections.answer_bytes.get());
+            slice.room = slice
+                .room
+                .checked_sub(load)
+                .filter(|_| core.has_room(0))
+                .ok_or(Served::Full)?;
+            let number = Number::Asked(queue.start_read(*key, Form::Dht));
+            let request = message::Request {
+                slot: located.slot,
+                ..message::Request::get(*key)
+            };
+            let taker = core.handle_request(slice.ticket(number), request, slice.now);
+            slice.queue.hand(taker);
+        }
+    }
+    Ok(())
+}
+
+/// Whether a client has sent more requests than it may always have in progress.
+pub(super) fn has_many(mut unread: &[u8]) -> bool {
+    for _ in 0..=REQUESTS_ALLOWANCE {
+        let Parse::Message { consumed, .. } = dht_api::parse(unread) else {
+            return false;
+        };
+        unread = unread.get(consumed..).unwrap_or(&[]);
+    }
+    true
+}
+
+#[cold]
+fn violated(reason: Violation) -> Served {
+    tracing::debug!(%reason, "a DHT API client broke the protocol");
+    Served::Violation
+}
+
+/// Writes the answer to a GET that has found a value. The DHT API has no messages for empty values
+/// and for very long ones, which clients of other protocols can store.
+pub(super) fn write_value(out: &mut Vec<u8>, key: &Key, value: &[u8]) {
+    if (1..=dht_api::VALUE_BYTES_MAX).contains(&value.len()) {
+        dht_api::encode_success(out, key, value);
+    } else {
+        dht_api::encode_failure(out, key);
+    }
+}
+
+/// The work that a PUT costs more than a GET.
+const PUT_WORK: usize = 3;
+
+/// PUTs after which the core's outputs are carried out. This limits the PUTs in progress, all of
+/// which are compared with each later request.
+const PUTS_PER_BATCH: usize = 32;

@@ -1,0 +1,56 @@
+//! FLUSHDB and FLUSHALL: one flush mark for each slot, which is written like any delete.
+
+use futures_util::{StreamExt as _, stream};
+use proto::key::{ALL_DATABASES, Key, slot_of_database};
+use proto::message::{Answer, Request};
+use proto::slot::Slot;
+use redis_commands::reply;
+
+use super::question::About;
+use super::{Done, Turn, error};
+
+pub(super) fn flush(turn: &mut Turn<'_>) -> Done {
+    if turn.words.len() > 1 + usize::from(turn.is(1, "SYNC") || turn.is(1, "ASYNC")) {
+        return error("ERR syntax error");
+    }
+    let (is_all, has_marks) = (turn.is(0, "FLUSHALL"), turn.core.has_format_5());
+    let database = if is_all {
+        ALL_DATABASES
+    } else {
+        turn.session.database
+    };
+    // A client of Redis Cluster asks every node.
+    let slots = match slot_of_database(database).filter(|_| !is_all) {
+        Some(slot) => vec![slot],
+        None if turn.session.redirects.is_some() => turn.core.own_slots().iter().collect(),
+        None => Slot::all().collect(),
+    };
+    turn.question_then(
+        About::Flush { is_all, has_marks },
+        async move |task, said| {
+            if let Some(why) = said.strip_prefix(b"-") {
+                task.connections
+                    .counts
+                    .refusals
+                    .note(&String::from_utf8_lossy(why));
+            } else if has_marks {
+                let marks = slots
+                    .into_iter()
+                    .map(|slot| task.ask(Request::delete(Key::flush_mark(slot, database))));
+                let mut answers = stream::iter(marks).buffer_unordered(MARKS_AT_ONCE);
+                // A mark is never sent again: it would delete the writes that have followed the first one.
+                while let Some(answer) = answers.next().await {
+                    if let Answer::Failed(failed) = answer {
+                        said.clear();
+                        reply::error(
+                            said,
+                            &format!("TIMEOUT some values may be left: {}", failed.reason),
+                        );
+                    }
+                }
+            }
+        },
+    )
+}
+
+const MARKS_AT_ONCE: usize = 4_096;

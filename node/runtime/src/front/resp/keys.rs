@@ -1,0 +1,282 @@
+//! Commands on keys.
+
+use engine::owner::LocalRead;
+use proto::key::{DATABASES, Key};
+use proto::limits::VALUE_BYTES_MAX;
+use proto::message::{Action, Change, Expiry, Request};
+use redis_commands::program::{CROSS_SLOT, Outcome, Program};
+use redis_commands::reply;
+use redis_commands::reply::Shape;
+use redis_commands::simple::{Simple, increment};
+
+use super::commands::Command;
+use super::{Done, Served, Stop, Turn, error};
+
+#[inline(always)]
+pub(super) fn run(turn: &mut Turn<'_>, command: &Command) -> Done {
+    if command.name == "set" && turn.words.len() == 3 {
+        return put(turn, 0, turn.word(2));
+    }
+    parse_and_run(turn, command)
+}
+
+#[inline(never)]
+fn parse_and_run(turn: &mut Turn<'_>, command: &Command) -> Done {
+    let (words, is_write) = (
+        turn.all_words(),
+        command.on_keys.is_some_and(|it| it.is_write),
+    );
+    match command
+        .on_keys
+        .and_then(|it| it.parse(turn.args(&words)))
+        .transpose()?
+    {
+        Some(Simple::Read(shape)) => turn.read(1, shape, !is_write),
+        Some(Simple::Add(number)) => change(
+            turn,
+            increment(number.to_string().as_bytes()),
+            Shape::Integer,
+        ),
+        Some(Simple::Change(it, shape)) => match plain_ttl_s(&it) {
+            Some(ttl_s) => put(turn, ttl_s, it.operand),
+            None => change(turn, it, shape),
+        },
+        None => {
+            let key = common_key(turn, command.keys(words.len()))?;
+            run_at_owner(turn, key, is_write)
+        }
+    }
+}
+
+/// Sends the command to the owner of a key as a program.
+pub(super) fn run_at_owner(turn: &mut Turn<'_>, key: Key, is_write: bool) -> Done {
+    let request = program(turn, key, is_write)?;
+    turn.ask(&mut request.borrowed(), Shape::Program)
+}
+
+#[inline(always)]
+fn put(turn: &mut Turn<'_>, ttl_s: u32, value: &[u8]) -> Done {
+    let put = &mut turn.write_of(1, |key| Request::put(key, ttl_s, value));
+    turn.ask(put, Shape::Done)
+}
+
+/// The lifetime of a change that is a plain put.
+fn plain_ttl_s(change: &Change<&[u8]>) -> Option<u32> {
+    match change.expiry {
+        _ if !change.is_repeatable() => None,
+        Expiry::Never => Some(0),
+        Expiry::After(ms) if ms % 1000 == 0 => u32::try_from(ms / 1000).ok(),
+        _ => None,
+    }
+}
+
+/// The first of the keys in these words, if they all have one slot.
+pub(super) fn common_key(
+    turn: &Turn<'_>,
+    mut indices: impl Iterator<Item = usize>,
+) -> Result<Key, String> {
+    let first = turn.key(indices.next().unwrap_or(0));
+    indices
+        .all(|index| turn.key(index).slot() == first.slot())
+        .then_some(first)
+        .ok_or_else(|| CROSS_SLOT.into())
+}
+
+fn program(turn: &Turn<'_>, key: Key, is_write: bool) -> Result<Request<Vec<u8>>, String> {
+    let mut program = Program::default();
+    program.push(turn.mode(is_write), &turn.all_words());
+    program.request_within(key, turn.connections.value_max)
+}
+
+/// Runs a command on several keys of one slot as one step, so that it never meets half of a
+/// transaction. Returns false if it has to go key by key.
+fn in_one_step(turn: &mut Turn<'_>, step: usize, is_write: bool) -> Result<bool, Stop> {
+    if let Some(is_answered) = turn.session.attempt.take() {
+        return Ok(is_answered);
+    }
+    let is_strict = turn.core.has_ranks();
+    let keys = (1..turn.words.len()).step_by(step);
+    if turn.session.next_word > 0 || keys.len() < 2 {
+        return Ok(false);
+    }
+    // Keys that share a slot by their hash tag are never split. In a database of one slot, a command
+    // may be as large as in any other.
+    let is_whole = is_strict && turn.session.database < DATABASES;
+    let count = keys.len();
+    if !is_whole && !fits_step(turn, count, is_write) {
+        return Ok(false);
+    }
+    let Ok(key) = common_key(turn, keys) else {
+        return Ok(false);
+    };
+    // The replies of MGET may be too long for a step. A short one in a pipeline does not wait to find out.
+    let may_overflow = turn.is(0, "MGET")
+        && (count > MGET_KEYS_MAX || turn.is_last && turn.queue.in_flight() == 0);
+    if !is_strict || !is_whole && may_overflow {
+        return try_together(turn, key, step, is_write);
+    }
+    // Single writes after a failure could be seen one by one, and would repeat a step that may have
+    // been applied.
+    run_at_owner(turn, key, is_write).map(|()| true)
+}
+
+/// Whether a command on so many keys is within the limits of a step.
+fn fits_step(turn: &Turn<'_>, keys: usize, is_write: bool) -> bool {
+    let keys_max = match turn.core.has_ranks() {
+        true => STRICT_KEYS_MAX,
+        false => STEP_KEYS_MAX,
+    };
+    let own_bytes: usize = (1..turn.words.len()).map(|it| turn.word(it).len()).sum();
+    let bytes = own_bytes + keys * if is_write { RECORD_BYTES } else { WORD_BYTES };
+    keys <= keys_max && bytes <= turn.connections.value_max.max(VALUE_BYTES_MAX)
+}
+
+/// Tries a command as one step. Returns false if it has to go key by key: it is too large, or with
+/// `minority = serve` the owner takes no program.
+fn try_together(turn: &mut Turn<'_>, key: Key, step: usize, is_write: bool) -> Result<bool, Stop> {
+    turn.await_earlier()?;
+    let Ok(request) = program(turn, key, is_write) else {
+        return Ok(false);
+    };
+    let is_strict = turn.core.has_ranks();
+    turn.alone(async move |task, out| {
+        let outcome = Outcome::of(&task.ask(request).await.borrowed());
+        // Only single writes are repeated after a failover, and a full disk takes only single deletes.
+        let may_pass = |text: &str| {
+            let kinds = &["ERR", "NOREPLICAS", "TIMEOUT"][..if is_strict { 1 } else { 3 }];
+            kinds.iter().any(|it| text.starts_with(it)) || step == 1 && text.starts_with("OOM")
+        };
+        let is_declined = matches!(&outcome, Outcome::Failed(text) if may_pass(text));
+        task.connection.session().attempt = Some(!is_declined);
+        if !is_declined {
+            outcome.write(out);
+        }
+    })?;
+    Err(Stop::Wait(Served::Paused))
+}
+
+pub(super) fn get(turn: &mut Turn<'_>) -> Done {
+    turn.read(1, Shape::Value, true)
+}
+
+pub(super) fn mget(turn: &mut Turn<'_>) -> Done {
+    if in_one_step(turn, 1, false)? {
+        return Ok(());
+    }
+    let count = turn.words.len();
+    if turn.session.next_word == 0 {
+        turn.queue.answer_now(|out| reply::array(out, count - 1));
+        turn.session.next_word = 1;
+    }
+    while turn.session.next_word < count {
+        turn.next_key()?;
+        turn.read(turn.session.next_word, Shape::Listed, false)?;
+        turn.session.next_word += 1;
+    }
+    if !turn.session.pushes.is_empty() {
+        turn.queue
+            .answer_now(|out| out.extend(std::mem::take(&mut turn.session.pushes)));
+        turn.connection.kept_bytes.set(0);
+    }
+    turn.session.next_word = 0;
+    Ok(())
+}
+
+fn change(turn: &mut Turn<'_>, change: Change<&[u8]>, shape: Shape) -> Done {
+    let request = &mut turn.write_of(1, |key| Request::new(key, Action::Change(change)));
+    turn.ask(request, shape)
+}
+
+pub(super) fn del(turn: &mut Turn<'_>) -> Done {
+    if turn.words.len() == 2 {
+        return turn.ask(&mut Request::delete(turn.key(1)), Shape::Count);
+    }
+    each(turn, 1, Shape::Sum, true, |turn, group, index| {
+        turn.ask_part(group, Request::delete(turn.key(index)))
+    })
+}
+
+pub(super) fn exists(turn: &mut Turn<'_>) -> Done {
+    // A group that reads would hold up the writes of all keys.
+    if turn.words.len() == 2 {
+        return turn.read(1, Shape::Count, true);
+    }
+    each(turn, 1, Shape::Sum, false, |turn, group, index| {
+        let ((key, prepared), may_ask) = (turn.prepare(index), turn.may_ask());
+        match turn.core.read_local(prepared, &key, turn.now) {
+            LocalRead::Value(_) => turn.queue.groups.count(group, 1),
+            LocalRead::Absent => {}
+            _ if may_ask => {
+                let mut program = Program::default();
+                program.push(turn.mode(false), &[b"exists", turn.word(index)]);
+                return turn.ask_part(
+                    group,
+                    program
+                        .request_within(key, turn.connections.value_max)?
+                        .borrowed(),
+                );
+            }
+            _ => return turn.ask_part(group, Request::get(key)),
+        }
+        Ok(())
+    })
+}
+
+pub(super) fn mset(turn: &mut Turn<'_>) -> Done {
+    if turn.words.len().is_multiple_of(2) {
+        return error("ERR wrong number of arguments for 'mset' command");
+    }
+    // Check all values before the first one is stored.
+    if turn.session.group.is_none() {
+        for index in (2..turn.words.len()).step_by(2) {
+            turn.check_length(turn.word(index).len())?;
+        }
+    }
+    each(turn, 2, Shape::AllDone, true, |turn, group, index| {
+        let put = turn.write_of(index, |key| Request::put(key, 0, turn.word(index + 1)));
+        turn.ask_part(group, put)
+    })
+}
+
+/// Carries out a command with several keys: passes the index of each one to `start`, and goes on
+/// where it had to wait.
+fn each(
+    turn: &mut Turn<'_>,
+    step: usize,
+    shape: Shape,
+    is_write: bool,
+    start: impl Fn(&mut Turn<'_>, u32, usize) -> Done,
+) -> Done {
+    if in_one_step(turn, step, is_write)? {
+        return Ok(());
+    }
+    let group = match turn.session.group {
+        Some(group) => group,
+        None => {
+            let form = turn.form(shape);
+            turn.session.next_word = 1;
+            *turn.session.group.insert(turn.queue.start_group(form))
+        }
+    };
+    while turn.session.next_word < turn.words.len() {
+        turn.next_key()?;
+        start(turn, group, turn.session.next_word)?;
+        turn.session.next_word += step;
+    }
+    (turn.session.next_word, turn.session.group) = (0, None);
+    turn.queue.close_group(group);
+    Ok(())
+}
+
+/// The most keys that are tried as one step with `minority = serve`.
+const STEP_KEYS_MAX: usize = 1_024;
+
+/// The same with ranks. More keys might not end within the time limit of a step.
+const STRICT_KEYS_MAX: usize = 16 * 1_024;
+
+/// The most keys of an MGET that runs beside the other commands of a pipeline.
+const MGET_KEYS_MAX: usize = 32;
+
+/// The most bytes that a step counts for a written key, and for a word, besides their own.
+const RECORD_BYTES: usize = 128;
+const WORD_BYTES: usize = 16;

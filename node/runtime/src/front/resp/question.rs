@@ -1,0 +1,132 @@
+//! Questions about the whole node. A core cannot answer them alone, so the admin thread does.
+
+use proto::slot::Slot;
+use redis_commands::reply;
+use tokio::sync::oneshot;
+
+use super::task::Job;
+use super::{Done, Turn};
+use crate::front::connections::ApiConnections;
+
+/// A question, and the channel for the encoded reply.
+#[derive(Debug)]
+pub(crate) struct Question {
+    pub(crate) about: About,
+    pub(crate) is_resp3: bool,
+    pub(crate) database: u8,
+    /// Whether a client of Redis Cluster asks.
+    pub(crate) is_cluster: bool,
+    pub(crate) reply: oneshot::Sender<Vec<u8>>,
+}
+
+/// The subject of a question.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum About {
+    /// The number of values.
+    Size,
+    /// The sections of INFO with these names, or the usual ones.
+    Info(Vec<String>),
+    /// All keys that match a pattern.
+    Keys(Vec<u8>),
+    /// Some keys that match a pattern, from a cursor on.
+    Scan {
+        cursor: u64,
+        pattern: Vec<u8>,
+        count: usize,
+        of: Option<redis_commands::packed::Type>,
+    },
+    /// The hosts of the ring and their slots.
+    Cluster(Part),
+    /// The node that plain clients should use, with the name of the service that they seek.
+    Sentinel(Discovery, Vec<u8>),
+    /// The number of values in a slot that this node has.
+    SlotSize(Slot),
+    /// The removal of all values of the database, or of all databases.
+    Flush {
+        is_all: bool,
+        /// Whether the asking core writes flush marks, so that only the checks are left.
+        has_marks: bool,
+    },
+    RandomKey,
+    Slowlog(Slowlog),
+    Clients(super::clients::Filter),
+}
+
+/// A subcommand of `SLOWLOG`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Slowlog {
+    Get(usize),
+    Len,
+    Reset,
+}
+
+/// A subcommand of `CLUSTER`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Part {
+    Slots,
+    /// The same, but an error in place of an empty list.
+    SlotsOrError,
+    Shards,
+    Nodes,
+    Info,
+    MyId,
+}
+
+/// A subcommand of `SENTINEL`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Discovery {
+    Address,
+    Masters,
+    Master,
+    Replicas,
+    Sentinels,
+    MyId,
+}
+
+impl Turn<'_> {
+    /// Passes a question to the admin thread. Its answer keeps its place among the others.
+    pub(super) fn question(&mut self, about: About) -> Done {
+        self.question_then(about, async |_, _| {})
+    }
+
+    /// The same, with a job that may replace the answer.
+    pub(super) fn question_then(&mut self, about: About, then: impl Job) -> Done {
+        let (sender, receiver) = oneshot::channel();
+        let question = Question {
+            about,
+            is_resp3: self.session.is_resp3,
+            is_cluster: self.session.redirects.is_some(),
+            reply: sender,
+            database: self.session.database,
+        };
+        self.alone(async |task, out| {
+            let _ = task.connections.questions.send_async(question).await;
+            let mut said = receiver.await.unwrap_or_default();
+            if said.is_empty() {
+                reply::error(&mut said, "TRYAGAIN the node did not answer in time");
+            }
+            then(task, &mut said).await;
+            out.append(&mut said);
+        })?;
+        super::transaction::end_phase(self);
+        Ok(())
+    }
+}
+
+impl ApiConnections {
+    /// Lets the admin thread look up who has which slots now, without waiting for it.
+    pub(super) fn ask_for_new_map(&self) {
+        if self.cluster.renewal.try_lock().is_err() {
+            return;
+        }
+        let question = Question {
+            about: About::Cluster(Part::MyId),
+            is_resp3: false,
+            database: 0,
+            is_cluster: true,
+            reply: oneshot::channel().0,
+        };
+        // If the queue is full, the client asks again.
+        let _ = self.questions.try_send(question);
+    }
+}

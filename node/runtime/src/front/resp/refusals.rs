@@ -1,0 +1,124 @@
+//! Counts the commands that are refused for what they are, and logs each cause once with its remedy.
+//! Many libraries hide such an error, and then serve old data.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::sync::Mutex;
+
+use proto::message::{Answer, FailureCode};
+use redis_commands::bulks::Bulks;
+
+use crate::count::bump;
+
+/// The refusals of one core: of commands, of sizes, and of keys in several slots.
+#[derive(Debug, Default)]
+pub(crate) struct Refusals([Cell<u64>; 3]);
+
+impl Refusals {
+    pub(crate) fn counts(&self) -> [u64; 3] {
+        self.0.each_ref().map(Cell::get)
+    }
+
+    /// Takes the errors in an answer of an owner.
+    #[inline]
+    pub(crate) fn note_answer(&self, answer: &Answer<&[u8]>) {
+        match answer {
+            Answer::Failed(failed) if failed.code == FailureCode::Invalid => {
+                self.note(&failed.reason);
+            }
+            Answer::Changed(changed) => match Bulks(changed.value.unwrap_or_default()).array() {
+                [b"failed", text, _] => self.note(&String::from_utf8_lossy(text)),
+                [b"done", _, replies] => {
+                    let errors = Bulks(replies).filter(|it| it.starts_with(b"-"));
+                    errors.for_each(|it| self.note(&String::from_utf8_lossy(it)));
+                }
+                _ => {}
+            },
+            _ => {}
+        }
+    }
+
+    /// Takes the text of any error. The log gets nothing of it but the name of an unknown command.
+    #[cold]
+    pub(crate) fn note(&self, error: &str) {
+        static TOLD: Mutex<BTreeSet<(&str, String)>> = Mutex::new(BTreeSet::new());
+        let Some((sign, count, remedy)) = CAUSES.iter().find(|(sign, ..)| error.contains(sign))
+        else {
+            return;
+        };
+        bump(&self.0[*count], 1);
+        let is_name = |it: &&str| {
+            it.len() <= 24 && it.bytes().all(|it| it.is_ascii_alphabetic() || it == b'.')
+        };
+        let quoted = error.split('\'').nth(1).filter(|_| sign.contains("nknown"));
+        let command = quoted.filter(is_name).unwrap_or_default().to_uppercase();
+        let Ok(mut told) = TOLD.lock() else { return };
+        if (command.is_empty() || told.len() < TOLD_MAX) && told.insert((remedy, command.clone())) {
+            let command = Some(command).filter(|it| !it.is_empty());
+            tracing::warn!(
+                command,
+                "a client was refused, which its library may hide: {remedy}"
+            );
+        }
+    }
+}
+
+const COMMAND: usize = 0;
+const SIZE: usize = 1;
+const SLOTS: usize = 2;
+
+/// A part of the error's text, the count, and the remedy.
+const CAUSES: [(&str, usize, &str); 11] = [
+    ("unknown command", COMMAND, UNKNOWN),
+    ("Unknown Redis command", COMMAND, UNKNOWN),
+    (
+        "CROSSSLOT",
+        SLOTS,
+        "its keys lie in several slots. Let it use one of the databases 16 to 31",
+    ),
+    (
+        "`flush = allow`",
+        COMMAND,
+        "it has sent FLUSHDB or FLUSHALL. Set `flush = allow`",
+    ),
+    (
+        "run the 'flush",
+        COMMAND,
+        "it has sent FLUSHDB or FLUSHALL. Give it the role admin",
+    ),
+    (
+        "`chordite upgrade`",
+        COMMAND,
+        "the ring has an older format. Run `chordite upgrade`",
+    ),
+    (
+        "the command is too long",
+        SIZE,
+        "a command is too long. Split it, or raise value_max and buffers_max",
+    ),
+    (
+        "value_max",
+        SIZE,
+        "a value is too long. Raise value_max on all hosts, up to 16MiB",
+    ),
+    (
+        "one step",
+        SIZE,
+        "a script or transaction is too large. Split it, or raise value_max",
+    ),
+    (
+        "split it",
+        SIZE,
+        "a command or transaction is too large. Split it, or raise buffers_max",
+    ),
+    (
+        "time limit",
+        SIZE,
+        "a script or transaction takes too long. Split it",
+    ),
+];
+
+const UNKNOWN: &str = "Chordite lacks this command. docs/CLIENTS.md lists those that it has";
+
+/// The most unknown commands that are logged.
+const TOLD_MAX: usize = 64;

@@ -1,0 +1,228 @@
+//! Commands that take several steps run as tasks. Their answers keep their places among the others.
+
+use std::future::poll_fn;
+use std::rc::Rc;
+
+use engine::broker;
+use engine::broker::Topic;
+use proto::message::{Answer, Request};
+use proto::slot::Slot;
+use proto::time::Now;
+use redis_commands::bulks::Bulks;
+use redis_commands::program::Outcome;
+use redis_commands::reply::Shape;
+use redis_commands::{bulks, reply};
+
+use super::transaction::{self, Step};
+use super::{Done, Served, Stop, Turn};
+use crate::front::connection::ApiConnection;
+use crate::front::connections::ApiConnections;
+use crate::front::ordered::Access;
+
+pub(super) struct Task {
+    pub(super) connections: Rc<ApiConnections>,
+    pub(super) connection: Rc<ApiConnection>,
+    /// The number of its answer.
+    number: u32,
+}
+
+/// The work of a task, which writes its reply.
+pub(super) trait Job: AsyncFnOnce(&Task, &mut Vec<u8>) + 'static {}
+
+impl<F: AsyncFnOnce(&Task, &mut Vec<u8>) + 'static> Job for F {}
+
+impl Turn<'_> {
+    /// Waits for the earlier requests of the connection.
+    pub(super) fn await_earlier(&self) -> Done {
+        if self.queue.in_flight() > 0 {
+            Err(Stop::Wait(Served::Paused))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Runs a job after the earlier commands, and before the later ones.
+    pub(super) fn alone(&mut self, job: impl Job) -> Done {
+        if self.session.transaction.is_some() {
+            return transaction::queue(self, 0, |_| {
+                Step::Job(Box::new(|task, out| Box::pin(job(task, out))))
+            });
+        }
+        self.await_earlier()?;
+        self.session.awaits_task = true;
+        self.spawn(None, 0, job);
+        Ok(())
+    }
+
+    /// Starts a program now, in order with the other requests of the connection on its slot.
+    pub(super) fn start(
+        &mut self,
+        request: &Request<Vec<u8>>,
+    ) -> impl Future<Output = Answer<Vec<u8>>> + use<> {
+        self.connection.written.note(request);
+        let (asks, place) = (&self.connections.asks, self.connection.place);
+        asks.start(self.core, place, request.borrowed(), self.now)
+    }
+
+    /// Runs a job beside the other commands. It may have started a write of the slot `written`.
+    pub(super) fn spawn(&mut self, written: Option<Slot>, held_bytes: usize, job: impl Job) {
+        let (task, form) = (self.task(), self.form(Shape::Raw));
+        let access = written.map_or(Access::Other, |_| Access::Write);
+        self.queue
+            .start((*self.first_key, written), form, access, held_bytes);
+        task.spawn(job);
+    }
+
+    /// A task for the next answer of the connection.
+    pub(super) fn task(&self) -> Task {
+        let places = self.connections.places.borrow();
+        let connection = places
+            .get_place(self.connection.place)
+            .expect("the connection is served");
+        Task::new(self.connections, connection, self.queue.next_asked())
+    }
+}
+
+impl Task {
+    pub(super) fn new(
+        connections: &Rc<ApiConnections>,
+        connection: &Rc<ApiConnection>,
+        number: u32,
+    ) -> Self {
+        Self {
+            connections: Rc::clone(connections),
+            connection: Rc::clone(connection),
+            number,
+        }
+    }
+
+    /// Runs a job, and ends the request with its reply.
+    pub(super) fn spawn(self, job: impl Job) {
+        Rc::clone(&self.connections.shell).spawn(async move {
+            let (
+                mut reply,
+                Self {
+                    connections,
+                    connection,
+                    number,
+                },
+            ) = (Vec::new(), &self);
+            job(&self, &mut reply).await;
+            connection.session().awaits_task = false;
+            connections.figures.set_time(Now {
+                wall_ms: connections.shell.now().wall_ms,
+                mono: connections.shell.read_clock(),
+            });
+            connection
+                .queue
+                .borrow_mut()
+                .end(*number, |_, _, out| out.append(&mut reply));
+            connections.go_on(connection);
+            connections.shell.ready.note_room();
+        });
+    }
+
+    pub(super) async fn run(&self, program: Request<Vec<u8>>) -> Outcome {
+        self.conclude(self.ask(program).await).await
+    }
+
+    /// The outcome of a program whose errors reach the client.
+    pub(super) fn outcome(&self, answer: &Answer<Vec<u8>>) -> Outcome {
+        self.connections
+            .counts
+            .refusals
+            .note_answer(&answer.borrowed());
+        Outcome::of(&answer.borrowed())
+    }
+
+    /// Publishes the messages of a single command, whose writes are stored now.
+    pub(super) async fn conclude(&self, answer: Answer<Vec<u8>>) -> Outcome {
+        let outcome = self.outcome(&answer);
+        if let Outcome::Done { messages, .. } = &outcome {
+            self.publish_all(Bulks(messages).array::<1>()[0], true)
+                .await;
+        }
+        outcome
+    }
+
+    /// `are_last` says that the command publishes nothing after these messages.
+    pub(super) async fn publish_all(&self, messages: &[u8], are_last: bool) {
+        let mut messages = Bulks(messages).groups().peekable();
+        while let Some(message) = messages.next() {
+            let is_last = are_last && messages.peek().is_none();
+            if self.publish(message, is_last).await.is_err() {
+                break;
+            }
+        }
+    }
+
+    /// Carries out a PUBLISH with these words.
+    pub(super) async fn answer_publish(
+        &self,
+        words: &[Vec<u8>; 3],
+        is_last: bool,
+        out: &mut Vec<u8>,
+    ) {
+        match self
+            .publish(words.each_ref().map(Vec::as_slice), is_last)
+            .await
+        {
+            Ok(count) => reply::integer(out, count.cast_signed()),
+            Err(why) => reply::error(out, &why),
+        }
+    }
+
+    /// Publishes a message when its turn has come, and returns the number of its receivers. After the
+    /// command's last message, later commands need not wait for that number.
+    async fn publish(
+        &self,
+        [command, channel, text]: [&[u8]; 3],
+        is_last: bool,
+    ) -> Result<u64, String> {
+        let (
+            topic,
+            ApiConnections {
+                asks,
+                shell,
+                value_max,
+                ..
+            },
+        ) = (Topic::of_command(command, channel)?, &*self.connections);
+        if text.len() > *value_max {
+            return Err(format!(
+                "ERR a message has at most {value_max} bytes (value_max)"
+            ));
+        }
+        let queue = &self.connection.queue;
+        poll_fn(|context| queue.borrow_mut().poll_publisher(self.number, context)).await;
+        let call = broker::call([b"publish", topic.as_bytes(), text]);
+        let answer = asks.start_soon(shell, self.connection.place, call).await;
+        if is_last {
+            queue.borrow_mut().note_published(self.number);
+        }
+        Ok(bulks::number(&of_broker(answer.await)?))
+    }
+
+    pub(super) async fn call_broker(
+        &self,
+        words: impl IntoIterator<Item = &[u8]>,
+    ) -> Result<Vec<u8>, String> {
+        of_broker(self.ask(broker::call(words)).await)
+    }
+
+    pub(super) async fn ask(&self, request: Request<Vec<u8>>) -> Answer<Vec<u8>> {
+        self.connection.written.note(&request);
+        self.connections
+            .asks
+            .ask(&self.connections.shell, self.connection.place, request)
+            .await
+    }
+}
+
+fn of_broker(answer: Answer<Vec<u8>>) -> Result<Vec<u8>, String> {
+    match answer {
+        Answer::Changed(changed) => Ok(changed.value.unwrap_or_default()),
+        Answer::Failed(failed) => Err(reply::reason(&failed)),
+        _ => Err("TIMEOUT the answer of the broker is malformed".into()),
+    }
+}

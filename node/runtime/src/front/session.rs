@@ -1,0 +1,446 @@
+//! A client's connection from accept to close: a reader task, a writer task and their deadlines.
+//! `dht` and `resp` serve the requests, and `ordered` keeps the answers in order.
+
+use std::cell::RefCell;
+use std::net::{SocketAddr, TcpStream};
+use std::rc::Rc;
+
+use monoio::time;
+
+use super::connection::{ApiConnection, Protocol, Served};
+use super::connections::ApiConnections;
+use super::meter::Meter;
+use super::ordered::Next;
+use super::resp;
+use super::stream::{self, Failure, Incoming, Outgoing, SESSION_BYTES};
+use crate::buffer_pool::Overdraft;
+use crate::count::bump;
+use crate::deadlines::Watchdog;
+use crate::limits::{
+    BACKLOG_PAUSE, BYTES_PER_WORK, FRAME_DEADLINE, HANDSHAKE_DEADLINE, LINGER_DEADLINE,
+    OUTPUT_BYTES_KEPT, PIPELINE_WAIT, RECEIVE_BYTES_MAX, WORK_PER_LOOK, time_earned,
+};
+use crate::listen::Acceptor;
+use crate::notify::{Gate, Notify, race};
+use crate::rate_limits::Service;
+use crate::ready_queue::Want;
+use crate::receive_buffer::ReceiveBuffer;
+use crate::shell::Shell;
+use crate::socket;
+use crate::socket::{Purpose, Reader, Writer};
+
+/// The clients of a port.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Clients {
+    Dht,
+    Redis,
+    /// The node tells these which node has a key.
+    RedisCluster,
+}
+
+/// A port for clients of one kind.
+pub(crate) struct Door {
+    connections: Rc<ApiConnections>,
+    clients: Clients,
+}
+
+impl Door {
+    pub(crate) fn new(connections: &Rc<ApiConnections>, clients: Clients) -> Rc<Self> {
+        let connections = Rc::clone(connections);
+        Rc::new(Self {
+            connections,
+            clients,
+        })
+    }
+
+    const fn service(&self) -> Service {
+        match self.clients {
+            Clients::Dht => Service::Api,
+            Clients::Redis | Clients::RedisCluster => Service::Resp,
+        }
+    }
+}
+
+impl Acceptor for Door {
+    fn shell(&self) -> &Shell {
+        &self.connections.shell
+    }
+
+    fn closing(&self) -> &Gate {
+        &self.connections.closing
+    }
+
+    fn connections_max(&self) -> usize {
+        self.connections.shell.connections_max.api
+    }
+
+    async fn make_room(&self) {
+        if self.clients != Clients::Dht {
+            let ready = &self.connections.shell.ready;
+            ready.handshakes_wanted(Want::ClientHandshake).await;
+        }
+        self.connections.close_idle().await;
+    }
+
+    fn take(self: &Rc<Self>, stream: TcpStream, from: SocketAddr) {
+        let (connections, shell) = (&self.connections, &self.connections.shell);
+        let Ok(client) = shell.rate_limits.admit(self.service(), from.ip()) else {
+            return;
+        };
+        let protocol = match self.clients {
+            Clients::Dht => Protocol::Dht,
+            // A client that uses TLS is told after its handshake.
+            _ if connections.users().refuses(from.ip()) && connections.tls().is_none() => {
+                resp::refuse(stream);
+                return;
+            }
+            clients => {
+                let is_local = from.ip().to_canonical().is_loopback();
+                let is_cluster = clients == Clients::RedisCluster;
+                let session = connections.new_session(is_local, is_cluster);
+                Protocol::Resp(Box::new(RefCell::new(session)))
+            }
+        };
+        match socket::open(stream, Purpose::Client, &shell.first_sends) {
+            Ok((reader, writer, closer)) => {
+                let connection = connections.insert(Watchdog::new(closer), client, protocol);
+                connection.queue.borrow_mut().meter = connection.speaks_resp().then(|| Meter {
+                    figures: Rc::clone(&connections.figures),
+                    from,
+                    name: Vec::new(),
+                    command: u8::MAX,
+                });
+                let connections = Rc::clone(connections);
+                shell.spawn(live(connections, connection, from, (reader, writer)));
+            }
+            Err(error) => shell.warn("api open", |left_out| {
+                tracing::warn!(%from, %error, left_out, "cannot set up a client's connection");
+            }),
+        }
+    }
+}
+
+/// Why reading ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum End {
+    /// The client sends nothing more; answers are still sent.
+    Finished,
+    /// The client sent an invalid message; answers to its earlier requests are still sent.
+    Violation,
+    /// A message was not completed in time, the socket failed, or this node ended the connection.
+    Broken,
+}
+
+async fn live(
+    connections: Rc<ApiConnections>,
+    connection: Rc<ApiConnection>,
+    from: SocketAddr,
+    socket: (Reader, Writer),
+) {
+    let shell = &connections.shell;
+    let Some((mut reader, writer)) = open(&connections, &connection, from, socket).await else {
+        connection.watchdog.closer().end();
+        return connections.close(&connection);
+    };
+    let written = Rc::new(Notify::default());
+    shell.spawn(write_answers(
+        Rc::clone(shell),
+        Rc::clone(&connection),
+        writer,
+        Rc::clone(&written),
+    ));
+    let mut buffer = ReceiveBuffer::default();
+    let end = read_requests(&connections, &connection, &mut reader, &mut buffer).await;
+    connection.watchdog.disarm();
+    connection.end_command();
+    match end {
+        End::Finished | End::Violation => connection.queue.borrow_mut().finish(),
+        End::Broken => {
+            connection.queue.borrow_mut().abandon();
+            // After an error of TLS the socket would still wait for the client to read.
+            connection.watchdog.closer().end();
+        }
+    }
+    connection.writer.notify();
+    written.notified().await;
+    resp::unsubscribe_all(&connections, &connection);
+    if end == End::Violation {
+        bump(&connections.counts.violations, 1);
+        linger(shell, &connection, &mut reader, &mut buffer).await;
+    }
+    connection.watchdog.closer().end();
+    connections.close(&connection);
+    drop(connection);
+    shell.buffers.balance();
+    shell.ready.note_room();
+}
+
+/// Sets up TLS, if the client has to use it. Returns `None` if that fails, or if the client is
+/// refused because it is on another host.
+async fn open(
+    connections: &ApiConnections,
+    connection: &ApiConnection,
+    from: SocketAddr,
+    (mut reader, mut writer): (Reader, Writer),
+) -> Option<(Incoming, Outgoing)> {
+    let tls = connections.tls().filter(|_| connection.speaks_resp());
+    let Some(tls) = tls else {
+        return Some(stream::open(reader, writer, None));
+    };
+    let (shell, watchdog) = (&connections.shell, &connection.watchdog);
+    shell
+        .deadlines
+        .arm(watchdog, shell.now().mono + HANDSHAKE_DEADLINE);
+    connection.set_tls(SESSION_BYTES);
+    connection.is_receiving.set(true);
+    let turn = async || {
+        connection.received(0, shell.now().mono);
+        connection.is_receiving.set(false);
+        shell
+            .ready
+            .turn(Want::ClientHandshake, &connection.reader)
+            .await;
+        shell.spend(WORK_PER_LOOK);
+        connection.is_receiving.set(true);
+        !connection.has_ended()
+    };
+    let tls = stream::shake_hands(&mut reader, &mut writer, &tls, resp::NEEDS_TLS, turn).await;
+    watchdog.disarm();
+    let (tls, refusal) = match tls {
+        Ok(tls) => {
+            connection.chain.replace(tls.chain());
+            (Some(tls), None)
+        }
+        Err(Failure::Gone) => return None,
+        Err(Failure::Refused(why)) => (None, Some(why)),
+    };
+    let (mut incoming, mut outgoing) = stream::open(reader, writer, tls);
+    if let Some(why) = refusal {
+        bump(&connections.counts.violations, 1);
+        shell.warn("client tls", |left_out| {
+            tracing::warn!(%from, left_out, "no TLS connection with a client: {why}");
+        });
+    } else if connections.users().refuses(from.ip()) {
+        let _ = outgoing.send(resp::refusal(), || {}).await;
+        outgoing.finish().await;
+    } else {
+        return Some((incoming, outgoing));
+    }
+    linger(
+        shell,
+        connection,
+        &mut incoming,
+        &mut ReceiveBuffer::default(),
+    )
+    .await;
+    None
+}
+
+async fn read_requests(
+    connections: &Rc<ApiConnections>,
+    connection: &ApiConnection,
+    reader: &mut Incoming,
+    buffer: &mut ReceiveBuffer,
+) -> End {
+    let shell = &connections.shell;
+    let mut overdraft: Option<Overdraft<'_>> = None;
+    loop {
+        connection.is_receiving.set(true);
+        let is_large = buffer.capacity() > RECEIVE_BYTES_MAX;
+        if shell.memory.is_overdrawn() || is_large && !shell.buffers.is_plentiful() {
+            buffer.release();
+            connection.set_received(buffer.capacity());
+        }
+        if buffer.will_grow() {
+            if shell.memory.is_overdrawn() && overdraft.is_none() {
+                overdraft = await_memory(shell, connection).await;
+            }
+            // The socket of a displaced client still has bytes, which must not take more memory.
+            if connection.has_ended() {
+                return End::Broken;
+            }
+            connection.set_received(buffer.next_capacity());
+        }
+        let result = reader.receive(buffer).await;
+        connection.is_receiving.set(false);
+        match result {
+            Ok(0) if connection.watchdog.has_expired() => return End::Broken,
+            Ok(0) => return End::Finished,
+            Ok(count) => {
+                let now = shell.now().mono;
+                connection.received(count, now);
+                // Others wait for the overdraft, so its holder gets no more time.
+                let watchdog = &connection.watchdog;
+                if watchdog.is_armed() && overdraft.is_none() && connection.is_logged_in() {
+                    watchdog.postpone(time_earned(count), now + FRAME_DEADLINE);
+                }
+                if let Some(bytes) = reader.tls_bytes() {
+                    connection.set_tls(bytes);
+                    shell.spend(1 + count / BYTES_PER_WORK);
+                }
+            }
+            Err(_) => return End::Broken,
+        }
+        connection.queue.borrow_mut().begin_pipeline();
+        let received = buffer.unread().len();
+        if shell.ready.is_turn_over() {
+            shell.ready.turn(Want::Client, &connection.reader).await;
+        }
+        if let Some(end) = serve_received(connections, connection, buffer).await {
+            return end;
+        }
+        if let Some(overdraft) = overdraft.take_if(|_| buffer.unread().len() < received) {
+            overdraft.repay(shell.now().mono);
+        }
+        let unread = buffer.unread().len() + usize::from(reader.is_partial());
+        watch_frame(shell, connection, unread, received);
+    }
+}
+
+/// Waits until the connection may enlarge its buffer for an incomplete message. The time of the
+/// wait does not count against the client.
+async fn await_memory<'a>(shell: &'a Shell, connection: &ApiConnection) -> Option<Overdraft<'a>> {
+    let mut overdraft = None;
+    connection.watchdog.disarm();
+    connection.awaits_memory.set(true);
+    // The end of the turn offers the overdraft.
+    shell.turn.notify();
+    while shell.memory.is_overdrawn() && overdraft.is_none() && !connection.has_ended() {
+        shell.ready.turn(Want::Memory, &connection.reader).await;
+        overdraft = shell.buffers.overdraw();
+    }
+    connection.awaits_memory.set(false);
+    let now = shell.now().mono;
+    connection.moved(now);
+    shell
+        .deadlines
+        .arm(&connection.watchdog, now + FRAME_DEADLINE);
+    overdraft
+}
+
+/// Serves all complete requests in `buffer`, with the waits that they need. Returns why reading
+/// ends, if it does.
+async fn serve_received(
+    connections: &Rc<ApiConnections>,
+    connection: &ApiConnection,
+    buffer: &mut ReceiveBuffer,
+) -> Option<End> {
+    let shell = &connections.shell;
+    let mut is_called = false;
+    while !connection.has_ended() {
+        match connection.serve(connections, buffer, is_called) {
+            Served::All => return None,
+            served @ (Served::Slice | Served::Full) => {
+                connection.watchdog.disarm();
+                is_called = served == Served::Full;
+                let want = match served {
+                    Served::Full if connection.has_taken.get() => Want::Request,
+                    Served::Full => Want::FirstRequest,
+                    _ => Want::Client,
+                };
+                shell.ready.turn(want, &connection.reader).await;
+            }
+            Served::Paused if connection.is_blocked() && !shell.buffers.has_backlog_room() => {
+                connection.watchdog.disarm();
+                shell.warn("backlog", |left_out| {
+                    tracing::warn!(
+                        left_out,
+                        "buffers_max has no room for more unread answers, so a Redis client has \
+                         to read first: raise it, or send shorter pipelines"
+                    );
+                });
+                let _ = race(connection.reader.notified(), time::sleep(BACKLOG_PAUSE)).await;
+            }
+            Served::Paused => {
+                connection.watchdog.disarm();
+                connection.reader.notified().await;
+            }
+            Served::Limited(wait) => {
+                connection.watchdog.disarm();
+                time::sleep(wait).await;
+            }
+            Served::Violation => return Some(End::Violation),
+            Served::Finished => return Some(End::Finished),
+        }
+    }
+    Some(End::Broken)
+}
+
+/// Sets the deadline for a message that has arrived only in part. It counts from the message's
+/// first byte: only a Redis client earns more time with more bytes.
+fn watch_frame(shell: &Shell, connection: &ApiConnection, unread: usize, received: usize) {
+    let watchdog = &connection.watchdog;
+    if unread == 0 {
+        watchdog.disarm();
+    } else if unread < received || !watchdog.is_armed() {
+        shell
+            .deadlines
+            .arm(watchdog, shell.now().mono + FRAME_DEADLINE);
+    }
+}
+
+async fn write_answers(
+    shell: Rc<Shell>,
+    connection: Rc<ApiConnection>,
+    mut writer: Outgoing,
+    written: Rc<Notify>,
+) {
+    let mut buffer = Vec::new();
+    loop {
+        if connection.queue.borrow().is_partial() {
+            let whole = async {
+                while connection.queue.borrow().is_partial() {
+                    connection.writer.notified().await;
+                }
+            };
+            let _ = race(whole, time::sleep(PIPELINE_WAIT)).await;
+        }
+        let next = connection.queue.borrow_mut().take_output(&mut buffer);
+        match next {
+            Next::Wait => connection.writer.notified().await,
+            Next::End => {
+                writer.finish().await;
+                break;
+            }
+            Next::Write => {
+                connection.sending(buffer.capacity());
+                connection.resume();
+                let taken = || connection.moved(shell.last_turn());
+                let (result, emptied) = writer.send(std::mem::take(&mut buffer), taken).await;
+                buffer = emptied;
+                connection.sending(0);
+                connection.has_taken.set(true);
+                connection.resume();
+                shell.ready.note_room();
+                if result.is_err() {
+                    connection.queue.borrow_mut().abandon();
+                    connection.watchdog.closer().end();
+                    connection.reader.notify();
+                    break;
+                }
+                buffer.shrink_to(OUTPUT_BYTES_KEPT);
+            }
+        }
+    }
+    written.notify();
+}
+
+/// Closes the sending side and reads on for a moment. A socket that is closed with unread bytes
+/// sends a reset, and the client may then lose the last answer.
+async fn linger(
+    shell: &Rc<Shell>,
+    connection: &ApiConnection,
+    reader: &mut Incoming,
+    buffer: &mut ReceiveBuffer,
+) {
+    connection.watchdog.closer().finish();
+    shell
+        .deadlines
+        .arm(&connection.watchdog, shell.now().mono + LINGER_DEADLINE);
+    loop {
+        buffer.consume(buffer.unread().len());
+        if !matches!(reader.receive(buffer).await, Ok(1..)) {
+            return;
+        }
+    }
+}

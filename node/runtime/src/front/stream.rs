@@ -1,0 +1,172 @@
+//! The two directions of a client's connection, with or without TLS.
+
+use std::cell::RefCell;
+use std::io;
+use std::rc::Rc;
+
+use proto::server_tls::{ServerTls, Session, SessionError};
+
+use crate::receive_buffer::ReceiveBuffer;
+use crate::socket::{Reader, Writer};
+
+/// The direction from a client to the node.
+pub(super) struct Incoming {
+    socket: Reader,
+    tls: Option<Decryption>,
+}
+
+/// The TLS session of a client, and the bytes on their way through it.
+pub(super) struct Decryption {
+    session: Rc<RefCell<Session>>,
+    received: ReceiveBuffer,
+    /// Decrypted bytes for which the caller had no room yet.
+    plaintext: Vec<u8>,
+    /// Whether the last bytes were only a part of a TLS record.
+    is_partial: bool,
+}
+
+/// The direction from the node to a client.
+pub(super) struct Outgoing {
+    socket: Writer,
+    tls: Option<Rc<RefCell<Session>>>,
+}
+
+/// Why the handshake with a client has failed.
+pub(super) enum Failure {
+    /// The connection has ended.
+    Gone,
+    Refused(SessionError),
+}
+
+/// The connection after the handshake; `tls` is its result. Without it, TLS is not used.
+pub(super) fn open(
+    reader: Reader,
+    writer: Writer,
+    tls: Option<Decryption>,
+) -> (Incoming, Outgoing) {
+    let session = tls.as_ref().map(|tls| Rc::clone(&tls.session));
+    let incoming = Incoming {
+        socket: reader,
+        tls,
+    };
+    let outgoing = Outgoing {
+        socket: writer,
+        tls: session,
+    };
+    (incoming, outgoing)
+}
+
+/// Carries out the TLS handshake with a client. Each step of it is costly, and waits for its
+/// `turn`, which returns false if the connection has ended. A client without TLS gets
+/// `plain_answer`.
+pub(super) async fn shake_hands(
+    reader: &mut Reader,
+    writer: &mut Writer,
+    tls: &ServerTls,
+    plain_answer: &[u8],
+    turn: impl AsyncFn() -> bool,
+) -> Result<Decryption, Failure> {
+    let session = Rc::new(RefCell::new(Session::new(tls)));
+    let mut decryption = Decryption {
+        session: Rc::clone(&session),
+        received: ReceiveBuffer::default(),
+        plaintext: Vec::new(),
+        is_partial: false,
+    };
+    while !session.borrow().is_ready() {
+        let received = reader.receive(&mut decryption.received).await;
+        if !matches!(received, Ok(1..)) || !turn().await {
+            return Err(Failure::Gone);
+        }
+        let decrypted = decryption.decrypt();
+        let mut out = Vec::new();
+        session.borrow_mut().transmit(&mut out);
+        if decrypted == Err(SessionError::Plaintext) {
+            out.extend_from_slice(plain_answer);
+        }
+        let (sent, _) = writer.send(out, || {}).await;
+        decrypted.map_err(Failure::Refused)?;
+        sent.map_err(|_| Failure::Gone)?;
+    }
+    Ok(decryption)
+}
+
+impl Decryption {
+    pub(super) fn chain(&self) -> proto::tls::Chain {
+        self.session.borrow().chain()
+    }
+
+    fn decrypt(&mut self) -> Result<(), SessionError> {
+        let (received, before) = (self.received.unread(), self.plaintext.len());
+        let mut session = self.session.borrow_mut();
+        let decrypted = session.receive(received, &mut self.plaintext);
+        self.received.consume(received.len());
+        self.is_partial = self.plaintext.len() == before;
+        decrypted
+    }
+}
+
+impl Incoming {
+    /// Receives once, and moves what is decrypted into the free part of `buffer`. This may be
+    /// nothing yet. Returns the number of received bytes; 0 means that the client sends no more.
+    pub(super) async fn receive(&mut self, buffer: &mut ReceiveBuffer) -> io::Result<usize> {
+        let Some(tls) = &mut self.tls else {
+            return self.socket.receive(buffer).await;
+        };
+        if !tls.plaintext.is_empty() {
+            return Ok(buffer.take_from(&mut tls.plaintext));
+        }
+        if tls.session.borrow().has_ended() {
+            return Ok(0);
+        }
+        let count = self.socket.receive(&mut tls.received).await?;
+        tls.decrypt().map_err(io::Error::other)?;
+        buffer.take_from(&mut tls.plaintext);
+        Ok(count)
+    }
+
+    /// Whether the client has sent only a part of a TLS record.
+    pub(super) fn is_partial(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.is_partial)
+    }
+
+    /// The memory that TLS needs for the connection, in bytes; `None` without TLS.
+    pub(super) fn tls_bytes(&self) -> Option<usize> {
+        let tls = self.tls.as_ref()?;
+        Some(tls.received.capacity() + tls.plaintext.capacity() + SESSION_BYTES)
+    }
+}
+
+impl Outgoing {
+    /// Sends all of `bytes` and returns an empty buffer, like [`Writer::send`].
+    pub(super) async fn send(
+        &mut self,
+        bytes: Vec<u8>,
+        taken: impl Fn(),
+    ) -> (io::Result<()>, Vec<u8>) {
+        let Some(session) = &self.tls else {
+            return self.socket.send(bytes, taken).await;
+        };
+        let mut sealed = Vec::with_capacity(bytes.len() + bytes.len() / 64 + RECORD_BYTES);
+        session.borrow_mut().send(&bytes, &mut sealed);
+        // Only one of the two buffers is counted while the client reads.
+        drop(bytes);
+        self.socket.send(sealed, taken).await
+    }
+
+    /// Tells the client that nothing more is sent.
+    pub(super) async fn finish(&mut self) {
+        if let Some(session) = &self.tls {
+            let mut out = Vec::new();
+            session.borrow_mut().close(&mut out);
+            // The client may have gone already.
+            let _ = self.socket.send(out, || {}).await;
+        }
+    }
+}
+
+/// The memory of an idle TLS session, as measured with 5,000 connections.
+pub(super) const SESSION_BYTES: usize = 8 * 1024;
+
+/// Room for the header and the tag of a TLS record, of which there is one for each 16 KiB.
+const RECORD_BYTES: usize = 64;

@@ -1,0 +1,113 @@
+//! A ticket tells which request of this core an answer of the engine belongs to. The engine reads
+//! bits 32–61 as well: it keeps the requests of a connection on one slot in order.
+//!
+//! | bits | 62–63 | 32–61 | 0–31 |
+//! |---|---|---|---|
+//! | client | 0 asked, 1 write, 3 part | connection's place | number on the connection |
+//! | operator | 2 | the same as the next | number of the request |
+
+use engine::request::Ticket;
+
+use super::ordered::Number;
+
+/// The source of a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Front {
+    /// A client's connection.
+    Api(ApiTicket),
+    /// The admin server.
+    Operator(u32),
+}
+
+/// A request of a client's connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct ApiTicket {
+    /// The connection's place, which it keeps until all its tickets have come back.
+    pub(crate) place: u32,
+    /// The request's number on the connection.
+    pub(crate) number: Number,
+}
+
+impl Front {
+    pub(crate) fn of(ticket: Ticket) -> Self {
+        let place = (ticket.0 >> 32) as u32 & PLACE_MASK;
+        let number = ticket.0 as u32;
+        match ticket.0 >> 62 {
+            KIND_ASKED => Self::Api(ApiTicket {
+                place,
+                number: Number::Asked(number),
+            }),
+            KIND_WRITE => Self::Api(ApiTicket {
+                place,
+                number: Number::Write(number),
+            }),
+            KIND_PART if number & OF_TASK != 0 => Self::Api(ApiTicket {
+                place,
+                number: Number::Task(number & !OF_TASK),
+            }),
+            KIND_PART => Self::Api(ApiTicket {
+                place,
+                number: Number::Part(number),
+            }),
+            _ => Self::Operator(number),
+        }
+    }
+
+    pub(crate) fn ticket(self) -> Ticket {
+        let (kind, place, number) = match self {
+            Self::Api(ApiTicket {
+                place,
+                number: Number::Asked(number),
+            }) => (KIND_ASKED, place, number),
+            Self::Api(ApiTicket {
+                place,
+                number: Number::Write(number),
+            }) => (KIND_WRITE, place, number),
+            Self::Api(ApiTicket {
+                place,
+                number: Number::Part(number),
+            }) => (KIND_PART, place, number),
+            Self::Api(ApiTicket {
+                place,
+                number: Number::Task(number),
+            }) => (KIND_PART, place, number | OF_TASK),
+            Self::Operator(number) => (KIND_OPERATOR, number, number),
+        };
+        Ticket(kind << 62 | u64::from(place & PLACE_MASK) << 32 | u64::from(number))
+    }
+}
+
+const KIND_ASKED: u64 = 0;
+const KIND_WRITE: u64 = 1;
+const KIND_OPERATOR: u64 = 2;
+const KIND_PART: u64 = 3;
+/// Tells the request of a task from a part.
+pub(super) const OF_TASK: u32 = 1 << 31;
+const PLACE_MASK: u32 = (1 << 30) - 1;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ticket_finds_its_way_back() {
+        let fronts = [
+            Front::Api(ApiTicket {
+                place: 0,
+                number: Number::Asked(u32::MAX),
+            }),
+            Front::Api(ApiTicket {
+                place: PLACE_MASK,
+                number: Number::Write(0),
+            }),
+            Front::Api(ApiTicket {
+                place: 9,
+                number: Number::Part(4),
+            }),
+            Front::Operator(7),
+        ];
+        for front in fronts {
+            assert_eq!(Front::of(front.ticket()), front);
+        }
+    }
+}

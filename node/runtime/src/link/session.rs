@@ -1,0 +1,580 @@
+//! One link from its connection to its end. The reader task decrypts received bytes and passes
+//! whole frames to the core. `sending` has the other direction.
+
+mod sending;
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+use std::{fmt, iter};
+
+use engine::request::AHEAD_MAX;
+use monoio::time;
+use proto::codec::{batch, kind};
+use proto::frame::{Frame, HEADER_BYTES};
+use proto::key::KEY_BYTES;
+use proto::link::{Link, LinkConfig, LinkError};
+use proto::message::Role;
+use proto::peer::NodeName;
+use storage::store::Eviction;
+
+use self::sending::write_frames;
+use super::end::{LinkEnd, report};
+use super::send_queue::SendQueue;
+use super::sent_bytes::SentBytes;
+use super::{Links, dial_back};
+use crate::count::bump;
+use crate::deadlines::Watchdog;
+use crate::limits::{
+    BYTES_PER_WORK, CONNECT_AGE_MIN, LINK_FRAMES_PER_BATCH, LINK_OUTPUT_BYTES_PAUSE,
+    REQUESTS_ALLOWANCE, WORK_PER_LOOK,
+};
+use crate::notify::{Gate, Notify, race};
+use crate::rate_limits::{Client, Refused, Service};
+use crate::ready_queue::Want;
+use crate::receive_buffer::ReceiveBuffer;
+use crate::share::Part;
+use crate::shell::Shell;
+use crate::socket::{Reader, Writer};
+
+/// One link, shared by its reader, its writer and the tasks that send frames.
+pub(crate) struct PeerLink {
+    side: Side,
+    machine: RefCell<Link>,
+    peer: OnceCell<(NodeName, Role)>,
+    /// Opens when the link is up, or when dialling it has failed.
+    pub(super) settled: Gate,
+    /// When the present attempt to connect began. It is taken away to start another one.
+    pub(super) connecting_since: Cell<Option<Duration>>,
+    queue: RefCell<SendQueue>,
+    writer: Notify,
+    reader: Rc<Notify>,
+    is_paused: Cell<bool>,
+    /// Encrypted bytes that wait for the writer.
+    sealed: Cell<Vec<u8>>,
+    /// Whether the kernel has not taken all encrypted bytes yet.
+    is_sending: Cell<bool>,
+    watchdog: RefCell<Option<Rc<Watchdog>>>,
+    /// The rate limits of a native client's address, set after the handshake. `None` if no limit is
+    /// configured.
+    client: OnceCell<Option<Client>>,
+    /// Served requests that are not yet counted towards these limits.
+    unpaid: Cell<usize>,
+    /// Requests in progress. Counted for native clients only: other nodes limit their own clients.
+    requests: Part,
+    /// Answers that a native client has not read yet, in bytes.
+    memory: Part,
+    ending: RefCell<Option<LinkEnd>>,
+    /// The bytes sent, if this core has dialled. Its requests go only over such links.
+    sent: RefCell<SentBytes>,
+    /// When the last send was finished, or when the first queued frame came, in monotonic time.
+    progress: Cell<Duration>,
+    /// When frames of the peer were last handled.
+    heard_at: Cell<Duration>,
+    /// Whether it is never closed for being idle. Copies and tunnels would have to learn of its end.
+    is_pinned: Cell<bool>,
+}
+
+/// The side that has dialled.
+pub(crate) enum Side {
+    /// The peer has dialled this node.
+    Accepted {
+        /// The core's number for the link.
+        number: u64,
+        from: SocketAddr,
+    },
+    /// This core has dialled the node of this name.
+    Dialled(NodeName),
+}
+
+impl PeerLink {
+    /// A link without a connection yet.
+    pub(crate) fn new(shell: &Shell, side: Side, machine: Link) -> Self {
+        Self {
+            client: OnceCell::new(),
+            unpaid: Cell::default(),
+            requests: Part::of(&shell.requests),
+            memory: Part::of(&shell.memory),
+            side,
+            machine: RefCell::new(machine),
+            peer: OnceCell::new(),
+            settled: Gate::default(),
+            connecting_since: Cell::default(),
+            queue: RefCell::default(),
+            writer: Notify::default(),
+            reader: Rc::default(),
+            is_paused: Cell::new(false),
+            sealed: Cell::default(),
+            is_sending: Cell::new(false),
+            watchdog: RefCell::default(),
+            ending: RefCell::default(),
+            sent: RefCell::default(),
+            progress: Cell::default(),
+            heard_at: Cell::default(),
+            is_pinned: Cell::default(),
+        }
+    }
+
+    /// Whether the handshake is finished, so that the peer is known.
+    pub(crate) fn is_up(&self) -> bool {
+        self.peer.get().is_some()
+    }
+
+    pub(super) fn is_connecting(&self) -> bool {
+        self.connecting_since.get().is_some()
+    }
+
+    /// Starts the attempt to connect anew, unless it has just begun.
+    pub(super) fn connect_again(&self, now: Duration) {
+        if (self.connecting_since.get()).is_some_and(|since| since + CONNECT_AGE_MIN <= now) {
+            self.connecting_since.set(None);
+            self.cut();
+        }
+    }
+
+    pub(super) fn has_key_of(&self, other: &Self) -> bool {
+        self.machine
+            .borrow()
+            .peer_key()
+            .is_some_and(|key| other.machine.borrow().peer_key() == Some(key))
+    }
+
+    /// Whether the peer is a native client.
+    pub(crate) fn is_of_client(&self) -> bool {
+        matches!(self.peer.get(), Some((_, Role::Client)))
+    }
+
+    /// Whether all queued frames are sent, or will never be because the link is ending.
+    pub(crate) fn is_flushed(&self) -> bool {
+        self.is_ending() || self.queue.borrow().bytes() == 0 && !self.is_sending.get()
+    }
+
+    /// Tells the peer the reason, then ends the link.
+    pub(crate) fn refuse(&self, reason: &str) {
+        self.machine.borrow_mut().refuse(reason);
+        self.set_end(LinkEnd::Refused(reason.to_owned()));
+        self.writer.notify();
+    }
+
+    /// Ends the link because this node stops. If the link is up, queued frames are sent first.
+    pub(crate) fn end(&self) {
+        self.set_end(LinkEnd::Stopped);
+        if self.is_up() {
+            self.writer.notify();
+            self.reader.notify();
+        } else {
+            self.cut();
+        }
+    }
+
+    pub(super) fn end_if_untrusted(&self, config: &LinkConfig) {
+        if !self.machine.borrow().is_trusted_by(config) {
+            self.set_end(LinkEnd::Untrusted);
+            self.cut();
+        }
+    }
+
+    /// Ends a link that has not finished its handshake, to make room for others.
+    pub(crate) fn displace(&self) {
+        self.set_end(LinkEnd::Displaced);
+        self.cut();
+    }
+
+    /// Ends the link if the network has not delivered what was sent `age` ago or before. The kernel
+    /// drops these bytes. A peer that still answers is only behind with its reading.
+    pub(crate) fn end_if_stuck(&self, age: Duration, now: Duration) {
+        if self.heard_at.get() + age <= now
+            && let Some(watchdog) = &*self.watchdog.borrow()
+        {
+            let unacknowledged = watchdog.closer().unacknowledged();
+            if self.sent.borrow().are_stuck(unacknowledged, age, now) {
+                watchdog.closer().discard();
+                self.set_end(LinkEnd::Undelivered);
+                self.cut();
+            }
+        }
+    }
+
+    /// Sets the watchdog that ends the connection, or the attempt to connect, at its deadline.
+    pub(crate) fn watch(&self, watchdog: Rc<Watchdog>) {
+        self.watchdog.replace(Some(watchdog));
+    }
+
+    /// Ends the link for this reason, unless it is already ending for another one.
+    pub(crate) fn set_end(&self, end: LinkEnd) {
+        self.ending.borrow_mut().get_or_insert(end);
+    }
+
+    /// Whether the watchdog has ended the connection.
+    fn has_stalled(&self) -> bool {
+        let watchdog = self.watchdog.borrow();
+        watchdog.as_ref().is_some_and(|dog| dog.has_expired())
+    }
+
+    /// Whether the link is ending.
+    pub(crate) fn is_ending(&self) -> bool {
+        self.ending.borrow().is_some()
+    }
+
+    fn cut(&self) {
+        if let Some(watchdog) = &*self.watchdog.borrow() {
+            watchdog.closer().end();
+        }
+        self.writer.notify();
+        self.reader.notify();
+    }
+
+    /// Decrypts received bytes, and notes who the peer is as soon as the handshake tells.
+    fn receive(&self, received: &[u8]) -> Result<(), LinkError> {
+        let mut machine = self.machine.borrow_mut();
+        let outcome = machine.receive(received);
+        if self.peer.get().is_none() {
+            if let Some(peer) = machine.peer() {
+                let _ = self.peer.set((peer.name.clone(), peer.role));
+                self.settled.open();
+                let watchdog = self.watchdog.borrow();
+                watchdog.iter().for_each(|watchdog| watchdog.disarm());
+            }
+            self.writer.notify();
+        }
+        outcome
+    }
+
+    /// Passes received frames to the core, as many as are allowed now. Returns whether there may be
+    /// more.
+    fn hand_over(&self, shell: &Shell, is_called: bool) -> bool {
+        let frames_max = self.frames_allowed(shell, is_called);
+        let Some((name, role)) = self.peer.get().filter(|_| !self.is_ending()) else {
+            return false;
+        };
+        if *role == Role::Node {
+            shell.renew_time();
+        }
+        let mut machine = self.machine.borrow_mut();
+        let (mut taken, load) = (0, Cell::new(0));
+        let broken = shell.input(|core, now| {
+            self.heard_at.set(now.mono);
+            if machine.has_chunks() && *role == Role::Node {
+                core.handle_chunk(name, matches!(self.side, Side::Dialled(_)), now);
+            }
+            let mut received = machine.poll_frames();
+            let frames = iter::from_fn(|| (load.get() < frames_max).then(|| received.next())?);
+            let mut frames = frames
+                .inspect(|it| load.update(|load| load + requests_in(it)))
+                .peekable();
+            if let Side::Accepted { number, .. } = &self.side {
+                while frames.peek().is_some() {
+                    let next = frames.by_ref().take(AHEAD_MAX);
+                    taken += core.handle_frames(*number, name, *role, next, now);
+                }
+            } else {
+                for frame in frames {
+                    taken += 1;
+                    let handled = core.handle_answer(name, &frame, now);
+                    handled.map_err(|broken| broken.to_string())?;
+                }
+            }
+            Ok(load.get() >= frames_max)
+        });
+        drop(machine);
+        if *role == Role::Client {
+            self.requests.set(self.requests.held() + taken * FRAME_LOAD);
+            self.unpaid.set(taken);
+        }
+        shell.spend(load.get() * FRAME_WORK);
+        broken.unwrap_or_else(|broken: String| {
+            self.refuse(&broken);
+            false
+        })
+    }
+
+    /// How many frames may be passed to the core now.
+    fn frames_allowed(&self, shell: &Shell, is_called: bool) -> usize {
+        if !self.is_of_client() {
+            return LINK_FRAMES_PER_BATCH;
+        }
+        let has_many = || {
+            let machine = self.machine.borrow();
+            machine
+                .received()
+                .nth(REQUESTS_ALLOWANCE / FRAME_LOAD)
+                .is_some()
+        };
+        let allowed = { &shell.ready }.requests_allowed(&self.requests, is_called, has_many);
+        LINK_FRAMES_PER_BATCH.min(allowed / FRAME_LOAD)
+    }
+
+    /// Notes who the peer is. Call this when the handshake has shown it.
+    fn meet(&self, links: &Links) {
+        self.admit(&links.shell);
+        let machine = self.machine.borrow();
+        let Some(hello) = machine.peer_hello().filter(|it| it.role == Role::Node) else {
+            return;
+        };
+        let zone = hello.copies.zone;
+        let shell = &links.shell;
+        let is_dialled = matches!(self.side, Side::Dialled(_));
+        let met = shell.input(|core, now| {
+            core.note_time(now);
+            core.handle_hello(&hello.name, hello.features, is_dialled)
+        });
+        if let Err(error) = met {
+            drop(machine);
+            self.queue.borrow_mut().edit(Vec::clear);
+            return self.refuse(&error.to_string());
+        }
+        shell.input(|core, now| {
+            core.handle_zone(&hello.name, zone, now);
+            if is_dialled {
+                core.handle_replication(&hello.name, hello.copies.replication, now);
+            }
+            if let Some(ring) = core.ring_mut().filter(|_| is_dialled) {
+                ring.handle_hello(hello);
+            }
+            let mut queue = self.queue.borrow_mut();
+            queue.edit(|frames| core.remove_given_up(&hello.name, frames));
+        });
+        // One link of the node is enough to compare the settings.
+        if shell.number == 0 && is_dialled {
+            let own = links.config.borrow().hello().clone();
+            let mut differences = own.copies.differences(&hello.copies);
+            let [own, theirs] = [own.features, hello.features].map(Eviction::word_of);
+            differences.extend((own != theirs).then(|| ("eviction", own.into(), theirs.into())));
+            for (setting, own, theirs) in differences {
+                shell.warn(setting, |_| {
+                    let peer = &hello.name;
+                    tracing::warn!(
+                        %peer, own, theirs, "{setting} should be the same on all nodes of the ring"
+                    );
+                });
+            }
+        }
+    }
+
+    /// Counts the link of a native client towards the connection limit of its address.
+    fn admit(&self, shell: &Shell) {
+        let Side::Accepted { from, .. } = &self.side else {
+            return;
+        };
+        if !self.is_of_client() {
+            return;
+        }
+        match shell.rate_limits.admit(Service::Native, from.ip()) {
+            Ok(client) => drop(self.client.set(client)),
+            Err(Refused) => self.refuse("too many connections from this address"),
+        }
+    }
+
+    /// Counts the served requests towards the client's rate limit, and waits as long as the limit
+    /// requires.
+    async fn pay(&self) {
+        let Some(Some(client)) = self.client.get() else {
+            return;
+        };
+        for _ in 0..self.unpaid.take() {
+            while !self.is_ending()
+                && let Err(wait) = client.take(1)
+            {
+                let _ = race(time::sleep(wait), self.reader.notified()).await;
+            }
+        }
+    }
+
+    /// Waits while the peer has too many unread answers.
+    async fn unflooded(&self) {
+        while self.is_flooded() && !self.is_ending() {
+            self.is_paused.set(true);
+            self.reader.notified().await;
+        }
+    }
+
+    /// Whether the peer has too many unread answers.
+    fn is_flooded(&self) -> bool {
+        let is_memory_left = !self.is_of_client() || self.memory.room() > 0;
+        let bytes_max = if is_memory_left {
+            LINK_OUTPUT_BYTES_PAUSE
+        } else {
+            1
+        };
+        matches!(self.side, Side::Accepted { .. }) && self.queue.borrow().bytes() >= bytes_max
+    }
+
+    /// The queue in which the link waits until its received bytes are served.
+    fn want(&self, shell: &Shell) -> Want {
+        match self.peer.get() {
+            None if matches!(self.side, Side::Dialled(_)) => Want::Peer,
+            None => Want::Handshake,
+            Some((_, Role::Client)) if self.frames_allowed(shell, false) == 0 => Want::Request,
+            Some((_, Role::Client)) => Want::Client,
+            Some((_, Role::Node)) => Want::Peer,
+        }
+    }
+
+    /// Whether an unknown peer has dialled and not finished its handshake. Such handshakes have to
+    /// queue, because strangers can start any number of them.
+    fn is_stranger(&self) -> bool {
+        !self.is_up() && matches!(self.side, Side::Accepted { .. })
+    }
+}
+
+/// Runs a link that was accepted.
+pub(super) async fn accepted(
+    links: Rc<Links>,
+    link: Rc<PeerLink>,
+    number: u64,
+    reader: Reader,
+    writer: Writer,
+) {
+    let end = live(&links, &link, reader, writer).await;
+    links.remove_accepted(number);
+    report(&links, &link, &end);
+}
+
+/// Runs a link from its connection to its end.
+pub(super) async fn live(
+    links: &Rc<Links>,
+    link: &Rc<PeerLink>,
+    reader: Reader,
+    writer: Writer,
+) -> LinkEnd {
+    let written = Rc::new(Notify::default());
+    let write = write_frames(
+        Rc::clone(links),
+        Rc::clone(link),
+        writer,
+        Rc::clone(&written),
+    );
+    links.shell.spawn(write);
+    let mut reader = reader;
+    let mut buffer = ReceiveBuffer::default();
+    let end = read_frames(links, link, &mut reader, &mut buffer).await;
+    link.set_end(end);
+    link.writer.notify();
+    written.notified().await;
+    let end = link.ending.borrow().clone().unwrap_or(LinkEnd::Closed);
+    linger(&mut reader, &mut buffer).await;
+    if let Some(watchdog) = link.watchdog.take() {
+        watchdog.disarm();
+        watchdog.closer().end();
+    }
+    end
+}
+
+async fn read_frames(
+    links: &Rc<Links>,
+    link: &PeerLink,
+    reader: &mut Reader,
+    buffer: &mut ReceiveBuffer,
+) -> LinkEnd {
+    let shell = &links.shell;
+    loop {
+        link.unflooded().await;
+        match reader.receive(buffer).await {
+            Ok(0) if link.has_stalled() => return LinkEnd::Stalled,
+            Ok(0) => {
+                return link
+                    .machine
+                    .borrow_mut()
+                    .receive_end()
+                    .map_or_else(LinkEnd::Failed, |()| LinkEnd::Closed);
+            }
+            Ok(count) => bump(&links.counts.bytes_in, count as u64),
+            Err(error) => return LinkEnd::Broken(error.to_string()),
+        }
+        if link.is_stranger() || shell.ready.is_turn_over() {
+            shell.ready.turn(link.want(shell), &link.reader).await;
+        }
+        if link.is_ending() {
+            return LinkEnd::Closed;
+        }
+        let handshake_work = if link.is_stranger() { WORK_PER_LOOK } else { 0 };
+        shell.spend(handshake_work + buffer.unread().len() / BYTES_PER_WORK);
+        let was_up = link.is_up();
+        let outcome = link.receive(buffer.unread());
+        if let Err(error) = &outcome {
+            // Set the reason at once. Otherwise a link with too many unread answers would wait for
+            // a peer that is no longer served.
+            link.set_end(LinkEnd::Failed(error.clone()));
+            link.writer.notify();
+        }
+        buffer.consume(buffer.unread().len());
+        // Small requests can have large answers: send them between batches, and stop reading if the
+        // peer does not read them.
+        if !was_up && link.is_up() {
+            if let (Side::Accepted { .. }, Some((name, Role::Node))) = (&link.side, link.peer.get())
+                && links.config.borrow().difficulty().is_some()
+            {
+                dial_back::verify(links, link, name).await;
+                if link.is_ending() {
+                    return LinkEnd::Closed;
+                }
+            }
+            link.meet(links);
+        }
+        let mut is_called = false;
+        loop {
+            let has_more = link.hand_over(shell, is_called);
+            link.pay().await;
+            if !has_more {
+                break;
+            }
+            shell.settle_decided();
+            link.unflooded().await;
+            let want = link.want(shell);
+            is_called = want == Want::Request;
+            if is_called || shell.ready.is_turn_over() {
+                shell.ready.turn(want, &link.reader).await;
+            }
+        }
+        if let Err(error) = outcome {
+            return LinkEnd::Failed(error);
+        }
+    }
+}
+
+/// Reads on for a moment. A socket that is closed with unread bytes sends a reset, and the peer may
+/// then lose the alert or the reason that was just sent.
+async fn linger(reader: &mut Reader, buffer: &mut ReceiveBuffer) {
+    while matches!(reader.receive(buffer).await, Ok(1..)) {
+        buffer.consume(buffer.unread().len());
+    }
+}
+
+impl PeerLink {
+    /// The name under which the log limit counts this peer.
+    pub(crate) fn log_key(&self) -> String {
+        match &self.side {
+            Side::Accepted { from, .. } => from.ip().to_string(),
+            Side::Dialled(name) => name.to_string(),
+        }
+    }
+}
+
+/// Names the peer, as far as it is known.
+impl fmt::Display for PeerLink {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (&self.side, self.peer.get()) {
+            (Side::Dialled(name), _) => write!(f, "to {name}"),
+            (Side::Accepted { from, .. }, Some((name, _))) => write!(f, "from {name} ({from})"),
+            (Side::Accepted { from, .. }, None) => write!(f, "from {from}"),
+        }
+    }
+}
+
+/// The most requests or answers that a frame can have.
+fn requests_in(frame: &Frame<'_>) -> usize {
+    match frame.header.kind {
+        kind::BATCH => {
+            (frame.body.len() / (HEADER_BYTES + KEY_BYTES)).clamp(1, batch::REQUESTS_MAX)
+        }
+        _ => 1,
+    }
+}
+
+/// The load of a native client's request, where a request of the DHT API has a load of 1.
+const FRAME_LOAD: usize = 2;
+
+/// The work for a frame, where a GET of the DHT API is 1: the frame is decrypted and its answer
+/// encrypted.
+const FRAME_WORK: usize = 2;

@@ -1,0 +1,225 @@
+//! The sending side of a link. Frames wait in a queue until the turn ends. The first links of a
+//! turn then send them at once; for the others, a writer task does that.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use engine::broker::BACKLOG_BYTES_MAX;
+use proto::codec;
+use proto::limits::{FRAME_BODY_BYTES_MAX, PROGRAM_BYTES_MAX, VALUE_BYTES_MAX};
+use proto::message::level::FEATURE_FORMAT_5;
+use proto::message::{Answer, Failed, FailureCode, Message};
+use proto::peer::RingParams;
+
+use super::{FRAME_LOAD, PeerLink, Side};
+use crate::count::bump;
+use crate::limits::{LINGER_DEADLINE, LINK_OUTPUT_BYTES_MAX, LINK_USER_TIMEOUT};
+use crate::link::Links;
+use crate::link::end::LinkEnd;
+use crate::notify::Notify;
+use crate::shell::Shell;
+use crate::socket::Writer;
+
+impl PeerLink {
+    /// Queues whole frames. If more than `limit` bytes are queued, the link has to make progress:
+    /// if no send was finished lately, the peer counts as stuck and the link ends. A link that is
+    /// not up yet drops the frames instead.
+    pub(crate) fn send(self: &Rc<Self>, links: &Links, frames: Vec<u8>, limit: usize) {
+        let (now, queued) = (links.shell.now().mono, self.queue.borrow().bytes());
+        if let Some(spare) = links.spare.filter(|_| !self.is_pinned()) {
+            let mut frames = codec::frames(&frames).flatten();
+            self.is_pinned
+                .set(frames.any(|it| spare.pins(it.header.kind)));
+        }
+        if queued == 0 {
+            self.progress.set(now);
+            links.filled.borrow_mut().push(Rc::clone(self));
+        }
+        let moves = self.is_up() && now.saturating_sub(self.progress.get()) <= LINK_USER_TIMEOUT;
+        if moves || queued + frames.len().min(FRAME_BODY_BYTES_MAX) <= limit {
+            self.queue.borrow_mut().push(frames);
+        } else if self.is_up() {
+            self.set_end(LinkEnd::Stuck);
+            self.cut();
+        }
+    }
+
+    /// The bytes of the queued messages for subscribers, if they are too many.
+    pub(crate) fn congestion(&self) -> Option<usize> {
+        Some(self.queue.borrow().push_bytes()).filter(|it| *it > BACKLOG_BYTES_MAX)
+    }
+
+    /// Whether the link stays open however long it is idle.
+    pub(crate) fn is_pinned(&self) -> bool {
+        self.is_pinned.get()
+    }
+
+    /// The time of the last send, if all requests have been answered or given up since.
+    pub(crate) fn idle_since(&self, now: Duration) -> Option<Duration> {
+        let is_idle = self.is_up() && !self.is_ending() && self.is_flushed() && !self.is_pinned();
+        Some(self.progress.get()).filter(|last| is_idle && *last + IDLE_AFTER <= now)
+    }
+
+    /// Sends answers, one frame for each request.
+    pub(crate) fn answer(self: &Rc<Self>, links: &Links, mut frames: Vec<u8>) {
+        if self.is_of_client() {
+            if frames.len() > VALUE_BYTES_MAX
+                && let Some(hello) = self.machine.borrow().peer_hello()
+                && hello.features & FEATURE_FORMAT_5 == 0
+            {
+                frames = without_long_values(&frames, &hello.params);
+            }
+            let answered = codec::frames(&frames).count();
+            let requests = self.requests.held().saturating_sub(answered * FRAME_LOAD);
+            self.requests.set(requests);
+        }
+        self.send(links, frames, LINK_OUTPUT_BYTES_MAX);
+    }
+
+    /// Begins to send the queued frames. The writer is needed only for those that cannot leave at
+    /// once, and sends until the queue is empty.
+    pub(crate) fn begin_sending(&self, links: &Links) {
+        let first_sends = &links.shell.first_sends;
+        let is_idle = self.is_up() && !self.is_ending() && !self.is_sending.get();
+        if is_idle
+            && first_sends.is_any_left()
+            && let Some(watchdog) = &*self.watchdog.borrow()
+        {
+            let mut out = self.seal(links);
+            // If this fails, the writer tries again and reports the error.
+            if let Some(Ok(sent)) = first_sends.send(watchdog.closer(), &out) {
+                out.drain(..sent);
+            }
+            self.is_sending.set(!out.is_empty());
+            self.sealed.set(out);
+        }
+        if !self.is_flushed() {
+            self.writer.notify();
+        }
+    }
+
+    /// The next bytes to send: the rest of the last chunk, or else the next one, encrypted.
+    fn seal(&self, links: &Links) -> Vec<u8> {
+        let mut out = self.sealed.take();
+        if !out.is_empty() {
+            return out;
+        }
+        let (mut machine, mut queue) = (self.machine.borrow_mut(), self.queue.borrow_mut());
+        if self.is_up()
+            && let Some(chunk) = queue.pop()
+        {
+            machine.seal_frames(&chunk);
+            if links.is_congested.get() {
+                // The broker learns of the room at the end of a turn.
+                links.shell.turn.notify();
+            }
+        }
+        if self.is_ending() && queue.bytes() == 0 && machine.failure().is_none() {
+            machine.close();
+        }
+        machine.transmit(&mut out);
+        if self.is_of_client() {
+            if out.is_empty() && !links.shell.buffers.is_plentiful() {
+                out = Vec::new();
+            }
+            self.memory.set(queue.bytes() + out.capacity());
+            links.shell.ready.note_room();
+        }
+        if !out.is_empty() {
+            self.count_sent(links, out.len());
+        }
+        out
+    }
+
+    /// Counts bytes that are about to be sent. A reader that waits for room may go on.
+    fn count_sent(&self, links: &Links, bytes: usize) {
+        if self.is_paused.replace(false) {
+            self.reader.notify();
+        }
+        bump(&links.counts.bytes_out, bytes as u64);
+        if matches!(self.side, Side::Dialled(_)) {
+            self.sent.borrow_mut().add(bytes, links.shell.read_clock());
+        }
+    }
+}
+
+/// The answers for a client that takes no value above 1 MiB.
+#[cold]
+fn without_long_values(frames: &[u8], params: &RingParams) -> Vec<u8> {
+    let mut out = Vec::new();
+    for frame in codec::frames(frames).flatten() {
+        let (code, bytes, effect) = match codec::decode(params, frame.header.kind, frame.body) {
+            Ok(Message::Answer(Answer::Value(found))) => {
+                (FailureCode::Invalid, found.value.len(), "")
+            }
+            Ok(Message::Answer(Answer::Changed(changed))) => (
+                FailureCode::Unknown,
+                changed
+                    .value
+                    .map_or(0, <[u8]>::len)
+                    .saturating_sub(PROGRAM_BYTES_MAX - VALUE_BYTES_MAX),
+                "; the change may have been applied",
+            ),
+            _ => (FailureCode::Invalid, 0, ""),
+        };
+        if bytes <= VALUE_BYTES_MAX {
+            out.extend_from_slice(frame.bytes);
+            continue;
+        }
+        let reason = format!(
+            "the value has more than the {VALUE_BYTES_MAX} bytes that this client takes: use a newer client{effect}"
+        );
+        codec::encode(
+            &mut out,
+            frame.header.request,
+            &Message::Answer(Answer::Failed(Failed { code, reason })),
+        );
+    }
+    out
+}
+
+/// The writer task of a link. It notifies `written` at its end.
+pub(super) async fn write_frames(
+    links: Rc<Links>,
+    link: Rc<PeerLink>,
+    mut writer: Writer,
+    written: Rc<Notify>,
+) {
+    let shell = &links.shell;
+    loop {
+        let out = link.seal(&links);
+        if out.is_empty() {
+            link.sealed.set(out);
+            if link.is_ending() {
+                break;
+            }
+            link.writer.notified().await;
+            continue;
+        }
+        link.is_sending.set(true);
+        let (result, emptied) = writer.send(out, || {}).await;
+        link.is_sending.set(false);
+        link.sealed.set(emptied);
+        if let Err(error) = result {
+            link.set_end(LinkEnd::Broken(error.to_string()));
+            link.cut();
+            break;
+        }
+        link.progress.set(shell.read_clock());
+    }
+    finish(shell, &link);
+    written.notify();
+}
+
+/// Closes the sending side, and gives the peer a moment to read the reason.
+fn finish(shell: &Shell, link: &PeerLink) {
+    if let Some(watchdog) = &*link.watchdog.borrow() {
+        watchdog.closer().finish();
+        shell
+            .deadlines
+            .arm(watchdog, shell.now().mono + LINGER_DEADLINE);
+    }
+}
+
+/// Longer than a lookup or a gateway waits for one peer.
+const IDLE_AFTER: Duration = Duration::from_secs(5);

@@ -1,0 +1,478 @@
+//! A running node as the admin thread sees it. Starts the workers, sends them calls, and knows the
+//! settings in use.
+
+use std::net::TcpListener;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::{fs, io};
+
+use core_affinity::CoreId;
+use engine::core::{Core, CoreConfig, CoreRenewal, OPERATIONS_MAX};
+use files::config::Config;
+use files::trust::Identity;
+use proto::chord::{ChordConfig, Pace, RouterConfig};
+use proto::peer::Peer;
+use proto::roster::Remembered;
+use proto::slot::Slot;
+use proto::time::Now;
+use replication::replica::ReplicaConfig;
+use storage::shard::ShardConfig;
+use storage::wal::settings::LogConfig;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::timeout;
+
+use self::control::{Call, CoreReport};
+use self::prepare::Prepared;
+use self::reload::Reloader;
+use self::start::Startup;
+use self::worker::{Go, Worker};
+use super::buffer_pool::Claims;
+use super::cluster::{Cluster, port_for_others};
+use super::driver::{DriverChoice, DriverError};
+use super::error::ServeError;
+use super::front::resp::question::Question;
+use super::limits::{ADMIN_DEADLINE, CONTROL_QUEUE, OPERATIONS_BYTES_MAX};
+use super::mailbox::Mailboxes;
+use super::rate_limits::{RateLimits, Service};
+
+pub(crate) mod aliases;
+mod certificate_watch;
+mod connections;
+pub(crate) mod control;
+mod doubt_log;
+mod memory_log;
+mod pending;
+mod prepare;
+pub(crate) mod reload;
+mod reshard;
+mod ring_log;
+pub(crate) mod roster;
+pub(crate) mod start;
+pub(crate) mod stop;
+mod store_watch;
+mod worker;
+
+pub(crate) struct Node {
+    /// The configuration and certificates in use.
+    current: RwLock<Arc<Current>>,
+    /// Notified when `current` is replaced.
+    pub(crate) renewed: Notify,
+    pub(crate) reloader: Reloader,
+    /// The workers' I/O driver.
+    pub(crate) choice: DriverChoice,
+    pub(crate) start: Instant,
+    /// Time of the start since 1970.
+    pub(crate) start_wall: Duration,
+    /// Shared with the workers.
+    pub(crate) rate_limits: Arc<RateLimits>,
+    /// Sends calls to each worker.
+    pub(crate) cores: Vec<flume::Sender<Call>>,
+    /// Shared with the workers: the map of the ring for clients of Redis Cluster.
+    pub(crate) cluster: Arc<Cluster>,
+    /// Questions of clients about the whole node.
+    pub(crate) questions: flume::Receiver<Question>,
+    /// How far the start has come.
+    pub(crate) phase: Mutex<Phase>,
+    pub(crate) is_stopping: AtomicBool,
+    pub(crate) retirement: Retirement,
+    /// The contents of `peers.json`. The lock is held while the file is written.
+    stored_peers: Arc<tokio::sync::Mutex<Remembered>>,
+}
+
+/// Events in the last minutes of a node that leaves for good.
+#[derive(Debug, Default)]
+pub(crate) struct Retirement {
+    /// An operator has retired the node.
+    pub(crate) begun: Notify,
+    /// Other nodes have all its values.
+    pub(crate) done: Notify,
+    /// A signal ends the node although it still has values to move.
+    pub(crate) cut_short: Notify,
+    /// Set if the node has begun to leave because the check of the other hosts took too long.
+    pub(crate) warning: OnceLock<String>,
+}
+
+/// The settings that a reload replaces.
+#[derive(Debug)]
+pub(crate) struct Current {
+    pub(crate) config: Config,
+    pub(crate) identity: Identity,
+}
+
+/// How far the start of a node has come.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum Phase {
+    /// The cores do not answer yet, for this reason.
+    Preparing(String),
+    /// The cores have been reading their logs since this moment.
+    Recovering(Instant),
+    Serving {
+        /// How long reading the logs took.
+        recovery: Duration,
+    },
+}
+
+impl Phase {
+    /// How long reading the logs took, or has taken so far.
+    pub(crate) fn recovery(&self) -> Duration {
+        match self {
+            Self::Preparing(_) => Duration::ZERO,
+            Self::Recovering(since) => since.elapsed(),
+            Self::Serving { recovery } => *recovery,
+        }
+    }
+}
+
+/// A node whose workers run, and everything that is needed to finish its start and to stop it.
+pub(crate) struct Started {
+    pub(crate) node: Arc<Node>,
+    pub(crate) workers: Vec<JoinHandle<()>>,
+    /// Disconnected when all workers have ended.
+    pub(crate) lost: flume::Receiver<()>,
+    pub(crate) http: Vec<(Service, TcpListener)>,
+    /// The rest of the start.
+    pub(crate) startup: Startup,
+}
+
+/// Why a core did not answer.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum NoAnswer {
+    /// The core is stuck, or has ended.
+    #[error("the node gave no answer within {} s", ADMIN_DEADLINE.as_secs())]
+    Late,
+    /// The core does not run yet.
+    #[error("{0}")]
+    Preparing(String),
+}
+
+impl Node {
+    /// Starts the workers and waits until each has its event loop. They do not serve yet.
+    pub(crate) fn start(prepared: Prepared, reloader: Reloader) -> Result<Started, ServeError> {
+        let Prepared {
+            current,
+            choice,
+            connections_max,
+            listeners,
+            http,
+            data,
+        } = prepared;
+        let (start, config) = (Instant::now(), &current.config);
+        let (ready, readiness) = flume::unbounded();
+        let (lost_sender, lost) = flume::bounded::<()>(1);
+        let (mut cores, mut workers, mut go) = (Vec::new(), Vec::new(), Vec::new());
+        let plans = core_plans(config)?;
+        let (recovered_sender, recovered) = flume::unbounded();
+        let mails = Mailboxes::new(config.shards);
+        let rate_limits = RateLimits::new(config);
+        let claims = Claims::default();
+        let (cluster, (asked, questions)) = (Arc::default(), flume::bounded(CONTROL_QUEUE));
+        for ((plan, mail), listeners) in plans.into_iter().zip(mails).zip(listeners) {
+            let (calls, call_queue) = flume::bounded(CONTROL_QUEUE);
+            let (go_sender, go_receiver) = flume::bounded(1);
+            let worker = Worker {
+                core: plan.core,
+                level: data
+                    .as_ref()
+                    .map(|it| it.manifest().level)
+                    .unwrap_or_default(),
+                choice: choice.clone(),
+                cpu: plan.cpu,
+                busy_poll: plan.busy_poll,
+                listeners,
+                cluster: Arc::clone(&cluster),
+                questions: asked.clone(),
+                connections_max,
+                current: Arc::clone(&current),
+                mail,
+                claims: claims.clone(),
+                rate_limits: Arc::clone(&rate_limits),
+                calls: call_queue,
+                start,
+                recovered: recovered_sender.clone(),
+            };
+            let (ready, lost) = (ready.clone(), lost_sender.clone());
+            workers.push(launch(worker, ready, go_receiver, lost)?);
+            cores.push(calls);
+            go.push(go_sender);
+        }
+        drop((ready, lost_sender, recovered_sender));
+        let choice = all_ready(config, &readiness, workers.len())?;
+        let node = Arc::new(Self {
+            current: RwLock::new(current),
+            renewed: Notify::new(),
+            reloader,
+            choice,
+            start,
+            start_wall: wall_clock(),
+            rate_limits,
+            cores,
+            cluster,
+            questions,
+            phase: Mutex::new(Phase::Preparing("starting".into())),
+            is_stopping: AtomicBool::new(false),
+            retirement: Retirement::default(),
+            stored_peers: Arc::default(),
+        });
+        Ok(Started {
+            node,
+            workers,
+            lost,
+            http,
+            startup: Startup {
+                data,
+                go,
+                recovered,
+            },
+        })
+    }
+
+    /// Sends a call to core `core` and waits for the answer.
+    pub(crate) async fn ask<T>(
+        &self,
+        core: usize,
+        call: impl FnOnce(oneshot::Sender<T>) -> Call,
+    ) -> Result<T, NoAnswer> {
+        if let Phase::Preparing(why) = self.phase() {
+            return Err(NoAnswer::Preparing(why));
+        }
+        let (sender, receiver) = oneshot::channel();
+        let core = self.cores.get(core).ok_or(NoAnswer::Late)?;
+        let exchange = async {
+            core.send_async(call(sender))
+                .await
+                .map_err(|_| NoAnswer::Late)?;
+            receiver.await.map_err(|_| NoAnswer::Late)
+        };
+        timeout(ADMIN_DEADLINE, exchange)
+            .await
+            .unwrap_or(Err(NoAnswer::Late))
+    }
+
+    /// Gives an input to the engine of core 0, which holds the ring, and returns the result.
+    pub(crate) async fn input<T: Send + 'static>(
+        &self,
+        input: impl FnOnce(&mut Core, Now) -> T + Send + 'static,
+    ) -> Result<T, NoAnswer> {
+        self.ask(0, |reply| Call::engine(input, reply)).await
+    }
+
+    pub(crate) fn current(&self) -> Arc<Current> {
+        let current = self.current.read();
+        Arc::clone(&current.unwrap_or_else(PoisonError::into_inner))
+    }
+
+    pub(super) fn set_current(&self, current: Arc<Current>) {
+        let place = self.current.write();
+        *place.unwrap_or_else(PoisonError::into_inner) = current;
+        self.renewed.notify_waiters();
+    }
+
+    /// The reports of all cores, in their order.
+    pub(crate) async fn reports(&self) -> Result<Vec<CoreReport>, NoAnswer> {
+        let mut reports = Vec::new();
+        for core in 0..self.cores.len() {
+            reports.push(self.ask(core, Call::Report).await?);
+        }
+        Ok(reports)
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        self.phase
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    pub(crate) fn set_phase(&self, phase: Phase) {
+        *self.phase.lock().unwrap_or_else(PoisonError::into_inner) = phase;
+    }
+
+    /// Whether the start is complete.
+    pub(crate) fn is_serving(&self) -> bool {
+        matches!(self.phase(), Phase::Serving { .. })
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
+    }
+}
+
+/// Starts the thread of a worker, which drops `lost` when it ends.
+fn launch(
+    worker: Worker,
+    ready: flume::Sender<Result<DriverChoice, DriverError>>,
+    go: flume::Receiver<Go>,
+    lost: flume::Sender<()>,
+) -> Result<JoinHandle<()>, ServeError> {
+    let name = format!("chordite-core-{}", worker.core.core);
+    let run = move || {
+        worker.run(&ready, &go);
+        drop(lost);
+    };
+    let spawned = thread::Builder::new()
+        // Lua nests up to 200 calls of C, each with large buffers.
+        .stack_size(16 << 20)
+        .name(name)
+        .spawn(run);
+    spawned.map_err(|error| system("starting a worker thread", error))
+}
+
+/// The settings that differ between workers.
+struct CorePlan {
+    core: CoreConfig,
+    cpu: Option<CoreId>,
+    busy_poll: Duration,
+}
+
+fn core_plans(config: &Config) -> Result<Vec<CorePlan>, ServeError> {
+    let cpus = core_affinity::get_core_ids().unwrap_or_default();
+    let shards = usize::from(config.shards);
+    // Pin only threads that poll: a pinned thread waits whenever another one has its CPU. The node
+    // also has to use every CPU, or several nodes on one host would all take the same first CPUs.
+    let is_pinned = config.busy_poll_us > 0 && shards == cpus.len();
+    let mut busy_poll = Duration::from_micros(u64::from(config.busy_poll_us));
+    if !busy_poll.is_zero() && shards > cpus.len() {
+        let (cpus, shards) = (cpus.len(), shards);
+        tracing::warn!(
+            cpus,
+            shards,
+            "busy_poll_us is ignored: there are more threads than CPUs"
+        );
+        busy_poll = Duration::ZERO;
+    }
+    let mut plans = Vec::new();
+    for index in 0..config.shards {
+        let core = core_config(config, index, seed()?, seed()?);
+        let cpu = if is_pinned {
+            cpus.get(usize::from(index)).copied()
+        } else {
+            None
+        };
+        plans.push(CorePlan {
+            core,
+            cpu,
+            busy_poll,
+        });
+    }
+    Ok(plans)
+}
+
+/// Memory for the records of each core.
+fn core_memory(config: &Config) -> u64 {
+    config.memory_max / u64::from(config.shards)
+}
+
+/// The settings that a running core takes over at a reload.
+pub(super) fn renewal(config: &Config) -> CoreRenewal {
+    CoreRenewal {
+        memory_max: core_memory(config),
+        request_deadline: config.request_deadline,
+        bootstrappers: config.bootstrapper.clone(),
+    }
+}
+
+/// Clients can learn about `seed` from the ids of their writes, so hash tables have their own.
+fn core_config(config: &Config, core: u8, seed: u64, hash_seed: u64) -> CoreConfig {
+    let params = config.ring_params();
+    let node = Peer::derive(&params, &config.advertise, 0).map_or(0, |peer| peer.id().high());
+    CoreConfig {
+        core,
+        cores: config.shards,
+        params: params.clone(),
+        name: config.advertise.clone(),
+        virtual_nodes: config.virtual_nodes,
+        chord: ChordConfig {
+            params: params.clone(),
+            stabilize_interval: config.stabilize_interval,
+            finger_bits: config.finger_bits,
+            pace: Pace::Adaptive,
+            bootstrap: config.bootstrapper.clone(),
+            cluster_port: port_for_others(config),
+        },
+        router: router_config(config),
+        shard: ShardConfig {
+            memory_max: core_memory(config),
+            tombstone_age_ms: u64::try_from(config.tombstone_age.as_millis()).unwrap_or(u64::MAX),
+            seed: hash_seed,
+        },
+        copies: ReplicaConfig {
+            copies: usize::from(config.replication),
+            write_quorum: usize::from(config.write_quorum),
+            write_quorum_min: usize::from(config.write_quorum_min),
+            zone: config.zone,
+            compare_interval: config.compare_interval,
+            reach_timeout: config.reach_timeout,
+            repair_delay: config.repair_delay,
+            repair_rate: config.repair_rate / u64::from(config.shards),
+        },
+        slots: Slot::all().collect(),
+        request_deadline: config.request_deadline,
+        operations_max: OPERATIONS_MAX,
+        operations_bytes_max: OPERATIONS_BYTES_MAX,
+        log: config.data_dir.is_some().then_some(LogConfig {
+            node,
+            shard: u16::from(core),
+            segment_bytes: config.segment_bytes,
+            sync: config.fsync,
+            space_percent: config.wal_space_percent,
+            seed,
+        }),
+        seed,
+    }
+}
+
+fn router_config(config: &Config) -> RouterConfig {
+    let mut router = RouterConfig::new(config.ring_params(), config.advertise.clone());
+    if !config.lookup_shortcuts {
+        (router.direct, router.arcs_max) = (false, 0);
+    }
+    router
+}
+
+/// A random seed, which has to differ from other nodes' seeds and stay secret: it is used for hash
+/// tables, lookups and retries.
+pub(super) fn seed() -> Result<u64, ServeError> {
+    files::random::bytes()
+        .map(u64::from_ne_bytes)
+        .map_err(|error| system("reading random bytes", error))
+}
+
+/// Waits until every worker has its event loop. Returns epoll if any worker had to fall back to it.
+fn all_ready(
+    config: &Config,
+    readiness: &flume::Receiver<Result<DriverChoice, DriverError>>,
+    count: usize,
+) -> Result<DriverChoice, ServeError> {
+    let mut chosen: Option<DriverChoice> = None;
+    for _ in 0..count {
+        let built = readiness.recv().map_err(|_| ServeError::WorkerLost)?;
+        let choice = built.map_err(|error| ServeError::driver(config, error))?;
+        let is_weaker = chosen
+            .as_ref()
+            .is_none_or(|chosen| chosen.driver.is_uring());
+        if is_weaker {
+            chosen = Some(choice);
+        }
+    }
+    chosen.ok_or(ServeError::WorkerLost)
+}
+
+const fn system(what: &'static str, error: io::Error) -> ServeError {
+    ServeError::System { what, error }
+}
+
+/// Resident memory of the process in bytes.
+pub(crate) fn resident_bytes() -> u64 {
+    let pages = fs::read_to_string("/proc/self/statm").ok();
+    let pages = pages.and_then(|text| text.split_whitespace().nth(1)?.parse::<u64>().ok());
+    pages.unwrap_or(0) * rustix::param::page_size() as u64
+}
+
+/// Time since 1970.
+pub(super) fn wall_clock() -> Duration {
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+}

@@ -1,0 +1,133 @@
+//! All connections of one core: clients, links, and the callers in the admin thread.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use engine::output::Output;
+use files::trust::Identity;
+use proto::peer::NodeName;
+use proto::server_tls::ServerTls;
+
+use super::pending::Pending;
+use super::ring_log::RingLog;
+use super::{Current, renewal};
+use crate::aside::Lookout;
+use crate::cluster::Cluster;
+use crate::front::Answered;
+use crate::front::connections::ApiConnections;
+use crate::front::resp::question::Question;
+use crate::front::ticket::Front;
+use crate::link::Links;
+use crate::shell::{Shell, Transport};
+
+pub(crate) struct Connections {
+    pub(crate) shell: Rc<Shell>,
+    pub(crate) api: Rc<ApiConnections>,
+    pub(crate) links: Rc<Links>,
+    /// Requests of the admin thread in progress.
+    pub(crate) pending: Pending,
+    ring_log: RingLog,
+    lookout: Lookout,
+}
+
+impl Connections {
+    /// Connects a core to its connections.
+    pub(crate) fn of(
+        shell: &Rc<Shell>,
+        Current { config, identity }: &Current,
+        cluster: Arc<Cluster>,
+        questions: flume::Sender<Question>,
+    ) -> Rc<Self> {
+        let links = Links::new(Rc::clone(shell), Arc::clone(&identity.links), config);
+        let tls = client_tls(identity);
+        let api = ApiConnections::new(Rc::clone(shell), config, tls, cluster, questions);
+        let connections = Rc::new(Self {
+            shell: Rc::clone(shell),
+            api: Rc::new(api),
+            links: Rc::new(links),
+            pending: Pending::default(),
+            ring_log: RingLog::default(),
+            lookout: Lookout::default(),
+        });
+        let transport: Rc<dyn Transport> = Rc::clone(&connections) as _;
+        shell.connect(Rc::downgrade(&transport));
+        connections
+    }
+
+    /// Applies new settings and certificates.
+    pub(crate) fn renew(&self, Current { config, identity }: &Current) {
+        self.api.renew(config, client_tls(identity));
+        self.links.renew(&identity.links);
+        self.links.lifetimes.set(config.lifetimes());
+        self.shell.renew(config);
+        self.shell.input(|core, _| {
+            core.renew(&renewal(config));
+            if let Some(ring) = core.ring_mut() {
+                ring.set_founding_rule(config.founding_rule());
+            }
+        });
+    }
+}
+
+/// The certificate for clients, if they have to use TLS.
+fn client_tls(identity: &Identity) -> Option<ServerTls> {
+    identity.clients.as_ref().map(|clients| clients.tls.clone())
+}
+
+impl Transport for Connections {
+    fn carry_out(&self, output: Output) {
+        match output {
+            Output::Send { to, frames } => self.links.send(to, frames),
+            Output::EndIfStuck { peer, silence } => self.links.end_if_stuck(&peer, silence),
+            Output::Reply { link, frames } => self.links.reply(link, frames),
+            Output::Close { link, reason } => self.links.refuse(link, &reason),
+            Output::Answers(answers) => {
+                let mut answered = Answered::default();
+                answers.each(
+                    #[inline(always)]
+                    |ticket, answer| match Front::of(ticket) {
+                        Front::Api(number) => self.api.answer(number, &answer, &mut answered),
+                        Front::Operator(number) => self.pending.answer(number, answer.into_owned()),
+                    },
+                );
+                self.api.end_answers(&mut answered);
+            }
+            Output::Push(push) => self.api.subscribers.deliver(&self.shell, &push),
+            Output::Later(ticket) => {
+                if let Front::Api(number) = Front::of(ticket) {
+                    self.api.wait(number);
+                }
+            }
+            Output::Admin { ticket, answer } => self.pending.answer_admin(ticket, answer),
+            Output::Mail { .. } | Output::Disk(_) | Output::Level(_) => {
+                unreachable!("the shell carries out what stays inside of the node")
+            }
+        }
+    }
+
+    fn take_unreachable(&self) -> Vec<NodeName> {
+        self.links.take_unreachable()
+    }
+
+    fn flush(&self) {
+        self.links.flush();
+        if let Some(peers) = self.links.poll_congestion() {
+            self.shell.tell_congestion(peers);
+        }
+    }
+
+    fn end_turn(&self) {
+        self.shell.look(|core| {
+            self.lookout.look(core, &self.api.cluster.aside);
+            if let Some(ring) = core.ring() {
+                let now = self.shell.last_turn();
+                self.ring_log.look(ring, &self.links, now);
+                self.ring_log.look_at_peers(core.peers());
+            }
+        });
+        self.api.relieve();
+        if self.links.has_unreachable() {
+            self.shell.turn.notify();
+        }
+    }
+}

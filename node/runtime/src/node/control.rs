@@ -1,0 +1,519 @@
+//! The calls of the admin thread to the cores, which are the only way between them. Each core gets
+//! its calls over a bounded channel, and answers over a channel that is made for the call.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::core::Core;
+use engine::counters::Counters;
+use engine::levels::Levels;
+use engine::operators::inquiries::Inquiry;
+use engine::operators::member::advise_on_doubt;
+use engine::operators::{AdminAnswer, AdminRequest};
+use engine::peers::PeerState;
+use engine::scan::ScanRequest;
+use monoio::time;
+use proto::chord::Ring;
+use proto::id::Id;
+use proto::kademlia::{self, Kademlia};
+use proto::message::health::ClockState;
+use proto::message::level::Level;
+use proto::message::scan::Tally;
+use proto::message::{Answer, LookupMode, Request, Summary};
+use proto::peer::NodeName;
+use proto::slot::Slot;
+use proto::time::Now;
+use replication::replica::{CopiesReport, DoubtReport};
+use storage::shard::{Phase, ShardCounters, ShardMemory};
+use storage::wal::log::{AppendError, LogReport};
+use storage::wal::recovery::RecoveryReport;
+use tokio::sync::oneshot;
+
+use super::Current;
+use super::connections::Connections;
+use super::pending::Waiting;
+use super::worker::Listeners;
+use crate::front::connections::ApiConnections;
+use crate::link::{Drain, LinkCounts};
+use crate::notify::race;
+use crate::shell::Shell;
+
+/// One call to one core.
+#[derive(Debug)]
+pub(crate) enum Call {
+    /// An operator's request; core 0 knows the ring.
+    Admin(AdminRequest, oneshot::Sender<AdminAnswer>),
+    /// Read or write a key.
+    Request(Request<Vec<u8>>, oneshot::Sender<Answer<Vec<u8>>>),
+    /// Look up the owner of a position.
+    Lookup(Id, LookupMode, oneshot::Sender<Answer<Vec<u8>>>),
+    /// Look at the clients of the core, or add a watcher.
+    Front(FrontCall),
+    /// Give the engine an input that it answers at once.
+    Engine(EngineCall),
+    /// Take a step of a scan.
+    Scan(ScanRequest, oneshot::Sender<AdminAnswer>),
+    /// Count the values that the core serves in a slot; `None` if it is in doubt.
+    Tally(Slot, oneshot::Sender<Option<Tally>>),
+    /// Ask a core of any host for its slots in doubt.
+    Inquire(Inquiry, oneshot::Sender<AdminAnswer>),
+    /// Report the levels of the node and its peers, then any rank levels, perhaps after a command.
+    Levels(Option<fn(&mut Core)>, oneshot::Sender<Vec<Levels>>),
+    /// Report the core's counts and figures.
+    Report(oneshot::Sender<CoreReport>),
+    /// Give the core's part in the summary of the node.
+    Summary(oneshot::Sender<Summary>),
+    /// Report the faults of the shard. This costs less than a whole report.
+    Health(oneshot::Sender<Health>),
+    /// Apply new settings and certificates.
+    Renew(Arc<Current>, oneshot::Sender<()>),
+    /// Join through these nodes.
+    Bootstrappers(Vec<proto::peer::NodeName>),
+    /// Listen, and start or join the ring.
+    Open(oneshot::Sender<Opened>),
+    /// Refuse new requests of clients, and finish the requests in progress.
+    Drain(Drain, oneshot::Sender<()>),
+    /// Stop to serve keys, for good or until the node starts again, and answer when the hosts with
+    /// copies know it.
+    Retire {
+        is_for_good: bool,
+        reply: oneshot::Sender<()>,
+    },
+    /// Answer when this core has handed its records over.
+    HandOver(oneshot::Sender<()>),
+    /// Compare the copies of all records now.
+    Compare(oneshot::Sender<()>),
+    /// Make all records of the log durable, and answer then.
+    CloseLog(oneshot::Sender<()>),
+    /// End all links and all tasks.
+    Finish,
+}
+
+pub(crate) struct FrontCall(Box<OnFront>);
+
+type OnFront = dyn FnOnce(&Rc<ApiConnections>) + Send;
+
+impl std::fmt::Debug for FrontCall {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("FrontCall")
+    }
+}
+
+pub(crate) struct EngineCall(Box<OnEngine>);
+
+type OnEngine = dyn FnOnce(&mut Core, Now) + Send;
+
+impl std::fmt::Debug for EngineCall {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("EngineCall")
+    }
+}
+
+impl Call {
+    pub(super) fn engine<T: Send + 'static>(
+        input: impl FnOnce(&mut Core, Now) -> T + Send + 'static,
+        reply: oneshot::Sender<T>,
+    ) -> Self {
+        Self::Engine(EngineCall(Box::new(|core, now| {
+            drop(reply.send(input(core, now)));
+        })))
+    }
+
+    pub(crate) fn front<T: Send + 'static>(
+        look: impl FnOnce(&Rc<ApiConnections>) -> T + Send + 'static,
+        reply: oneshot::Sender<T>,
+    ) -> Self {
+        Self::Front(FrontCall(Box::new(|api| drop(reply.send(look(api))))))
+    }
+}
+
+/// The outcome of [`Call::Open`]. The error names the setting with the address that failed.
+pub(crate) type Opened = Result<(), (&'static str, io::Error)>;
+
+/// The faults of a shard.
+#[derive(Debug)]
+pub(crate) struct Health {
+    /// Why the log takes no writes until a restart.
+    pub(crate) log_failure: Option<String>,
+    /// Whether the ring keeps copies and has other hosts.
+    pub(crate) is_replicated: bool,
+    pub(crate) memory: ShardMemory,
+    /// Writes refused at `memory_max` since the start.
+    pub(crate) refused_full: u64,
+    /// Whether the ring was founded with a format that is not final yet.
+    pub(crate) has_new_format: bool,
+    pub(crate) has_distrusted: bool,
+    pub(crate) doubt: DoubtReport,
+}
+
+impl Health {
+    fn of(core: &Core) -> Self {
+        let log_failure = match core.shard().phase() {
+            Phase::Open(LogReport {
+                refusal: Some(AppendError::Poisoned { reason }),
+                ..
+            }) => Some(reason),
+            _ => None,
+        };
+        Self {
+            log_failure,
+            is_replicated: core.replica().replication() > 1 && core.replica().places().has_others(),
+            memory: core.shard().memory(),
+            refused_full: core.shard().counters().refused_full,
+            has_distrusted: core.has_distrusted(),
+            has_new_format: core.levels().own() == Level::New
+                || core.rank_level() == Some(Level::New)
+                || core.delta_levels().is_some_and(|it| it.own() == Level::New),
+            doubt: core.doubt_report(),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CoreReport {
+    /// Whether the node is a member of its ring, as this core sees it.
+    pub(crate) is_member: bool,
+    /// Why it is none yet, if core 0 knows.
+    pub(crate) waiting: Option<String>,
+    /// The hosts that are down, each with the reason. Only core 0 knows them.
+    pub(crate) hosts_down: BTreeMap<String, String>,
+    /// Why running hosts may serve without this one, if core 0 knows.
+    pub(crate) exclusion: Option<String>,
+    /// Whether the node and its neighbours agree. Only core 0, which holds the ring, knows it.
+    pub(crate) is_settled: bool,
+    pub(crate) level: Level,
+    pub(crate) format: u8,
+    /// Whether an upgrade would switch format 5 on.
+    pub(crate) lacks_format_5: bool,
+    /// Whether the ring could have ranks, and gets them only by `chordite upgrade`.
+    pub(crate) awaits_upgrade: bool,
+    pub(crate) counters: Counters,
+    pub(crate) copies: CopiesReport,
+    pub(crate) doubt: DoubtReport,
+    pub(crate) clock: ClockState,
+    pub(crate) clock_correction_ms: i64,
+    pub(crate) clock_skew_ms: u64,
+    pub(crate) shard: ShardCounters,
+    pub(crate) memory: ShardMemory,
+    /// The figures of the log, if it is open.
+    pub(crate) log: Option<LogReport>,
+    /// The progress of reading the log, and at the end the findings.
+    pub(crate) recovery: RecoveryReport,
+    /// Requests in progress.
+    pub(crate) operations: usize,
+    /// Other members in the routing view. Only core 0, which makes the view, knows them.
+    pub(crate) members_known: usize,
+    /// The peers in the core's failure detector.
+    pub(crate) peers: Vec<(NodeName, PeerState)>,
+    pub(crate) peers_given_up: u64,
+    /// By how much the core's timers were late in the last seconds.
+    pub(crate) lateness: Duration,
+    /// The extra hops of lookups, and the round trips measured for proximity.
+    pub(crate) hedges: u64,
+    pub(crate) probes: u64,
+    pub(crate) kademlia: kademlia::Counts,
+    pub(crate) stale_contacts: usize,
+    /// The numbers of contacts and of replacements in each bucket.
+    pub(crate) buckets: Vec<(usize, usize)>,
+    /// DHT API connections open.
+    pub(crate) api_open: usize,
+    /// Memory of the buffers of clients' connections, in bytes.
+    pub(crate) buffers_bytes: usize,
+    /// The limit of this memory.
+    pub(crate) buffers_bytes_max: usize,
+    /// The part of `requests_max` that is in use.
+    pub(crate) requests_used: usize,
+    pub(crate) api: ApiReport,
+    /// Links open: accepted and dialled.
+    pub(crate) links_open: (usize, usize),
+    pub(crate) links: LinkReport,
+    /// Parcels sent to other cores, and wakes for them.
+    pub(crate) mail: (u64, u64),
+}
+
+/// A copy of `ApiCounts` for the admin thread.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ApiReport {
+    pub(crate) connections: u64,
+    pub(crate) commands: u64,
+    pub(crate) gets: u64,
+    pub(crate) puts: u64,
+    pub(crate) hits: u64,
+    pub(crate) failed_puts: u64,
+    pub(crate) violations: u64,
+    pub(crate) displaced: u64,
+    pub(crate) split_transactions: u64,
+    /// Refusals of commands, of sizes, and of keys in several slots.
+    pub(crate) refusals: [u64; 3],
+    pub(crate) slow_subscribers: u64,
+}
+
+/// A copy of [`LinkCounts`] for the admin thread.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LinkReport {
+    pub(crate) accepted: u64,
+    pub(crate) dialled: u64,
+    pub(crate) refused: u64,
+    pub(crate) broken: u64,
+    pub(crate) bytes_out: u64,
+    pub(crate) bytes_in: u64,
+}
+
+impl CoreReport {
+    fn of(connections: &Connections) -> Self {
+        let Connections {
+            shell, api, links, ..
+        } = connections;
+        shell.look(|core| {
+            let kademlia = core.router().kademlia();
+            let (log, recovery) = match core.shard().phase() {
+                Phase::Open(log) => (Some(log), core.shard().recovered()),
+                Phase::Recovering(recovery) => (None, Some(recovery)),
+                Phase::Memory | Phase::Failed(_) => (None, None),
+            };
+            Self {
+                is_member: core.is_member(),
+                waiting: core.ring().and_then(Ring::explain_waiting),
+                hosts_down: core.roster().map(super::roster::down).unwrap_or_default(),
+                exclusion: core.roster().and_then(|it| it.exclusion(shell.last_turn())),
+                is_settled: core.ring().is_some_and(Ring::is_settled),
+                level: core.levels().own(),
+                format: core.format(),
+                lacks_format_5: core
+                    .delta_levels()
+                    .is_some_and(|it| it.own() == Level::Compatible),
+                awaits_upgrade: core.rank_level().is_some_and(|it| {
+                    it == Level::Compatible || it < Level::New && core.levels().own().refuses_old()
+                }),
+                counters: core.counters(),
+                copies: core.copies_report(),
+                doubt: core.doubt_report(),
+                clock: core.clock().state(),
+                clock_correction_ms: core.clock().correction_ms(),
+                clock_skew_ms: core.clock_skew_ms(),
+                shard: *core.shard().counters(),
+                memory: core.shard().memory(),
+                log,
+                recovery: recovery.cloned().unwrap_or_default(),
+                operations: core.operations_len(),
+                members_known: core.members_known(),
+                peers: Vec::from_iter(core.peers().states().map(|(it, state)| (it.clone(), state))),
+                peers_given_up: core.peers().given_up(),
+                lateness: core.peers().lateness(shell.last_turn()),
+                hedges: core.router().hedges(),
+                probes: core.ring().map_or(0, Ring::probes) + kademlia.map_or(0, Kademlia::probes),
+                kademlia: kademlia.map(Kademlia::counts).unwrap_or_default(),
+                stale_contacts: kademlia.map_or(0, |it| it.table().stale().count()),
+                buckets: kademlia
+                    .iter()
+                    .flat_map(|it| it.table().buckets())
+                    .map(|it| (it.0.len(), it.1.len()))
+                    .collect(),
+                api_open: api.open(),
+                buffers_bytes: shell.memory.taken(),
+                buffers_bytes_max: shell.buffers.equal_part(),
+                requests_used: shell.requests.taken(),
+                api: ApiReport::of(api),
+                links_open: links.open(),
+                links: LinkReport::of(&links.counts),
+                mail: shell.mail_counts(),
+            }
+        })
+    }
+}
+
+/// The way out, while slots of these cores are in doubt.
+pub(crate) fn doubt_advice(cores: &[CoreReport]) -> Option<String> {
+    let doubt = total_doubt(cores.iter().map(|core| &core.doubt));
+    let exclusion = cores.first()?.exclusion.as_deref();
+    (doubt.in_doubt > 0).then(|| advise_on_doubt(doubt.in_doubt, &doubt.awaited, exclusion))
+}
+
+/// The slots in doubt of all cores together.
+pub(crate) fn total_doubt<'a>(cores: impl IntoIterator<Item = &'a DoubtReport>) -> DoubtReport {
+    let mut total = DoubtReport::default();
+    for core in cores {
+        total.in_doubt += core.in_doubt;
+        total.awaited.extend(core.awaited.iter().cloned());
+        total.without_room += core.without_room;
+        total.presumed += core.presumed;
+        total.given_up += core.given_up;
+    }
+    total
+}
+
+impl ApiReport {
+    fn of(
+        ApiConnections {
+            counts,
+            subscribers,
+            ..
+        }: &ApiConnections,
+    ) -> Self {
+        Self {
+            split_transactions: counts.split_transactions.get(),
+            refusals: counts.refusals.counts(),
+            slow_subscribers: subscribers.closed.get(),
+            connections: counts.connections.get(),
+            commands: counts.commands.get(),
+            gets: counts.gets.get(),
+            puts: counts.puts.get(),
+            hits: counts.hits.get(),
+            failed_puts: counts.failed_puts.get(),
+            violations: counts.violations.get(),
+            displaced: counts.displaced.get(),
+        }
+    }
+}
+
+impl LinkReport {
+    fn of(counts: &LinkCounts) -> Self {
+        Self {
+            accepted: counts.accepted.get(),
+            dialled: counts.dialled.get(),
+            refused: counts.refused.get(),
+            broken: counts.broken.get(),
+            bytes_out: counts.bytes_out.get(),
+            bytes_in: counts.bytes_in.get(),
+        }
+    }
+}
+
+/// Answers calls until [`Call::Finish`], or until the admin thread has ended.
+pub(crate) async fn serve(
+    connections: &Rc<Connections>,
+    calls: flume::Receiver<Call>,
+    listeners: Listeners,
+) {
+    let (shell, pending) = (&connections.shell, &connections.pending);
+    let mut listeners = Some(listeners);
+    while let Ok(call) = calls.recv_async().await {
+        match call {
+            Call::Admin(request, reply) => {
+                let ticket = pending.start(Waiting::Admin(reply));
+                shell.input(|core, now| core.handle_admin(ticket, request, now));
+            }
+            Call::Request(request, reply) => {
+                let ticket = pending.start(Waiting::Client(reply));
+                let request = request.borrowed();
+                let _ = shell.input(|core, now| core.handle_request(ticket, request, now));
+            }
+            Call::Lookup(target, mode, reply) => {
+                let ticket = pending.start(Waiting::Client(reply));
+                shell.input(|core, now| core.handle_lookup(ticket, target, mode, now));
+            }
+            Call::Front(FrontCall(call)) => call(&connections.api),
+            Call::Engine(EngineCall(input)) => shell.input(input),
+            Call::Scan(request, reply) => {
+                let ticket = pending.start(Waiting::Admin(reply));
+                shell.input(|core, now| core.handle_scan(ticket, request, now));
+            }
+            Call::Inquire(inquiry, reply) => {
+                let ticket = pending.start(Waiting::Admin(reply));
+                shell.input(|core, now| core.handle_inquiry(ticket, &inquiry, now));
+            }
+            Call::Tally(slot, reply) => drop(reply.send(shell.look(|core| tally(core, slot)))),
+            Call::Levels(command, reply) => {
+                if let Some(command) = command {
+                    shell.input(|core, _| command(core));
+                    // The level is stored before it is reported.
+                    shell.settle_decided();
+                }
+                let _ = reply.send(shell.look(|core| {
+                    let all = [Some(core.levels()), core.rank_levels(), core.delta_levels()];
+                    all.into_iter().flatten().cloned().collect()
+                }));
+            }
+            Call::Report(reply) => {
+                let _ = reply.send(CoreReport::of(connections));
+            }
+            Call::Summary(reply) => drop(reply.send(shell.look(Core::summary))),
+            Call::Health(reply) => drop(reply.send(shell.look(Health::of))),
+            Call::Renew(current, reply) => {
+                connections.renew(&current);
+                let _ = reply.send(());
+            }
+            Call::Bootstrappers(names) => shell.input(|core, _| {
+                if let Some(ring) = core.ring_mut() {
+                    ring.set_bootstrappers(&names);
+                }
+            }),
+            Call::Open(reply) => {
+                let _ = reply.send(open(connections, listeners.take()));
+            }
+            Call::CloseLog(reply) => {
+                shell.input(Core::close_log);
+                shell.spawn(until(Rc::clone(shell), Core::is_log_at_rest, reply));
+            }
+            Call::Retire { is_for_good, reply } => {
+                shell.input(|core, now| core.retire(is_for_good, now));
+                let has_told = |core: &Core| core.replica().has_told();
+                shell.spawn(until(Rc::clone(shell), has_told, reply));
+            }
+            Call::HandOver(reply) => {
+                let is_done = |core: &Core| core.replica().has_handed_over();
+                shell.spawn(until(Rc::clone(shell), is_done, reply));
+            }
+            Call::Compare(reply) => {
+                shell.input(Core::compare_copies);
+                let _ = reply.send(());
+            }
+            Call::Drain(what, reply) => {
+                connections.api.closing.open();
+                shell.input(|core, _| core.refuse_clients());
+                shell.spawn(drain(Rc::clone(connections), what, reply));
+            }
+            Call::Finish => return,
+        }
+    }
+}
+
+/// Listens, and starts or joins the ring.
+fn open(connections: &Rc<Connections>, listeners: Option<Listeners>) -> Opened {
+    listeners.map_or(Ok(()), |it| it.open(connections))?;
+    connections.shell.input(Core::start);
+    Ok(())
+}
+
+fn tally(core: &Core, slot: Slot) -> Option<Tally> {
+    let is_own = core.router().owns(&slot.position()) && core.replica().share(slot).is_some();
+    core.tally_in(0, slot).or((!is_own).then(Tally::default))
+}
+
+/// Waits until all requests are answered and the links have sent the answers. It checks that at
+/// intervals, so that a running node need not keep track of it.
+async fn drain(connections: Rc<Connections>, what: Drain, reply: oneshot::Sender<()>) {
+    let Connections {
+        shell, api, links, ..
+    } = &*connections;
+    api.stop_reading();
+    while what == Drain::Clients && api.open() > 0 && !reply.is_closed() {
+        let _ = race(api.closed.notified(), time::sleep(DRAIN_PAUSE)).await;
+    }
+    loop {
+        shell.settle();
+        let under_way = shell.look(|core| match what {
+            Drain::Clients => core.client_operations_len(),
+            Drain::All => core.operations_len(),
+        });
+        if under_way == 0 && links.are_flushed(what) || reply.is_closed() {
+            break;
+        }
+        time::sleep(DRAIN_PAUSE).await;
+    }
+    let _ = reply.send(());
+}
+
+/// Waits until the core has finished something.
+async fn until(shell: Rc<Shell>, is_done: fn(&Core) -> bool, reply: oneshot::Sender<()>) {
+    while !shell.look(is_done) && !reply.is_closed() {
+        let _ = race(shell.disk_moved.notified(), time::sleep(DRAIN_PAUSE)).await;
+    }
+    let _ = reply.send(());
+}
+
+/// Pause between two checks while a node stops.
+const DRAIN_PAUSE: Duration = Duration::from_millis(2);

@@ -1,0 +1,117 @@
+//! Watches the shards of a running node for failed logs, full memory, dropped tombstones and slots
+//! in doubt, and tells core 0 the state of all shards together.
+
+use std::time::{Duration, Instant};
+
+use data::distrust;
+use engine::core::Core;
+use proto::chord::FoundingRule;
+use proto::message::report::Vitals;
+use storage::store::Eviction;
+use tokio::time::timeout;
+
+use super::control::{Call, CoreReport, Health, total_doubt};
+use super::doubt_log::DoubtLog;
+use super::memory_log::MemoryLog;
+use super::{Current, NoAnswer, Node, roster};
+use crate::error::ServeError;
+
+/// Returns when a log has failed in a ring that keeps copies. The node has to leave the ring then:
+/// as long as it serves its keys, no client can write them. A node that is alone, or whose ring
+/// keeps no copies, stays and answers reads.
+pub(super) async fn run(node: &Node) -> ServeError {
+    let (mut told, mut tell_at) = (0, Instant::now());
+    let mut logs = Default::default();
+    let dir = node.current().config.data_dir.clone();
+    let mut distrusted = dir.filter(|dir| distrust::is_declared(dir));
+    loop {
+        let renewed = node.renewed.notified();
+        let (mut dropped, mut shards) = (0, Vec::new());
+        for shard in 0..node.cores.len() {
+            let Ok(health) = node.ask(shard, Call::Health).await else {
+                continue;
+            };
+            if let Some(reason) = health.log_failure.clone().filter(|_| health.is_replicated) {
+                tracing::error!(shard, "the log failed: leaving the ring");
+                return ServeError::LogFailed { shard, reason };
+            }
+            dropped += health.memory.dropped_tombstones;
+            shards.push(health);
+        }
+        if shards.len() == node.cores.len() {
+            if let Some(dir) = distrusted.take_if(|_| shards.iter().all(|it| it.has_distrusted))
+                && let Err(error) = distrust::remove(&dir)
+            {
+                tracing::warn!(%error, "the data folder stays distrusted at the next start");
+            }
+            // The next look tries again.
+            let _ = sum_up(node, &shards, &mut logs).await;
+        }
+        if dropped > told
+            && node.current().config.eviction == Eviction::None
+            && Instant::now() >= tell_at
+        {
+            tracing::warn!(
+                count = dropped - told,
+                "tombstones had no room, so deleted values may come back: raise memory_max"
+            );
+            (told, tell_at) = (dropped, Instant::now() + WARNING_PAUSE);
+        }
+        let _ = timeout(LOOK_PAUSE, renewed).await;
+    }
+}
+
+async fn sum_up(
+    node: &Node,
+    shards: &[Health],
+    (doubt_log, memory_log): &mut (DoubtLog, MemoryLog),
+) -> Result<(), NoAnswer> {
+    let current = node.current();
+    let config = &current.config;
+    let doubt = total_doubt(shards.iter().map(|it| &it.doubt));
+    let refused = shards.iter().map(|it| it.refused_full).sum();
+    let used = shards.iter().map(|it| it.memory.bytes_used).sum();
+    let vitals = vitals(&current, memory_log.look(refused, used, config.memory_max));
+    let is_in_doubt = doubt.in_doubt > 0;
+    let (misses_hosts, exclusion) = roster::with(node, move |roster, now| {
+        roster.handle_vitals(vitals, is_in_doubt, now);
+        (roster.misses_hosts(), roster.exclusion(now.mono))
+    })
+    .await?;
+    doubt_log.look(doubt, exclusion.as_deref());
+
+    // A new ring gives way to a host of an older format, because its hosts may be the emptied part of that
+    // host's ring. These rules exclude that, so the format becomes final.
+    let is_format_open = shards[0].has_new_format
+        && matches!(
+            config.founding_rule(),
+            FoundingRule::All | FoundingRule::Never
+        );
+    // Only these two steps need the reports, which cost a pass over all slots.
+    if (misses_hosts || is_format_open) && node.reports().await?.iter().all(is_in_sync) {
+        node.input(Core::handle_in_sync).await?;
+        if is_format_open {
+            node.input(|core, _| core.confirm_formats()).await?;
+        }
+    }
+    Ok(())
+}
+
+fn is_in_sync(core: &CoreReport) -> bool {
+    core.is_member && core.copies.incomplete() + core.copies.unserved == 0
+}
+
+fn vitals(Current { config, identity }: &Current, is_full: bool) -> Vitals {
+    let for_clients = identity.clients.iter().map(|it| it.expiry.end());
+    let mut vitals = Vitals::default();
+    vitals.replication = config.replication;
+    vitals.memory_max = config.memory_max;
+    vitals.is_full = is_full;
+    vitals.certificate_end_s = for_clients
+        .fold(identity.expiry.end(), Duration::min)
+        .as_secs();
+    vitals
+}
+
+const LOOK_PAUSE: Duration = Duration::from_secs(2);
+const WARNING_PAUSE: Duration = Duration::from_secs(60);

@@ -1,0 +1,356 @@
+//! One worker thread: its event loop, its core and its shell, from the start to the end of the last
+//! task.
+
+use std::future::Future;
+use std::io;
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use core_affinity::CoreId;
+use data::segments::{Access, Listing, is_in_user_space};
+use engine::core::{Core, CoreConfig};
+use files::config::{Config, Routing};
+use monoio::{FusionRuntime, time};
+use proto::message::level::Level;
+use storage::shard::Phase;
+use storage::wal::cipher::Encryption;
+use storage::wal::recovery::{FoundFile, RecoveryError, RecoveryReport};
+use storage::wal::settings::SyncPolicy;
+
+use super::Current;
+use super::connections::Connections;
+use super::control::{self, Call};
+use crate::buffer_pool::Claims;
+use crate::clock::Clock;
+use crate::cluster::Cluster;
+use crate::descriptors::ConnectionsMax;
+use crate::disk::Disk;
+use crate::driver::{Driver, DriverChoice, DriverError};
+use crate::error::ShardError;
+use crate::front::resp::question::Question;
+use crate::front::session::{Clients, Door};
+use crate::limits::FINISH_DEADLINE;
+use crate::listen::Acceptor;
+use crate::mailbox::MailPort;
+use crate::notify::{First, race};
+use crate::rate_limits::RateLimits;
+use crate::shell::{Ports, Shell};
+use crate::{busy_poll, driver, listen, return_memory};
+
+/// Everything a worker starts with.
+pub(crate) struct Worker {
+    pub(crate) core: CoreConfig,
+    /// The ring's level in the data folder.
+    pub(crate) level: Level,
+    /// The I/O driver that the probe found.
+    pub(crate) choice: DriverChoice,
+    /// The CPU to pin the thread to if it polls, which needs io_uring.
+    pub(crate) cpu: Option<CoreId>,
+    /// How long the event loop polls before it sleeps.
+    pub(crate) busy_poll: Duration,
+    pub(crate) listeners: Listeners,
+    pub(crate) connections_max: ConnectionsMax,
+    pub(crate) current: Arc<Current>,
+    /// Its port to the other cores.
+    pub(crate) mail: MailPort,
+    pub(crate) claims: Claims,
+    pub(crate) rate_limits: Arc<RateLimits>,
+    /// The map of the ring for clients of Redis Cluster.
+    pub(crate) cluster: Arc<Cluster>,
+    /// Where questions of clients about the whole node go.
+    pub(crate) questions: flume::Sender<Question>,
+    /// Calls of the admin thread.
+    pub(crate) calls: flume::Receiver<Call>,
+    /// The zero of the monotonic clock.
+    pub(crate) start: Instant,
+    /// Gets the result of reading the log.
+    pub(crate) recovered: flume::Sender<Recovered>,
+}
+
+/// A worker's listeners. They are bound, but listen only when the node serves.
+pub(crate) struct Listeners {
+    pub(crate) api: Option<TcpListener>,
+    pub(crate) resp: TcpListener,
+    pub(crate) cluster: TcpListener,
+    pub(crate) p2p: TcpListener,
+}
+
+/// The message that starts a worker.
+pub(crate) struct Go {
+    /// The folder of its log, if the node has a data folder.
+    pub(crate) folder: Option<PathBuf>,
+    pub(crate) encryption: Option<Encryption>,
+    /// Whether an earlier process has founded the ring.
+    pub(crate) is_founder: bool,
+    /// The ring's rank level in the data folder.
+    pub(crate) rank_level: Level,
+    pub(crate) delta_level: Level,
+    /// Whether the folder may lack acknowledged writes.
+    pub(crate) is_distrusted: bool,
+}
+
+/// The result of reading a shard's log.
+#[derive(Debug)]
+pub(crate) struct Recovered {
+    pub(crate) shard: u8,
+    pub(crate) outcome: Result<RecoveryReport, ShardError>,
+}
+
+impl Worker {
+    /// Runs the worker on the calling thread. Reports on `started` whether the event loop could be
+    /// built, then waits for the message on `go`.
+    pub(crate) fn run(
+        self,
+        started: &flume::Sender<Result<DriverChoice, DriverError>>,
+        go: &flume::Receiver<Go>,
+    ) {
+        if let Some(cpu) = self.cpu.filter(|_| self.choice.driver.is_uring()) {
+            let (core, is_pinned) = (self.core.core, core_affinity::set_for_current(cpu));
+            if !is_pinned {
+                tracing::warn!(core, cpu = cpu.id, "cannot pin the worker to its CPU");
+            }
+        }
+        let (mut runtime, choice) = match driver::build(&self.choice, self.current.config.io_driver)
+        {
+            Ok(built) => built,
+            Err(error) => return drop(started.send(Err(error))),
+        };
+        let driver = choice.driver;
+        let _ = started.send(Ok(choice));
+        let Ok(go) = go.recv() else { return };
+        let has_ended = runtime.block_on(self.live(go, driver));
+        if !has_ended {
+            // The kernel may still write into the buffers of operations in flight: leak the event
+            // loop and its buffers. The process ends now in any case.
+            std::mem::forget::<FusionRuntime<_, _>>(runtime);
+        }
+    }
+
+    /// Reads the log, then serves until told to finish. Returns whether every task has ended by
+    /// then.
+    async fn live(
+        self,
+        Go {
+            folder,
+            encryption,
+            is_founder,
+            rank_level,
+            delta_level,
+            is_distrusted,
+        }: Go,
+        driver: Driver,
+    ) -> bool {
+        let (number, is_uring) = (self.core.core, driver.is_uring());
+        let access = access(self.current.config.fsync);
+        let (disk, files) = match folder.map(|path| open_disk(path, access, number, is_uring)) {
+            None => (None, Vec::new()),
+            Some(Ok((disk, files))) => (Some(disk), files),
+            Some(Err(error)) => {
+                let outcome = Err(error.into());
+                let _ = self.recovered.send(Recovered {
+                    shard: number,
+                    outcome,
+                });
+                return true;
+            }
+        };
+        let mut core = Core::new(self.core);
+        core.restore_level(self.level);
+        core.restore_rank_level(rank_level);
+        core.restore_delta_level(delta_level);
+        if is_founder {
+            core.restore_founder();
+        }
+        configure(&mut core, &self.current.config);
+        if is_distrusted {
+            core.distrust_copies();
+        }
+        let ports = Ports {
+            key: encryption.as_ref().map(|it| it.key),
+            number,
+            mail: self.mail,
+            claims: self.claims,
+            rate_limits: self.rate_limits,
+            disk,
+            connections_max: self.connections_max,
+        };
+        let shell = Shell::new(core, Clock::new(self.start), ports, &self.current.config);
+        let connections = Connections::of(&shell, &self.current, self.cluster, self.questions);
+        shell.spawn_loop(Rc::clone(&shell).run_turns());
+        shell.spawn_loop(Rc::clone(&shell).run_alarm());
+        shell.spawn_loop(Rc::clone(&shell).run_mail());
+        shell.spawn_loop(Rc::clone(&shell).run_disk());
+        shell.spawn_loop(Rc::clone(&shell).run_ready_queue());
+        shell.spawn_loop(Rc::clone(&connections.links).run_closer());
+        shell.spawn_loop(return_memory::run(Rc::clone(&shell)));
+        if is_uring && !self.busy_poll.is_zero() {
+            shell.spawn_loop(busy_poll::run(Rc::clone(&shell), self.busy_poll));
+        }
+        shell.spawn_loop(recover(
+            Rc::clone(&shell),
+            files,
+            encryption,
+            self.recovered,
+        ));
+        control::serve(&connections, self.calls, self.listeners).await;
+        finish(&connections).await
+    }
+}
+
+impl Listeners {
+    /// Starts listening and accepts connections.
+    pub(crate) fn open(self, connections: &Connections) -> Result<(), (&'static str, io::Error)> {
+        let Connections {
+            shell, api, links, ..
+        } = connections;
+        listen::open(&self.p2p).map_err(|error| ("p2p_address", error))?;
+        self.api
+            .iter()
+            .try_for_each(listen::open)
+            .map_err(|error| ("api_address", error))?;
+        listen::open(&self.resp).map_err(|error| ("resp_address", error))?;
+        listen::open(&self.cluster).map_err(|error| ("cluster_address", error))?;
+        let door = |clients| Door::new(api, clients);
+        if let Some(listener) = self.api {
+            shell.spawn(accept(door(Clients::Dht), listener, "DHT API clients"));
+        }
+        let redis = "clients of the Redis protocol";
+        shell.spawn(accept(door(Clients::Redis), self.resp, redis));
+        shell.spawn(accept(door(Clients::RedisCluster), self.cluster, redis));
+        shell.spawn(accept(Rc::clone(links), self.p2p, "links"));
+        Ok(())
+    }
+}
+
+/// Gives a core the settings that are no part of its `CoreConfig`.
+fn configure(core: &mut Core, config: &Config) {
+    if config.routing == Routing::Kademlia {
+        core.use_kademlia(config.kademlia);
+    }
+    if config.has_proximity() {
+        core.use_proximity();
+    }
+    core.set_eviction(config.eviction);
+    core.set_stopwatch(crate::clock::thread_time);
+    core.set_open(config.work().is_some());
+    core.set_doubt_rules(config.doubt_rules());
+    core.set_local_reads(config.has_local_reads());
+    let is_blank = core.levels().own() == Level::Joining;
+    if let Some(ring) = core.ring_mut() {
+        if is_blank {
+            ring.set_founding_rule(config.founding_rule());
+        } else {
+            ring.expect_bootstrappers(None);
+        }
+        // The other holders, and two hosts to replace them. The next zone may be further away.
+        if config.zone.is_blank() {
+            ring.want_hosts(usize::from(config.replication) + 1);
+        }
+    }
+}
+
+/// How the files of a log with this policy are opened.
+const fn access(sync: SyncPolicy) -> Access {
+    match sync {
+        SyncPolicy::Always => Access::Durable,
+        SyncPolicy::Interval(_) | SyncPolicy::Never => Access::Buffered,
+    }
+}
+
+/// Opens the disk for the log in the folder at `path`, and lists the segments there.
+fn open_disk(
+    path: PathBuf,
+    access: Access,
+    shard: u8,
+    is_uring: bool,
+) -> io::Result<(Disk, Vec<FoundFile>)> {
+    let Listing { files, others } = Listing::read(&path)?;
+    if !others.is_empty() {
+        let path = path.display();
+        tracing::warn!(%path, "ignoring files that are not the log's: {}", others.join(", "));
+    }
+    let is_uring = is_uring && !is_in_user_space(&path);
+    let disk = Disk::start(
+        path,
+        &files,
+        access,
+        is_uring,
+        format!("chordite-disk-{shard}"),
+    )?;
+    Ok((disk, files))
+}
+
+/// Lets the core read its log, and reports the result.
+async fn recover(
+    shell: Rc<Shell>,
+    files: Vec<FoundFile>,
+    encryption: Option<Encryption>,
+    recovered: flume::Sender<Recovered>,
+) {
+    shell.input(|core, now| core.recover_with(&files, encryption, now));
+    let outcome = loop {
+        if let Some(outcome) = shell.look(outcome) {
+            break outcome.map_err(ShardError::from);
+        }
+        if let First::Right(()) = race(shell.disk_moved.notified(), shell.ending.opened()).await {
+            return;
+        }
+    };
+    let shard = shell.number;
+    let _ = recovered.send(Recovered { shard, outcome });
+}
+
+/// The result of reading the log; `None` while the core still reads.
+fn outcome(core: &Core) -> Option<Result<RecoveryReport, RecoveryError>> {
+    let shard = core.shard();
+    match shard.phase() {
+        Phase::Memory | Phase::Open(_) => Some(Ok(shard.recovered().cloned().unwrap_or_default())),
+        Phase::Failed(error) => Some(Err(error.clone())),
+        Phase::Recovering(_) => None,
+    }
+}
+
+async fn accept(acceptor: Rc<impl Acceptor>, listener: TcpListener, what: &'static str) {
+    if let Err(error) = listen::accept(&acceptor, listener).await {
+        tracing::error!(%error, "this core accepts no more {what}");
+    }
+}
+
+/// Ends all connections, disk jobs and loops. Returns whether all of them ended in time.
+async fn finish(connections: &Connections) -> bool {
+    let Connections {
+        shell, api, links, ..
+    } = connections;
+    let core = shell.number;
+    api.closing.open();
+    api.end_all();
+    links.end_all();
+    let have_sessions_ended = within(FINISH_DEADLINE, shell.sessions.all_ended()).await;
+    let mut have_jobs_ended = true;
+    if let Some(disk) = &shell.disk {
+        disk.close();
+        have_jobs_ended = within(FINISH_DEADLINE, disk.jobs.all_ended()).await;
+    }
+    shell.end_loops();
+    let have_loops_ended = within(FINISH_DEADLINE, shell.loops.all_ended()).await;
+    // Closing a file is also an operation of the event loop: leave time for the last ones.
+    time::sleep(LAST_TURN).await;
+    if !have_sessions_ended {
+        let tasks = shell.sessions.live();
+        tracing::warn!(core, tasks, "connections did not end in time");
+    }
+    if !have_jobs_ended {
+        tracing::warn!(core, "the disk did not answer in time");
+    }
+    have_sessions_ended && have_jobs_ended && have_loops_ended
+}
+
+async fn within(deadline: Duration, end: impl Future<Output = ()>) -> bool {
+    matches!(race(end, time::sleep(deadline)).await, First::Left(()))
+}
+
+/// Long enough for a turn of the event loop.
+const LAST_TURN: Duration = Duration::from_millis(2);

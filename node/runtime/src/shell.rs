@@ -1,0 +1,683 @@
+//! The shell around one core: passes inputs to the core and carries out its outputs.
+//!
+//! A turn of the event loop handles all inputs that are ready. The first input schedules the end of
+//! the turn after the others, and there the outputs are carried out. So all frames for one peer
+//! leave in one send. The clock is read once, and again for messages of other nodes and cores.
+
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::path::PathBuf;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{iter, mem};
+
+use data::{manifest, set_aside};
+use engine::core::Core;
+use engine::levels::Levels;
+use engine::mail::Parcel;
+use engine::output::Output;
+use files::config::Config;
+use proto::message::level::Level;
+use proto::peer::NodeName;
+use proto::time::Now;
+use storage::wal::cipher::MasterKey;
+use storage::wal::disk::{DiskDone, DiskJob};
+use storage::wal::log::AppendError;
+
+use super::buffer_pool::{BufferPool, Claims};
+use super::clock::{self, Clock};
+use super::deadlines::Deadlines;
+use super::descriptors::ConnectionsMax;
+use super::disk::{Disk, DiskNews, Submitted};
+use super::limits::{MAILS_PER_TURN, REQUESTS_ALLOWANCE, REQUESTS_PER_SLICE, TIMEOUT_REST};
+use super::log_limit::LogLimit;
+use super::mailbox::{MailPort, Undelivered};
+use super::notify::{First, Gate, Notify, race};
+use super::rate_limits::RateLimits;
+use super::ready_queue::{LoopWaker, ReadyQueue};
+use super::share::{Share, requests_of_core};
+use super::socket::FirstSends;
+use super::tasks::Tasks;
+use super::timer::Timer;
+
+/// One core and everything that its tasks share. It never leaves its thread.
+pub(crate) struct Shell {
+    core: RefCell<Core>,
+    pub(crate) number: u8,
+    clock: Clock,
+    /// A copy of the core's correction of the wall clock, for callers that have borrowed the core.
+    correction_ms: Cell<i64>,
+    mail: MailPort,
+    /// Notified to end the turn.
+    pub(crate) turn: Notify,
+    alarm: Alarm,
+    /// A core that does not run for longer may count as dead.
+    pause_max: Duration,
+    /// Whether the core has had regular turns since the last one, so that a pause is noticed.
+    is_watched: Cell<bool>,
+    pub(crate) deadlines: Deadlines,
+    /// The limit of clients' requests in progress.
+    pub(crate) requests: Rc<Share>,
+    /// The limit of memory for the buffers of clients' connections, in bytes.
+    pub(crate) memory: Rc<Share>,
+    /// Sets that limit.
+    pub(crate) buffers: BufferPool,
+    /// Connections that wait to be served.
+    pub(crate) ready: ReadyQueue,
+    pub(crate) first_sends: Rc<FirstSends>,
+    pub(crate) connections_max: ConnectionsMax,
+    /// Shared by all cores.
+    pub(crate) rate_limits: Arc<RateLimits>,
+    /// Tasks that live as long as a connection, a link or a listener.
+    pub(crate) sessions: Tasks,
+    /// Tasks that live as long as the worker.
+    pub(crate) loops: Tasks,
+    /// Notified at the end of every turn, for `busy_poll`.
+    pub(crate) busy: Notify,
+    turned: Notify,
+    turns: Cell<u64>,
+    /// The format that the diagnostic log has named last.
+    logged_format: Cell<u8>,
+    /// The disk of the core's log; `None` without a log.
+    pub(crate) disk: Option<Disk>,
+    data_dir: Option<PathBuf>,
+    key: Option<MasterKey>,
+    /// Notified when a job of the disk has ended.
+    pub(crate) disk_moved: Notify,
+    /// The last logged reason why the log refuses writes.
+    refusal: RefCell<Option<AppendError>>,
+    /// The warnings of the last moments, which are not repeated.
+    pub(crate) log_limit: RefCell<LogLimit>,
+    transport: OnceCell<Weak<dyn Transport>>,
+    /// Opened when the worker ends, so that all loops end.
+    pub(crate) ending: Gate,
+}
+
+/// The connections of a core, which carry answers and messages. A trait, because connections need
+/// the shell as well.
+pub(crate) trait Transport {
+    /// Sends an answer or a message, or closes a link.
+    fn carry_out(&self, output: Output);
+
+    /// Peers that a send found unreachable since the last call.
+    fn take_unreachable(&self) -> Vec<NodeName>;
+
+    /// Sends the messages of a turn, as soon as there are no more.
+    fn flush(&self);
+
+    /// Called at the end of every turn.
+    fn end_turn(&self);
+}
+
+/// The parts of the node that a shell is connected to.
+pub(crate) struct Ports {
+    /// The key of the data folder.
+    pub(crate) key: Option<MasterKey>,
+    pub(crate) number: u8,
+    pub(crate) mail: MailPort,
+    pub(crate) claims: Claims,
+    pub(crate) rate_limits: Arc<RateLimits>,
+    /// The disk of the core's log; `None` without a log.
+    pub(crate) disk: Option<Disk>,
+    pub(crate) connections_max: ConnectionsMax,
+}
+
+/// The time at which the timer fires.
+#[derive(Default)]
+struct Alarm {
+    at: Cell<Option<Duration>>,
+    /// While frames of peers wait, it does not fire before this time.
+    rests_until: Cell<Duration>,
+    changed: Notify,
+}
+
+impl Shell {
+    pub(crate) fn new(mut core: Core, clock: Clock, ports: Ports, config: &Config) -> Rc<Self> {
+        let Ports {
+            key,
+            number,
+            mail,
+            claims,
+            rate_limits,
+            disk,
+            connections_max,
+        } = ports;
+        let (host, uptime) = clock.read_wall();
+        core.handle_clock(host, uptime);
+        let buffers = BufferPool::new(claims, config.shards, config.buffers_max);
+        Rc::new(Self {
+            pause_max: core.copies_config().pause_max(),
+            core: RefCell::new(core),
+            number,
+            disk,
+            data_dir: config.data_dir.clone(),
+            key,
+            disk_moved: Notify::default(),
+            refusal: RefCell::default(),
+            clock,
+            correction_ms: Cell::default(),
+            mail,
+            turn: Notify::default(),
+            alarm: Alarm::default(),
+            is_watched: Cell::default(),
+            deadlines: Deadlines::default(),
+            requests: Share::new(requests_of_core(config), REQUESTS_ALLOWANCE),
+            memory: Rc::clone(&buffers.share),
+            buffers,
+            ready: ReadyQueue::default(),
+            first_sends: Rc::default(),
+            connections_max,
+            rate_limits,
+            sessions: Tasks::default(),
+            loops: Tasks::default(),
+            busy: Notify::default(),
+            turned: Notify::default(),
+            turns: Cell::default(),
+            logged_format: Cell::new(0),
+            log_limit: RefCell::default(),
+            transport: OnceCell::new(),
+            ending: Gate::default(),
+        })
+    }
+
+    /// Connects the core to its connections. Without them, or when they have ended, answers and
+    /// messages are dropped.
+    pub(crate) fn connect(&self, transport: Weak<dyn Transport>) {
+        let _ = self.transport.set(transport);
+    }
+
+    fn transport(&self) -> Option<Rc<dyn Transport>> {
+        self.transport.get().and_then(Weak::upgrade)
+    }
+
+    /// Applies new limits.
+    pub(crate) fn renew(&self, config: &Config) {
+        self.requests.set_max(requests_of_core(config));
+        self.buffers.set_max(config.buffers_max);
+    }
+
+    /// The time of this turn. The first call in a turn also schedules its end.
+    pub(crate) fn now(&self) -> Now {
+        if !self.clock.is_read() {
+            self.mail.stay_awake();
+            self.turn.notify();
+            self.first_sends.allow();
+            self.check_wall();
+            self.notice_pause();
+        }
+        self.clock.now().shifted(self.correction_ms.get())
+    }
+
+    /// Reads the wall clock if that is due. The core sees each reading before any input uses it.
+    fn check_wall(&self) {
+        if self.clock.is_wall_old()
+            && let Ok(mut core) = self.core.try_borrow_mut()
+        {
+            let (host, uptime) = self.clock.read_wall();
+            core.handle_clock(host, uptime);
+            self.take_correction(&core);
+        }
+    }
+
+    #[inline]
+    fn take_correction(&self, core: &Core) {
+        let new_ms = core.clock().correction_ms();
+        if (self.correction_ms.replace(new_ms) == 0) != (new_ms == 0) && self.number == 0 {
+            clock::tell_correction(new_ms);
+        }
+    }
+
+    /// Reads the clock again. Other nodes limit the time in which a write may be applied, so a
+    /// write must not get the time of a turn that has begun long before it came.
+    pub(crate) fn renew_time(&self) {
+        // The first input of a turn reads the clock in any case.
+        if self.clock.is_read() {
+            self.clock.renew();
+        }
+    }
+
+    /// Tells the core if it did not run for too long. Other hosts may have taken it for dead, and
+    /// what waits in the sockets is too old.
+    fn notice_pause(&self) {
+        if !self.is_watched.get() {
+            return;
+        }
+        let pause = self.clock.pause();
+        if pause > self.pause_max {
+            let now = self.now();
+            self.core.borrow_mut().handle_pause(now);
+            self.warn("pause", |_| {
+                let shard = self.number;
+                tracing::warn!(
+                    shard,
+                    ?pause,
+                    "this core did not run: it claims its keys again"
+                );
+            });
+        }
+    }
+
+    /// Passes an input to the core. The core's outputs are carried out at the end of the turn.
+    pub(crate) fn input<T>(&self, hand: impl FnOnce(&mut Core, Now) -> T) -> T {
+        let now = self.now();
+        let mut core = self.core.borrow_mut();
+        let result = hand(&mut core, now);
+        self.take_correction(&core);
+        result
+    }
+
+    /// Unlike an input, this reads no clock. At the end of a turn that would begin the next one, for ever.
+    pub(crate) fn tell_congestion(&self, peers: BTreeMap<NodeName, usize>) {
+        self.core.borrow_mut().handle_congestion(peers);
+    }
+
+    /// Carries out the core's outputs at once, without waiting for the end of the turn.
+    pub(crate) fn settle(self: &Rc<Self>) {
+        self.carry_out_all(Core::poll_output);
+    }
+
+    /// Carries out the core's outputs in the middle of a turn, except writes to the log: all
+    /// records of a turn form one batch.
+    pub(crate) fn settle_decided(self: &Rc<Self>) {
+        self.carry_out_all(Core::poll_decided);
+    }
+
+    /// Ends turns until the worker ends.
+    pub(crate) async fn run_turns(self: Rc<Self>) {
+        loop {
+            self.turn.notified().await;
+            if self.ending.is_open() {
+                return;
+            }
+            self.end_turn();
+        }
+    }
+
+    /// Tells the core when a timeout is due, and ends overdue connections, until the worker ends.
+    pub(crate) async fn run_alarm(self: Rc<Self>) {
+        let mut timer = Timer::new();
+        while !self.ending.is_open() {
+            let changed = self.alarm.changed.notified();
+            let Some(at) = self.alarm.at.get() else {
+                changed.await;
+                continue;
+            };
+            let sleep = timer.sleep_until(self.clock.instant_of(at));
+            if let First::Left(()) = race(sleep, changed).await {
+                self.ring_alarm();
+            }
+        }
+    }
+
+    /// Ends all loops.
+    pub(crate) fn end_loops(&self) {
+        self.ending.open();
+        self.turn.notify();
+        self.turned.notify();
+        self.alarm.changed.notify();
+        self.busy.notify();
+        self.ready.end();
+    }
+
+    /// Passes mail of other cores to this one until the worker ends. A turn handles a limited
+    /// number of mails. The rest waits until all other tasks have had their turn.
+    pub(crate) async fn run_mail(self: Rc<Self>) {
+        let mut parcels = Vec::new();
+        loop {
+            let First::Left(first) = race(self.mail.recv(), self.ending.opened()).await else {
+                return;
+            };
+            let (mut next, mut budget) = (Some(first), MAILS_PER_TURN);
+            // All parcels are prefetched first, so that their cache misses overlap.
+            while let Some(parcel) = next {
+                parcel.prefetch();
+                budget = budget.saturating_sub(parcel.len());
+                parcels.push(parcel);
+                next = (budget > 0).then(|| self.mail.try_recv()).flatten();
+            }
+            for parcel in parcels.drain(..) {
+                self.renew_time();
+                self.input(|core, now| core.handle_mail(parcel, now));
+            }
+            self.turned.notified().await;
+        }
+    }
+
+    /// Passes the results of the disk thread to the core until the worker ends.
+    pub(crate) async fn run_disk(self: Rc<Self>) {
+        let Some(disk) = &self.disk else { return };
+        while let First::Left(Some(news)) = race(disk.next_news(), self.ending.opened()).await {
+            match news {
+                DiskNews::Done(done) => self.take_done(done),
+                DiskNews::Lost(reason) => {
+                    self.input(|core, now| core.handle_lost_log(&reason, now));
+                    self.disk_moved.notify();
+                    self.tell_refusal();
+                }
+            }
+        }
+    }
+
+    /// Serves the queue of waiting connections until the worker ends.
+    pub(crate) async fn run_ready_queue(self: Rc<Self>) {
+        let mut waker = LoopWaker::new();
+        while !self.ending.is_open() {
+            self.ready.joined().await;
+            while self.ready.has_work() {
+                waker.wake().await;
+                let free_requests = self.free_requests();
+                if free_requests >= REQUESTS_PER_SLICE {
+                    self.requests.begin_round();
+                }
+                self.ready.serve_next(free_requests, self.buffers.offer());
+                self.turn.notify();
+            }
+        }
+    }
+
+    /// Starts a task that ends with its connection, link or listener.
+    pub(crate) fn spawn(self: &Rc<Self>, task: impl Future<Output = ()> + 'static) {
+        let shell = Rc::clone(self);
+        self.sessions.start();
+        drop(monoio::spawn(async move {
+            task.await;
+            shell.sessions.end();
+        }));
+    }
+
+    /// Starts a task that ends when the worker does.
+    pub(crate) fn spawn_loop(self: &Rc<Self>, task: impl Future<Output = ()> + 'static) {
+        let shell = Rc::clone(self);
+        self.loops.start();
+        drop(monoio::spawn(async move {
+            task.await;
+            shell.loops.end();
+        }));
+    }
+
+    /// Logs a warning of this kind, unless one was logged a moment ago. `log` gets the number of
+    /// warnings that were left out since.
+    pub(crate) fn warn(&self, kind: &'static str, log: impl FnOnce(u64)) {
+        let now = self.now().mono;
+        let left_out = self.log_limit.borrow_mut().pass(kind, "", now);
+        if let Some(left_out) = left_out {
+            log(left_out);
+        }
+    }
+
+    /// Counts work done for a connection in this turn.
+    pub(crate) fn spend(&self, work: usize) {
+        self.ready.spend(work, || self.read_clock());
+    }
+
+    /// The monotonic time of the last turn, which may be the present one. Unlike [`Shell::now`],
+    /// this does not begin a turn.
+    pub(crate) fn last_turn(&self) -> Duration {
+        self.clock.last_turn()
+    }
+
+    /// The number of turns that have ended.
+    pub(crate) fn turns(&self) -> u64 {
+        self.turns.get()
+    }
+
+    /// The monotonic time, read from the clock at each call. This does not begin a turn either.
+    pub(crate) fn read_clock(&self) -> Duration {
+        self.clock.read().mono
+    }
+
+    /// The numbers of parcels that the core has sent, and of wakes for them.
+    pub(crate) fn mail_counts(&self) -> (u64, u64) {
+        self.mail.counts()
+    }
+
+    /// Reads the state of the core.
+    pub(crate) fn look<T>(&self, look: impl FnOnce(&Core) -> T) -> T {
+        look(&self.core.borrow())
+    }
+
+    /// How many requests clients may start now. None if the core takes no more, for example because
+    /// the disk is slow.
+    fn free_requests(&self) -> usize {
+        if !self.core.borrow().has_room(0) {
+            0
+        } else if self.requests.is_round_over() {
+            // Clients within their allowances could otherwise keep a long request out for ever.
+            self.requests.free().max(REQUESTS_PER_SLICE)
+        } else {
+            self.requests.free()
+        }
+    }
+
+    fn end_turn(self: &Rc<Self>) {
+        self.settle();
+        let transport = self.transport();
+        let unreachable = transport.as_ref().map(|it| it.take_unreachable());
+        for name in unreachable.unwrap_or_default() {
+            self.input(|core, now| core.handle_unreachable(&name, false, now));
+            self.settle();
+        }
+        self.mail.flush();
+        transport.iter().for_each(|transport| transport.flush());
+        self.disk.iter().for_each(Disk::end_turn);
+        self.set_alarm();
+        self.clock.end_turn();
+        self.mail.may_sleep();
+        self.buffers.balance();
+        self.ready
+            .end_turn(self.free_requests(), self.buffers.offer());
+        if let Some(transport) = transport {
+            transport.end_turn();
+        }
+        self.turns.set(self.turns.get() + 1);
+        self.busy.notify();
+        self.turned.notify();
+    }
+
+    fn carry_out_all(self: &Rc<Self>, poll: fn(&mut Core) -> Option<Output>) {
+        loop {
+            let output = poll(&mut self.core.borrow_mut());
+            match output {
+                Some(output) => self.carry_out(output),
+                None => break,
+            }
+        }
+        self.take_correction(&self.core.borrow());
+    }
+
+    fn carry_out(self: &Rc<Self>, output: Output) {
+        match output {
+            Output::Mail { to, parcel } => self.post(to, parcel),
+            Output::Disk(job) => self.begin_job(job),
+            Output::Level(level) => self.store_level(level),
+            Output::Send { .. }
+            | Output::EndIfStuck { .. }
+            | Output::Reply { .. }
+            | Output::Close { .. }
+            | Output::Answers(_)
+            | Output::Later(_)
+            | Output::Push(_)
+            | Output::Admin { .. } => {
+                if let Some(transport) = self.transport() {
+                    transport.carry_out(output);
+                }
+            }
+        }
+    }
+
+    /// Blocks the core for two syncs. That happens at most twelve times in the life of a data folder.
+    #[cold]
+    fn store_level(&self, level: Level) {
+        let (later, format) = self.look(|core| {
+            let later =
+                manifest::LaterFields::new(core.rank_level(), core.delta_levels().map(Levels::own));
+            (later, core.format())
+        });
+        if self.number == 0 && level.refuses_old() {
+            // Each of the three levels is stored by itself.
+            if self.logged_format.replace(format) != format {
+                tracing::info!("the ring writes format {format}");
+            }
+        } else if self.number == 0 && level == Level::Compatible {
+            tracing::warn!(
+                "the ring has hosts of format 2: it stores no long names until `chordite upgrade`"
+            );
+        }
+        if let Some(dir) = &self.data_dir
+            && let Err(error) = manifest::raise_levels(dir, level, later)
+        {
+            let reason = format!("cannot store the level of the ring in {error}");
+            self.input(|core, now| core.handle_lost_log(&reason, now));
+            self.tell_refusal();
+        }
+    }
+
+    /// Saves the records that the core drops after a long absence or from a diverged copy; this blocks
+    /// the core for a sync. After a failure in a ring without ranks, the log is not written any more,
+    /// so that it keeps them.
+    fn save_set_aside(&self) -> bool {
+        let mut batches = iter::from_fn(|| self.core.borrow_mut().poll_set_aside()).peekable();
+        let (Some(_), Some(dir)) = (batches.peek(), &self.data_dir) else {
+            return true;
+        };
+        let path = set_aside::path(dir, self.number);
+        let bytes_max = set_aside::bytes_max(self.look(|core| core.shard().memory().memory_max));
+        let (saved, path) = (
+            set_aside::append(&path, self.key, bytes_max, batches.flatten()),
+            path.display(),
+        );
+        let has_ranks = self.look(Core::has_ranks);
+        match &saved {
+            Ok(appended) if appended.dropped > 0 => self.warn("set aside: full", |_| {
+                tracing::warn!(
+                    count = appended.dropped,
+                    "{path} is full, so old values are dropped without a copy: move the file away"
+                );
+            }),
+            Ok(appended) if appended.saved == 0 => {}
+            Ok(_) => self.warn("set aside", |_| {
+                tracing::warn!(
+                    "this host was off for longer than tombstone_age, or has values that the ring \
+                     went on without: they are set aside in {path}, and `chordite load` can bring \
+                     them back"
+                );
+            }),
+            // A mirror is part of most failovers, and must not end a host whose disk is full.
+            Err(error) if has_ranks => self.warn("set aside: failed", |_| {
+                tracing::warn!(%error, "old values are dropped without a copy in {path}");
+            }),
+            Err(error) => {
+                let reason = format!("cannot set old values aside in {path}: {error}");
+                self.input(|core, now| core.handle_lost_log(&reason, now));
+                self.tell_refusal();
+            }
+        }
+        saved.is_ok() || has_ranks
+    }
+
+    fn begin_job(self: &Rc<Self>, job: DiskJob) {
+        if !self.save_set_aside() {
+            return;
+        }
+        let disk = self.disk.as_ref().expect("a core with a log has a disk");
+        let job = match disk.submit(job) {
+            Submitted::Done(done) => return self.take_done(done),
+            Submitted::Ring(job) => job,
+            Submitted::Passed => return,
+        };
+        let shell = Rc::clone(self);
+        drop(monoio::spawn(async move {
+            let done = job.run().await;
+            shell.take_done(done);
+        }));
+    }
+
+    fn take_done(&self, done: DiskDone) {
+        self.input(|core, now| core.handle_disk(done, now));
+        if let Some(disk) = &self.disk {
+            disk.jobs.end();
+        }
+        self.disk_moved.notify();
+        self.tell_refusal();
+    }
+
+    /// Logs a message when the log begins to refuse writes, and when it accepts them again.
+    fn tell_refusal(&self) {
+        let refusal = self.core.borrow().shard().refusal();
+        let mut told = self.refusal.borrow_mut();
+        if told.as_ref().map(mem::discriminant) == refusal.as_ref().map(mem::discriminant) {
+            return;
+        }
+        let shard = self.number;
+        match &refusal {
+            None => tracing::warn!(shard, "the log takes writes again"),
+            Some(reason) => tracing::error!(shard, "writes are refused: {reason}"),
+        }
+        *told = refusal;
+    }
+
+    /// Sends mail to another core. If the mailbox is full, the other core is stuck: the requests in
+    /// the mail are refused, and a message names the core.
+    fn post(&self, to: u8, parcel: Parcel) {
+        let Err(Undelivered(parcel)) = self.mail.send(to, parcel) else {
+            return;
+        };
+        if let Some(kept) = self.input(|core, now| core.handle_undelivered(parcel, now)) {
+            self.mail.insist(to, kept);
+        }
+        self.warn("mailbox", |left_out| {
+            tracing::error!(
+                to,
+                left_out,
+                "the mailbox of a core is full: requests were refused"
+            );
+        });
+    }
+
+    /// Sets the timer if something is due before it fires. It is not set to a later time: a timer
+    /// that fires too early costs less than one that is changed in every turn.
+    fn set_alarm(&self) {
+        let core = self.core.borrow();
+        // Turns that come regularly show whether the core was paused.
+        let is_watched = core.replica().has_partners();
+        let was_watched = self.is_watched.replace(is_watched);
+        if is_watched && !was_watched {
+            // Pauses count from here on.
+            self.clock.pause();
+        }
+        let watch = is_watched.then(|| self.last_turn() + self.pause_max / 4);
+        let due = [core.poll_timeout(), self.deadlines.next(), watch];
+        let Some(mut due) = due.into_iter().flatten().min() else {
+            return;
+        };
+        if self.ready.has_peers() {
+            due = due.max(self.alarm.rests_until.get());
+        }
+        if self.alarm.at.get().is_none_or(|at| due < at) {
+            self.alarm.at.set(Some(due));
+            self.alarm.changed.notify();
+        }
+    }
+
+    fn ring_alarm(&self) {
+        self.alarm.at.set(None);
+        let now = self.now();
+        self.deadlines.expire(now.mono);
+        let is_due = self
+            .core
+            .borrow()
+            .poll_timeout()
+            .is_some_and(|at| at <= now.mono);
+        if is_due {
+            let began = self.read_clock();
+            self.input(Core::handle_timeout);
+            // A turn handles few frames, and all timeouts. Without a rest, long timeouts would keep the core
+            // from the answers that they wait for.
+            let ended = self.read_clock();
+            let rest = (ended.saturating_sub(began) * TIMEOUT_REST).min(self.pause_max / 4);
+            self.alarm.rests_until.set(ended + rest);
+        }
+    }
+}

@@ -1,0 +1,684 @@
+//! Brings records into a shard, from requests and from its log. A record replaces the one that its
+//! key has if it has a higher version. Otherwise it changes nothing.
+
+use proto::key::{DATABASES, Key};
+use proto::label::Kind;
+use proto::planted::{self, Bug};
+use proto::slot::Slot;
+use proto::time::Now;
+
+use super::in_flight::{InFlight, Write};
+use super::replay::{end_replay, restore, restore_keeping};
+use super::standings::Standings;
+use super::{Applied, Backing, Shard, ShardCounters, WriteError, extended, pending};
+use crate::store::delta::{BASE_BYTES_MIN, Delta};
+use crate::store::record::Record;
+use crate::store::{
+    Before, Newest, Origin, Place, Probe, Promise, PutError, Store, WARM_DISTANCE, check_length,
+};
+use crate::store::{flushes, replay};
+use crate::wal::disk::DiskDone;
+use crate::wal::entry::Entry;
+use crate::wal::log::{AppendError, Fate, Log};
+use crate::wal::names::Lsn;
+use crate::wal::recovery::RecoveryError;
+
+impl Shard {
+    /// Keeps the value of the record that was just appended for readers of the newest value.
+    #[inline]
+    #[doc(hidden)]
+    pub fn keep_value(&mut self, record: &Record<'_>) {
+        if let Some(value) = record.value.filter(|_| !record.is_delta()) {
+            self.in_flight
+                .keep_value((record.expiry_ms, record.kind), value);
+        }
+    }
+
+    /// The same for a delta.
+    #[doc(hidden)]
+    pub fn keep_draft(&mut self, record: &Record<'_>, delta: &Delta<'_>) {
+        if !self.has_log() {
+            return;
+        }
+        let key = record.key;
+        let draft = match self.drafts.take(&key, delta.base) {
+            Some(mut draft) => {
+                delta.apply(&mut draft);
+                Some(draft)
+            }
+            None if self.pending().unchanged_value(&key, delta).is_some() => None,
+            None => self
+                .in_flight
+                .rebuild_value(&self.store, &key)
+                .and_then(|it| it.value),
+        };
+        if let Some(draft) = draft {
+            let (bytes, bytes_max) = (
+                draft.capacity(),
+                (self.store.memory_max() / 32).min(DRAFTS_BYTES_MAX),
+            );
+            self.drafts
+                .insert(key, record.version, (draft, bytes), bytes_max as usize);
+        }
+    }
+
+    /// Applies a record that has a version already. `slot` is the slot of its key, if it was
+    /// computed already.
+    pub fn apply(
+        &mut self,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        now: Now,
+    ) -> Result<Applied, WriteError> {
+        self.apply_prepared(self.store.probe(&record.key), record, slot, now, &mut 0)
+    }
+
+    /// Like [`Shard::apply`], for a key that was hashed already. `expired` counts a value that the
+    /// record replaces between its expiry and the sweep.
+    #[inline(always)]
+    #[doc(hidden)]
+    pub fn apply_prepared(
+        &mut self,
+        probe: Probe,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        now: Now,
+        expired: &mut u64,
+    ) -> Result<Applied, WriteError> {
+        debug_assert_eq!(probe.hash(), self.store.probe(&record.key).hash());
+        let place = self.store.place(probe, &record.key);
+        let probe = self.store.probe_of(&place);
+        // Most writes renew a value, and need none of the other decisions.
+        let applied = if !self.has_log()
+            && self
+                .store
+                .renew_at(&place, record, Origin::new(slot, 0), now)
+        {
+            self.stamp = self.stamp.max(record.version.stamp);
+            self.committed = self.committed.next();
+            Ok(Applied::Now)
+        } else if self.has_log()
+            && let Some(promise) = self.store.renewal(&place, record, now)
+            && !self.in_flight.contains(probe.hash(), &record.key)
+            && !self.in_flight.has_marks()
+            && !self.store.flushes.is_purging()
+        {
+            self.append(probe, record, slot, Some(promise))
+        } else {
+            let before = *expired;
+            self.take(place, record, slot, now, expired)
+                .inspect_err(|_| *expired = before)
+        };
+        if let Err(error) = &applied {
+            self.counters.count_refusal(error);
+        }
+        applied
+    }
+
+    /// Applies a copy of another host's record. It may take a little more memory than a client's
+    /// write: refusing it would leave its slot without a copy, or without a host that serves it.
+    pub fn apply_copy(
+        &mut self,
+        record: &Record<'_>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<Applied, WriteError> {
+        self.apply_within(extended(self.store.memory_max()), record, slot, now)
+    }
+
+    /// Like [`Shard::apply_copy`], up to about twice the memory cap. The next start reads that much from a
+    /// log with marks.
+    pub fn apply_beyond_cap(
+        &mut self,
+        record: &Record<'_>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<Applied, WriteError> {
+        self.apply_within(
+            self.store
+                .memory_max()
+                .saturating_add(extended(self.store.memory_max())),
+            record,
+            slot,
+            now,
+        )
+    }
+
+    /// Applies records of different keys as one entry of the log: all of them, or none. Returns the
+    /// lsn of each. Afterwards `records` has those that were not stale, with their ends.
+    pub fn apply_group(
+        &mut self,
+        records: &mut Vec<Record<'_>>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<Vec<Lsn>, WriteError> {
+        records.retain_mut(|record| {
+            !self.pending().is_flushed(record)
+                && self
+                    .pending()
+                    .newest(self.store.probe(&record.key), &record.key, now)
+                    .is_none_or(|old| {
+                        let is_newer = !is_stale(record, old);
+                        *record = record.replacing(old.end_ms, self.tombstone_age_ms);
+                        is_newer
+                    })
+        });
+        let mut promises = Vec::new();
+        if let Err(error) = self.reserve_group(records, &mut promises) {
+            promises
+                .into_iter()
+                .flatten()
+                .for_each(|it| self.store.release(it));
+            self.counters.count_refusal(&error);
+            return Err(error);
+        }
+        let lsns = records.iter().zip(promises).map(|(record, promise)| {
+            let (probe, origin) = (self.store.probe(&record.key), Origin::new(Some(slot), 0));
+            if self.has_log() {
+                self.append(probe, record, Some(slot), promise)
+                    .expect("the group has its room");
+                self.keep_value(record);
+            } else {
+                match promise {
+                    Some(promise) => self.store.put_promised(probe, record, promise, origin, now),
+                    None => self.store.bury(record, origin, now),
+                };
+                (self.stamp, self.committed) =
+                    (self.stamp.max(record.version.stamp), self.committed.next());
+            }
+            self.appended()
+        });
+        Ok(lsns.collect())
+    }
+
+    /// The same for copies: see [`Shard::apply_copy`].
+    #[doc(hidden)]
+    pub fn apply_copied_group(
+        &mut self,
+        mut records: Vec<Record<'_>>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        let memory_max = self.store.memory_max();
+        self.store.set_memory_max(extended(memory_max));
+        let applied = self.apply_group(&mut records, slot, now);
+        self.store.set_memory_max(memory_max);
+        applied.map(drop)
+    }
+
+    fn reserve_group(
+        &mut self,
+        records: &[Record<'_>],
+        promises: &mut Vec<Option<Promise>>,
+    ) -> Result<(), WriteError> {
+        if !self.is_serving() {
+            return Err(WriteError::NotOpen);
+        }
+        for record in records {
+            if self
+                .pending()
+                .lacks_base(self.store.probe(&record.key), record)
+            {
+                return Err(WriteError::NotOpen);
+            }
+            promises.push(self.promise(record, None)?);
+        }
+        match &mut self.backing {
+            Backing::Open(log) if !records.is_empty() => Ok(log.begin_group(
+                records
+                    .iter()
+                    .map(|it| Entry::Record(*it).padded_bytes())
+                    .sum(),
+                records.iter().all(|it| it.value.is_none()),
+            )?),
+            _ => Ok(()),
+        }
+    }
+
+    /// Reserves the memory for a value. `before` is the record that it replaces, if not the newest one.
+    pub(super) fn promise(
+        &mut self,
+        record: &Record<'_>,
+        before: Option<Before>,
+    ) -> Result<Option<Promise>, PutError> {
+        check_length(record)?;
+        let probe = self.store.probe(&record.key);
+        let last = || {
+            self.pending()
+                .last_write(probe, &record.key)
+                .map_or(Before::Held, |last| last.before)
+        };
+        let (place, before) = (
+            self.store.place(probe, &record.key),
+            before.unwrap_or_else(last),
+        );
+        let promise = |_| {
+            self.store.with_room(&record.key, place, |store, place| {
+                store.promise_for(place, record, before)
+            })
+        };
+        record.value.map(promise).transpose()
+    }
+
+    fn apply_within(
+        &mut self,
+        cap: u64,
+        record: &Record<'_>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<Applied, WriteError> {
+        let memory_max = self.store.memory_max();
+        self.store.set_memory_max(cap);
+        let applied = self.apply(record, Some(slot), now);
+        self.store.set_memory_max(memory_max);
+        applied
+    }
+
+    /// Whether the newest record of a key is a value that has expired and waits for the sweep.
+    #[doc(hidden)]
+    pub fn has_expired(&self, key: &Key, now: Now) -> bool {
+        let probe = self.store.probe(key);
+        self.store.has_expired(&self.store.place(probe, key), now)
+            && !self.in_flight.contains(probe.hash(), key)
+    }
+
+    /// Applies any record. Its key is at `place`.
+    #[inline(never)]
+    fn take(
+        &mut self,
+        place: Place,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        now: Now,
+        expired: &mut u64,
+    ) -> Result<Applied, WriteError> {
+        if !self.is_serving() {
+            return Err(WriteError::NotOpen);
+        }
+        check_length(record)?;
+        let probe = self.store.probe_of(&place);
+        if self.pending().is_flushed(record) {
+            return Ok(Applied::Stale);
+        }
+        let last = self.pending().last_write(probe, &record.key);
+        let newest = match last {
+            Some(last) => last.record(),
+            None => {
+                // Both read the same slot, which the compiler then finds only once.
+                let newest = self.store.newest(&place, now);
+                if self.store.has_expired(&place, now) {
+                    *expired += 1;
+                }
+                newest
+            }
+        };
+        let mut record = *record;
+        if let Some(newest) = newest {
+            if is_stale(&record, newest) {
+                return Ok(Applied::Stale);
+            }
+            if record.value.is_none() || !planted::is(Bug::ShortLifeForgotten) {
+                record = record.replacing(newest.end_ms, self.tombstone_age_ms);
+            }
+        }
+        if self.pending().lacks_base(probe, &record) {
+            return Err(WriteError::NotOpen);
+        }
+        if !self.has_log() {
+            self.stamp = self.stamp.max(record.version.stamp);
+            let origin = Origin::new(slot, 0);
+            if record.value.is_none() {
+                self.store.bury(&record, origin, now);
+            } else {
+                self.store.put_newest(place, &record, origin, now)?;
+            }
+            self.committed = self.committed.next();
+            return Ok(Applied::Now);
+        }
+        let mut promise = None;
+        if record.value.is_some() {
+            let before = last.map_or(Before::Held, |last| last.before);
+            let promised = self.store.with_room(&record.key, place, |store, place| {
+                store.promise_for(place, &record, before)
+            });
+            promise = Some(promised?);
+        }
+        self.append(probe, &record, slot, promise)
+    }
+
+    /// Appends the newest record of a key to the log. `promise` is the memory for its value.
+    #[inline(never)]
+    pub(super) fn append(
+        &mut self,
+        probe: Probe,
+        record: &Record<'_>,
+        slot: Option<Slot>,
+        promise: Option<Promise>,
+    ) -> Result<Applied, WriteError> {
+        let log = match &mut self.backing {
+            Backing::Open(log) if log.is_settled() => log,
+            _ => return Err(WriteError::NotOpen),
+        };
+        self.stamp = self.stamp.max(record.version.stamp);
+        // Most records have no label, and the compiler leaves out its code for them.
+        let appended = match record.has_label() {
+            false => log.append(
+                &Entry::Record(Record {
+                    name: None,
+                    kind: Kind::String,
+                    ..*record
+                }),
+                self.stamp,
+            ),
+            true => log.append(&Entry::Record(*record), self.stamp),
+        };
+        let lsn = match appended {
+            Ok(lsn) => lsn,
+            Err(error) => {
+                promise.into_iter().for_each(|it| self.store.release(it));
+                return Err(error.into());
+            }
+        };
+        self.in_flight.push(Write {
+            lsn,
+            is_keyless: false,
+            probe,
+            key: record.key,
+            slot,
+            newest: Newest::of(record),
+            promise,
+        });
+        if record.has_label() || record.key.is_hashed() {
+            self.keep_details(record);
+        }
+        Ok(Applied::At(lsn))
+    }
+
+    /// Keeps the parts of an appended record that later requests need before it is committed.
+    #[inline(never)]
+    fn keep_details(&mut self, record: &Record<'_>) {
+        if record.is_delta() {
+            self.in_flight.keep_delta(record);
+        }
+        if record.key.is_hashed() && record.key.database() >= DATABASES && record.value.is_some() {
+            self.in_flight
+                .keep_name(record.name.unwrap_or_default(), record.expiry_ms);
+        }
+    }
+
+    /// Removes all records of a slot, because other hosts have them. While a write of the slot is
+    /// in flight, or the log refuses writes, the records stay. That does no harm.
+    pub fn drop_slot(&mut self, slot: Slot) {
+        self.take_slot(slot, |_| {});
+    }
+
+    fn take_slot(&mut self, slot: Slot, visit: impl FnMut(&Record<'_>)) {
+        if !self.prepare_drop(slot) {
+            return;
+        }
+        if let Backing::Open(log) = &mut self.backing {
+            let Ok(lsn) = log.append(&Entry::DroppedSlot(slot), self.stamp) else {
+                return;
+            };
+            self.in_flight.push_keyless(lsn, slot);
+        }
+        // If the process ends before the log has the entry, the records are just there again.
+        self.store
+            .take_records(slot, self.store.records_in(slot), visit);
+    }
+
+    /// Like [`Shard::drop_slot`], but removes only some thousand records. The log learns of the drop
+    /// in the last step, so a restart before it may bring back any of the records.
+    pub fn drop_step(&mut self, slot: Slot) {
+        self.take_step(slot, |_| {});
+    }
+
+    /// The same, and visits each record that it removes.
+    #[doc(hidden)]
+    pub fn take_step(&mut self, slot: Slot, mut visit: impl FnMut(&Record<'_>)) {
+        if self.store.records_in(slot) <= DROP_RECORDS_MAX {
+            self.take_slot(slot, visit);
+        } else if self.prepare_drop(slot) {
+            for _ in 0..DROP_RECORDS_MAX {
+                let is_long =
+                    |it: &Record<'_>| it.value.is_some_and(|it| it.len() >= BASE_BYTES_MIN);
+                // Compaction may free the base of a delta once the value is gone. Without an entry that
+                // forgets the key, a restart would take that for damage.
+                if let Some(key) = self.store.first_in(slot).filter(is_long).map(|it| it.key) {
+                    let (probe, forget) = (self.store.probe(&key), Record::forget(key, self.stamp));
+                    if self.append(probe, &forget, Some(slot), None).is_err() {
+                        return;
+                    }
+                }
+                self.store.take_records(slot, 1, &mut visit);
+            }
+        }
+    }
+
+    /// Returns whether the records of a slot may go. The log must first have the standing that says so.
+    fn prepare_drop(&mut self, slot: Slot) -> bool {
+        self.is_serving() && !self.is_storing(slot) && self.flush_standings()
+    }
+
+    /// Stores the records that the log has committed, and forgets those that it has dropped.
+    pub(super) fn settle_log(&mut self, now: Now) {
+        let Backing::Open(log) = &mut self.backing else {
+            return;
+        };
+        while let Some(batch) = log.poll_committed() {
+            (0..WARM_DISTANCE)
+                .for_each(|at| warm(&self.store, &self.standings, &self.in_flight, at));
+            for placed in batch.entries() {
+                warm(&self.store, &self.standings, &self.in_flight, WARM_DISTANCE);
+                let write = self.in_flight.get(0);
+                let write = write.expect("a committed write was in flight");
+                assert_eq!(write.lsn, placed.lsn, "writes are committed in order");
+                let origin = Origin::new(write.slot, batch.segment().0);
+                if let Entry::Record(record) = &placed.entry {
+                    self.standings
+                        .commit_record(record, write.slot, batch.segment());
+                }
+                match (&placed.entry, write.promise) {
+                    (Entry::Record(record), None) if write.is_keyless => {
+                        self.store.note_repeated(
+                            self.store.probe(&record.key),
+                            record,
+                            origin,
+                            now,
+                        );
+                    }
+                    (Entry::Record(record), Some(promise)) => {
+                        let moves = self.store.moves();
+                        self.store
+                            .put_promised(write.probe, record, promise, origin, now);
+                        if self.store.moves() != moves && record.is_delta() {
+                            log.revisit(record.key);
+                        }
+                    }
+                    (Entry::Record(record), None) if record.is_forget() => {
+                        flushes::obey_mark(&mut self.store, record);
+                        self.store.remove_older(&record.key, record.version);
+                    }
+                    (Entry::Record(record), None) => {
+                        self.store.bury(record, origin, now);
+                    }
+                    (Entry::DroppedSlot(_), None) => {}
+                    (entry, promise) => {
+                        unreachable!("a shard does not append {entry:?} ({promise:?})")
+                    }
+                }
+                self.in_flight.pop();
+            }
+            self.committed = batch.last();
+            log.recycle(batch);
+        }
+        while let Some(dropped) = log.poll_dropped() {
+            let (store, counters) = (&mut self.store, &mut self.counters);
+            self.in_flight.drop_from(dropped.from, |write| {
+                counters.dropped_writes += u64::from(!write.is_keyless);
+                write.promise.into_iter().for_each(|it| store.release(it));
+            });
+            self.drafts = Default::default();
+            self.dropped.push_back(dropped);
+        }
+        self.standings.settle(log);
+        if let Some(error) = log.unsettled() {
+            self.backing = Backing::Failed(error);
+        }
+    }
+
+    /// Lets the log do one step of compaction.
+    pub(super) fn compact(&mut self, now: Now) {
+        let Backing::Open(log) = &mut self.backing else {
+            return;
+        };
+        let wall_ms = if self.keeps_expired { 0 } else { now.wall_ms };
+        let now = Now { wall_ms, ..now };
+        let repeated = log.compact_with(&mut self.store, now, |store, record| {
+            match planted::is(Bug::TombstoneOvertaken) {
+                true => Fate::Live,
+                false => pending::fate(&self.in_flight, store, record),
+            }
+        });
+        for (lsn, slot) in repeated {
+            self.in_flight.push_keyless(lsn, slot);
+        }
+    }
+
+    /// Handles the end of a job while the log is read.
+    pub(super) fn recover(&mut self, done: DiskDone, now: Now) {
+        let Backing::Recovering(reading) = &mut self.backing else {
+            return;
+        };
+        let (store, stamp, memory_max) = (&mut self.store, &mut self.stamp, reading.memory_max);
+        if let Some(records) = reading.recovery.poll_estimate() {
+            store.expect_records(records);
+        }
+        reading
+            .recovery
+            .handle_disk_grouped(done, |segment, entries| {
+                for entry in entries {
+                    match entry {
+                        Entry::Standing(entry) => self.standings.restore(*entry, segment),
+                        Entry::Record(record) => {
+                            self.standings
+                                .restore_record(record, record.key.slot(), segment);
+                        }
+                        Entry::Commit(_) | Entry::DroppedSlot(_) => {}
+                    }
+                }
+                let mut put =
+                    restore_keeping(store, stamp, segment, entries, self.keeps_expired, now);
+                // At the cap, expired values would displace tombstones.
+                let is_tight = put.is_err() || store.bytes_used() > memory_max / 8 * 7;
+                if is_tight && std::mem::take(&mut self.keeps_expired) {
+                    // The expired values make room. They are due within the next second.
+                    let mono = now.mono + std::time::Duration::from_secs(1);
+                    replay::save_expired(
+                        store,
+                        Now {
+                            wall_ms: now.wall_ms + 1_000,
+                            ..now
+                        },
+                    );
+                    store.advance(Now { mono, ..now }, usize::MAX);
+                    store.shrink_to_fit();
+                    put = restore(store, stamp, segment, entries, now);
+                }
+                if let (Err(error), None) = (&put, &reading.excess) {
+                    // A claim may have taken records beyond the cap, and its marks may still follow.
+                    reading.excess = Some(show_full(error, memory_max));
+                    store.set_memory_max(extended(memory_max).saturating_mul(2));
+                    put = restore(store, stamp, segment, entries, now);
+                }
+                put.map_err(|error| show_full(&error, memory_max))
+            });
+        self.end_recovery(now);
+    }
+
+    /// Opens the log once all of it has been read.
+    pub(super) fn end_recovery(&mut self, now: Now) {
+        let Backing::Recovering(reading) = &mut self.backing else {
+            return;
+        };
+        let Some(outcome) = reading.recovery.poll_outcome() else {
+            return;
+        };
+        self.recovered = Some(reading.recovery.report().clone());
+        self.store.set_memory_max(reading.memory_max);
+        let excess = reading
+            .excess
+            .take()
+            .filter(|_| !self.standings.has_marks());
+        let outcome = excess.map_or(outcome, |reason| Err(RecoveryError::Memory { reason }));
+        let replayed = end_replay(&mut self.store, self.stamp, now);
+        self.backing = match outcome.and_then(|start| replayed.map(|()| start)) {
+            Ok(start) => {
+                self.store.shrink_to_fit();
+                self.stamp = match planted::is(Bug::ClockForgotten) {
+                    true => 0,
+                    false => self.stamp.max(start.stamp),
+                };
+                self.committed = Lsn(start.next_lsn.0.saturating_sub(1));
+                Backing::Open(Box::new(
+                    Log::new(reading.config, start, now).with_encryption(reading.encryption.take()),
+                ))
+            }
+            Err(error) => Backing::Failed(error),
+        };
+    }
+}
+
+/// Whether a record changes nothing in a key whose newest one is `old`. A delta cannot be applied twice.
+#[inline(always)]
+fn is_stale(record: &Record<'_>, old: Newest) -> bool {
+    old.outranks(&Newest::of(record)) || old.version == record.version && record.is_delta()
+}
+
+/// Prefetches for the write in flight at position `at`, and in a second pass for an earlier one.
+#[inline(always)]
+fn warm(store: &Store, standings: &Standings, in_flight: &InFlight, at: usize) {
+    if let Some(write) = in_flight.get(at) {
+        store.warm_again(write.probe, &write.key, write.slot);
+        standings.warm(write.slot);
+    }
+    if let Some(write) = at
+        .checked_sub(WARM_DISTANCE / 2)
+        .and_then(|at| in_flight.get(at))
+    {
+        store.warm_link(write.probe, write.slot);
+    }
+}
+
+/// The reason why a record of the log does not fit into memory, for the operator.
+fn show_full(error: &PutError, memory_max: u64) -> String {
+    match error {
+        PutError::Full {
+            bytes_used, needed, ..
+        } => format!(
+            "{} bytes are needed so far, and this shard may use {memory_max}",
+            bytes_used.saturating_add(*needed)
+        ),
+        PutError::TooLong { .. } => error.to_string(),
+    }
+}
+
+impl ShardCounters {
+    #[cold]
+    pub(super) fn count_refusal(&mut self, error: &WriteError) {
+        match error {
+            WriteError::Store(PutError::Full { .. }) => self.refused_full += 1,
+            WriteError::Store(PutError::TooLong { .. }) | WriteError::NotOpen => {}
+            WriteError::Log(AppendError::Full { .. } | AppendError::TooLong { .. }) => {
+                self.refused_disk_full += 1;
+            }
+            WriteError::Log(AppendError::Poisoned { .. }) => self.refused_disk_failed += 1,
+            WriteError::Log(AppendError::Busy) => self.refused_disk_busy += 1,
+        }
+    }
+}
+
+/// The most records that one [`Shard::drop_step`] removes.
+const DROP_RECORDS_MAX: usize = 8_192;
+
+const DRAFTS_BYTES_MAX: u64 = 64 << 20;

@@ -1,0 +1,206 @@
+//! The newest state of a key: its committed record, with the writes in flight on top.
+//!
+//! The store gets a delta only when it is committed. So the owner keeps a *draft* of a value that it
+//! changes, on which the next change builds. Drafts are a cache: without one, a change waits for the disk.
+
+use proto::key::{ALL_DATABASES, Key};
+use proto::message::copies::Copied;
+use proto::time::Now;
+
+use super::in_flight::{InFlight, Last};
+use super::{Backing, Shard};
+use crate::store::copied::copy_of;
+use crate::store::delta::Delta;
+use crate::store::record::{Record, RecordRef, is_expired};
+use crate::store::{Newest, Probe, Store};
+use crate::wal::log::Fate;
+
+/// A view of a shard that includes its writes in flight.
+#[derive(Clone, Copy)]
+pub struct Pending<'a> {
+    pub(super) shard: &'a Shard,
+}
+
+impl<'a> Pending<'a> {
+    /// The last write of a key that waits for the disk, which may be a flush. A read has to wait for it.
+    #[inline(always)]
+    pub fn last_write(self, probe: Probe, key: &Key) -> Option<Last> {
+        let last = self.shard.in_flight.last(probe.hash(), key);
+        match self.shard.in_flight.has_marks() {
+            true => self.or_flush(last, key),
+            false => last,
+        }
+    }
+
+    /// The flush in flight that deletes a key, or else its `last` write.
+    #[cold]
+    fn or_flush(self, last: Option<Last>, key: &Key) -> Option<Last> {
+        let held = || self.shard.store.record(key).map(|it| it.version);
+        let stamp = last.map_or_else(held, |it| it.record().map(|it| it.version));
+        let mark = mark_above(
+            &self.shard.in_flight,
+            &self.shard.store,
+            key,
+            stamp.map_or(0, |it| it.stamp),
+        );
+        mark.filter(|_| stamp.is_some())
+            .map(|it| it.flushing(last))
+            .or(last)
+    }
+
+    /// Whether a flush has deleted this record, or is about to.
+    #[inline(always)]
+    pub fn is_flushed(self, record: &Record<'_>) -> bool {
+        let (key, stamp) = (&record.key, record.version.stamp);
+        self.shard.store.is_flushed(key, stamp)
+            || self.shard.in_flight.has_marks()
+                && mark_above(&self.shard.in_flight, &self.shard.store, key, stamp).is_some()
+    }
+
+    /// The version and the end of a key's newest record, committed or not.
+    #[inline(always)]
+    pub fn newest(self, probe: Probe, key: &Key, now: Now) -> Option<Newest> {
+        let held = || {
+            self.shard
+                .store
+                .newest(&self.shard.store.place(probe, key), now)
+        };
+        self.last_write(probe, key)
+            .map_or_else(held, |last| last.record())
+    }
+
+    /// Whether `record` is a delta, and the newest record of its key is not the value that it changes.
+    #[inline(always)]
+    pub(super) fn lacks_base(self, probe: Probe, record: &Record<'_>) -> bool {
+        Delta::of(record).is_some_and(|delta| match self.last_write(probe, &record.key) {
+            Some(last) => last.is_delete || last.newest.version != delta.base,
+            None => self
+                .shard
+                .store
+                .lacks_base(&self.shard.store.place(probe, &record.key), record),
+        })
+    }
+
+    /// The value that a key has after all writes in flight; `None` if only the disk has it now.
+    #[inline]
+    pub fn read_newest(self, probe: Probe, key: &Key, now: Now) -> Option<Option<RecordRef<'a>>> {
+        let (Some(last), Backing::Open(log)) = (self.last_write(probe, key), &self.shard.backing)
+        else {
+            return Some(self.shard.read(probe, key, now));
+        };
+        if last.is_delete {
+            return Some(None);
+        }
+        let mut record = match self.shard.in_flight.value(last.lsn) {
+            Some(((expiry_ms, kind), value)) => Record {
+                kind,
+                ..Record::new(*key, last.newest.version, expiry_ms, value)
+            },
+            None => match self.shard.in_flight.delta(last.lsn) {
+                Some(delta) => delta,
+                None => log.appended(last.lsn)?,
+            },
+        };
+        if let Some(delta) = Delta::of(&record) {
+            let draft = self
+                .shard
+                .drafts
+                .get(key, record.version)
+                .map(Vec::as_slice);
+            record = delta.whole(
+                &record,
+                draft.or_else(|| self.unchanged_value(key, &delta))?,
+            );
+        }
+        Some(record.shown(now.wall_ms))
+    }
+
+    /// The keys that have a write in flight.
+    pub fn written_keys(self) -> impl Iterator<Item = Key> {
+        self.shard.in_flight.keys()
+    }
+
+    /// The name of a key in a database of one slot, if the key has a value after all writes in flight.
+    pub fn newest_name(self, key: &Key, now: Now) -> Option<&'a [u8]> {
+        let (name, expiry_ms) = match self.last_write(self.shard.store.probe(key), key) {
+            Some(last) => self
+                .shard
+                .in_flight
+                .name(last.lsn)
+                .filter(|_| !last.is_delete)?,
+            None => {
+                let record = self
+                    .shard
+                    .store
+                    .record(key)
+                    .filter(|it| it.value.is_some())?;
+                (record.name.unwrap_or_default(), record.expiry_ms)
+            }
+        };
+        (!is_expired(expiry_ms, now.wall_ms)).then_some(name)
+    }
+
+    /// The committed value, if it is the base of a delta that changes only its expiry.
+    pub(super) fn unchanged_value(self, key: &Key, delta: &Delta<'_>) -> Option<&'a [u8]> {
+        let base = self
+            .shard
+            .store
+            .record(key)
+            .filter(|it| it.version == delta.base)?;
+        base.value.filter(|it| delta.keeps(it.len()))
+    }
+}
+
+/// The effect of the writes in flight on a record that compaction has to move.
+pub(super) fn fate(in_flight: &InFlight, store: &Store, record: &Record<'_>) -> Fate {
+    let (key, stamp) = (&record.key, record.version.stamp);
+    if in_flight.len() == 0 {
+        return Fate::Live;
+    }
+    if in_flight.contains(store.probe(key).hash(), key) {
+        let changed = in_flight
+            .has_only_deltas(key)
+            .then(|| in_flight.rebuild_value(store, key));
+        return changed.flatten().map_or(Fate::Replaced, Fate::Changed);
+    }
+    match in_flight.has_marks() && mark_above(in_flight, store, key, stamp).is_some() {
+        true => Fate::Replaced,
+        false => Fate::Live,
+    }
+}
+
+/// The flush in flight that deletes the version of a key with this stamp.
+#[cold]
+fn mark_above(in_flight: &InFlight, store: &Store, key: &Key, stamp: u64) -> Option<Last> {
+    let marks = [key.database(), ALL_DATABASES].map(|it| Key::flush_mark(key.slot(), it));
+    let marks = marks.iter().filter(|it| it.flushes(key));
+    let writes = marks.filter_map(|it| in_flight.last(store.probe(it).hash(), it));
+    writes
+        .filter(|it| it.record().is_some_and(|mark| stamp < mark.version.stamp))
+        .max_by_key(|it| it.lsn)
+}
+
+impl InFlight {
+    /// The record of a key after its last write, which is a delta. `None` if only the disk has its base.
+    pub(super) fn rebuild_value(&self, store: &Store, key: &Key) -> Option<Copied> {
+        let (whole, deltas) = self.deltas_of(key);
+        let base = match whole {
+            Some(lsn) => self.value(lsn)?.1,
+            None => store.record(key)?.value?,
+        };
+        let (mut value, mut newest) = (base.to_vec(), None);
+        for record in deltas {
+            let delta = Delta::of(&record)?;
+            delta.apply(&mut value);
+            newest = Some(delta.whole(&record, &[]));
+        }
+        Some(Copied {
+            value: Some(value),
+            ..copy_of(&newest?)
+        })
+    }
+
+    fn has_only_deltas(&self, key: &Key) -> bool {
+        self.has_deltas() && self.deltas_of(key).0.is_none()
+    }
+}

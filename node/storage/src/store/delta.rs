@@ -1,0 +1,180 @@
+//! A delta: a record that changes some bytes of a value, or only its expiry.
+//!
+//! In logs and streams it is a record of [`Kind::Hash`] with the value below. A store never keeps
+//! one: it applies it to the *base*, the version that the delta names. Integers are little-endian.
+//!
+//! ```text
+//! offset  bytes  field
+//!      0      4  `^dl1`
+//!      4     16  version of the base: stamp, source
+//!     20      4  length of the new value; added bytes are zeros unless a patch covers them
+//!     24      1  its type: see `proto::label`
+//!     25      …  patches: offset u32, length u32, bytes
+//! ```
+
+use proto::label::Kind;
+use proto::limits::LONG_VALUE_BYTES_MAX;
+use proto::version::Version;
+
+use super::record::Record;
+
+/// A shorter value is always written whole.
+pub const BASE_BYTES_MIN: usize = 1024;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Delta<'a> {
+    pub base: Version,
+    pub len: usize,
+    pub(crate) kind: Kind,
+    patches: &'a [u8],
+}
+
+impl<'a> Delta<'a> {
+    /// The delta in a record, if it has a valid one.
+    #[inline(always)]
+    pub fn of(record: &Record<'a>) -> Option<Self> {
+        match (record.kind, record.value) {
+            (Kind::Hash, Some(value)) => Self::decode(value),
+            _ => None,
+        }
+    }
+
+    #[inline(never)]
+    fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let (stamp, rest) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
+        let (source, rest) = rest.split_first_chunk()?;
+        let (len, rest) = rest.split_first_chunk()?;
+        let (kind, patches) = rest.split_first()?;
+        let delta = Self {
+            base: Version {
+                stamp: u64::from_le_bytes(*stamp),
+                source: u64::from_le_bytes(*source),
+            },
+            len: u32::from_le_bytes(*len) as usize,
+            kind: Kind::from_byte(*kind)?,
+            patches,
+        };
+        let mut rest = patches;
+        while !rest.is_empty() {
+            take_patch(&mut rest).filter(|(at, bytes)| at + bytes.len() <= delta.len)?;
+        }
+        (delta.len <= LONG_VALUE_BYTES_MAX).then_some(delta)
+    }
+
+    #[doc(hidden)]
+    pub fn encode<'p>(
+        base: Version,
+        (kind, len): (Kind, usize),
+        patches: impl IntoIterator<Item = (usize, &'p [u8])>,
+    ) -> Vec<u8> {
+        let mut out = Vec::with_capacity(128);
+        out.extend(MAGIC);
+        out.extend(base.stamp.to_le_bytes());
+        out.extend(base.source.to_le_bytes());
+        out.extend((len as u32).to_le_bytes());
+        out.push(kind as u8);
+        for (at, bytes) in patches {
+            out.extend((at as u32).to_le_bytes());
+            out.extend((bytes.len() as u32).to_le_bytes());
+            out.extend(bytes);
+        }
+        out
+    }
+
+    /// The delta from one string to another.
+    pub fn between(base: Version, old: &[u8], new: &[u8]) -> Vec<u8> {
+        let mut ranges: Vec<std::ops::Range<usize>> = Vec::new();
+        for (index, block) in new.chunks(BLOCK_BYTES).enumerate() {
+            let range = index * BLOCK_BYTES..index * BLOCK_BYTES + block.len();
+            let is_same = match old.get(range.clone()) {
+                Some(old) => old == block,
+                None => range.start >= old.len() && block.iter().all(|it| *it == 0),
+            };
+            match ranges.last_mut() {
+                _ if is_same => {}
+                Some(last) if last.end == range.start => last.end = range.end,
+                _ => ranges.push(range),
+            }
+        }
+        let patches = ranges.into_iter().map(|it| (it.start, &new[it]));
+        Self::encode(base, (Kind::String, new.len()), patches)
+    }
+
+    /// Whether it changes only the expiry of a value of this length.
+    pub const fn keeps(&self, len: usize) -> bool {
+        self.patches.is_empty() && self.len == len
+    }
+
+    /// Turns the bytes of the base into the new value.
+    pub fn apply(&self, value: &mut Vec<u8>) {
+        value.resize(self.len, 0);
+        self.patch(value);
+    }
+
+    /// The same for bytes that have the new length already.
+    pub(super) fn patch(&self, value: &mut [u8]) {
+        let mut rest = self.patches;
+        while let Some((at, bytes)) = take_patch(&mut rest) {
+            value[at..][..bytes.len()].copy_from_slice(bytes);
+        }
+    }
+
+    /// The record of this delta, with the whole value.
+    pub(crate) const fn whole<'r>(&self, record: &Record<'r>, value: &'r [u8]) -> Record<'r> {
+        Record {
+            kind: self.kind,
+            value: Some(value),
+            ..*record
+        }
+    }
+}
+
+fn take_patch<'a>(rest: &mut &'a [u8]) -> Option<(usize, &'a [u8])> {
+    let mut number = || Some(u32::from_le_bytes(rest.split_off(..4)?.try_into().ok()?) as usize);
+    let (at, len) = (number()?, number()?);
+    Some((at, rest.split_off(..len)?))
+}
+
+const MAGIC: &[u8] = b"^dl1";
+
+/// Strings are compared in blocks of this length.
+const BLOCK_BYTES: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default() })]
+
+        #[test]
+        fn a_delta_turns_one_string_into_the_other(
+            old in prop::collection::vec(0..2u8, 0..300),
+            len in 0..400usize,
+            changes in prop::collection::vec((0..400usize, any::<u8>()), 0..3),
+        ) {
+            let mut new = old.clone();
+            new.resize(len, 0);
+            for (at, byte) in &changes {
+                new.get_mut(*at).into_iter().for_each(|it| *it = *byte);
+            }
+            let bytes = Delta::between(Version::default(), &old, &new);
+            prop_assert!(bytes.len() <= 25 + (changes.len() + 1) * (8 + BLOCK_BYTES));
+            let mut value = old;
+            Delta::decode(&bytes).unwrap().apply(&mut value);
+            prop_assert_eq!(value, new);
+        }
+    }
+
+    #[test]
+    fn a_patch_beyond_the_value_or_cut_off_is_no_delta() {
+        let encode =
+            |len| Delta::encode(Version::default(), (Kind::String, len), [(2, &b"abc"[..])]);
+        let valid = encode(5);
+        assert!(Delta::decode(&valid).is_some());
+        assert!(Delta::decode(&valid[..valid.len() - 1]).is_none());
+        assert!(Delta::decode(&encode(4)).is_none());
+    }
+}

@@ -1,0 +1,191 @@
+//! Flushes. The tombstone of a [`Key::flush_mark`] deletes the records of its slot and database that
+//! have lower stamps. They are hidden at once, and *purged* from memory in steps.
+
+use std::collections::BTreeMap;
+
+use proto::key::{ALL_DATABASES, Key};
+use proto::slot::{SLOTS, Slot};
+
+use super::Store;
+use super::record::Record;
+
+/// The tables have a fixed size, and do not count towards the memory cap.
+#[derive(Default)]
+pub struct Flushes {
+    /// For each database that was flushed, and for all together, the stamp of each slot's mark. It is
+    /// empty until the first flush.
+    stamps: Vec<Vec<u64>>,
+    purges: BTreeMap<Slot, Purge>,
+}
+
+#[derive(Default)]
+struct Purge {
+    /// The key up to which no hidden record is left.
+    after: Option<Key>,
+    /// The part of each database's tally that is hidden.
+    hidden: BTreeMap<u8, [u32; 2]>,
+}
+
+impl Flushes {
+    fn stamp(&self, database: u8, slot: Slot) -> u64 {
+        let of_slots = self.stamps.get(usize::from(database));
+        of_slots
+            .and_then(|it| it.get(usize::from(slot.number())))
+            .map_or(0, |it| *it)
+    }
+
+    #[inline(never)]
+    fn hides(&self, key: &Key, stamp: u64) -> bool {
+        let slot = key.slot();
+        stamp
+            < self
+                .stamp(key.database(), slot)
+                .max(self.stamp(ALL_DATABASES, slot))
+            && key.flushed_database().is_none()
+    }
+
+    /// Whether a flush has deleted the version of a key with this stamp.
+    #[inline(always)]
+    pub(super) fn is_flushed(&self, key: &Key, stamp: u64) -> bool {
+        !self.stamps.is_empty() && self.hides(key, stamp)
+    }
+
+    /// The same for a record of the store.
+    #[inline(always)]
+    pub(super) fn is_hidden(&self, key: &Key, stamp: u64) -> bool {
+        self.is_purging() && self.hides(key, stamp)
+    }
+
+    #[inline(always)]
+    pub(super) fn shows(&self, record: &Record<'_>) -> bool {
+        !self.is_hidden(&record.key, record.version.stamp)
+    }
+
+    /// The marks that have deleted a record.
+    pub(crate) fn marks_above(&self, record: &Record<'_>) -> Vec<Key> {
+        let slot = record.key.slot();
+        let is_above = |database: &u8| record.version.stamp < self.stamp(*database, slot);
+        let databases = [record.key.database(), ALL_DATABASES].into_iter();
+        let marks = databases
+            .filter(is_above)
+            .map(|it| Key::flush_mark(slot, it));
+        marks.filter(|it| it.flushes(&record.key)).collect()
+    }
+
+    /// Whether hidden records are left.
+    #[inline(always)]
+    pub fn is_purging(&self) -> bool {
+        !self.purges.is_empty()
+    }
+
+    pub(super) fn has_hidden(&self, slot: Slot) -> bool {
+        self.purge_of(slot).is_some()
+    }
+
+    pub(super) fn hidden_tally(&self, database: u8, slot: Slot) -> [u32; 2] {
+        let hidden = self.purge_of(slot).and_then(|it| it.hidden.get(&database));
+        hidden.copied().unwrap_or_default()
+    }
+
+    fn purge_of(&self, slot: Slot) -> Option<&Purge> {
+        self.purges.get(&slot)
+    }
+
+    /// Notes that a record with these `counts` is removed or replaced.
+    #[inline(always)]
+    pub(super) fn note_gone(&mut self, key: &Key, stamp: u64, counts: [u32; 2]) {
+        if self.is_hidden(key, stamp)
+            && let Some(purge) = self.purges.get_mut(&key.slot())
+            && let Some(hidden) = purge.hidden.get_mut(&key.database())
+        {
+            *hidden = [0, 1].map(|at| hidden[at].saturating_sub(counts[at]));
+        }
+    }
+}
+
+/// Obeys a tombstone, if it is that of a mark. An order to forget the mark brings no record back.
+#[inline]
+pub(crate) fn obey_mark(store: &mut Store, mark: &Record<'_>) {
+    match mark.key.flushed_database() {
+        Some(database) if mark.is_forget() => lift_flush(store, database, mark.key.slot()),
+        Some(database) if mark.value.is_none() => {
+            flush(store, database, mark.key.slot(), mark.version.stamp);
+        }
+        _ => {}
+    }
+}
+
+/// The tallies take all present values of the slot for older than the mark. If a repair has
+/// brought newer ones first, the tallies lack these until the purge ends.
+#[cold]
+fn flush(store: &mut Store, database: u8, slot: Slot, stamp: u64) {
+    let has_records = store.has_records(slot);
+    let flushes = &mut store.flushes;
+    flushes
+        .stamps
+        .resize(usize::from(ALL_DATABASES) + 1, Vec::new());
+    if stamp <= flushes.stamp(database, slot) {
+        return;
+    }
+    let (stamps, at) = (
+        &mut flushes.stamps[usize::from(database)],
+        usize::from(slot.number()),
+    );
+    stamps.resize(SLOTS.into(), 0);
+    stamps[at] = stamp;
+    if has_records {
+        let purge = flushes.purges.entry(slot).or_default();
+        let tallies = (0..).zip(&store.tallies);
+        let covered = tallies.filter(|(it, _)| database == ALL_DATABASES || *it == database);
+        purge
+            .hidden
+            .extend(covered.filter_map(|(it, tallies)| Some((it, *tallies.get(at)?))));
+        purge.after = None;
+    }
+}
+
+#[cold]
+fn lift_flush(store: &mut Store, database: u8, slot: Slot) {
+    if store.flushes.stamp(database, slot) == 0 {
+        return;
+    }
+    while store.flushes.has_hidden(slot) {
+        purge_step(store, slot);
+    }
+    store.flushes.stamps[usize::from(database)][usize::from(slot.number())] = 0;
+}
+
+/// Forgets the flushes of a slot that has no records any more.
+pub(super) fn lift_flushes(store: &mut Store, slot: Slot) {
+    if !store.flushes.stamps.is_empty() {
+        (0..=ALL_DATABASES).for_each(|database| lift_flush(store, database, slot));
+    }
+}
+
+/// Frees the memory of hidden records. It looks at about `budget` records.
+pub(crate) fn purge(store: &mut Store, mut budget: usize) {
+    while budget > 0
+        && let Some(slot) = store.flushes.purges.keys().next().copied()
+    {
+        budget = budget.saturating_sub(1 + purge_step(store, slot));
+    }
+}
+
+/// Returns the number of records that it has looked at.
+fn purge_step(store: &mut Store, slot: Slot) -> usize {
+    let after = store.flushes.purge_of(slot).and_then(|it| it.after);
+    let last = store.slots.step(slot, after);
+    let handles = store.slots.within(&store.slab, slot, (after, last));
+    let records = handles.map(|it| store.slab.slot(it));
+    let records = Vec::from_iter(records.map(|it| (Key::from_bytes(*it.key()), it.version())));
+    for (key, version) in &records {
+        if store.is_flushed(key, version.stamp) {
+            store.remove(key, 0);
+        }
+    }
+    match (store.flushes.purges.get_mut(&slot), last) {
+        (Some(purge), Some(_)) => purge.after = last,
+        _ => drop(store.flushes.purges.remove(&slot)),
+    }
+    records.len()
+}
