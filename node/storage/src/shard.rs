@@ -12,9 +12,6 @@ mod mirror;
 mod pending;
 mod replay;
 mod standings;
-/// The same for the records that a flush has deleted.
-const PURGE_RECORDS_MAX: usize = 1024;
-
 #[cfg(test)]
 mod tests;
 
@@ -544,3 +541,6 @@ const RECOVERY_BYTES_MORE: u64 = 256 * 1024;
 
 /// The most records that one [`Shard::handle_timeout`] looks at: 0.15 ms of work in a large store.
 const SWEEP_RECORDS_MAX: usize = 256;
+
+/// The most flushed records that one [`Shard::handle_timeout`] removes.
+const PURGE_RECORDS_MAX: usize = 1024;

@@ -27,7 +27,7 @@ pub(crate) struct Programs {
     pub(super) indexes: Indexes,
     pub(crate) stopwatch: Option<Stopwatch>,
     pub(crate) time_max: Duration,
-    /// A long program moves this on by more than its time, so that other work has its share of the core.
+    /// A long program advances this by more than its own time, so that other work gets a share of the shard.
     busy_until: Duration,
 }
 
@@ -46,7 +46,161 @@ impl Programs {
 /// The call has changed nothing, and can probably be carried out in a moment.
 pub(crate) struct NotNow;
 
-/// Like [`Owner::handle_request`], for a call. `is_ring_new` says that the neighbours have changed lately.
+impl Owner {
+    /// Carries out a call, as [`Owner::handle_request`] does other requests. `is_ring_new` says that
+    /// the neighbours have changed recently.
+    pub(crate) fn handle_call(
+        &mut self,
+        terms: &Terms,
+        request: &Request<&[u8]>,
+        is_ring_new: bool,
+        now: Now,
+    ) -> Result<Option<Answer<&[u8]>>, NotNow> {
+        let Action::Change(call) = request.action else {
+            unreachable!("a call is a change")
+        };
+        let is_write = request.is_write();
+        let failed = if call.edit == Edit::Broker {
+            let is_ring_new = is_ring_new && !self.is_alone;
+            let broker = &mut self.broker;
+            match broker.handle_call(request.key, call.operand, is_ring_new, now.mono) {
+                Ok(bytes) => return Ok(Some(self.seen.insert(answer(bytes)).as_deref())),
+                Err(failed) => failed,
+            }
+        } else {
+            match self.run_program(request, call.operand, now) {
+                Ok((bytes, trace)) => {
+                    let reply = &mut answer(bytes);
+                    return Ok(self.conclude((terms, request, is_write), reply, trace, now));
+                }
+                Err(failed) => failed,
+            }
+        };
+        match failed.code {
+            FailureCode::Overloaded => Err(NotNow),
+            _ => Ok(Some(self.fail(terms, is_write, failed, now))),
+        }
+    }
+
+    /// Runs a program and commits its writes. Returns its encoded outcome.
+    fn run_program(
+        &mut self,
+        request: &Request<&[u8]>,
+        program: &[u8],
+        now: Now,
+    ) -> Result<(Vec<u8>, Trace), Failed> {
+        if let Some(failed) = self.refusal(request, now) {
+            return Err(failed);
+        }
+        if !self.has_room(0) {
+            return Err(failure(FailureCode::Overloaded));
+        }
+        let mut request = *request;
+        let slot = request.slot();
+        if let [COPIES, upto] = Bulks(program).array() {
+            let upto = if upto.is_empty() {
+                self.replica.last_sent()
+            } else {
+                bulks::number(upto)
+            };
+            let count = self.replica.count_caught_up(slot, upto) as u64;
+            return Ok((
+                bulks::pack([&upto.to_le_bytes()[..], &count.to_le_bytes()]),
+                Trace::default(),
+            ));
+        }
+        let programs = &mut self.programs;
+        let budget = Budget::new(programs.stopwatch, programs.time_max);
+        let value_max = self.config.value_max as usize;
+        let mut view = View::new(
+            (&self.shard, &mut programs.indexes),
+            slot,
+            value_max,
+            budget,
+            now,
+        );
+        view.has_format_5 = self.has_format_5;
+        let absence = |key| Absence {
+            process: self.tie,
+            term: self.shard.standing(slot).term.counter,
+            number: self.absences.number(key, now.mono),
+        };
+        let outcome = programs
+            .runner
+            .run(program, request.is_write(), &mut view, absence);
+        view.keep_indexes();
+        let (used_time, [misses, hits], has_listed) =
+            (view.budget.used(), view.reads, view.has_listed);
+        let outcome =
+            outcome.map(|it| (it, view.finish(|key| self.replica.takes_delta(slot, key))));
+        programs.charge(used_time, now.mono);
+        let (outcome, mut used) = match outcome {
+            Ok(done) => done,
+            Err(Abort::Refused(text)) => {
+                // The refusal may depend on any pending write of the slot.
+                let last = self.replica.last_unconfirmed(slot);
+                let trace = Trace {
+                    until: last
+                        .filter(|_| self.replica.confirms())
+                        .map(Until::Confirmed),
+                    has_written: false,
+                };
+                return Ok((Outcome::Failed(text).encode(), trace));
+            }
+            Err(Abort::Elsewhere(key)) => {
+                return Ok((Outcome::encode_elsewhere(&key), Trace::default()));
+            }
+            Err(Abort::Pending) => {
+                // The program has stopped at its first pending key and may use more, so watch all keys.
+                self.watched.fill(now.mono + WATCH_TIME);
+                return Err(failure(FailureCode::Overloaded));
+            }
+        };
+        // A slot in doubt serves a program only if it reads one value that this host has.
+        if self.replica.is_in_doubt(|| slot) && (used.len() != 1 || misses > 0 || hits == 0) {
+            return Err(doubt::in_doubt(&self.replica, slot));
+        }
+        let probe = self.shard.prepare(&request.key);
+        let mut trace = Txn::new(self, &request, probe, now)
+            .commit_program(&mut used)
+            .map_err(|failed| self.retry_after_eviction(failed, &used, now))?;
+        if has_listed && !trace.has_written {
+            let committed = || {
+                self.shard
+                    .is_storing(slot)
+                    .then(|| Until::Committed(self.shard.appended()))
+            };
+            trace.until = self
+                .replica
+                .last_unconfirmed(slot)
+                .map(Until::Confirmed)
+                .or_else(committed);
+        }
+        self.counters.gets += misses + hits;
+        self.counters.hits += hits;
+        Ok((outcome, trace))
+    }
+
+    /// Lets a program try again if evictions will make room for its writes.
+    #[cold]
+    fn retry_after_eviction(&mut self, failed: Failed, used: &[Used], now: Now) -> Failed {
+        let writes = used.iter().filter_map(|it| it.write.as_ref());
+        let sizes = writes.map(|it| {
+            let value_bytes = it.value.as_ref().map_or(0, |(_, value)| value.len());
+            value_bytes + it.name.as_ref().map_or(0, Vec::len) + RECORD_BYTES
+        });
+        if failed.code == FailureCode::MemoryFull
+            && self
+                .evictor
+                .will_free(sizes.sum(), self.shard.store(), now.mono)
+        {
+            failure(FailureCode::Overloaded)
+        } else {
+            failed
+        }
+    }
+}
+
 pub(crate) fn handle_call<'a>(
     owner: &'a mut Owner,
     terms: &Terms,
@@ -54,147 +208,7 @@ pub(crate) fn handle_call<'a>(
     is_ring_new: bool,
     now: Now,
 ) -> Result<Option<Answer<&'a [u8]>>, NotNow> {
-    let Action::Change(call) = request.action else {
-        unreachable!("a call is a change")
-    };
-    let is_write = request.is_write();
-    let failed = if call.edit == Edit::Broker {
-        let is_ring_new = is_ring_new && !owner.is_alone;
-        let broker = &mut owner.broker;
-        match broker.handle_call(request.key, call.operand, is_ring_new, now.mono) {
-            Ok(bytes) => return Ok(Some(owner.seen.insert(answer(bytes)).as_deref())),
-            Err(failed) => failed,
-        }
-    } else {
-        match run(owner, request, call.operand, now) {
-            Ok((bytes, trace)) => {
-                let reply = &mut answer(bytes);
-                return Ok(owner.conclude((terms, request, is_write), reply, trace, now));
-            }
-            Err(failed) => failed,
-        }
-    };
-    match failed.code {
-        FailureCode::Overloaded => Err(NotNow),
-        _ => Ok(Some(owner.fail(terms, is_write, failed, now))),
-    }
-}
-
-/// Runs a program and commits its writes. Returns its encoded outcome.
-fn run(
-    owner: &mut Owner,
-    request: &Request<&[u8]>,
-    program: &[u8],
-    now: Now,
-) -> Result<(Vec<u8>, Trace), Failed> {
-    if let Some(failed) = owner.refusal(request, now) {
-        return Err(failed);
-    }
-    if !owner.has_room(0) {
-        return Err(failure(FailureCode::Overloaded));
-    }
-    let mut request = *request;
-    let slot = request.slot();
-    if let [COPIES, upto] = Bulks(program).array() {
-        let upto = if upto.is_empty() {
-            owner.replica.last_sent()
-        } else {
-            bulks::number(upto)
-        };
-        let count = owner.replica.count_caught_up(slot, upto) as u64;
-        return Ok((
-            bulks::pack([&upto.to_le_bytes()[..], &count.to_le_bytes()]),
-            Trace::default(),
-        ));
-    }
-    let programs = &mut owner.programs;
-    let budget = Budget::new(programs.stopwatch, programs.time_max);
-    let value_max = owner.config.value_max as usize;
-    let mut view = View::new(
-        (&owner.shard, &mut programs.indexes),
-        slot,
-        value_max,
-        budget,
-        now,
-    );
-    view.has_format_5 = owner.has_format_5;
-    let absence = |key| Absence {
-        process: owner.tie,
-        term: owner.shard.standing(slot).term.counter,
-        number: owner.absences.number(key, now.mono),
-    };
-    let outcome = programs
-        .runner
-        .run(program, request.is_write(), &mut view, absence);
-    view.keep_indexes();
-    let (used_time, [misses, hits], has_listed) = (view.budget.used(), view.reads, view.has_listed);
-    let outcome = outcome.map(|it| (it, view.finish(|key| owner.replica.takes_delta(slot, key))));
-    programs.charge(used_time, now.mono);
-    let (outcome, mut used) = match outcome {
-        Ok(done) => done,
-        Err(Abort::Refused(text)) => {
-            // The refusal may depend on any pending write of the slot.
-            let last = owner.replica.last_unconfirmed(slot);
-            let trace = Trace {
-                until: last
-                    .filter(|_| owner.replica.confirms())
-                    .map(Until::Confirmed),
-                has_written: false,
-            };
-            return Ok((Outcome::Failed(text).encode(), trace));
-        }
-        Err(Abort::Elsewhere(key)) => {
-            return Ok((Outcome::encode_elsewhere(&key), Trace::default()));
-        }
-        Err(Abort::Pending) => {
-            // The program has stopped at its first such key, and may have more of them.
-            owner.watched.fill(now.mono + WATCH_TIME);
-            return Err(failure(FailureCode::Overloaded));
-        }
-    };
-    // A slot in doubt answers a question about one value that is here, like a read.
-    if owner.replica.is_in_doubt(|| slot) && (used.len() != 1 || misses > 0 || hits == 0) {
-        return Err(doubt::in_doubt(&owner.replica, slot));
-    }
-    let probe = owner.shard.prepare(&request.key);
-    let mut trace = Txn::new(owner, &request, probe, now)
-        .commit_program(&mut used)
-        .map_err(|failed| wait_for_room(owner, failed, &used, now))?;
-    if has_listed && !trace.has_written {
-        let committed = || {
-            owner
-                .shard
-                .is_storing(slot)
-                .then(|| Until::Committed(owner.shard.appended()))
-        };
-        trace.until = owner
-            .replica
-            .last_unconfirmed(slot)
-            .map(Until::Confirmed)
-            .or_else(committed);
-    }
-    owner.counters.gets += misses + hits;
-    owner.counters.hits += hits;
-    Ok((outcome, trace))
-}
-
-/// Lets a program try again if evictions will make room for its writes.
-#[cold]
-fn wait_for_room(owner: &mut Owner, failed: Failed, used: &[Used], now: Now) -> Failed {
-    let writes = used.iter().filter_map(|it| it.write.as_ref());
-    let sizes = writes.map(|it| {
-        let value_bytes = it.value.as_ref().map_or(0, |(_, value)| value.len());
-        value_bytes + it.name.as_ref().map_or(0, Vec::len) + RECORD_BYTES
-    });
-    if failed.code == FailureCode::MemoryFull
-        && owner
-            .evictor
-            .will_free(sizes.sum(), owner.shard.store(), now.mono)
-    {
-        failure(FailureCode::Overloaded)
-    } else {
-        failed
-    }
+    owner.handle_call(terms, request, is_ring_new, now)
 }
 
 fn answer(bytes: Vec<u8>) -> Answer<ShortValue> {

@@ -1,7 +1,7 @@
-//! Eviction. Only the server of a slot evicts, by a delete that goes to the log and to the holders.
+//! Eviction. Only the owner of a slot evicts, by a delete that goes to the log and to the replicas.
 //!
-//! A core that is nearly full asks the servers of its records, itself among them, for their shares of
-//! the excess. Each of them chooses from a sample of the values that this core has copies of.
+//! A shard that is nearly full sends a *demand* to each owner of its records, itself among them, for
+//! a share of the excess. Each owner chooses from a sample of the values that this shard has copies of.
 //! A copy that is not in sync does not count: it may be full of values that are evicted already.
 
 use std::cmp::Reverse;
@@ -26,21 +26,21 @@ use super::txn::Txn;
 pub(super) struct Evictor {
     pub(super) policy: Eviction,
     pub(super) recency: Recency,
-    /// The places of the samples for demands and for victims.
+    /// The positions at which the next samples for demands and for victims begin.
     cursors: [ScanCursor; 2],
     /// The bytes of the longest write that has had to wait since the last demand.
     needed: u64,
-    /// While memory is short: since when none was freed, and the number of removals by then.
+    /// While memory is short: the time of the last progress, and the number of removals by then.
     stuck: Option<(Duration, u32)>,
     /// Whether the last sample had a value that may be evicted.
     has_candidates: bool,
     demand_at: Duration,
     floors_at: Duration,
-    /// Writes wait until then, because a holder is full.
+    /// Writes wait until then, because a replica is full.
     held_until: Duration,
-    /// The last delete for each core of each host, in the log and in the streams.
+    /// The position of the last eviction for each shard of each host, in the log and in the streams.
     rounds: BTreeMap<(NodeName, u8), (Lsn, u64)>,
-    /// For other hosts, each with a slot of its core.
+    /// The demands to send to other hosts. The slot selects the shard that receives one.
     pub(super) demands: Vec<(NodeName, Slot, Evict)>,
 }
 
@@ -56,7 +56,7 @@ impl Evictor {
             || excess(store, bytes as u64, HOLD_PERCENT) > 0 && self.will_free(bytes, store, now)
     }
 
-    /// Asks for room for a write. Returns false if that has been in vain.
+    /// Asks for room for a write. Returns false if evictions will not free any.
     pub(super) fn will_free(&mut self, bytes: usize, store: &Store, now: Duration) -> bool {
         self.needed = self.needed.max(bytes as u64);
         self.is_on() && excess(store, self.needed, EVICT_PERCENT) > 0 && !self.is_stuck(now)
@@ -73,190 +73,209 @@ impl Evictor {
     }
 
     fn is_stuck(&self, now: Duration) -> bool {
-        self.stuck.is_some_and(|(since, _)| since + PATIENCE <= now)
+        self.stuck
+            .is_some_and(|(since, _)| since + STUCK_TIMEOUT <= now)
+    }
+}
+
+impl Owner {
+    /// Logs the floors when they are due, and asks for evictions if memory is short.
+    pub(super) fn handle_eviction_timeout(&mut self, now: Now) {
+        let Self {
+            evictor,
+            shard,
+            replica,
+            ..
+        } = self;
+        evictor.recency.fit(shard.store().len());
+        if evictor.floors_at <= now.mono {
+            evictor.floors_at = now.mono + FLOORS_INTERVAL;
+            if shard.is_serving() {
+                replica.log_floors(shard);
+            }
+            if evictor.demand_at + STUCK_TIMEOUT < now.mono {
+                evictor.stuck = None;
+                evictor.rounds.clear();
+            }
+        }
+        let store = shard.store();
+        if now.mono < evictor.demand_at || excess(store, evictor.needed, EVICT_PERCENT) == 0 {
+            return;
+        }
+        let needed = std::mem::take(&mut evictor.needed);
+        evictor.stuck = evictor
+            .stuck
+            .filter(|(_, moves)| !evictor.has_candidates || *moves == store.moves())
+            .or(Some((now.mono, store.moves())));
+        evictor.demand_at =
+            now.mono + DEMAND_INTERVAL * if evictor.is_stuck(now.mono) { 25 } else { 1 };
+        let step = store.memory_max() / 50;
+        let bytes =
+            excess(store, needed, EVICT_PERCENT).clamp(step.min(DEMAND_BYTES_MIN), step + needed);
+        let is_urgent = excess(store, 0, HOLD_PERCENT) > 0;
+        if shard.is_serving() && self.may_evict {
+            self.demand_evictions(bytes, is_urgent, now);
+        }
+    }
+
+    /// Divides the bytes among the owners of a sample of this shard's values.
+    fn demand_evictions(&mut self, bytes: u64, is_urgent: bool, now: Now) {
+        let (own, mut cursor, mut shares, mut total) = (
+            self.replica.places().name.clone(),
+            self.evictor.cursors[0],
+            BTreeMap::new(),
+            0,
+        );
+        self.sample_values(&mut cursor, now, |record| {
+            let slot = record.key.slot();
+            let owner = if self.serves(|| slot) {
+                Some(&own)
+            } else {
+                self.replica.share(slot).and_then(|it| it.followed())
+            };
+            if let Some(host) = owner.filter(|_| total < SAMPLE_MIN) {
+                shares
+                    .entry((host.clone(), slot.core(self.replica.cores_of(host))))
+                    .or_insert((slot, 0))
+                    .1 += 1;
+                total += 1;
+            }
+            total == SAMPLE_MIN
+        });
+        self.evictor.cursors[0] = cursor;
+        self.evictor.has_candidates = total > 0;
+        for ((host, _), (slot, share)) in shares {
+            let evict = Evict {
+                bytes: u32::try_from(bytes * share / total as u64).unwrap_or(u32::MAX),
+                cores: self.config.cores,
+                is_urgent: is_urgent && host != own,
+            };
+            if host == own {
+                self.handle_demand(&own, self.config.core, evict, now);
+            } else {
+                self.evictor.demands.push((host, slot, evict));
+            }
+        }
+    }
+
+    /// Evicts for a shard of a host, unless that shard has not seen the last evictions yet.
+    pub(super) fn handle_demand(&mut self, host: &NodeName, core: u8, evict: Evict, now: Now) {
+        let requester = (host.clone(), core);
+        let is_early = self
+            .evictor
+            .rounds
+            .get(&requester)
+            .is_some_and(|(lsn, sent)| {
+                self.shard.committed() < self.shard.appended().min(*lsn)
+                    || self.replica.is_lagging(host, *sent)
+            });
+        let evicted = self.counters.evicted;
+        if !is_early && self.evictor.is_on() && self.may_evict {
+            for key in self.choose_victims(&requester, evict, now) {
+                let (request, probe) = (Request::delete(key), self.shard.prepare(&key));
+                if self.can_run(&request, probe, now)
+                    && Txn::new(self, &request, probe, now).delete().is_ok()
+                {
+                    self.counters.evicted += 1;
+                }
+            }
+        }
+        let has_evicted = self.counters.evicted > evicted;
+        if has_evicted {
+            self.evictor
+                .rounds
+                .insert(requester, (self.shard.appended(), self.replica.last_sent()));
+        }
+        if evict.is_urgent && (is_early || has_evicted) {
+            self.evictor.held_until = now.mono + 2 * DEMAND_INTERVAL;
+        }
+    }
+
+    fn choose_victims(
+        &mut self,
+        (host, core): &(NodeName, u8),
+        evict: Evict,
+        now: Now,
+    ) -> Vec<Key> {
+        let (mut cursor, mut found, mut found_bytes, wanted) =
+            (self.evictor.cursors[1], Vec::new(), 0, evict.bytes as usize);
+        let places = self.replica.places();
+        let is_own = *host == places.name;
+        self.sample_values(&mut cursor, now, |record| {
+            let slot = record.key.slot();
+            if self.serves(|| slot)
+                && slot.core(evict.cores) == *core
+                && (is_own || self.replica.is_in_sync(slot, host))
+            {
+                let probe = self.shard.store().probe(&record.key);
+                let age =
+                    match self.evictor.policy {
+                        Eviction::VolatileTtl => u64::MAX - record.expiry_ms,
+                        _ => self.evictor.recency.idle_ms(probe, now).min(
+                            now.wall_ms.saturating_sub(
+                                record.version.wall_ms().saturating_sub(STAMP_LEAD_MS),
+                            ),
+                        ),
+                    };
+                if self
+                    .shard
+                    .pending()
+                    .last_write(probe, &record.key)
+                    .is_none()
+                {
+                    let bytes = record.content_bytes() + RECORD_BYTES;
+                    found_bytes += bytes;
+                    found.push((Reverse(age), record.version.stamp, bytes, record.key));
+                }
+            }
+            found_bytes >= wanted * SAMPLES_PER_VICTIM && found.len() >= SAMPLE_MIN
+        });
+        self.evictor.cursors[1] = cursor;
+        let (most, mut freed) = (found.len().div_ceil(SAMPLES_PER_VICTIM / 2), 0);
+        if most < found.len() {
+            found.select_nth_unstable(most);
+            found.truncate(most);
+        }
+        found.sort_unstable();
+        found
+            .into_iter()
+            .take_while(|it| {
+                freed += it.2;
+                freed - it.2 < wanted
+            })
+            .map(|it| it.3)
+            .collect()
+    }
+
+    /// Visits the next values that the policy may evict, until `visit` has enough, and each at most once.
+    fn sample_values(
+        &self,
+        cursor: &mut ScanCursor,
+        now: Now,
+        mut visit: impl FnMut(&Record<'_>) -> bool,
+    ) {
+        let (start, mut visits, mut has_enough, mut has_wrapped) =
+            (cursor.place(), 0, false, false);
+        while !has_enough && visits < VISITS_MAX && !(has_wrapped && cursor.place() >= start) {
+            let next = self.shard.store().scan(*cursor, now.wall_ms, |record| {
+                visits += 1;
+                if record.value.is_some() && self.evictor.policy.may_evict(record.expiry_ms) {
+                    has_enough |= visit(record);
+                }
+            });
+            has_enough |= has_wrapped && next.is_none();
+            has_wrapped |= next.is_none();
+            *cursor = next.unwrap_or_default();
+        }
     }
 }
 
 pub(super) fn handle_timeout(owner: &mut Owner, now: Now) {
-    let Owner {
-        evictor,
-        shard,
-        replica,
-        ..
-    } = owner;
-    evictor.recency.fit(shard.store().len());
-    if evictor.floors_at <= now.mono {
-        evictor.floors_at = now.mono + FLOORS_INTERVAL;
-        if shard.is_serving() {
-            replica.log_floors(shard);
-        }
-        if evictor.demand_at + PATIENCE < now.mono {
-            evictor.stuck = None;
-            evictor.rounds.clear();
-        }
-    }
-    let store = shard.store();
-    if now.mono < evictor.demand_at || excess(store, evictor.needed, EVICT_PERCENT) == 0 {
-        return;
-    }
-    let needed = std::mem::take(&mut evictor.needed);
-    evictor.stuck = evictor
-        .stuck
-        .filter(|(_, moves)| !evictor.has_candidates || *moves == store.moves())
-        .or(Some((now.mono, store.moves())));
-    evictor.demand_at =
-        now.mono + DEMAND_INTERVAL * if evictor.is_stuck(now.mono) { 25 } else { 1 };
-    let step = store.memory_max() / 50;
-    let bytes =
-        excess(store, needed, EVICT_PERCENT).clamp(step.min(DEMAND_BYTES_MIN), step + needed);
-    let is_urgent = excess(store, 0, HOLD_PERCENT) > 0;
-    if shard.is_serving() && owner.may_evict {
-        demand(owner, bytes, is_urgent, now);
-    }
+    owner.handle_eviction_timeout(now);
 }
 
-/// Divides the bytes among the servers of a sample of this core's values.
-fn demand(owner: &mut Owner, bytes: u64, is_urgent: bool, now: Now) {
-    let (own, mut cursor, mut shares, mut total) = (
-        owner.replica.places().name.clone(),
-        owner.evictor.cursors[0],
-        BTreeMap::new(),
-        0,
-    );
-    sample(owner, &mut cursor, now, |record| {
-        let slot = record.key.slot();
-        let server = if owner.serves(|| slot) {
-            Some(&own)
-        } else {
-            owner.replica.share(slot).and_then(|it| it.followed())
-        };
-        if let Some(host) = server.filter(|_| total < SAMPLE_MIN) {
-            shares
-                .entry((host.clone(), slot.core(owner.replica.cores_of(host))))
-                .or_insert((slot, 0))
-                .1 += 1;
-            total += 1;
-        }
-        total == SAMPLE_MIN
-    });
-    owner.evictor.cursors[0] = cursor;
-    owner.evictor.has_candidates = total > 0;
-    for ((host, _), (slot, share)) in shares {
-        let evict = Evict {
-            bytes: u32::try_from(bytes * share / total as u64).unwrap_or(u32::MAX),
-            cores: owner.config.cores,
-            is_urgent: is_urgent && host != own,
-        };
-        if host == own {
-            handle_demand(owner, &own, owner.config.core, evict, now);
-        } else {
-            owner.evictor.demands.push((host, slot, evict));
-        }
-    }
-}
-
-/// Evicts for a core of a host, unless that core has not seen the last evictions yet.
 pub(super) fn handle_demand(owner: &mut Owner, host: &NodeName, core: u8, evict: Evict, now: Now) {
-    let asker = (host.clone(), core);
-    let is_early = owner.evictor.rounds.get(&asker).is_some_and(|(lsn, sent)| {
-        owner.shard.committed() < owner.shard.appended().min(*lsn)
-            || owner.replica.is_lagging(host, *sent)
-    });
-    let evicted = owner.counters.evicted;
-    if !is_early && owner.evictor.is_on() && owner.may_evict {
-        for key in victims(owner, &asker, evict, now) {
-            let (request, probe) = (Request::delete(key), owner.shard.prepare(&key));
-            if owner.can_run(&request, probe, now)
-                && Txn::new(owner, &request, probe, now).delete().is_ok()
-            {
-                owner.counters.evicted += 1;
-            }
-        }
-    }
-    let has_evicted = owner.counters.evicted > evicted;
-    if has_evicted {
-        owner
-            .evictor
-            .rounds
-            .insert(asker, (owner.shard.appended(), owner.replica.last_sent()));
-    }
-    if evict.is_urgent && (is_early || has_evicted) {
-        owner.evictor.held_until = now.mono + 2 * DEMAND_INTERVAL;
-    }
-}
-
-fn victims(owner: &mut Owner, (host, core): &(NodeName, u8), evict: Evict, now: Now) -> Vec<Key> {
-    let (mut cursor, mut found, mut found_bytes, wanted) = (
-        owner.evictor.cursors[1],
-        Vec::new(),
-        0,
-        evict.bytes as usize,
-    );
-    let places = owner.replica.places();
-    let is_own = *host == places.name;
-    sample(owner, &mut cursor, now, |record| {
-        let slot = record.key.slot();
-        if owner.serves(|| slot)
-            && slot.core(evict.cores) == *core
-            && (is_own || owner.replica.is_in_sync(slot, host))
-        {
-            let probe = owner.shard.store().probe(&record.key);
-            let age = match owner.evictor.policy {
-                Eviction::VolatileTtl => u64::MAX - record.expiry_ms,
-                _ => owner.evictor.recency.idle_ms(probe, now).min(
-                    now.wall_ms
-                        .saturating_sub(record.version.wall_ms().saturating_sub(STAMP_LEAD_MS)),
-                ),
-            };
-            if owner
-                .shard
-                .pending()
-                .last_write(probe, &record.key)
-                .is_none()
-            {
-                let bytes = record.content_bytes() + RECORD_BYTES;
-                found_bytes += bytes;
-                found.push((Reverse(age), record.version.stamp, bytes, record.key));
-            }
-        }
-        found_bytes >= wanted * SAMPLES_PER_VICTIM && found.len() >= SAMPLE_MIN
-    });
-    owner.evictor.cursors[1] = cursor;
-    let (most, mut freed) = (found.len().div_ceil(SAMPLES_PER_VICTIM / 2), 0);
-    if most < found.len() {
-        found.select_nth_unstable(most);
-        found.truncate(most);
-    }
-    found.sort_unstable();
-    found
-        .into_iter()
-        .take_while(|it| {
-            freed += it.2;
-            freed - it.2 < wanted
-        })
-        .map(|it| it.3)
-        .collect()
-}
-
-/// Visits the next values that the policy may evict, until `visit` has enough, and each at most once.
-fn sample(
-    owner: &Owner,
-    cursor: &mut ScanCursor,
-    now: Now,
-    mut visit: impl FnMut(&Record<'_>) -> bool,
-) {
-    let (start, mut looks, mut has_enough, mut has_wrapped) = (cursor.place(), 0, false, false);
-    while !has_enough && looks < LOOKS_MAX && !(has_wrapped && cursor.place() >= start) {
-        let next = owner.shard.store().scan(*cursor, now.wall_ms, |record| {
-            looks += 1;
-            if record.value.is_some() && owner.evictor.policy.may_evict(record.expiry_ms) {
-                has_enough |= visit(record);
-            }
-        });
-        has_enough |= has_wrapped && next.is_none();
-        has_wrapped |= next.is_none();
-        *cursor = next.unwrap_or_default();
-    }
+    owner.handle_demand(host, core, evict, now);
 }
 
 /// The bytes above a part of the cap, with a further write and the pages that it may need.
@@ -274,10 +293,10 @@ const DEMAND_INTERVAL: Duration = Duration::from_millis(4);
 /// Memory is freed in pages.
 const DEMAND_BYTES_MIN: u64 = 32 << 10;
 const FLOORS_INTERVAL: Duration = Duration::from_secs(1);
-/// Writes are refused when no record has gone for so long.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// Writes are refused when no record was removed for this time.
+const STUCK_TIMEOUT: Duration = Duration::from_secs(1);
 const SAMPLES_PER_VICTIM: usize = 10;
 const SAMPLE_MIN: usize = 64;
-const LOOKS_MAX: usize = 16 * 1024;
+const VISITS_MAX: usize = 16 * 1024;
 /// The version tells the age of a value that another host has served so far. It may be ahead by this time.
 const STAMP_LEAD_MS: u64 = 1_000;

@@ -1,6 +1,6 @@
 //! The one way in which commands and programs write. They see the newest record of a key, committed
 //! or pending, so that many changes of one key share a batch. A write gets its version here, and
-//! goes to the log and to the holders.
+//! goes to the log and to the replicas.
 
 use proto::key::Key;
 use proto::label::Kind;
@@ -122,7 +122,7 @@ impl<'a> Txn<'a> {
         self.put(kind, &whole, expiry_ms)
     }
 
-    /// The version of this very write, if it is on its way to the holders already. A gateway repeats
+    /// The version of this very write, if it is on its way to the replicas already. A gateway repeats
     /// a write when an owner does not answer. One that is no longer in progress is applied again,
     /// because perhaps only this host has it.
     #[inline(always)]
@@ -231,7 +231,7 @@ impl<'a> Txn<'a> {
         Ok(())
     }
 
-    /// Gives a record to the shard and to the holders.
+    /// Gives a record to the shard and to the replicas.
     #[inline(always)]
     fn apply(&mut self, record: &mut Record<'_>) -> Result<Option<Until>, WriteError> {
         let owner = &mut *self.owner;

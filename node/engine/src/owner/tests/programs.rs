@@ -37,7 +37,10 @@ impl Rig {
         let (request, terms) = (request.borrowed(), self.terms());
         self.owner.programs.time_max = Duration::from_millis(100);
         self.owner.can_change(&request, self.now).then_some(())?;
-        let answer = handle_call(&mut self.owner, &terms, &request, false, self.now).ok()?;
+        let answer = self
+            .owner
+            .handle_call(&terms, &request, false, self.now)
+            .ok()?;
         if let Some(answer) = answer.map(Answer::into_owned) {
             self.note(terms.asker, answer);
         }
