@@ -2,7 +2,7 @@
 
 mod founding;
 mod kademlia;
-pub(crate) mod known;
+mod known;
 mod linearizable;
 mod papers;
 mod proximity;

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 use std::{fs, io};
 
 use serde::Deserialize;
@@ -36,12 +37,17 @@ pub fn settings(
 /// small segments of tests have no room.
 #[must_use]
 pub fn lines(hosts: usize) -> Vec<String> {
-    let settings = settings(&binaries::chordite(), hosts, &workdir::create("init"));
-    let settings = settings.expect("init plans a ring").into_iter();
-    settings
-        .filter(|(key, _)| key != "value_max")
-        .map(|(key, value)| format!("{key}={value}"))
-        .collect()
+    static KNOWN: Mutex<BTreeMap<usize, Vec<String>>> = Mutex::new(BTreeMap::new());
+    let ask_init = || {
+        let settings = settings(&binaries::chordite(), hosts, &workdir::create("init"));
+        let settings = settings.expect("init plans a ring").into_iter();
+        settings
+            .filter(|(key, _)| key != "value_max")
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect()
+    };
+    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    known.entry(hosts).or_insert_with(ask_init).clone()
 }
 
 #[derive(Deserialize)]

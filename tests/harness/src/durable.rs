@@ -17,7 +17,7 @@ use crate::certs::{Authority, Pems, Subject};
 use crate::deadline::{self, secs};
 use crate::http::{self, Reply};
 use crate::native::{Native, Own};
-use crate::serve::{Plan, Serve};
+use crate::serve::{self, Plan, Serve};
 use crate::writer::{self, Writer};
 
 #[derive(Debug)]
@@ -31,13 +31,9 @@ pub struct Durable {
 }
 
 impl Durable {
-    /// A ring of one node with its log in `data`, and with `settings` added to its configuration.
-    /// The node is not started yet.
-    pub fn create(name: &str, data: &Path, settings: &[&str]) -> Self {
-        let mut plan = Plan::local(name).set(&format!("data_dir = {}", data.display()));
-        settings.iter().for_each(|line| set(&mut plan, line));
-        let authority = Authority::create(name);
-        plan.write(&authority);
+    /// The files of `plan` must have been written.
+    pub(crate) fn new(plan: Plan, data: &Path, authority: &Authority) -> Self {
+        let name = &plan.ring;
         let client = NodeName::parse("localhost:1").expect("a valid node name");
         let pems = authority.issue(&Subject::client(name, &client));
         let own = Own::new(pems, name, &client, Role::Client);
@@ -119,7 +115,9 @@ impl Durable {
 
     /// Sets lines of the configuration for the next start.
     pub fn configure(&mut self, lines: &[&str]) {
-        lines.iter().for_each(|line| set(&mut self.plan, line));
+        for line in lines {
+            serve::replace(&mut self.plan.settings, line);
+        }
         fs::write(self.plan.ini_path(), self.plan.ini()).expect("the work folder is writable");
     }
 
@@ -210,13 +208,6 @@ pub fn read_back(writers: &mut [Writer], node: &Durable) -> usize {
         writer.verify(&mut node.client());
     }
     writers.iter().map(|writer| writer.complaints.len()).sum()
-}
-
-/// Adds a line to the settings, and removes an older line with the same key.
-fn set(plan: &mut Plan, line: &str) {
-    let key = |line: &str| line.split('=').next().unwrap_or_default().trim().to_owned();
-    plan.settings.retain(|old| key(old) != key(line));
-    plan.settings.push(line.to_owned());
 }
 
 fn collect_segments(dir: &Path, numbers: &mut Vec<u64>) {

@@ -1,6 +1,8 @@
 //! The harness of the end-to-end tests and of `bench`: it builds the real binaries, starts them as
 //! processes, talks to them like any other client, and describes the machine.
 //!
+//! Tests start their nodes with `builder::RingBuilder`.
+//!
 //! Every process runs in a process group of its own, is killed when its guard is dropped (also by a
 //! panic), and dies with the program that started it. Its output goes to files, whose last lines
 //! are printed when a test fails. Tests wait only with [`deadline`]. Clients in this crate build
@@ -11,14 +13,19 @@
 pub mod acknowledged;
 pub mod binaries;
 pub mod browser;
+#[doc(hidden)]
+pub mod builder;
 pub mod certs;
 pub mod circle;
+mod compat;
 pub mod counting;
 pub mod deadline;
 pub mod deployed;
 pub mod dht;
 pub mod durable;
 pub mod fuse;
+#[doc(hidden)]
+pub mod hosts;
 pub mod http;
 pub mod machine;
 pub mod mounts;
@@ -34,7 +41,6 @@ pub mod raw_tls;
 pub mod released;
 pub mod resp;
 pub mod ring;
-pub mod ring_of_hosts;
 pub mod rounds;
 pub mod serve;
 pub mod skip;
@@ -44,3 +50,5 @@ pub mod usage;
 pub mod valkey;
 pub mod workdir;
 pub mod writer;
+
+pub use compat::ring_of_hosts;

@@ -138,6 +138,29 @@ impl Switch {
         })
     }
 
+    /// Runs `work` in all namespaces at the same time, and returns the results in their order.
+    #[doc(hidden)]
+    pub fn everywhere<T: Send>(&self, work: impl Fn(usize) -> T + Sync) -> Vec<T> {
+        thread::scope(|scope| {
+            let work = &work;
+            let start = |index| scope.spawn(move || self.inside(index, || work(index)));
+            let threads = Vec::from_iter((0..self.count).map(start));
+            let results = threads.into_iter().map(thread::ScopedJoinHandle::join);
+            results.map(|it| it.expect("no work panics")).collect()
+        })
+    }
+
+    /// Cuts or mends both directions between two sets of namespaces, with `mute` or `unmute`.
+    #[doc(hidden)]
+    pub fn between(&self, these: &[usize], those: &[usize], change: fn(&Self, usize, usize)) {
+        for one in these {
+            for other in those {
+                change(self, *one, *other);
+                change(self, *other, *one);
+            }
+        }
+    }
+
     fn hub(&self) -> String {
         format!("{}-hub", self.prefix)
     }

@@ -1,4 +1,4 @@
-//! Starts a ring of real nodes with `chordite dev`, and pauses, kills and restarts its nodes.
+//! A ring under `chordite dev`, whose nodes a test pauses, kills and restarts.
 //!
 //! The correct pointers of the ring are in [`crate::circle`].
 
@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use proto::peer::NodeName;
 use rustix::process::Signal;
-use rustix::thread::sched_getcpu;
 
 use crate::circle::{self, Circle, Node};
 use crate::deadline::{self, secs};
@@ -18,7 +17,7 @@ use crate::dht::Client;
 use crate::native::{Native, Own};
 use crate::process::{self, Finished, Process};
 use crate::test_slots::Permit;
-use crate::{binaries, ports, workdir};
+use crate::{binaries, ports};
 
 /// A ring; its nodes are killed when it is dropped.
 #[derive(Debug)]
@@ -34,54 +33,12 @@ pub struct Ring {
     /// The core that `dev` and its nodes are bound to.
     core: Option<usize>,
     restarted: Vec<Process>,
-    _permit: Option<Permit>,
+    _permit: Permit,
 }
 
 impl Ring {
-    /// Starts `nodes` nodes at once and waits until `dev` prints `ready`.
-    pub fn start(nodes: usize) -> Self {
-        Self::with(nodes, &[])
-    }
-
-    /// Like `start`, with settings `key=value` for every node.
-    pub fn with(nodes: usize, settings: &[&str]) -> Self {
-        Self::under(Some(Permit::take(nodes)), nodes, settings)
-    }
-
-    /// Like `with`, while no other test runs: for tests that measure time.
-    pub fn alone(nodes: usize, settings: &[&str]) -> Self {
-        Self::under(Some(Permit::whole_machine()), nodes, settings)
-    }
-
-    /// Like `alone`, with all files in `dir`, for example on a disk of its own.
-    pub fn alone_in(dir: &Path, nodes: usize, settings: &[&str]) -> Self {
-        let permit = Some(Permit::whole_machine());
-        Self::launch(permit, dir.to_path_buf(), nodes, nodes, settings, None)
-    }
-
-    /// Like `alone`, with all nodes on one core.
-    pub fn on_one_core(nodes: usize, settings: &[&str]) -> Self {
-        let (permit, core) = (Some(Permit::whole_machine()), Some(sched_getcpu()));
-        Self::launch(permit, folder(nodes), nodes, nodes, settings, core)
-    }
-
-    /// Like `with`, without a permit: for a ring that several tests share.
-    pub fn shared(nodes: usize, settings: &[&str]) -> Self {
-        Self::under(None, nodes, settings)
-    }
-
-    /// Like `with`. [`Ring::resize`] may change the number of nodes, up to `most`.
-    pub fn resizable(nodes: usize, most: usize, settings: &[&str]) -> Self {
-        let permit = Some(Permit::take(most));
-        Self::launch(permit, folder(nodes), nodes, most, settings, None)
-    }
-
-    fn under(permit: Option<Permit>, nodes: usize, settings: &[&str]) -> Self {
-        Self::launch(permit, folder(nodes), nodes, nodes, settings, None)
-    }
-
-    fn launch(
-        permit: Option<Permit>,
+    pub(crate) fn launch(
+        permit: Permit,
         dir: PathBuf,
         nodes: usize,
         most: usize,
@@ -90,12 +47,6 @@ impl Ring {
     ) -> Self {
         let most = u16::try_from(most).expect("a small ring");
         let mut args = vec!["--dir".to_owned(), dir.display().to_string()];
-        if !settings
-            .iter()
-            .any(|setting| setting.starts_with("shards="))
-        {
-            args.extend(["--shards".into(), "1".into()]);
-        }
         for flag in PORT_FLAGS {
             args.extend([flag.to_owned(), ports::reserve(most).to_string()]);
         }
@@ -320,10 +271,6 @@ impl Deref for Ring {
     fn deref(&self) -> &Circle {
         &self.circle
     }
-}
-
-fn folder(nodes: usize) -> PathBuf {
-    workdir::create(&format!("ring-of-{nodes}"))
 }
 
 fn start_dev(nodes: usize, args: &[String], core: Option<usize>) -> Process {

@@ -9,6 +9,7 @@ use std::process::Command;
 use proto::peer::NodeName;
 
 use crate::certs::{Authority, Pems, Subject};
+use crate::circle::Node;
 use crate::deadline::{self, secs};
 use crate::dht::Client;
 use crate::process::Process;
@@ -181,22 +182,6 @@ impl Plan {
 }
 
 impl Serve {
-    /// Starts a single node in a new ring called `ring`, with `settings` added, and waits until it
-    /// is ready.
-    pub fn single(ring: &str, settings: &[&str]) -> Self {
-        Self::signed_by(&Authority::create("test"), ring, settings)
-    }
-
-    /// Like `single`, with a given authority, so that the test can also issue client certificates.
-    pub fn signed_by(authority: &Authority, ring: &str, settings: &[&str]) -> Self {
-        let plain = Plan::local(ring);
-        let plan = settings.iter().fold(plain, |plan, line| plan.set(line));
-        plan.write(authority);
-        let mut node = plan.start();
-        node.wait_ready();
-        node
-    }
-
     /// Waits until `/readyz` says that the node is ready.
     pub fn wait_ready(&mut self) {
         let admin = self.plan.admin();
@@ -209,6 +194,22 @@ impl Serve {
             let reply = http::get(admin, "/readyz", secs(2)).ok()?;
             (reply.status == 200).then_some(())
         });
+    }
+
+    /// The addresses and the process of the node, as number `index` of a ring.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn node(&self, index: usize) -> Node {
+        Node {
+            index,
+            pid: self.process.pid(),
+            api: self.plan.api(),
+            p2p: self.plan.name(),
+            admin: self.plan.admin(),
+            resp: self.plan.resp(),
+            cluster: self.plan.cluster(),
+            dir: self.plan.dir.clone(),
+        }
     }
 
     /// Connects to the DHT API of the node.
@@ -227,6 +228,13 @@ impl Serve {
     pub fn wait_log(&self, words: &[&str]) -> String {
         wait_line(&words.join(" "), || self.log(), words)
     }
+}
+
+/// Adds a line to `settings`, and removes an older line with the same key.
+pub(crate) fn replace(settings: &mut Vec<String>, line: &str) {
+    let key = |line: &str| line.split('=').next().unwrap_or_default().trim().to_owned();
+    settings.retain(|old| key(old) != key(line));
+    settings.push(line.to_owned());
 }
 
 /// Waits until a line of `log` contains all of `words`, in upper or lower case, and returns it.

@@ -4,17 +4,18 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use harness::builder::RingBuilder;
 use harness::certs::Authority;
 use harness::deadline::{self, millis, secs};
 use harness::dht::{self, Client, End, KeyBytes};
-use harness::serve::{Plan, Serve};
+use harness::serve::Plan;
 
 use crate::api::targets::Target;
 
 #[test]
 fn lifetimes_are_clamped_and_kept() {
     let bounds = ["ttl_min = 2s", "ttl_default = 3s", "ttl_max = 4s"];
-    let node = Serve::single("lifetimes", &bounds);
+    let node = RingBuilder::new(1).set(&bounds).single();
     let given_and_kept = [(1, 2), (0, 3), (u16::MAX, 4), (3, 3)];
     thread::scope(|scope| {
         for (ttl, kept) in given_and_kept {
@@ -37,7 +38,7 @@ fn lifetimes_are_clamped_and_kept() {
 
 #[test]
 fn a_second_put_replaces_the_expiry() {
-    let node = Serve::single("expiry", &["ttl_min = 1s"]);
+    let node = RingBuilder::new(1).set(&["ttl_min = 1s"]).single();
     thread::scope(|scope| {
         for (first, second) in [(1, 3), (60, 2)] {
             let node = &node;

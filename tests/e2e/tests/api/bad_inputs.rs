@@ -6,9 +6,9 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::http;
-use harness::serve::Serve;
 use harness::usage;
 use redis::Connection;
 
@@ -16,7 +16,7 @@ use crate::redis::{connect, run};
 
 #[test]
 fn bad_input_disturbs_no_other_client() {
-    let node = Serve::single("bad", &[]);
+    let node = RingBuilder::new(1).single();
     let (resp, http) = (node.plan.resp(), node.plan.admin());
     let before = usage::resident_bytes(node.process.pid()).expect("it runs");
     let mut judge = Judge {
@@ -43,7 +43,7 @@ fn bad_input_disturbs_no_other_client() {
 /// Each client requests a long value again and again, and reads no answer.
 #[test]
 fn redis_clients_that_never_read_take_bounded_memory() {
-    let node = Serve::single("bad", &["buffers_max = 16MiB"]);
+    let node = RingBuilder::new(1).set(&["buffers_max = 16MiB"]).single();
     let resp = node.plan.resp();
     let mut other = connect(resp);
     let value = "x".repeat(100_000);

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use chordite_client::{Client, Error, FailureCode, Identity};
+use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
 use harness::process::Process;
-use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::{binaries, workdir};
 use proto::key::Key;
 
@@ -17,7 +16,7 @@ const FORWARDED: &str = "chordite_gateway_requests_total";
 
 #[tokio::test]
 async fn a_client_and_its_examples_go_on_when_the_owner_is_killed() {
-    let ring = Ring::with(3, &["minority=refuse"]);
+    let ring = RingBuilder::new(3).dev();
     ring.wait_whole(&ring.all());
     let owner = ring.owner(&ring.all(), Key::from_name("counter").as_bytes());
     let (folder, seed) = (ring.dir.join("client"), ring.nodes[owner].p2p.as_str());
@@ -93,7 +92,7 @@ async fn a_client_and_its_examples_go_on_when_the_owner_is_killed() {
 
 #[tokio::test]
 async fn a_write_is_unknown_only_if_it_was_sent() {
-    let ring = Ring::start(1);
+    let ring = RingBuilder::new(1).dev();
     let identity = Identity::from_folder(ring.dir.join("client")).unwrap();
     let client = Client::new(identity, [ring.nodes[0].p2p.as_str()]).unwrap();
     client.put("key", "1", None).await.unwrap();
@@ -112,7 +111,7 @@ async fn a_write_is_unknown_only_if_it_was_sent() {
 
 #[tokio::test]
 async fn a_wrong_certificate_fails_without_waiting_for_the_timeout() {
-    let node = Serve::single("ours", &[]);
+    let node = RingBuilder::new(1).named("ours").single();
     let (name, folder) = (node.plan.name(), workdir::create("stranger"));
     Authority::create("theirs")
         .issue(&Subject::client("ours", &name))

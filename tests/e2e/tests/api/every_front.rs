@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 
+use harness::builder::RingBuilder;
 use harness::dht;
 use harness::http::{self, Reply};
 use harness::native::Native;
@@ -15,7 +16,7 @@ use crate::redis::{connect, run};
 
 #[test]
 fn a_value_is_the_same_over_every_protocol_and_through_every_node() {
-    let ring = Ring::with(3, &[]);
+    let ring = RingBuilder::new(3).dev();
     let mut nodes = Clients::of_all(&ring);
     for at in 0..nodes.len() {
         let next = (at + 1) % nodes.len();

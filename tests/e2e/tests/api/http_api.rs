@@ -5,11 +5,10 @@ use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::http::{self, Reply};
 use harness::ports;
-use harness::ring::Ring;
-use harness::serve::Serve;
 use proto::id::Id;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -18,7 +17,7 @@ use serde_json::Value;
 /// the description has, with its headers.
 #[test]
 fn the_description_of_the_pages_is_true() {
-    let ring = Ring::resizable(3, 4, &[]);
+    let ring = RingBuilder::new(3).growing_to(4).dev();
     let admin = ring.nodes[0].admin;
     let description = http::send(admin, "GET /openapi.json", "\r\n").json();
     let paths = description["paths"].as_object().expect("paths");
@@ -70,7 +69,9 @@ fn the_description_of_the_pages_is_true() {
 #[test]
 fn every_page_is_described() {
     let http = ports::reserve(1);
-    let node = Serve::single("http", &[&format!("http_address = 127.0.0.1:{http}")]);
+    let node = RingBuilder::new(1)
+        .set(&[&format!("http_address = 127.0.0.1:{http}")])
+        .single();
     let description = http::send(node.plan.admin(), "GET /openapi.json", "\r\n").json();
     let described = description["paths"].as_object().expect("paths");
     for (server, least) in [(node.plan.admin(), 12), (([127, 0, 0, 1], http).into(), 3)] {
@@ -87,7 +88,7 @@ fn every_page_is_described() {
 
 #[test]
 fn answers_to_writes_name_the_number_of_hosts() {
-    let ring = Ring::with(2, &[]);
+    let ring = RingBuilder::new(2).dev();
     let hosts = |request: &str| {
         let body = "Content-Length: 5\r\n\r\napple";
         let reply = http::send(ring.nodes[0].admin, request, body);
@@ -108,7 +109,7 @@ fn answers_to_writes_name_the_number_of_hosts() {
 /// lost the answer.
 #[test]
 fn a_client_that_sends_all_of_a_long_value_gets_the_refusal() {
-    let node = Serve::single("http", &[]);
+    let node = RingBuilder::new(1).single();
     let mut stream = TcpStream::connect(node.plan.admin()).expect("a connection");
     let value = vec![0; 4 << 20];
     let length = value.len();
@@ -130,7 +131,9 @@ fn clients_have_the_rights_of_their_users() {
         format!("http_address = 127.0.0.1:{port}"),
         format!("requirepass = {users}"),
     ];
-    let node = Serve::single("http", &settings.each_ref().map(String::as_str));
+    let node = RingBuilder::new(1)
+        .set(&settings.each_ref().map(String::as_str))
+        .single();
     let http = ([127, 0, 0, 1], port).into();
     let ask = |request: &str, password: &str| -> Reply {
         let sent = format!("Authorization: Bearer {password}\r\nContent-Length: 5\r\n\r\napple");
@@ -159,7 +162,7 @@ fn clients_have_the_rights_of_their_users() {
 /// Regression: a user who was removed went on to see each new value.
 #[test]
 fn a_name_may_end_with_watch() {
-    let node = Serve::single("http", &[]);
+    let node = RingBuilder::new(1).single();
     for name in ["watch", "wrist%2Fwatch"] {
         let send =
             |method, rest| http::send(node.plan.admin(), &format!("{method} /kv/{name}"), rest);
@@ -178,7 +181,7 @@ fn a_client_that_watches_a_key_has_to_ask_again_when_users_change() {
         let hash = hash(password);
         format!("http_address = 127.0.0.1:{port}\nrequirepass = ann:read:{hash}")
     });
-    let node = Serve::single("http", &[&before]);
+    let node = RingBuilder::new(1).set(&[&before]).single();
     let mut watcher = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
     watcher.set_read_timeout(Some(secs(20))).expect("a limit");
     let request = "GET /kv/fruit?watch=1 HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n\

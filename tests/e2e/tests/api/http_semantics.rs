@@ -4,9 +4,9 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::http::{self, Reply};
-use harness::ring::Ring;
 use harness::serve::Serve;
 
 /// Headers, and the statuses of a read, of a write, and of a write to an absent key. NOW is the tag
@@ -31,7 +31,7 @@ const CONDITIONS: &[(&str, [u16; 3])] = &[
 
 #[test]
 fn all_methods_check_their_conditions() {
-    let node = Serve::single("http", &[]);
+    let node = RingBuilder::new(1).single();
     let ask = |method: &str, headers: &str, body: &str| {
         send(node.plan.admin(), &format!("{method} /kv/a"), headers, body)
     };
@@ -65,7 +65,7 @@ fn all_methods_check_their_conditions() {
 
 #[test]
 fn names_and_values_are_any_bytes_and_are_written_whole() {
-    let ring = Ring::with(2, &[]);
+    let ring = RingBuilder::new(2).dev();
     for node in &ring.nodes {
         let ask = |request, headers, body| {
             let reply = send(node.admin, request, headers, body);
@@ -89,7 +89,7 @@ fn names_and_values_are_any_bytes_and_are_written_whole() {
 
 #[test]
 fn a_client_that_closes_its_sending_side_gets_the_answer() {
-    let node = Serve::single("http", &[]);
+    let node = RingBuilder::new(1).single();
     for (request, status, end) in [
         (
             "PUT /kv/a HTTP/1.1\r\nContent-Length: 3\r\n\r\none",
@@ -113,7 +113,7 @@ fn a_client_that_closes_its_sending_side_gets_the_answer() {
 
 #[test]
 fn a_megabyte_may_arrive_at_150_kilobytes_a_second() {
-    let node = Serve::single("http", &[]);
+    let node = RingBuilder::new(1).single();
     let mut stream = begin(
         &node,
         "PUT /kv/a HTTP/1.1\r\nContent-Length: 1000000\r\n\r\n",
@@ -132,7 +132,7 @@ fn a_megabyte_may_arrive_at_150_kilobytes_a_second() {
 
 #[test]
 fn every_event_has_a_data_line() {
-    let node = Serve::single("http", &[]);
+    let node = RingBuilder::new(1).single();
     let mut lines = BufReader::new(begin(&node, WATCH))
         .lines()
         .map_while(Result::ok);
@@ -154,7 +154,7 @@ fn every_event_has_a_data_line() {
 
 #[test]
 fn watchers_that_have_gone_free_their_places() {
-    let node = Serve::single("http", &[]);
+    let node = RingBuilder::new(1).single();
     let watch = || {
         let mut lines = BufReader::new(begin(&node, WATCH))
             .lines()

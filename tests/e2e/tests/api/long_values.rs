@@ -3,9 +3,8 @@
 use std::io::Write as _;
 use std::net::TcpStream;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
-use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::usage;
 use proto::limits::VALUE_BYTES_MAX;
 
@@ -14,7 +13,7 @@ use crate::redis::connect;
 
 #[test]
 fn long_values_are_the_same_through_every_node_and_protocol() {
-    let mut ring = Ring::with(3, &[]);
+    let mut ring = RingBuilder::new(3).dev();
     let values: Vec<(String, String)> = (0..9)
         .map(|number| (format!("long-{number}"), text(VALUE_BYTES_MAX - number)))
         .collect();
@@ -32,7 +31,9 @@ fn long_values_are_the_same_through_every_node_and_protocol() {
 /// These writes fill segments faster than the log makes them. They were once refused.
 #[test]
 fn long_values_wait_for_the_next_segment() {
-    let ring = Ring::with(1, &["segment_bytes=2MiB", "shards=2"]);
+    let ring = RingBuilder::new(1)
+        .set(&["segment_bytes=2MiB", "shards=2"])
+        .dev();
     let (address, value) = (ring.nodes[0].resp, &text(VALUE_BYTES_MAX));
     std::thread::scope(|scope| {
         for key in 0..10 {
@@ -63,7 +64,7 @@ fn compare(nodes: &mut [Clients], values: &[(String, String)]) {
 /// Each client announces a long value, sends most of it, and then nothing more.
 #[test]
 fn clients_that_stop_within_long_values_take_bounded_memory() {
-    let node = Serve::single("long", &["buffers_max = 16MiB"]);
+    let node = RingBuilder::new(1).set(&["buffers_max = 16MiB"]).single();
     let mut other = connect(node.plan.resp());
     let before = usage::resident_bytes(node.process.pid()).expect("it runs");
     let head = format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${VALUE_BYTES_MAX}\r\n");

@@ -1,13 +1,13 @@
 //! The native API over mutual TLS with a client's certificate: versions, lifetimes, hosts, hop
 //! counts, paths and refusals.
 
+use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
 use harness::deadline::{secs, until};
 use harness::dht;
 use harness::http;
 use harness::native::{Native, Own};
 use harness::ring::Ring;
-use harness::serve::Serve;
 use proto::codec;
 use proto::dht_api;
 use proto::key::Key;
@@ -21,7 +21,9 @@ use proto::version::Version;
 #[test]
 fn values_carry_versions_and_lifetimes() {
     // These bounds apply to the DHT API only.
-    let ring = Ring::with(3, &["ttl_min=10s", "ttl_default=20s", "ttl_max=30s"]);
+    let ring = RingBuilder::new(3)
+        .set(&["ttl_min=10s", "ttl_default=20s", "ttl_max=30s"])
+        .dev();
     let mut client = client(&ring, 0);
     let mut last = Version::default();
     for ttl_s in [0, 8, 25, 1_000_000] {
@@ -50,7 +52,7 @@ fn values_carry_versions_and_lifetimes() {
 /// place and its memory.
 #[test]
 fn a_link_that_fails_while_flooded_is_given_back() {
-    let ring = Ring::with(1, &[]);
+    let ring = RingBuilder::new(1).dev();
     let mut client = client(&ring, 0);
     let key = keys(1)[0];
     put(&mut client, key, 60, &[7; VALUE_BYTES_MAX]).expect("stored");
@@ -74,7 +76,7 @@ fn a_link_that_fails_while_flooded_is_given_back() {
 
 #[test]
 fn deletes_take_values_away() {
-    let ring = Ring::with(2, &[]);
+    let ring = RingBuilder::new(2).dev();
     let (mut one, mut two) = (client(&ring, 0), client(&ring, 1));
     for key in keys(8) {
         put(&mut one, key, 60, b"mortal").expect("stored");
@@ -96,7 +98,7 @@ fn deletes_take_values_away() {
 
 #[test]
 fn every_kind_of_lookup_finds_the_owner_and_counts_its_hops() {
-    let ring = Ring::with(8, &["finger_bits=1"]);
+    let ring = RingBuilder::new(8).set(&["finger_bits=1"]).dev();
     ring.wait_ideal(&ring.all(), harness::deadline::secs(30));
     let mut client = client(&ring, 3);
     for key in keys(24) {
@@ -135,11 +137,10 @@ fn every_kind_of_lookup_finds_the_owner_and_counts_its_hops() {
 #[test]
 fn a_full_node_refuses_writes_and_keeps_what_it_has() {
     let authority = Authority::create("full");
-    let node = Serve::signed_by(
-        &authority,
-        "full",
-        &["memory_max = 1MiB", "value_max = 64KiB"],
-    );
+    let node = RingBuilder::new(1)
+        .named("full")
+        .set(&["memory_max = 1MiB", "value_max = 64KiB"])
+        .single_signed_by(&authority);
     let name = NodeName::parse("localhost:1").expect("a name");
     let dir = node.plan.dir.join("client");
     authority.issue(&Subject::client("full", &name)).write(&dir);
@@ -175,7 +176,7 @@ fn a_full_node_refuses_writes_and_keeps_what_it_has() {
 
 #[test]
 fn many_requests_of_one_link_are_answered_each_by_its_id() {
-    let ring = Ring::with(3, &[]);
+    let ring = RingBuilder::new(3).dev();
     let mut client = client(&ring, 1);
     let value = vec![3; dht_api::VALUE_BYTES_MAX];
     let mut waiting = std::collections::BTreeSet::new();

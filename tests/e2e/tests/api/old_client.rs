@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use harness::builder::RingBuilder;
 use harness::certs::{self, Subject};
 use harness::deadline::secs;
 use harness::process::Process;
-use harness::ring::Ring;
 use harness::serve::{self, Plan};
 use harness::{binaries, released};
 
@@ -16,7 +16,7 @@ fn its_client_is_served_and_its_node_is_refused() {
     let Some(old) = released::chordite("e02e9f1") else {
         return;
     };
-    let (new, ring) = (binaries::chordite(), Ring::start(3));
+    let (new, ring) = (binaries::chordite(), RingBuilder::without_init(3).dev());
     let identity = ring.dir.join("client").display().to_string();
     let large = "x".repeat(65_495);
     for node in &ring.nodes {

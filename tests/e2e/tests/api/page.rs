@@ -3,16 +3,12 @@
 use std::net::SocketAddr;
 
 use harness::browser::Browser;
-use harness::certs::Authority;
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::http;
-use harness::ring::Ring;
-use harness::serve::{Plan, Serve};
-use harness::test_slots::Permit;
 use proto::id::Id;
 
 use crate::redis::{connect, run};
-use crate::ring::known::hosts::Hosts;
 
 fn wait_for(browser: &Browser, what: &str, script: &str) {
     deadline::until(what, secs(20), || {
@@ -35,7 +31,7 @@ fn the_page_shows_the_ring_and_changes_values() {
     let Some(browser) = Browser::start() else {
         return;
     };
-    let ring = Ring::start(3);
+    let ring = RingBuilder::without_init(3).dev();
     let has_nodes = |count: usize| {
         let rows = "[...document.querySelectorAll('#nodes tr')]";
         let owners = format!("{rows}.filter(it => it.textContent.includes('ready'))");
@@ -89,18 +85,13 @@ fn the_page_shows_the_figures_of_every_node() {
     let Some(browser) = Browser::start() else {
         return;
     };
-    let _permit = Permit::take(3);
-    let authority = Authority::create("zones");
-    let mut plans =
-        ["east", "west", "east"].map(|zone| Plan::local("zones").set(&format!("zone = {zone}")));
-    let names = plans.each_ref().map(|plan| plan.name().to_string());
-    for plan in &mut plans {
-        plan.bootstrapper = names.to_vec();
-        plan.write(&authority);
+    let mut hosts = RingBuilder::without_init(3).plan();
+    for (plan, zone) in hosts.plans.iter_mut().zip(["east", "west", "east"]) {
+        plan.settings.push(format!("zone = {zone}"));
     }
-    let mut nodes = plans.map(Plan::start);
-    nodes.iter_mut().for_each(Serve::wait_ready);
-    browser.open(&format!("http://{}/", nodes[0].plan.admin()));
+    hosts.start(0..3);
+    hosts.wait_level();
+    browser.open(&format!("http://{}/", hosts.plans[0].admin()));
     let cells = |title: &str| {
         let cells = format!("document.querySelectorAll('#nodes [data-title=\"{title}\"]')");
         let texts = browser.run(&format!("return [...{cells}].map(it => it.textContent)"));
@@ -127,7 +118,7 @@ fn the_page_shows_the_figures_of_every_node() {
     });
 
     // A client of another node than the one that serves the page.
-    let mut client = nodes[1].client();
+    let mut client = hosts.running[&1].client();
     deadline::until("the page shows the load", secs(30), || {
         for index in 0..20 {
             client.write(&harness::dht::key(&format!("key {index}")), b"value");
@@ -156,7 +147,9 @@ fn the_page_asks_for_a_password_and_keeps_it() {
     };
     let password = "s\u{e9}same";
     let hash = Id::digest(&[password.as_bytes()]);
-    let ring = Ring::with(1, &[&format!("requirepass=ann:write:{hash}")]);
+    let ring = RingBuilder::new(1)
+        .set(&[&format!("requirepass=ann:write:{hash}")])
+        .dev();
     // Only clients on the node's own host need no password. Those of a proxy may be elsewhere.
     browser.add_header("X-Forwarded-For", "192.0.2.1");
     browser.open(&format!("http://{}/", ring.nodes[0].admin));
@@ -187,10 +180,10 @@ fn the_page_at_the_tls_port_shows_the_ring_after_the_password() {
     };
     let (port, hash) = (harness::ports::reserve(1), Id::digest(&[b"secret"]));
     let settings = format!("http_address = 127.0.0.1:{port}\nrequirepass = ann:read:{hash}");
-    let _node = Serve::single(
-        "far",
-        &[&settings, "client_cert = cert.pem", "client_key = key.pem"],
-    );
+    let _node = RingBuilder::new(1)
+        .named("far")
+        .set(&[&settings, "client_cert = cert.pem", "client_key = key.pem"])
+        .single();
     browser.open(&format!("https://127.0.0.1:{port}/"));
     wait_for(
         &browser,
@@ -212,7 +205,7 @@ fn the_page_shows_slots_in_doubt_until_their_hosts_are_back() {
     let Some(browser) = Browser::start() else {
         return;
     };
-    let mut hosts = Hosts::ring(3, &[]);
+    let mut hosts = RingBuilder::without_init(3).start();
     browser.open(&format!("http://{}/", hosts.plans[0].admin()));
     hosts.kill(0..3);
     hosts.start(0..2);

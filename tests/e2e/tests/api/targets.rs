@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, Weak};
 
+use harness::builder::RingBuilder;
 use harness::dht::{Client, KeyBytes};
 use harness::ring::Ring;
 use harness::serve::Serve;
@@ -18,12 +19,12 @@ pub(crate) enum Target {
 impl Target {
     pub(crate) fn single() -> Self {
         static NODE: Mutex<Weak<Serve>> = Mutex::new(Weak::new());
-        Self::Single(share(&NODE, || Serve::single("single", &[])))
+        Self::Single(share(&NODE, || RingBuilder::new(1).single()))
     }
 
     pub(crate) fn gateway() -> Self {
         static RING: Mutex<Weak<Ring>> = Mutex::new(Weak::new());
-        Self::Gateway(share(&RING, || Ring::shared(3, &[])))
+        Self::Gateway(share(&RING, || RingBuilder::new(3).shared().dev()))
     }
 
     pub(crate) fn api(&self) -> SocketAddr {

@@ -5,16 +5,16 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::path::Path;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
-use harness::ring::Ring;
-use harness::serve::{Plan, Serve};
+use harness::serve::Plan;
 use harness::{binaries, workdir};
 use serde_json::Value;
 
 #[test]
 fn put_get_and_del_over_both_apis() {
-    let ring = Ring::with(3, &[]);
+    let ring = RingBuilder::new(3).dev();
     let (api, p2p) = (ring.nodes[0].api.to_string(), ring.nodes[1].p2p.to_string());
     let client = ring.dir.join("client").display().to_string();
 
@@ -67,7 +67,7 @@ fn a_write_without_an_answer_may_have_been_applied() {
 
 #[test]
 fn an_empty_argument_is_a_value() {
-    let node = Serve::single("empty", &[]);
+    let node = RingBuilder::new(1).single();
     let admin = node.plan.admin().to_string();
     assert_eq!(run(&["put", "k", "", "-a", &admin]).code, Some(0));
     let got = run(&["get", "k", "-a", &admin]);
@@ -76,7 +76,7 @@ fn an_empty_argument_is_a_value() {
 
 #[test]
 fn keys_may_be_long_or_hexadecimal() {
-    let node = Serve::single("keys", &[]);
+    let node = RingBuilder::new(1).single();
     let api = node.plan.api().to_string();
     let long = "a key that is longer than the thirty-two bytes of the wire";
     expect(&run(&["put", long, "long", "-a", &api]), 0, &[]);
@@ -94,7 +94,7 @@ fn keys_may_be_long_or_hexadecimal() {
 
 #[test]
 fn values_of_all_types_and_databases_are_shown() {
-    let node = Serve::single("types", &[]);
+    let node = RingBuilder::new(1).single();
     let admin = node.plan.admin().to_string();
     let ask = |args: &[&str]| run(&[args, &["--db", "5", "-a", &admin]].concat());
     expect(&ask(&["put", "text", "fifth"]), 0, &[]);
@@ -126,7 +126,7 @@ fn values_of_all_types_and_databases_are_shown() {
 
 #[test]
 fn the_shell_runs_what_it_is_told() {
-    let node = Serve::single("shell", &[]);
+    let node = RingBuilder::new(1).single();
     let api = node.plan.api().to_string();
     let input = workdir::create("shell-input").join("input");
     fs::write(
@@ -150,7 +150,7 @@ fn the_shell_runs_what_it_is_told() {
 
 #[test]
 fn status_ring_and_lookup_tell_what_they_know() {
-    let ring = Ring::with(5, &["virtual_nodes=1"]);
+    let ring = RingBuilder::new(5).set(&["virtual_nodes=1"]).dev();
     let admin = ring.nodes[1].admin.to_string();
     let asked = |args: &[&str]| run(&[args, &["-a", &admin]].concat());
 
@@ -199,7 +199,9 @@ fn status_ring_and_lookup_tell_what_they_know() {
 
 #[test]
 fn a_ring_with_a_paused_node_is_not_clean() {
-    let ring = Ring::with(3, &["stabilize_interval=1s"]);
+    let ring = RingBuilder::without_init(3)
+        .set(&["stabilize_interval=1s"])
+        .dev();
     // In the first moments of silence, the other nodes still count on the paused node.
     ring.pause(2);
     let admin = ring.nodes[0].admin.to_string();
@@ -213,7 +215,7 @@ fn a_ring_with_a_paused_node_is_not_clean() {
 
 #[test]
 fn metrics_and_health_are_served() {
-    let ring = Ring::with(2, &[]);
+    let ring = RingBuilder::new(2).dev();
     let admin = ring.nodes[0].admin;
     let get = |path: &str| harness::http::get(admin, path, secs(5)).expect("an answer");
     assert_eq!(get("/livez").status, 200);
@@ -257,7 +259,7 @@ fn what_cannot_be_reached_exits_with_5() {
 
 #[test]
 fn wrong_identities_exit_with_4() {
-    let node = Serve::single("identity", &[]);
+    let node = RingBuilder::new(1).single();
     let p2p = node.plan.name().to_string();
     let empty = workdir::create("no-identity").display().to_string();
     let finished = run(&["get", "key", "-a", &p2p, "--identity", &empty]);
@@ -316,7 +318,7 @@ fn the_authority_makes_a_ring_from_nothing() {
 
 #[test]
 fn doctor_completions_man_and_help() {
-    let node = Serve::single("doctor", &[]);
+    let node = RingBuilder::new(1).single();
     let ini = node.plan.ini_path().display().to_string();
     let doctor = run(&["doctor", "-c", &ini]);
     assert!(!doctor.stdout.is_empty(), "{}", doctor.stderr);

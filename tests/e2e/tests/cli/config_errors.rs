@@ -5,10 +5,11 @@ use std::fs;
 use std::net::TcpListener;
 use std::time::SystemTime;
 
+use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
 use harness::deadline::secs;
 use harness::process::{Finished, Process};
-use harness::serve::{Plan, Serve};
+use harness::serve::Plan;
 use harness::{binaries, ports, workdir};
 use proto::peer::NodeName;
 
@@ -222,7 +223,7 @@ fn the_reason_is_told_once_where_the_log_goes_to_standard_error() {
 fn two_nodes_cannot_share_a_port() {
     // With SO_REUSEPORT both nodes could listen, and the kernel would give each connection to
     // either of them.
-    let first = Serve::single("config", &[]);
+    let first = RingBuilder::new(1).single();
     for (at, key) in ADDRESSES {
         let mut plan = Plan::local("config");
         plan.ports[at] = first.plan.ports[at];

@@ -4,11 +4,12 @@ use std::path::Path;
 use std::{env, fs};
 
 use files::config::{Config, Flag, Settings};
+use harness::builder::RingBuilder;
 use harness::certs::Authority;
 use harness::deadline::secs;
 use harness::namespace::{self, Switch};
 use harness::process::Process;
-use harness::serve::{Plan, Serve};
+use harness::serve::Plan;
 use harness::{binaries, http, workdir};
 
 #[test]
@@ -156,7 +157,7 @@ fn files_are_read_in_every_encoding() {
 
 #[test]
 fn a_password_is_neither_printed_nor_logged() {
-    let node = Serve::single("forms", &[]);
+    let node = RingBuilder::new(1).single();
     for line in [
         "requirepass = hunter2",
         "requirepass = ann:read:hunter2",

@@ -1,6 +1,7 @@
 //! The HTTP server of `chordite dev`, on which nodes are started and ended.
 
 use harness::browser::Browser;
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::http::{self, Reply};
 use harness::ring::Ring;
@@ -17,7 +18,7 @@ fn post(ring: &Ring, path: &str) -> Reply {
 
 #[test]
 fn programs_start_pause_and_end_nodes_over_http() {
-    let ring = Ring::resizable(3, 4, &[]);
+    let ring = RingBuilder::without_init(3).growing_to(4).dev();
     let act = |path: &str| {
         let reply = post(&ring, path);
         let state = reply.json()["state"].as_str().map(str::to_owned);
@@ -56,7 +57,7 @@ fn programs_start_pause_and_end_nodes_over_http() {
 
 #[test]
 fn pages_of_other_sites_end_no_node_of_dev() {
-    let ring = Ring::start(1);
+    let ring = RingBuilder::new(1).dev();
     for line in ["Origin: http://evil.example", "Host: evil.example"] {
         let reply = send(&ring, "POST /fleet/0/kill", &format!("{line}\r\n\r\n"));
         assert_eq!(reply.status, 403, "{line}");
@@ -71,7 +72,7 @@ fn the_page_of_dev_has_buttons_for_its_nodes() {
     let Some(browser) = Browser::start() else {
         return;
     };
-    let ring = Ring::resizable(2, 3, &[]);
+    let ring = RingBuilder::new(2).growing_to(3).dev();
     browser.open(&format!("http://{}/", ring.page()));
     let wait_states = |states: &str| {
         let script = "return [...document.querySelectorAll('#processes td:nth-child(2)')]\

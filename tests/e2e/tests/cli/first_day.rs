@@ -6,10 +6,10 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 
+use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
-use harness::ring::Ring;
 use harness::serve::{Plan, Serve};
 use harness::test_slots::Permit;
 use harness::{binaries, http, ports};
@@ -18,15 +18,8 @@ use rustix::process::Signal;
 #[test]
 fn nodes_with_one_list_of_bootstrappers_form_a_ring_in_any_order() {
     let _permit = Permit::take(3);
-    let authority = Authority::create("same");
-    let mut plans = [(); 3].map(|()| Plan::local("same"));
-    let names = plans.each_ref().map(|plan| plan.name().to_string());
-    for plan in &mut plans {
-        plan.bootstrapper = names.to_vec();
-        let data = plan.dir.join("data").display().to_string();
-        plan.settings.push(format!("data_dir = {data}"));
-        plan.write(&authority);
-    }
+    let ring = RingBuilder::without_init(3).set(&["data_dir = data"]);
+    let plans: [_; 3] = ring.plans(&Authority::create("same"));
     let admin = plans[1].admin().to_string();
     for (round, order) in [[0, 1, 2], [2, 1, 0], [1, 2, 0]].into_iter().enumerate() {
         let nodes = order.map(|index| plans[index].clone().start());
@@ -91,7 +84,7 @@ fn a_node_with_the_name_of_another_one_says_so() {
 
 #[test]
 fn a_local_ring_that_runs_is_not_overwritten() {
-    let ring = Ring::with(1, &[]);
+    let ring = RingBuilder::new(1).dev();
     let ini = ring.dir.join("node-0/node.ini");
     let before = fs::read(&ini).expect("a file");
     let dir = ring.dir.display().to_string();
@@ -116,7 +109,7 @@ fn a_local_ring_that_runs_is_not_overwritten() {
 
 #[test]
 fn any_port_of_a_node_leads_to_the_right_one() {
-    let ring = Ring::with(1, &[]);
+    let ring = RingBuilder::new(1).dev();
     let node = &ring.nodes[0];
     let (api, admin, p2p) = (
         node.api.to_string(),
@@ -186,7 +179,7 @@ fn a_node_in_no_ring_says_that_it_cannot_tell() {
 
 #[test]
 fn a_client_that_watches_a_key_gets_each_new_value() {
-    let node = Serve::single("watch", &[]);
+    let node = RingBuilder::new(1).single();
     let admin = node.plan.admin();
     let send = |head: &str, body: &str| {
         let length = body.len();
@@ -216,7 +209,7 @@ fn a_client_that_watches_a_key_gets_each_new_value() {
 
 #[test]
 fn values_over_http_may_be_any_bytes() {
-    let node = Serve::single("http", &[]);
+    let node = RingBuilder::new(1).single();
     let admin = node.plan.admin();
     let ask = |head: &str, body: &str| {
         let length = body.len();
@@ -263,7 +256,7 @@ fn values_over_http_may_be_any_bytes() {
 
 #[test]
 fn a_value_is_changed_over_http_only_if_it_is_the_expected_one() {
-    let node = Serve::single("http", &[]);
+    let node = RingBuilder::new(1).single();
     let admin = node.plan.admin();
     let ask = |method: &str, condition: &str, body: &str| {
         let length = body.len();
@@ -302,7 +295,7 @@ fn a_value_is_changed_over_http_only_if_it_is_the_expected_one() {
 /// Every metric exists that the operator's guide, the alarms or the dashboard names.
 #[test]
 fn documents_and_alarms_name_metrics_that_exist() {
-    let node = Serve::single("metrics", &[]);
+    let node = RingBuilder::new(1).single();
     let page = http::get(node.plan.admin(), "/metrics", secs(10)).expect("an answer");
     assert!(
         page.head.contains("text/plain; version=0.0.4"),

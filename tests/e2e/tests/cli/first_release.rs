@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use harness::builder::RingBuilder;
 use harness::certs::Authority;
 use harness::deadline::secs;
 use harness::namespace::{self, Switch};
@@ -12,7 +13,7 @@ use harness::{binaries, http};
 
 #[test]
 fn its_flags_are_accepted() {
-    let node = Serve::single("first", &[]);
+    let node = RingBuilder::new(1).single();
     let api = node.plan.api();
     let put = run(
         &binaries::chordite(),
@@ -39,7 +40,9 @@ fn its_settings_need_not_fit_later_defaults() {
         ("ttl_default", "7d", 200),
         ("memory_max", "1MiB", 507),
     ] {
-        let node = Serve::single("first", &["data_dir = data", &format!("{key} = {value}")]);
+        let node = RingBuilder::new(1)
+            .set(&["data_dir = data", &format!("{key} = {value}")])
+            .single();
         node.wait_log(&["warn", key]);
         let put = |bytes: usize| {
             let rest = format!("Content-Length: {bytes}\r\n\r\n{}", "v".repeat(bytes));

@@ -3,11 +3,11 @@
 
 use std::fs;
 
+use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
 use harness::raw_tls::{Offer, RawTls};
-use harness::serve::Serve;
 use harness::{binaries, http, workdir};
 use proto::peer::NodeName;
 use rustix::process::Signal;
@@ -16,7 +16,9 @@ use serde_json::Value;
 #[test]
 fn certificates_replaced_under_load_fail_no_request() {
     let authority = Authority::create("renewal");
-    let node = Serve::signed_by(&authority, "renewal", &[]);
+    let node = RingBuilder::new(1)
+        .named("renewal")
+        .single_signed_by(&authority);
     let name = node.plan.name();
     let client = NodeName::parse("client:1").expect("a name");
     let client = authority.issue(&Subject::client("renewal", &client));
@@ -89,7 +91,7 @@ fn certificates_replaced_under_load_fail_no_request() {
 
 #[test]
 fn a_reload_takes_over_what_can_change_and_names_the_rest() {
-    let node = Serve::single("reload", &["memory_max = 64MiB"]);
+    let node = RingBuilder::new(1).set(&["memory_max = 64MiB"]).single();
     let admin = node.plan.admin().to_string();
     let asked = |args: &[&str]| run(&[args, &["-a", &admin]].concat());
     let write = |change: fn(String) -> String| {
@@ -131,7 +133,7 @@ fn a_reload_takes_over_what_can_change_and_names_the_rest() {
 /// Only an operator at the node's own host can change a node; a page in a browser cannot.
 #[test]
 fn a_web_page_changes_no_node() {
-    let node = Serve::single("origin", &[]);
+    let node = RingBuilder::new(1).single();
     let admin = node.plan.admin();
     let post = |more: &str| {
         let request = format!(

@@ -5,10 +5,9 @@ use std::io::{PipeWriter, Write as _, pipe};
 use std::num::NonZero;
 use std::path::PathBuf;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::{self, Process};
-use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::{binaries, workdir};
 use rustix::process::Signal;
 
@@ -78,7 +77,10 @@ impl Terminal {
 
 #[test]
 fn the_live_view_follows_a_node_and_gives_the_terminal_back() {
-    let mut node = Serve::single("live", &["zone = rack-7"]);
+    let mut node = RingBuilder::new(1)
+        .named("live")
+        .set(&["zone = rack-7"])
+        .single();
     let (name, admin) = (node.plan.name().to_string(), node.plan.admin().to_string());
     let Some(mut terminal) = Terminal::start(&admin) else {
         return;
@@ -105,7 +107,7 @@ fn the_live_view_follows_a_node_and_gives_the_terminal_back() {
 
 #[test]
 fn other_nodes_show_their_own_figures_and_a_signal_ends_the_view() {
-    let ring = Ring::with(3, &[]);
+    let ring = RingBuilder::new(3).dev();
     let Some(terminal) = Terminal::start(&ring.nodes[1].admin.to_string()) else {
         return;
     };
@@ -128,7 +130,7 @@ fn other_nodes_show_their_own_figures_and_a_signal_ends_the_view() {
 
 #[test]
 fn the_command_line_changes_values_and_looks_up_keys() {
-    let node = Serve::single("prompt", &[]);
+    let node = RingBuilder::new(1).single();
     let Some(mut terminal) = Terminal::start(&node.plan.admin().to_string()) else {
         return;
     };

@@ -5,17 +5,18 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::{fs, thread};
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
-use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::test_slots::Permit;
 use harness::{binaries, http, namespace, usage, workdir};
 use redis::{Commands as _, Connection};
 
 #[test]
 fn a_backup_has_all_names_values_and_lifetimes_or_fails() {
-    let ring = Ring::with(3, &["replication=1", "write_quorum=1", "shards=2"]);
+    let ring = RingBuilder::without_init(3)
+        .set(&["replication=1", "write_quorum=1", "shards=2"])
+        .dev();
     let (admin, dir) = (ring.nodes[0].admin, workdir::create("backup"));
     let (file, mut client) = (dir.join("ring.backup"), connect(ring.nodes[1].resp));
     fill(&mut client, 2_000);
@@ -39,8 +40,8 @@ fn a_backup_has_all_names_values_and_lifetimes_or_fails() {
     assert_eq!(client.get("newer"), Ok("stays".to_owned()));
 
     let (small, lone) = (
-        Serve::single("small", &["value_max = 64KiB"]),
-        Serve::single("lone", &[]),
+        RingBuilder::new(1).set(&["value_max = 64KiB"]).single(),
+        RingBuilder::new(1).single(),
     );
     expect("restore", &file, small.plan.admin(), 2, "value_max");
     let (mut bytes, damaged) = (fs::read(&file).expect("the backup"), dir.join("damaged"));
@@ -85,7 +86,9 @@ fn a_backup_has_all_names_values_and_lifetimes_or_fails() {
 #[test]
 fn only_an_admin_takes_backups_and_expired_values_replace_nothing() {
     let hash = hex::encode(proto::id::Id::digest(&[b"secret"]).as_bytes());
-    let node = Serve::single("roles", &[&format!("requirepass = app:write:{hash}")]);
+    let node = RingBuilder::new(1)
+        .set(&[&format!("requirepass = app:write:{hash}")])
+        .single();
     let admin = node.plan.admin();
     for request in ["GET /backup", "POST /backup", "POST /restore"] {
         assert_eq!(
@@ -161,7 +164,7 @@ fn storing_nothing() -> SocketAddr {
 
 #[test]
 fn a_backup_from_a_pipe_is_checked_first_also_under_a_read_only_root() {
-    let node = Serve::single("piped", &[]);
+    let node = RingBuilder::new(1).single();
     let mut client = connect(node.plan.resp());
     // The backup is too large to be kept in memory.
     for key in 0..5_u8 {
@@ -229,7 +232,7 @@ fn a_million_keys_go_from_five_nodes_under_load_into_three() {
     const KEYS: usize = 1_000_000;
     let _permit = Permit::whole_machine();
     let (five, file) = (
-        Ring::shared(5, &[]),
+        RingBuilder::without_init(5).shared().dev(),
         workdir::create("million").join("ring.backup"),
     );
     fill(&mut connect(five.nodes[0].resp), KEYS);
@@ -248,7 +251,7 @@ fn a_million_keys_go_from_five_nodes_under_load_into_three() {
     let saving = expect("backup", &file, five.nodes[2].admin, 0, "saved 1");
     assert!(load.status().is_none(), "{}", load.stderr());
     drop((load, five));
-    let three = Ring::shared(3, &[]);
+    let three = RingBuilder::without_init(3).shared().dev();
     let restoring = expect("restore", &file, three.nodes[0].admin, 0, "restored 1");
     check(&mut connect(three.nodes[1].resp), KEYS);
     println!("the tool took {saving} and {restoring} bytes");

@@ -21,12 +21,12 @@ fn clients_move_on_when_their_node_loses_its_peers_and_when_it_is_killed() {
         return;
     };
     site.hosts.sh(&format!("{CLI}{IN_SERVICE}"));
-    site.cut(0, &[1, 2], Switch::mute);
+    site.hosts.switch.between(&[0], &[1, 2], Switch::mute);
     site.hosts.until(&format!("{CLI}{IS_ASIDE}"));
     site.hosts.sh(&format!("{CLI}{ASIDE}"));
     site.wait_rounds(Some(0));
 
-    site.cut(0, &[1, 2], Switch::unmute);
+    site.hosts.switch.between(&[0], &[1, 2], Switch::unmute);
     site.wait_level();
     site.hosts.sh(&format!("{CLI}{IN_SERVICE}"));
     site.wait_rounds(None);
@@ -43,7 +43,9 @@ fn clients_move_on_when_their_node_falls_silent() {
     let Some(site) = Site::start(&["redis==8.2.1"]) else {
         return;
     };
-    site.cut(0, &[1, 2, OUTSIDE], Switch::mute);
+    site.hosts
+        .switch
+        .between(&[0], &[1, 2, OUTSIDE], Switch::mute);
     site.wait_rounds(Some(0));
 }
 
@@ -110,14 +112,6 @@ impl Site {
         for host in 0..3 {
             let ready = "chordite ready --level --wait 90s";
             self.hosts.run(host, &self.hosts.dir, ready);
-        }
-    }
-
-    /// Cuts or mends the ways between a host and these others.
-    fn cut(&self, host: usize, others: &[usize], change: fn(&Switch, usize, usize)) {
-        for other in others {
-            change(&self.hosts.switch, host, *other);
-            change(&self.hosts.switch, *other, host);
         }
     }
 

@@ -1,9 +1,10 @@
 //! The resident memory of a node, with values that change their sizes and under a limit.
 
+use harness::builder::RingBuilder;
 use harness::certs::Authority;
 use harness::deadline::{self, secs};
 use harness::process::Process;
-use harness::serve::{Plan, Serve};
+use harness::serve::Plan;
 use harness::test_slots::Permit;
 use harness::{binaries, namespace, skip, usage};
 
@@ -13,10 +14,9 @@ use super::backups::connect;
 #[ignore = "long: fills 1 GiB six times"]
 fn freed_memory_is_reused_for_other_sizes_or_returned() {
     let _permit = Permit::whole_machine();
-    let node = Serve::single(
-        "memory",
-        &["memory_max = 1GiB", "data_dir = data", "fsync = never"],
-    );
+    let node = RingBuilder::new(1)
+        .set(&["memory_max = 1GiB", "data_dir = data", "fsync = never"])
+        .single();
     let (mut client, pid) = (connect(node.plan.resp()), node.process.pid());
     for length in [65_536, 20_000, 300, 4_096, 1 << 20, 2_500] {
         let (value, batch, mut count) = (vec![1_u8; length], (4 << 20) / length, 0);

@@ -4,10 +4,10 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::{binaries, http, workdir};
 use proto::id::Id;
 use redis::{Commands as _, Connection, InfoDict};
@@ -35,7 +35,7 @@ fn info(address: SocketAddr, field: &str) -> u64 {
 
 #[test]
 fn a_ring_serves_applications() {
-    let ring = Ring::with(3, &["shards=2"]);
+    let ring = RingBuilder::without_init(3).set(&["shards=2"]).dev();
     transactions_are_atomic_within_a_slot(&ring);
     readers_never_see_half_of_a_transaction(&ring);
     a_backup_has_hashes_and_databases(&ring);
@@ -220,14 +220,13 @@ fn send(address: SocketAddr, text: &str) -> TcpStream {
 #[test]
 fn scripts_keep_to_their_limits_and_roles() {
     let hash = Id::digest(&[b"word"]);
-    let node = Serve::single(
-        "scripts",
-        &[
+    let node = RingBuilder::new(1)
+        .set(&[
             &format!("requirepass = app:write:{hash}, guest:read:{hash}"),
             "cross_slot_multi = refuse",
             "slowlog_after = 0",
-        ],
-    );
+        ])
+        .single();
     let client = &mut connect(node.plan.resp());
     check(
         client,
@@ -299,7 +298,7 @@ fn scripts_keep_to_their_limits_and_roles() {
 
 #[test]
 fn info_counts_every_expiry_and_the_reads_of_writes() {
-    let node = Serve::single("info", &[]);
+    let node = RingBuilder::new(1).single();
     let (address, client) = (node.plan.resp(), &mut connect(node.plan.resp()));
     check(
         client,
@@ -333,7 +332,7 @@ fn info_counts_every_expiry_and_the_reads_of_writes() {
 /// The request for each slot has its own copy of a script, and those copies were not counted.
 #[test]
 fn the_scripts_of_a_transaction_count_towards_its_limit() {
-    let node = Serve::single("sources", &[]);
+    let node = RingBuilder::new(1).single();
     let client = &mut connect(node.plan.resp());
     let source = format!("return 1 --{}", "x".repeat(60_000));
     let hash: String = redis::cmd("SCRIPT")
@@ -361,7 +360,9 @@ fn the_scripts_of_a_transaction_count_towards_its_limit() {
 /// The broker queued all messages for a host, however far its link lagged behind.
 #[test]
 fn a_publisher_waits_while_the_link_to_a_subscriber_lags() {
-    let ring = Ring::with(2, &["shards=1", "reach_timeout=5s", "request_deadline=1s"]);
+    let ring = RingBuilder::new(2)
+        .set(&["shards=1", "reach_timeout=5s", "request_deadline=1s"])
+        .dev();
     let broker = broker(&ring);
     let [publisher, subscriber] = &mut [0, 1].map(|at| connect(ring.nodes[(broker + at) % 2].resp));
     let mut subscriber = subscriber.as_pubsub();
@@ -389,7 +390,7 @@ fn a_publisher_waits_while_the_link_to_a_subscriber_lags() {
 
 #[test]
 fn a_subscriber_that_does_not_read_is_closed() {
-    let node = Serve::single("subscribers", &[]);
+    let node = RingBuilder::new(1).single();
     let (mut slow, client) = (
         send(node.plan.resp(), "SUBSCRIBE news\r\n"),
         &mut connect(node.plan.resp()),
@@ -409,10 +410,9 @@ fn a_subscriber_that_does_not_read_is_closed() {
 
 #[test]
 fn a_full_cache_takes_all_writes_and_keeps_what_is_read() {
-    let ring = Ring::with(
-        3,
-        &["eviction=volatile-lru", "memory_max=4MiB", "fsync=never"],
-    );
+    let ring = RingBuilder::without_init(3)
+        .set(&["eviction=volatile-lru", "memory_max=4MiB", "fsync=never"])
+        .dev();
     let (client, value) = (&mut connect(ring.nodes[0].resp), vec![b'x'; 1_000]);
     check(
         client,

@@ -4,11 +4,12 @@ use std::collections::HashMap;
 use std::io::Write as _;
 use std::thread;
 
+use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
 use harness::deadline::{self, millis, secs};
 use harness::native::{Native, Own};
 use harness::random::Dice;
-use harness::serve::{Plan, Serve};
+use harness::serve::Serve;
 use harness::test_slots::Permit;
 use harness::{dht, http, rounds, usage};
 use proto::key::Key;
@@ -328,15 +329,15 @@ impl Model {
 }
 
 fn start(shards: u8, settings: &[&str]) -> Serve {
-    let (authority, mut plan) = (Authority::create("test"), Plan::local(RING));
-    plan.settings = vec![format!("shards = {shards}"), "memory_max = 4GiB".into()];
-    plan.settings
-        .extend(settings.iter().map(ToString::to_string));
-    plan.write(&authority);
+    let (authority, shards) = (Authority::create("test"), format!("shards = {shards}"));
+    let ring = RingBuilder::new(1)
+        .named(RING)
+        .set(&[&shards, "memory_max = 4GiB"]);
+    let node = ring.set(settings).single_signed_by(&authority);
     let client = Subject::client(RING, &NodeName::parse("client:1").expect("a name"));
-    authority.issue(&client).write(&plan.dir.join("client"));
-    let mut node = plan.start();
-    node.wait_ready();
+    authority
+        .issue(&client)
+        .write(&node.plan.dir.join("client"));
     node
 }
 

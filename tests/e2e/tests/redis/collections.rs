@@ -2,16 +2,17 @@
 
 use std::net::SocketAddr;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::{binaries, http, workdir};
 use redis::Connection;
 
 use crate::redis::{connect, run};
 
-pub(super) const LIKE_INIT: [&str; 3] = ["minority=refuse", "shards=2", "value_max=8MiB"];
+/// The `value_max` of `chordite init`, which the builder leaves out.
+pub(super) const LIKE_INIT: [&str; 2] = ["shards=2", "value_max=8MiB"];
 
 fn check(client: &mut Connection, transcript: &str) {
     for line in transcript
@@ -74,7 +75,7 @@ fn contents(client: &mut Connection) -> [String; 5] {
 
 #[test]
 fn a_ring_has_sets_sorted_sets_and_databases_of_one_slot() {
-    let ring = Ring::with(3, &LIKE_INIT);
+    let ring = RingBuilder::new(3).set(&LIKE_INIT).dev();
     let mut client = connect(ring.nodes[0].resp);
     check(&mut client, "
         SADD {t}a 3 1 2 -> 3
@@ -132,7 +133,9 @@ fn a_script_scans_each_key_once_while_it_deletes_them() {
             for _, name in ipairs(step[2]) do count = count + 1 redis.call('del', name) end
         until cursor == 0
         return count";
-    let node = Serve::single("redis", &["data_dir = data", "reach_timeout = 1s"]);
+    let node = RingBuilder::new(1)
+        .set(&["data_dir = data", "reach_timeout = 1s"])
+        .single();
     let (mut client, mut pipeline) = (connect(node.plan.resp()), redis::pipe());
     pipeline
         .cmd("SELECT")
@@ -157,7 +160,7 @@ fn a_script_scans_each_key_once_while_it_deletes_them() {
 
 #[test]
 fn small_changes_and_questions_move_few_bytes_and_outlast_hosts_and_backups() {
-    let mut ring = Ring::with(3, &LIKE_INIT);
+    let mut ring = RingBuilder::new(3).set(&LIKE_INIT).dev();
     let mut client = connect(ring.nodes[0].resp);
     fill(&mut client, 3_000);
     let sent = |ring: &Ring| {
@@ -200,7 +203,7 @@ fn small_changes_and_questions_move_few_bytes_and_outlast_hosts_and_backups() {
 
     let (file, copy) = (
         workdir::create("collections").join("backup"),
-        Serve::single("redis", &[]),
+        RingBuilder::new(1).single(),
     );
     for (verb, admin) in [
         ("backup", ring.nodes[0].admin),
@@ -231,13 +234,13 @@ fn an_encrypted_log_and_a_backup_of_its_folder_have_the_deltas_and_no_flushed_va
         &format!("encryption_key_file = {key}"),
         "flush = allow",
     ];
-    let node = Serve::single("redis", &settings);
+    let node = RingBuilder::new(1).set(&settings).single();
     let mut client = connect(node.plan.resp());
     check(&mut client, "SET flushed 1 -> OK\nFLUSHALL -> OK");
     fill(&mut client, 300);
     let (wanted, plan) = (contents(&mut client), node.plan.clone());
     drop(node);
-    let copy = Serve::single("redis", &[]);
+    let copy = RingBuilder::new(1).single();
     let admin = copy.plan.admin().to_string();
     for args in [
         &[
@@ -264,14 +267,13 @@ fn an_encrypted_log_and_a_backup_of_its_folder_have_the_deltas_and_no_flushed_va
 
 #[test]
 fn a_cache_evicts_collections_that_grow_by_deltas() {
-    let node = Serve::single(
-        "redis",
-        &[
+    let node = RingBuilder::new(1)
+        .set(&[
             "data_dir = data",
             "memory_max = 4MiB",
             "eviction = allkeys-lru",
-        ],
-    );
+        ])
+        .single();
     let (mut client, member) = (connect(node.plan.resp()), "m".repeat(1_000));
     for set in 0..200 {
         let mut pipeline = redis::pipe();
@@ -288,7 +290,9 @@ fn a_cache_evicts_collections_that_grow_by_deltas() {
 #[test]
 fn no_flushed_value_returns_with_a_host_and_no_later_write_is_lost() {
     for minority in ["minority=refuse", "minority=serve"] {
-        let mut ring = Ring::with(3, &[minority, "shards=2"]);
+        let mut ring = RingBuilder::without_init(3)
+            .set(&[minority, "shards=2"])
+            .dev();
         let (mut client, mut pipeline) = (connect(ring.nodes[0].resp), redis::pipe());
         for number in 0..2_000 {
             pipeline.set(number, "old");

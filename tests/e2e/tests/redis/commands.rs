@@ -7,9 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use harness::binaries;
+use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
-use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::skip::{has_module, program};
 use redis::Value;
 
@@ -124,7 +123,7 @@ const COMMANDS: &[(&str, &str)] = &[
 #[test]
 fn commands_answer_as_those_of_redis() {
     for settings in [&["data_dir = data"][..], &[]] {
-        let node = Serve::single("redis", settings);
+        let node = RingBuilder::new(1).set(settings).single();
         let mut connection = connect(node.plan.resp());
         for (line, want) in COMMANDS {
             assert_eq!(run(&mut connection, line), *want, "{line} ({settings:?})");
@@ -139,7 +138,7 @@ fn commands_answer_as_those_of_redis() {
 
 #[test]
 fn unusual_arguments_get_the_replies_of_valkey() {
-    let node = Serve::single("redis", &[]);
+    let node = RingBuilder::new(1).single();
     let lines = include_str!("valkey.txt").lines();
     for (line, want) in lines.filter_map(|line| line.split_once(" => ")) {
         let (mut stream, mut said) = (super::pipeline::dial(node.plan.resp()), String::new());
@@ -172,7 +171,7 @@ fn unusual_arguments_get_the_replies_of_valkey() {
 #[test]
 #[ignore = "long: over a minute on a busy machine"]
 fn a_pipeline_is_answered_in_its_order_by_every_node() {
-    let ring = Ring::with(5, &["replication=2"]);
+    let ring = RingBuilder::without_init(5).set(&["replication=2"]).dev();
     for node in &ring.nodes {
         let mut connection = connect(node.resp);
         let mut pipeline = redis::pipe();
@@ -208,7 +207,7 @@ fn the_document_lists_all_commands() {
     let words = rows.flat_map(|line| line.split('`').skip(1).step_by(2));
     let mut listed: Vec<String> = words.map(str::to_lowercase).collect();
     listed.sort();
-    let node = Serve::single("redis", &[]);
+    let node = RingBuilder::new(1).single();
     let commands = redis::cmd("COMMAND")
         .arg("LIST")
         .query(&mut connect(node.plan.resp()));
@@ -222,7 +221,9 @@ fn the_document_lists_all_commands() {
 /// An increment that was answered counts exactly once, whatever happens to the nodes.
 #[test]
 fn increments_are_neither_lost_nor_doubled_while_nodes_are_killed() {
-    let mut ring = Ring::with(5, &["request_deadline=2s", "stabilize_interval=200ms"]);
+    let mut ring = RingBuilder::without_init(5)
+        .set(&["request_deadline=2s", "stabilize_interval=200ms"])
+        .dev();
     let (answered, unknown) = (AtomicU64::new(0), AtomicU64::new(0));
     let stop = AtomicBool::new(false);
     let mut first = connect(ring.nodes[0].resp);
@@ -279,7 +280,7 @@ fn increments_are_neither_lost_nor_doubled_while_nodes_are_killed() {
 
 #[test]
 fn bytes_that_are_no_commands_end_only_their_own_connection() {
-    let node = Serve::single("redis", &[]);
+    let node = RingBuilder::new(1).single();
     let mut other = connect(node.plan.resp());
     let long_line = [b'a'; 70_000];
     for (bytes, want) in [
@@ -341,7 +342,7 @@ fn bytes_that_are_no_commands_end_only_their_own_connection() {
 /// Found in a review: the first values were stored, and all later answers were in the wrong place.
 #[test]
 fn a_long_value_among_others_is_refused_before_any_is_stored() {
-    let node = Serve::single("redis", &[]);
+    let node = RingBuilder::new(1).single();
     let mut client = connect(node.plan.resp());
     let long = "x".repeat(1_048_577);
     let refused = run(&mut client, &format!("MSET a 1 b {long}"));
@@ -358,7 +359,9 @@ fn a_long_value_among_others_is_refused_before_any_is_stored() {
 fn a_password_gives_a_role() {
     let hash = |password: &str| proto::id::Id::digest(&[password.as_bytes()]).to_string();
     let users = format!("{}, ann:read:{}", hash("secret"), hash("ann's"));
-    let node = Serve::single("redis", &[&format!("requirepass = {users}")]);
+    let node = RingBuilder::new(1)
+        .set(&[&format!("requirepass = {users}")])
+        .single();
     let mut client = connect(node.plan.resp());
     for (line, want) in [
         ("GET a", "NOAUTH Authentication required."),
@@ -384,7 +387,7 @@ fn a_password_gives_a_role() {
 
 #[test]
 fn the_programs_of_redis_work() {
-    let node = Serve::single("redis", &["data_dir = data"]);
+    let node = RingBuilder::new(1).set(&["data_dir = data"]).single();
     let port = node.plan.resp().port().to_string();
     if let Some(said) = program("redis-cli", &["-p", &port, "-3", "SET", "fruit", "apple"]) {
         assert_eq!(said.stdout, "OK\n", "{}", said.stderr);
@@ -445,7 +448,7 @@ fn redis_py_works() {
     if !has_module("redis") {
         return;
     }
-    let node = Serve::single("redis", &["data_dir = data"]);
+    let node = RingBuilder::new(1).set(&["data_dir = data"]).single();
     let port = node.plan.resp().port().to_string();
     let said = program("/usr/bin/python3", &["-c", PYTHON, &port]).expect("it is there");
     assert_eq!(said.stdout, "ok\n", "{}", said.stderr);

@@ -1,8 +1,8 @@
 //! The same random commands get the same replies from a ring and from Valkey 9.
 
+use harness::builder::RingBuilder;
 use harness::deadline::secs;
 use harness::process::Process;
-use harness::ring::Ring;
 use harness::{binaries, skip, valkey};
 
 #[test]
@@ -11,7 +11,9 @@ fn a_ring_replies_as_valkey_does() {
     let (Some(python), Some((_valkey, theirs))) = (skip::find("python3"), valkey::start()) else {
         return;
     };
-    let ring = Ring::with(3, &["fsync=never", "shards=2"]);
+    let ring = RingBuilder::without_init(3)
+        .set(&["fsync=never", "shards=2"])
+        .dev();
     let script = binaries::workspace_dir().join("tests/e2e/tests/redis/differential/compare.py");
     let [theirs, ours] = [theirs, ring.nodes[0].resp].map(|it| it.port().to_string());
     let ended = Process::finish(

@@ -1,7 +1,7 @@
 //! `FLUSHDB`, which removes all values of a ring that `chordite dev` has started.
 
+use harness::builder::RingBuilder;
 use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::skip::program;
 
 use crate::redis::{connect, run};
@@ -32,7 +32,7 @@ fn values(ring: &Ring) -> usize {
 
 #[test]
 fn flushdb_removes_all_values_of_a_local_ring() {
-    let mut ring = Ring::start(3);
+    let mut ring = RingBuilder::new(3).dev();
     fill(&ring);
     let port = ring.nodes[1].resp.port().to_string();
     let Some(said) = program("redis-cli", &["-p", &port, "FLUSHDB"]) else {
@@ -46,7 +46,7 @@ fn flushdb_removes_all_values_of_a_local_ring() {
 
 #[test]
 fn clients_of_a_cluster_send_flushdb_to_every_node() {
-    let ring = Ring::start(3);
+    let ring = RingBuilder::new(3).dev();
     fill(&ring);
     for (node, left) in ring.nodes.iter().zip([1..1_001, 1..1_001, 0..1]) {
         assert_eq!(run(&mut connect(node.cluster), "FLUSHALL ASYNC"), "OK");
@@ -56,7 +56,7 @@ fn clients_of_a_cluster_send_flushdb_to_every_node() {
 
 #[test]
 fn other_nodes_refuse_flushdb() {
-    let node = Serve::single("redis", &[]);
+    let node = RingBuilder::new(1).single();
     let mut client = connect(node.plan.resp());
     assert_eq!(run(&mut client, "SET a 1"), "OK");
     let refused = "ERR only nodes that `chordite dev` has started can remove all values at once, and those with `flush = allow`";

@@ -3,10 +3,9 @@
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
-use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::{binaries, ports, skip, valkey, workdir};
 use redis::{Connection, Value, cmd};
 
@@ -78,8 +77,8 @@ fn assert_equal(clients: &mut [Connection; 2], keys: usize) {
 #[test]
 fn an_import_copies_types_lifetimes_and_databases_and_names_what_it_skips() {
     let (source, target) = (
-        Serve::single("redis", &[]),
-        Serve::single("redis", &["value_max = 64KiB"]),
+        RingBuilder::new(1).single(),
+        RingBuilder::new(1).set(&["value_max = 64KiB"]).single(),
     );
     let (url, admin) = (
         format!("redis://{}", source.plan.resp()),
@@ -130,7 +129,7 @@ fn a_million_mixed_keys_are_imported_from_valkey_in_under_100_mb() {
     let (Some((_valkey, source)), Some(time)) = (valkey::start(), skip::find("time")) else {
         return;
     };
-    let ring = Ring::with(3, &LIKE_INIT);
+    let ring = RingBuilder::new(3).set(&LIKE_INIT).dev();
     let mut clients = [source, ring.nodes[1].resp].map(connect);
     fill(&mut clients[0], KEYS);
     let (program, url, admin) = (
@@ -221,7 +220,7 @@ fn a_cluster_of_valkey_is_imported_with_tls_and_a_password() {
         });
     }
     let (target, url) = (
-        Serve::single("redis", &[]),
+        RingBuilder::new(1).single(),
         format!("rediss://:secret@{}", nodes[1]),
     );
     let untrusted = import(&url, target.plan.admin(), &[]);

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::http;
-use harness::ring::Ring;
 use proto::key::Key;
 use proto::message::{Answer, Message, Request};
 use redis::{Commands as _, cmd};
@@ -15,7 +15,9 @@ use crate::redis::{connect, run};
 
 #[test]
 fn a_ring_takes_values_of_16_mib_and_commands_as_large_as_a_pipeline() {
-    let ring = Ring::with(3, &["minority=refuse", "shards=2", "value_max=16MiB"]);
+    let ring = RingBuilder::new(3)
+        .set(&["shards=2", "value_max=16MiB"])
+        .dev();
     let mut clients = Vec::from_iter(ring.nodes.iter().map(|it| connect(it.resp)));
     let mut value = Vec::from_iter((0..16 << 20).map(|at: u32| (at % 251) as u8));
     clients[0].set::<_, _, ()>("long", &value).expect("it fits");
@@ -58,7 +60,9 @@ fn a_ring_takes_values_of_16_mib_and_commands_as_large_as_a_pipeline() {
 #[test]
 #[ignore = "long: fills 500 MB on each of three nodes"]
 fn a_slot_of_500_mb_fails_over_and_catches_up_under_writes() {
-    let mut ring = Ring::with(3, &[&LIKE_INIT[..], &["memory_max=2GiB"]].concat());
+    let mut ring = RingBuilder::new(3)
+        .set(&[&LIKE_INIT[..], &["memory_max=2GiB"]].concat())
+        .dev();
     let open = |address| {
         let mut client = connect(address);
         assert_eq!(run(&mut client, "SELECT 16"), "OK");

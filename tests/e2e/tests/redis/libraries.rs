@@ -7,9 +7,9 @@ use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
-use harness::ring::Ring;
 use harness::{binaries, http, ports, skip, workdir};
 
 use crate::redis::{connect, node_clients, run};
@@ -67,7 +67,9 @@ fn assert_passes(interpreter: &str, name: &str, folder: &Path) {
     fs::copy(sources.join(name), &script).expect("the folder is ours");
     let script = script.to_str().expect("a folder of ours");
 
-    let ring = Ring::with(3, &super::collections::LIKE_INIT);
+    let ring = RingBuilder::new(3)
+        .set(&super::collections::LIKE_INIT)
+        .dev();
     let ports = [0, 1, 2].map(|index: usize| ring.nodes[index].resp.port().to_string());
     let args = [interpreter, script, &ports[0], &ports[1], &ports[2]];
     let said = Process::finish("/usr/bin/env".as_ref(), &args, secs(120));
@@ -110,7 +112,7 @@ fn numbers_of_the_redis_exporter_add_up_over_the_ring() {
     let Some(exporter) = skip::find("prometheus-redis-exporter") else {
         return;
     };
-    let ring = Ring::start(3);
+    let ring = RingBuilder::without_init(3).dev();
     let mut client = connect(ring.nodes[0].resp);
     assert_eq!(run(&mut client, "SELECT 1"), "OK");
     for key in 0..20 {

@@ -8,6 +8,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::ring::Ring;
@@ -48,7 +49,7 @@ fn clients_of_node_js_follow_when_nodes_die_and_when_one_joins() {
     let script = folder.join("clients.mjs");
     fs::copy(source, &script).expect("the folder is ours");
 
-    let mut ring = Ring::start(4);
+    let mut ring = RingBuilder::without_init(4).dev();
     let ports = [
         ring.nodes[1].resp,
         ring.nodes[3].cluster,

@@ -6,16 +6,13 @@ mod messages;
 mod order;
 mod syncs;
 
-use harness::deployed;
-use harness::ring::Ring;
+use harness::builder::RingBuilder;
 use proto::key::Key;
 use rustix::process::Signal;
 
 #[test]
 fn a_pipeline_shares_syncs_and_keeps_its_order() {
-    let mut settings = deployed::lines(3);
-    settings.push("shards=2".into());
-    let mut ring = Ring::with(3, &Vec::from_iter(settings.iter().map(String::as_str)));
+    let mut ring = RingBuilder::new(3).set(&["shards=2"]).dev();
     ring.wait_whole(&ring.all());
     let tags = (0..).map(|number| format!("{{tag{number}}}"));
     let is_owned = |tag: &String| ring.owner(&ring.all(), Key::from_name(tag).as_bytes()) == OWNER;

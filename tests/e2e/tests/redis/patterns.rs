@@ -1,6 +1,6 @@
 //! The broker's work on patterns is bounded.
 
-use harness::serve::Serve;
+use harness::builder::RingBuilder;
 
 use super::pipeline::{Pipeline, bulk, dial};
 use super::{connect, run};
@@ -8,7 +8,9 @@ use super::{connect, run};
 /// With 200 such patterns, each message took 600 million steps.
 #[test]
 fn costly_patterns_match_within_the_limit_or_the_call_is_refused() {
-    let node = Serve::single("patterns", &["request_deadline = 15s"]);
+    let node = RingBuilder::new(1)
+        .set(&["request_deadline = 15s"])
+        .single();
     let (subscriber, client) = (dial(node.plan.resp()), &mut connect(node.plan.resp()));
     let pattern = |number: usize| format!("*{}{number:04}*", "a".repeat(1_000));
     let channel = |number: usize| format!("{}{number:04}", "a".repeat(4_092));

@@ -6,9 +6,9 @@ use std::ops::RangeFrom;
 use std::path::Path;
 use std::time::Instant;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
-use harness::ring::Ring;
 use harness::skip::{has_module, program};
 use harness::{dht, http, workdir};
 use proto::slot::Slot;
@@ -36,7 +36,7 @@ fn ranges(connection: &mut Connection) -> Ranges {
 
 #[test]
 fn all_nodes_name_the_same_owner_for_each_slot() {
-    let ring = Ring::shared(3, &[]);
+    let ring = RingBuilder::new(3).shared().dev();
     let mut connections: Vec<_> = ring.nodes.iter().map(|it| connect(it.cluster)).collect();
     let all = deadline::until("all nodes agree", secs(10), || {
         let mut all: Vec<Ranges> = connections.iter_mut().map(ranges).collect();
@@ -83,7 +83,7 @@ fn all_nodes_name_the_same_owner_for_each_slot() {
 /// A client that ignores the hint is served all the same.
 #[test]
 fn a_client_is_sent_to_the_owner_at_most_once_a_second() {
-    let ring = Ring::shared(3, &[]);
+    let ring = RingBuilder::new(3).shared().dev();
     let all = ranges(&mut connect(ring.nodes[0].cluster));
     let mut connection = connect(ring.nodes[0].cluster);
     let own = ring.nodes[0].cluster.port();
@@ -123,7 +123,7 @@ fn a_client_is_sent_to_the_owner_at_most_once_a_second() {
 #[test]
 #[ignore = "long: several failovers"]
 fn the_programs_of_redis_work_with_a_cluster_also_after_a_node_has_died() {
-    let ring = Ring::start(4);
+    let ring = RingBuilder::without_init(4).dev();
     let port = ring.nodes[1].cluster.port().to_string();
     let cli = |words: &[&str]| program("redis-cli", &[&["-c", "-p", &port], words].concat());
     let Some(stored) = cli(&["SET", "pear", "green"]) else {
@@ -185,7 +185,7 @@ fn work(
 
 #[test]
 fn redis_rs_follows_when_a_node_dies_and_when_one_joins() {
-    let mut ring = Ring::start(4);
+    let mut ring = RingBuilder::without_init(4).dev();
     let addresses: Vec<_> = ring.nodes.iter().map(|it| it.cluster.to_string()).collect();
     let all: BTreeSet<String> = addresses.iter().cloned().collect();
     let rest: BTreeSet<String> = addresses[..3].iter().cloned().collect();
@@ -223,7 +223,7 @@ fn redis_rs_follows_when_a_node_dies_and_when_one_joins() {
 /// Unlike the blocking connection, this one needs no `MOVED` to ask for a new map.
 #[test]
 fn one_async_connection_of_redis_rs_survives_a_kill_and_follows_a_join() {
-    let ring = Ring::resizable(4, 5, &[]);
+    let ring = RingBuilder::without_init(4).growing_to(5).dev();
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_all().build().expect("a runtime");
     let start = [3, 0].map(|index| format!("redis://{}/", ring.nodes[index].cluster));
@@ -324,7 +324,7 @@ fn a_new_redis_py_survives_the_node_from_which_it_has_its_map() {
 /// Kills a node and starts it again. Python looks for redis-py in `folder` first. If `kills_first`,
 /// the node that dies is the first in the map, and the only one that the client knows at its start.
 fn follow_with_python(folder: &Path, kills_first: bool) {
-    let mut ring = Ring::with(4, &["repair_delay=1s"]);
+    let mut ring = RingBuilder::without_init(4).set(&["repair_delay=1s"]).dev();
     let first_port = ranges(&mut connect(ring.nodes[0].cluster))[0].2;
     let is_first = |index: &usize| ring.nodes[*index].cluster.port() == first_port;
     let victim = (0..4).find(|it| is_first(it) == kills_first).unwrap();

@@ -4,17 +4,18 @@
 use std::io::Read as _;
 use std::net::TcpStream;
 
+use harness::builder::RingBuilder;
 use harness::certs::Authority;
 use harness::deadline::{self, secs};
 use harness::namespace::{self, Switch};
-use harness::serve::{Plan, Serve};
+use harness::serve::Plan;
 use harness::{http, ports};
 
 use crate::redis::{connect, run};
 
 #[test]
 fn a_node_whose_memory_is_full_refuses_writes_and_serves_reads() {
-    let node = Serve::single("redis", &["memory_max = 16MiB"]);
+    let node = RingBuilder::new(1).set(&["memory_max = 16MiB"]).single();
     let mut connection = connect(node.plan.resp());
     let value = "x".repeat(100_000);
     let mut answers =
@@ -27,7 +28,7 @@ fn a_node_whose_memory_is_full_refuses_writes_and_serves_reads() {
 
 #[test]
 fn a_node_with_too_few_others_refuses_writes_and_serves_reads() {
-    let node = Serve::single("redis", &["write_quorum_min = 2"]);
+    let node = RingBuilder::new(1).set(&["write_quorum_min = 2"]).single();
     let mut connection = connect(node.plan.resp());
     let refusal = run(&mut connection, "SET fruit apple");
     assert!(refusal.starts_with("NOREPLICAS too few hosts"), "{refusal}");

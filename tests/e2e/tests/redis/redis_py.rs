@@ -5,10 +5,9 @@
 use std::env;
 use std::path::Path;
 
+use harness::builder::RingBuilder;
 use harness::deadline::secs;
 use harness::process::{Finished, Process};
-use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::skip::{self, has_module, program};
 use harness::{binaries, workdir};
 
@@ -92,7 +91,7 @@ fn redis_py_passes_its_own_tests() {
         return;
     }
     // The tests remove all values after each one, which only a ring of `dev` allows.
-    let ring = Ring::start(1);
+    let ring = RingBuilder::new(1).dev();
     let url = format!("redis://{}", ring.nodes[0].resp);
     for protocol in ["2", "3"] {
         let said = pytest(&folder, &url, protocol);
@@ -114,14 +113,14 @@ const PASSED_MIN: usize = 195;
 /// Found by the tests of redis-py, which do not begin without this number.
 #[test]
 fn info_tells_the_size_of_numbers() {
-    let node = Serve::single("redis", &[]);
+    let node = RingBuilder::new(1).single();
     let info = run(&mut connect(node.plan.resp()), "INFO server");
     assert!(info.contains("arch_bits:64"), "{info}");
 }
 
 #[test]
 fn info_has_every_number_that_redis_cli_stat_reads() {
-    let node = Serve::single("redis", &[]);
+    let node = RingBuilder::new(1).single();
     let mut client = connect(node.plan.resp());
     assert_eq!(run(&mut client, "SET a 1"), "OK");
     assert_eq!(
@@ -149,7 +148,7 @@ fn info_has_every_number_that_redis_cli_stat_reads() {
 /// Found by the tests of redis-py: deleted keys counted, so that the first answer had no keys.
 #[test]
 fn a_few_keys_among_deleted_ones_are_scanned_at_once() {
-    let node = Serve::single("redis", &["data_dir = data"]);
+    let node = RingBuilder::new(1).set(&["data_dir = data"]).single();
     let mut client = connect(node.plan.resp());
     let mut pipeline = redis::pipe();
     for number in 0..2_000 {
@@ -163,7 +162,7 @@ fn a_few_keys_among_deleted_ones_are_scanned_at_once() {
 /// Found by the tests of redis-py: the node took them everywhere.
 #[test]
 fn commands_of_redis_cluster_are_refused_to_other_clients() {
-    let node = Serve::single("redis", &[]);
+    let node = RingBuilder::new(1).single();
     let refused = "ERR This instance has cluster support disabled";
     for command in ["READONLY", "READWRITE", "ASKING", "CLUSTER INFO"] {
         assert_eq!(run(&mut connect(node.plan.resp()), command), refused);

@@ -3,10 +3,9 @@
 use std::fs;
 use std::net::SocketAddr;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
-use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::skip::{has_module, program};
 use harness::{binaries, http, workdir};
 use proto::id::Id;
@@ -73,7 +72,7 @@ fn assert_printed(said: Option<Finished>, names: &[String]) {
 
 #[test]
 fn clients_list_exactly_the_keys_of_a_ring_through_any_node() {
-    let ring = Ring::with(4, &["shards=2", "fsync=never"]);
+    let ring = RingBuilder::new(4).set(&["shards=2", "fsync=never"]).dev();
     let names = fill(ring.nodes[0].resp, 20_000);
     let (sources, folder) = (
         binaries::workspace_dir().join("tests/e2e/tests/redis/scan"),
@@ -130,7 +129,7 @@ fn clients_list_exactly_the_keys_of_a_ring_through_any_node() {
 
 #[test]
 fn a_scan_goes_on_across_a_failover_a_join_and_a_restart() {
-    let mut ring = Ring::with(3, &["repair_delay=1s"]);
+    let mut ring = RingBuilder::without_init(3).set(&["repair_delay=1s"]).dev();
     let names = fill(ring.nodes[0].resp, 3_000);
     let (mut cursor, mut found, mut steps) = (0, Vec::new(), 0);
     while cursor != 0 || steps == 0 {
@@ -167,7 +166,9 @@ fn a_scan_goes_on_across_a_failover_a_join_and_a_restart() {
 #[test]
 fn every_kind_of_write_keeps_the_name() {
     let password = format!("requirepass = {}", Id::digest(&[b"secret"]));
-    let node = Serve::single("names", &["data_dir = data", &password]);
+    let node = RingBuilder::new(1)
+        .set(&["data_dir = data", &password])
+        .single();
     let (mut client, admin) = (connect(node.plan.resp()), node.plan.admin());
     assert_eq!(run(&mut client, "AUTH secret"), "OK");
     let chordite = |args: &[&str]| {

@@ -1,7 +1,6 @@
 //! The time limit of scripts inside Lua's C code, JSON, and the first line of a script.
 
-use harness::ring::Ring;
-use harness::serve::Serve;
+use harness::builder::RingBuilder;
 use redis::Connection;
 
 use super::{connect, run, show};
@@ -9,7 +8,9 @@ use super::{connect, run, show};
 /// A script ran for seconds inside `table.insert`. Its host was given up, and the next one ran it too.
 #[test]
 fn work_inside_lua_ends_at_the_time_limit_on_one_host() {
-    let ring = Ring::with(3, &["shards=1", "reach_timeout=5s", "request_deadline=15s"]);
+    let ring = RingBuilder::new(3)
+        .set(&["shards=1", "reach_timeout=5s", "request_deadline=15s"])
+        .dev();
     let mut clients = Vec::from_iter(ring.nodes.iter().map(|it| connect(it.resp)));
     // The watch of an absent key fails if its slot is claimed again.
     let watcher = &mut connect(ring.nodes[0].resp);
@@ -46,7 +47,7 @@ fn work_inside_lua_ends_at_the_time_limit_on_one_host() {
 
 #[test]
 fn scripts_take_large_and_unusual_input() {
-    let node = Serve::single("unusual", &["reach_timeout = 5s"]);
+    let node = RingBuilder::new(1).set(&["reach_timeout = 5s"]).single();
     let client = &mut connect(node.plan.resp());
     similar_keys_do_not_collide(client);
     the_compiler_has_a_limit(client);

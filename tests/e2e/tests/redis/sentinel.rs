@@ -4,6 +4,7 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::http;
 use harness::ring::Ring;
@@ -12,7 +13,7 @@ use crate::redis::{connect, run};
 
 #[test]
 fn each_node_names_itself_as_the_master_and_the_others_as_sentinels() {
-    let ring = Ring::shared(3, &[]);
+    let ring = RingBuilder::new(3).shared().dev();
     for node in &ring.nodes {
         let own = format!("['127.0.0.1' '{}']", node.resp.port());
         for address in [node.resp, node.cluster] {
@@ -50,7 +51,7 @@ fn each_node_names_itself_as_the_master_and_the_others_as_sentinels() {
 
 #[test]
 fn a_node_announces_a_lost_host_and_closes_plain_clients_when_it_is_the_last() {
-    let ring = Ring::with(3, &["minority=refuse", "bootstrap_expect=2"]);
+    let ring = RingBuilder::new(3).set(&["bootstrap_expect=2"]).dev();
     ring.wait_whole(&ring.all());
     let (resp, admin) = (ring.nodes[0].resp, ring.nodes[0].admin);
     let probe = || {
@@ -96,8 +97,8 @@ fn a_node_announces_a_lost_host_and_closes_plain_clients_when_it_is_the_last() {
 #[test]
 #[ignore = "long: five nodes"]
 fn two_nodes_that_reach_only_each_other_step_aside_until_a_third_is_back() {
-    let settings = ["minority=refuse", "bootstrap_expect=3", "replication=5"];
-    let mut ring = Ring::with(5, &settings);
+    let settings = ["bootstrap_expect=3", "replication=5"];
+    let mut ring = RingBuilder::new(5).set(&settings).dev();
     ring.wait_whole(&ring.all());
     let wait_probes = |ring: &Ring, status| {
         for node in &ring.nodes[..2] {

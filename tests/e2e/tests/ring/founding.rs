@@ -3,6 +3,7 @@
 use std::fs;
 
 use data::manifest::Manifest;
+use harness::builder::RingBuilder;
 use harness::certs::Authority;
 use harness::deadline::{self, secs};
 use harness::http;
@@ -118,18 +119,9 @@ fn a_folder_keeps_its_places_and_an_old_one_needs_an_upgrade_to_refuse() {
 
 /// Bootstrappers with data folders. Each has two cores, so that its links arrive on either.
 fn plans<const N: usize>(settings: &[&str]) -> [Plan; N] {
-    let authority = Authority::create("test");
-    let mut plans = [(); N].map(|()| Plan::local("founding"));
-    let names: Vec<_> = plans.iter().map(|plan| plan.name().to_string()).collect();
-    for plan in &mut plans {
-        let lines = ["shards = 2", "data_dir = data", "segment_bytes = 2MiB"]
-            .iter()
-            .chain(settings);
-        plan.settings = lines.map(|line| (*line).to_owned()).collect();
-        plan.bootstrapper.clone_from(&names);
-        plan.write(&authority);
-    }
-    plans
+    let storage = ["shards = 2", "data_dir = data", "segment_bytes = 2MiB"];
+    let ring = RingBuilder::without_init(N).set(&storage).set(settings);
+    ring.plans(&Authority::create("test"))
 }
 
 fn start(plan: Plan) -> Serve {

@@ -4,7 +4,6 @@
 mod clocks;
 mod cuts;
 mod failover;
-pub(crate) mod hosts;
 mod losses;
 mod lost_disks;
 mod moves;

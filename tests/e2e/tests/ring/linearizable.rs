@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use std::sync::mpsc::{self, TryRecvError};
 use std::{fs, thread};
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::resp::{Client, Reply};
 use harness::ring::Ring;
-use harness::{deployed, workdir};
+use harness::workdir;
 use proto::key::Key;
 use rustix::process::Signal;
 
@@ -187,9 +188,8 @@ struct Hosts {
 impl Hosts {
     fn start() -> Self {
         let partitions = workdir::create("linearizable").join("partitions");
-        let mut settings = deployed::lines(3);
-        settings.push(format!("partition_file={}", partitions.display()));
-        let ring = Ring::with(3, &Vec::from_iter(settings.iter().map(String::as_str)));
+        let setting = format!("partition_file={}", partitions.display());
+        let ring = RingBuilder::new(3).set(&[&setting]).dev();
         let mut tags = (0..).map(|number| format!("tag{number}"));
         let tag = tags.find(|tag| ring.owner(&[A, B, C], Key::from_name(tag).as_bytes()) == A);
         let hosts = Self {

@@ -3,13 +3,13 @@
 
 use std::fs;
 
+use harness::builder::RingBuilder;
 use harness::certs::Pems;
 use harness::deadline::{self, millis, secs};
 use harness::http;
 use harness::native::{Native, Own};
 use harness::process::{Finished, Process};
 use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::{binaries, dht};
 use proto::key::Key;
 use proto::message::copies::{Ask, Copied, Entry, Reply};
@@ -22,7 +22,7 @@ use rustix::process::Signal;
 /// of a write was unknown if one of them then gave the slot up.
 #[test]
 fn a_ring_that_is_ready_has_all_copies() {
-    let ring = Ring::start(3);
+    let ring = RingBuilder::without_init(3).dev();
     for node in &ring.nodes {
         let reply = http::get(node.admin, "/readyz?level=1&verbose=1", secs(5));
         let reply = reply.expect("the node answers");
@@ -32,7 +32,7 @@ fn a_ring_that_is_ready_has_all_copies() {
 
 #[test]
 fn a_node_warns_when_tombstones_have_no_room() {
-    let node = Serve::single("tombstones", &["memory_max = 4MiB"]);
+    let node = RingBuilder::new(1).set(&["memory_max = 4MiB"]).single();
     let client = redis::Client::open(format!("redis://{}/", node.plan.resp()));
     let mut client = client
         .and_then(|it| it.get_connection())
@@ -50,7 +50,10 @@ fn a_node_warns_when_tombstones_have_no_room() {
 #[test]
 #[ignore = "long: over a minute on a busy machine"]
 fn a_ring_that_grows_and_shrinks_keeps_its_values() {
-    let mut ring = Ring::resizable(3, 5, SETTINGS);
+    let mut ring = RingBuilder::without_init(3)
+        .set(SETTINGS)
+        .growing_to(5)
+        .dev();
     let keys: Vec<_> = (0..1_000).map(|i| dht::key(&format!("key {i}"))).collect();
     let mut client = ring.client(0);
     keys.iter().for_each(|key| client.write(key, &key[..8]));
@@ -68,7 +71,10 @@ fn a_ring_that_grows_and_shrinks_keeps_its_values() {
 #[test]
 #[ignore = "long: several failovers"]
 fn values_outlive_the_disks_of_nodes_that_are_not_neighbours() {
-    let mut ring = Ring::with(9, &[SETTINGS, &["virtual_nodes=1"]].concat());
+    let mut ring = RingBuilder::without_init(9)
+        .set(SETTINGS)
+        .set(&["virtual_nodes=1"])
+        .dev();
     let keys: Vec<_> = (0..500).map(|i| dht::key(&format!("key {i}"))).collect();
     let mut client = ring.client(0);
     keys.iter().for_each(|key| client.write(key, b"value"));
@@ -90,10 +96,10 @@ fn values_outlive_the_disks_of_nodes_that_are_not_neighbours() {
 
 #[test]
 fn a_node_that_is_retired_leaves_its_values_to_others() {
-    let ring = Ring::with(
-        3,
-        &[SETTINGS, &["replication=1", "write_quorum=1"]].concat(),
-    );
+    let ring = RingBuilder::without_init(3)
+        .set(SETTINGS)
+        .set(&["replication=1", "write_quorum=1"])
+        .dev();
     let put = |key: &str| command(&ring, 0, &["put", key, "value"]);
     let put = put("fruit");
     assert!(put.stdout.contains("on 1 host "), "{put:?}");
@@ -122,7 +128,7 @@ fn a_node_that_is_retired_leaves_its_values_to_others() {
 
 #[test]
 fn the_number_of_copies_is_told_and_can_be_looked_up() {
-    let ring = Ring::with(3, SETTINGS);
+    let ring = RingBuilder::without_init(3).set(SETTINGS).dev();
     let put = command(&ring, 0, &["put", "fruit", "apple"]);
     let hosts = ["on 2 hosts", "on 3 hosts"];
     assert!(hosts.iter().any(|it| put.stdout.contains(it)), "{put:?}");
@@ -145,7 +151,7 @@ fn the_number_of_copies_is_told_and_can_be_looked_up() {
 /// Without the command, the two copies would next be compared hours later.
 #[test]
 fn repair_finds_a_value_that_only_a_copy_has() {
-    let ring = Ring::with(2, &["compare_interval=1d"]);
+    let ring = RingBuilder::new(2).set(&["compare_interval=1d"]).dev();
     let key = dht::key("fruit");
     let owner = ring.owner(&ring.all(), &key);
     let [owner, other] = [owner, 1 - owner].map(|index| &ring.nodes[index]);
@@ -195,7 +201,10 @@ fn repair_finds_a_value_that_only_a_copy_has() {
 #[ignore = "long: several failovers"]
 fn values_outlive_a_zone() {
     let settings = ["replication=2", "write_quorum=2"];
-    let mut ring = Ring::with(6, &[SETTINGS, &settings].concat());
+    let mut ring = RingBuilder::without_init(6)
+        .set(SETTINGS)
+        .set(&settings)
+        .dev();
     let order = ring.order(&ring.all());
     for (place, node) in order.iter().enumerate() {
         ring.set(*node, &format!("zone = z{}", place / 2));
@@ -222,7 +231,7 @@ fn values_outlive_a_zone() {
 
 #[test]
 fn a_restart_moves_no_values() {
-    let mut ring = Ring::with(5, SETTINGS);
+    let mut ring = RingBuilder::without_init(5).set(SETTINGS).dev();
     let keys: Vec<_> = (0..1_000).map(|i| dht::key(&format!("key {i}"))).collect();
     let mut client = ring.client(0);
     keys.iter()
@@ -249,7 +258,7 @@ fn a_restart_moves_no_values() {
 #[test]
 fn too_few_hosts_refuse_writes() {
     let settings = ["replication=2", "write_quorum=2", "write_quorum_min=2"];
-    let mut ring = Ring::with(2, &[SETTINGS, &settings].concat());
+    let mut ring = RingBuilder::new(2).set(SETTINGS).set(&settings).dev();
     let put = |ring: &Ring, value: &str| command(ring, 0, &["put", "fruit", value]);
     assert_eq!(put(&ring, "apple").code, Some(0));
     ring.kill(1);
@@ -275,7 +284,7 @@ fn too_few_hosts_refuse_writes() {
 /// another node may have newer ones by then.
 #[test]
 fn a_node_that_was_paused_shows_no_old_value() {
-    let ring = Ring::with(4, SETTINGS);
+    let ring = RingBuilder::without_init(4).set(SETTINGS).dev();
     let (key, name) = (Key::from_name("fruit"), "fruit");
     let owner = ring.owner(&ring.all(), key.as_bytes());
     let via = (owner + 1) % 4;

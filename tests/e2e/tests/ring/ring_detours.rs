@@ -1,9 +1,11 @@
 //! Two nodes that cannot reach each other while all others reach both: requests for each other's
 //! keys go through a third node. `bench/benches/faults.rs` judges their latency.
 
+use harness::builder::RingBuilder;
+use harness::circle::Circle;
 use harness::dht;
+use harness::hosts::Hosts;
 use harness::namespace;
-use harness::ring_of_hosts::RingOfHosts;
 use proto::key::Key;
 use proto::message::{Answer, Message, Request};
 
@@ -22,13 +24,18 @@ fn serve_each_other(settings: &[&str]) {
     if !namespace::are_available() {
         return;
     }
-    let ring = RingOfHosts::start("detours", 4, settings);
-    ring.switch.mute(0, 1);
-    ring.switch.mute(1, 0);
+    let ring = RingBuilder::without_init(4)
+        .set(&["shards = 1", "data_dir ="])
+        .set(settings);
+    let ring = ring.bootstrappers(1).in_namespaces().start();
+    let (switch, circle) = (ring.switch(), ring.circle());
+    switch.inside(0, || circle.wait_whole(&circle.all()));
+    switch.mute(0, 1);
+    switch.mute(1, 0);
     for round in 0..ROUNDS {
-        let nodes = ring.circle.all().into_iter();
-        let keys: Vec<_> = nodes.map(|by| keys(&ring, round, by)).collect();
-        ring.everywhere(|via| {
+        let nodes = circle.all().into_iter();
+        let keys: Vec<_> = nodes.map(|by| keys(&circle, round, by)).collect();
+        switch.everywhere(|via| {
             let puts = keys[via].iter().map(|key| {
                 let value = &key.as_bytes()[..];
                 Message::Request(Request::put(*key, 60, value))
@@ -39,7 +46,7 @@ fn serve_each_other(settings: &[&str]) {
             ask(&ring, via, &keys[via], puts, is_stored);
         });
         let keys = keys.concat();
-        ring.everywhere(|via| {
+        switch.everywhere(|via| {
             let gets = keys.iter().map(|key| Message::Request(Request::get(*key)));
             let is_read = |key: &Key, answer: &Message<'_>| match answer {
                 Message::Answer(Answer::Value(found)) => found.value == key.as_bytes(),
@@ -52,18 +59,18 @@ fn serve_each_other(settings: &[&str]) {
 
 /// Sends a request for each key to node `via`, all at once. Each answer has to be right.
 fn ask<'a>(
-    ring: &RingOfHosts,
+    ring: &Hosts,
     via: usize,
     keys: &[Key],
     questions: impl Iterator<Item = Message<'a>>,
     is_good: impl Fn(&Key, &Message<'_>) -> bool,
 ) {
-    let mut client = ring.native(via);
+    let (mut client, circle) = (ring.native(via), ring.circle());
     let asked: Vec<_> = questions.map(|question| client.send(&question)).collect();
     for _ in keys {
         let answered = client.receive(|request, answer| {
             let at = asked.iter().position(|asked| *asked == request)?;
-            let owner = ring.circle.owner(&ring.circle.all(), keys[at].as_bytes());
+            let owner = circle.owner(&circle.all(), keys[at].as_bytes());
             assert!(
                 is_good(&keys[at], answer),
                 "node {via} says of a key of node {owner}: {answer:?}"
@@ -75,12 +82,12 @@ fn ask<'a>(
 }
 
 /// Some keys of each node. In this round only node `by` writes these keys.
-fn keys(ring: &RingOfHosts, round: usize, by: usize) -> Vec<Key> {
-    let all = ring.circle.all();
+fn keys(circle: &Circle, round: usize, by: usize) -> Vec<Key> {
+    let all = circle.all();
     let mut keys = Vec::new();
     for owner in &all {
         let any = (0..).map(|at| dht::key(&format!("{round} {by} {at}")));
-        let own = any.filter(|key| ring.circle.owner(&all, key) == *owner);
+        let own = any.filter(|key| circle.owner(&all, key) == *owner);
         keys.extend(own.take(KEYS).map(Key::from_bytes));
     }
     keys

@@ -8,6 +8,7 @@ use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::ring::Ring;
 use rustix::process::Signal;
@@ -15,7 +16,10 @@ use rustix::process::Signal;
 #[test]
 #[ignore = "long: many rounds on the whole machine"]
 fn any_node_of_eight_may_crash_and_come_back() {
-    let mut ring = Ring::alone(8, &[STABILIZE, DEADLINE]);
+    let mut ring = RingBuilder::without_init(8)
+        .set(&[STABILIZE, DEADLINE])
+        .alone()
+        .dev();
     ring.wait_ideal(&ring.all(), secs(30));
     for victim in ring.all() {
         crash(&ring, &[victim]);
@@ -27,7 +31,10 @@ fn any_node_of_eight_may_crash_and_come_back() {
 #[test]
 #[ignore = "long: a large ring on the whole machine"]
 fn two_neighbours_may_crash_at_once_and_come_back() {
-    let mut ring = Ring::alone(8, &[STABILIZE, DEADLINE]);
+    let mut ring = RingBuilder::without_init(8)
+        .set(&[STABILIZE, DEADLINE])
+        .alone()
+        .dev();
     ring.wait_ideal(&ring.all(), secs(30));
     let order = ring.order(&ring.all());
     for rank in [0, 5] {
@@ -43,7 +50,9 @@ fn two_neighbours_may_crash_at_once_and_come_back() {
 #[test]
 #[ignore = "long: waits for twenty seconds"]
 fn one_ring_after_a_node_was_paused_for_twenty_seconds() {
-    let ring = Ring::with(5, &[STABILIZE, DEADLINE]);
+    let ring = RingBuilder::without_init(5)
+        .set(&[STABILIZE, DEADLINE])
+        .dev();
     ring.wait_ideal(&ring.all(), secs(30));
     let paused = Instant::now();
     ring.pause(2);
@@ -55,7 +64,7 @@ fn one_ring_after_a_node_was_paused_for_twenty_seconds() {
 
 #[test]
 fn a_ring_of_two_survives_the_crash_of_one() {
-    let mut ring = Ring::with(2, &[STABILIZE, DEADLINE]);
+    let mut ring = RingBuilder::new(2).set(&[STABILIZE, DEADLINE]).dev();
     crash(&ring, &[0]);
     ring.restart(0);
     ring.wait_ideal(&ring.all(), secs(30));

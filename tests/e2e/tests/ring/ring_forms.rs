@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use harness::builder::RingBuilder;
 use harness::deadline::secs;
 use harness::dht::KeyBytes;
 use harness::ring::Ring;
@@ -41,7 +42,7 @@ fn a_ring_of_thirty_two_forms() {
 
 #[test]
 fn a_ring_on_epoll_works() {
-    let ring = Ring::with(3, &["io_driver=epoll"]);
+    let ring = RingBuilder::without_init(3).set(&["io_driver=epoll"]).dev();
     for index in ring.all() {
         let log = ring.log(index).to_lowercase();
         assert!(
@@ -55,14 +56,14 @@ fn a_ring_on_epoll_works() {
 
 #[test]
 fn a_ring_of_nodes_with_two_cores_works() {
-    let ring = Ring::with(3, &["shards=2"]);
+    let ring = RingBuilder::without_init(3).set(&["shards=2"]).dev();
     ring.wait_ideal(&ring.all(), secs(20));
     every_node_answers_for_every_key(&ring);
 }
 
 #[test]
 fn a_ring_with_one_place_a_node_answers_for_every_key() {
-    let ring = Ring::with(3, &["virtual_nodes=1"]);
+    let ring = RingBuilder::without_init(3).set(&["virtual_nodes=1"]).dev();
     let check = ring.check(0);
     assert_eq!(
         check.code,
@@ -75,7 +76,7 @@ fn a_ring_with_one_place_a_node_answers_for_every_key() {
 }
 
 fn forms_and_serves(nodes: usize) {
-    let ring = Ring::with(nodes, &[]);
+    let ring = RingBuilder::without_init(nodes).dev();
     // `ready` promises a stable ring. This second check only waits for successor lists that are
     // still being copied.
     ring.wait_ideal(&ring.all(), secs(30));

@@ -9,6 +9,7 @@
 
 use std::sync::Arc;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::random::Dice;
 use harness::ring::Ring;
@@ -32,7 +33,10 @@ enum Fate {
 
 #[test]
 fn nothing_is_lost_when_a_node_is_killed_and_one_is_stopped() {
-    check(Ring::with(4, SETTINGS), [Fate::Kill, Fate::Stop]);
+    check(
+        RingBuilder::without_init(4).set(SETTINGS).dev(),
+        [Fate::Kill, Fate::Stop],
+    );
 }
 
 #[test]
@@ -48,7 +52,7 @@ fn nothing_is_lost_when_nodes_of_a_ring_are_killed_or_restarted() {
         Fate::Replace,
     ];
     check(
-        Ring::alone(nodes, SETTINGS),
+        RingBuilder::without_init(nodes).set(SETTINGS).alone().dev(),
         fates.into_iter().cycle().take(rounds as usize),
     );
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use harness::builder::RingBuilder;
 use harness::certs::{Subject, issue_from};
 use harness::deadline::{self, secs};
 use harness::native::{Native, Own};
@@ -17,7 +18,7 @@ use rustix::process::Signal;
 
 #[test]
 fn a_node_told_to_stop_leaves_and_exits_with_0() {
-    let ring = Ring::with(3, &[]);
+    let ring = RingBuilder::without_init(3).dev();
     let node = newcomer(&ring);
     let pid = node.process.pid();
     let key = harness::dht::key("while leaving");
@@ -40,7 +41,7 @@ fn a_node_told_to_stop_leaves_and_exits_with_0() {
 
 #[test]
 fn a_node_told_to_stop_answers_what_is_in_flight() {
-    let ring = Ring::with(3, &[]);
+    let ring = RingBuilder::without_init(3).dev();
     let node = newcomer(&ring);
     let keys: Vec<_> = (0..IN_FLIGHT)
         .map(|number| harness::dht::key(&format!("in flight {number}")))
@@ -81,7 +82,7 @@ fn a_node_told_to_stop_answers_what_is_in_flight() {
 
 #[test]
 fn leave_tells_its_progress_and_fails_at_its_limit_while_no_node_takes_the_values() {
-    let ring = Ring::with(2, &[]);
+    let ring = RingBuilder::new(2).dev();
     let key = harness::dht::key("kept");
     ring.client(0).write(&key, b"there");
     ring.pause(1);
@@ -103,7 +104,7 @@ fn leave_tells_its_progress_and_fails_at_its_limit_while_no_node_takes_the_value
 
 #[test]
 fn a_ring_of_one_told_to_stop_exits_with_0() {
-    let node = Serve::single("leave", &[]);
+    let node = RingBuilder::new(1).single();
     node.process.signal(Signal::TERM);
     let finished = node.process.wait(secs(10));
     assert_eq!(finished.code, Some(0), "{}", finished.stderr);
@@ -134,7 +135,7 @@ fn a_node_that_waits_for_its_ring_can_be_stopped() {
 #[test]
 fn dev_told_to_stop_stops_its_nodes() {
     for signal in [Signal::TERM, Signal::INT] {
-        let ring = Ring::with(3, &[]);
+        let ring = RingBuilder::new(3).dev();
         ring.dev.signal(signal);
         let pids: Vec<u32> = ring.nodes.iter().map(|node| node.pid).collect();
         let finished = ring.dev.wait(secs(20));
@@ -146,7 +147,7 @@ fn dev_told_to_stop_stops_its_nodes() {
 
 #[test]
 fn the_nodes_of_a_killed_dev_die_with_it() {
-    let ring = Ring::with(3, &[]);
+    let ring = RingBuilder::new(3).dev();
     ring.dev.signal(Signal::KILL);
     for node in &ring.nodes {
         let gone = || (!process::runs(node.pid)).then_some(());

@@ -9,11 +9,12 @@ use std::path::Path;
 use std::time::Instant;
 
 use harness::acknowledged::Seen;
+use harness::builder::RingBuilder;
 use harness::deadline::secs;
+use harness::hosts::Hosts;
 use harness::namespace;
 use harness::process::Process;
 use harness::random::Dice;
-use harness::ring_of_hosts::RingOfHosts;
 use harness::rounds;
 use harness::{binaries, payload};
 use proto::key::Key;
@@ -93,15 +94,21 @@ fn merge_after(cuts: &[Cut], settings: &[&str]) {
         return;
     }
     let timers = ["stabilize_interval = 200ms", "request_deadline = 2s"];
-    let ring = RingOfHosts::start("partition", NODES, &[&timers, settings].concat());
+    let ring = RingBuilder::without_init(NODES)
+        .set(&["shards = 1", "data_dir ="])
+        .set(&timers)
+        .set(settings);
+    let ring = ring.bootstrappers(1).in_namespaces().start();
+    let (switch, circle) = (ring.switch(), ring.circle());
+    switch.inside(0, || circle.wait_whole(&circle.all()));
     let lasts = if rounds::count(0) > 80 { 30 } else { 3 };
     let mut histories: BTreeMap<Key, History> = BTreeMap::new();
     for (number, cut) in (1..).zip(cuts) {
         let begun = Instant::now();
         for (from, to) in cut.pairs() {
-            ring.switch.mute(from, to);
+            switch.mute(from, to);
         }
-        let written = ring.everywhere(|via| write(&ring, via, number, lasts));
+        let written = switch.everywhere(|via| write(&ring, via, number, lasts));
         println!(
             "{cut:?}: writes by node: {:?}",
             written.iter().map(Vec::len).collect::<Vec<_>>()
@@ -110,27 +117,27 @@ fn merge_after(cuts: &[Cut], settings: &[&str]) {
             histories.entry(key).or_default().add(value, version);
         }
         for side in cut.sides() {
-            let wait = || ring.circle.wait_ideal(&side, secs(60));
-            ring.switch.inside(side[0], wait);
+            let wait = || circle.wait_ideal(&side, secs(60));
+            switch.inside(side[0], wait);
         }
         for (from, to) in cut.pairs() {
-            ring.switch.unmute(from, to);
+            switch.unmute(from, to);
         }
         let healed = Instant::now();
-        ring.switch.inside(0, || {
-            ring.circle.wait_ideal(&ring.circle.all(), secs(30));
+        switch.inside(0, || {
+            circle.wait_ideal(&circle.all(), secs(30));
             let is_one = healed.elapsed();
-            ring.circle.wait_whole(&ring.circle.all());
+            circle.wait_whole(&circle.all());
             let (is_whole, lasted) = (healed.elapsed(), healed - begun);
             println!(
                 "{cut:?} for {lasted:?}: one ring after {is_one:?}, copies equal after {is_whole:?}"
             );
         });
-        ring.everywhere(|via| check(&ring, via, &histories));
+        switch.everywhere(|via| check(&ring, via, &histories));
     }
-    let admin = ring.circle.nodes[0].admin.to_string();
+    let admin = circle.nodes[0].admin.to_string();
     let chordite = binaries::chordite().display().to_string();
-    let inside = ["netns", "exec", &ring.switch.name(0)];
+    let inside = ["netns", "exec", &switch.name(0)];
     let check = [&chordite, "ring", "--check", "-a", &admin];
     let check = Process::finish(Path::new("ip"), &[&inside[..], &check].concat(), secs(20));
     assert_eq!(check.code, Some(0), "{}{}", check.stdout, check.stderr);
@@ -138,7 +145,7 @@ fn merge_after(cuts: &[Cut], settings: &[&str]) {
 
 /// Writes and deletes for so many seconds at node `via`: keys that only this node writes, and keys
 /// that all write. Returns each write with its version if it was acknowledged.
-fn write(ring: &RingOfHosts, via: usize, cut: u64, lasts: u64) -> Vec<Written> {
+fn write(ring: &Hosts, via: usize, cut: u64, lasts: u64) -> Vec<Written> {
     let mut client = ring.native(via);
     let mut dice = Dice::new(cut * 100 + via as u64);
     let (mut asked, mut written) = (BTreeMap::new(), Vec::new());
@@ -183,7 +190,7 @@ fn write(ring: &RingOfHosts, via: usize, cut: u64, lasts: u64) -> Vec<Written> {
 }
 
 /// Checks what node `via` says of all keys.
-fn check(ring: &RingOfHosts, via: usize, histories: &BTreeMap<Key, History>) {
+fn check(ring: &Hosts, via: usize, histories: &BTreeMap<Key, History>) {
     let mut client = ring.native(via);
     for (key, history) in histories {
         let newest = history.acknowledged.last_key_value();

@@ -6,6 +6,7 @@
 use std::fs::File;
 use std::sync::Arc;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, millis};
 use harness::mounts;
 use harness::power::{Cache, Stack};
@@ -19,7 +20,7 @@ use crate::ring::ring_kills::SETTINGS;
 #[test]
 #[ignore = "long: many rounds on the whole machine"]
 fn nothing_is_lost_when_all_nodes_of_a_ring_are_killed() {
-    let mut ring = Ring::alone(NODES, SETTINGS);
+    let mut ring = RingBuilder::without_init(NODES).set(SETTINGS).alone().dev();
     strike("ring_killed", rounds::count(5), &mut ring, Ring::crash);
 }
 
@@ -39,7 +40,11 @@ fn cut_power(rounds: u64) {
         return;
     }
     let mut stack = Stack::create(Cache::Volatile);
-    let mut ring = Ring::alone_in(&stack.path().join("ring"), NODES, SETTINGS);
+    let mut ring = RingBuilder::without_init(NODES)
+        .set(SETTINGS)
+        .alone()
+        .in_folder(&stack.path().join("ring"))
+        .dev();
     sync(&stack);
     strike("ring_power", rounds, &mut ring, |ring| {
         cut(&mut stack, ring);
@@ -57,7 +62,11 @@ fn a_ring_that_never_syncs_is_found_out() {
     let settings: Vec<&str> = others.copied().chain(["fsync=never"]).collect();
     let loses = |round: u64| {
         let mut stack = Stack::create(Cache::Volatile);
-        let mut ring = Ring::alone_in(&stack.path().join("ring"), NODES, &settings);
+        let mut ring = RingBuilder::without_init(NODES)
+            .set(&settings)
+            .alone()
+            .in_folder(&stack.path().join("ring"))
+            .dev();
         sync(&stack);
         let doubt = Arc::new(Doubt::default());
         let mut writers = writer::of_ring(NODES, round, &doubt);

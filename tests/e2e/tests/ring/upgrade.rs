@@ -2,34 +2,48 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, TryRecvError};
 use std::{fs, thread};
 
+use harness::builder::RingBuilder;
 use harness::counting::{Clients, Outcome};
 use harness::deadline::{self, secs};
+use harness::hosts::Hosts;
 use harness::process::{Finished, Process};
-use harness::{binaries, deployed, released, resp};
+use harness::{binaries, released, resp};
 use redis::Commands as _;
 use rustix::process::Signal;
 use serde_json::Value;
 
-use super::known::hosts::Hosts;
 use crate::redis::{connect, run};
 
-/// Three hosts that run this build of `chordite`.
-fn start(program: &Path, settings: &[String]) -> Hosts {
-    let mut hosts = Hosts::plan(
-        3,
-        &Vec::from_iter(settings.iter().map(String::as_str)),
-        None,
-    );
+/// Starts three hosts with this build of `chordite`.
+fn start(program: &Path, ring: RingBuilder) -> Upgrade {
+    let mut hosts = Upgrade(ring.plan());
     hosts.launch_all(program);
     hosts
 }
 
-/// The steps of an upgrade.
-impl Hosts {
+/// Hosts, with the steps of an upgrade.
+struct Upgrade(Hosts);
+
+impl Deref for Upgrade {
+    type Target = Hosts;
+
+    fn deref(&self) -> &Hosts {
+        &self.0
+    }
+}
+
+impl DerefMut for Upgrade {
+    fn deref_mut(&mut self) -> &mut Hosts {
+        &mut self.0
+    }
+}
+
+impl Upgrade {
     fn launch_all(&mut self, program: &Path) {
         (0..3).for_each(|host| self.launch(host, program));
         self.wait_whole();
@@ -143,7 +157,7 @@ fn a_released_ring_is_upgraded_taken_back_and_switched_over_under_load() {
         return;
     };
     let new = binaries::chordite();
-    let mut hosts = start(&old, &[]);
+    let mut hosts = start(&old, RingBuilder::without_init(3));
     let addresses = [0, 1, 2].map(|host| hosts.plans[host].resp());
     let mut counts = Counts([(0, 0); 600]);
     counts.round(addresses[0]).expect("a round");
@@ -219,9 +233,7 @@ fn update_node_by_node(release: &str) {
         return;
     };
     let new = binaries::chordite();
-    let mut settings = deployed::lines(3);
-    settings.push("bootstrap_expect = 3".into());
-    let mut hosts = start(&old, &settings);
+    let mut hosts = start(&old, RingBuilder::new(3).set(&["bootstrap_expect = 3"]));
     let client = |number: usize| {
         let mut client = resp::Client::new(hosts.plans[number % 3].resp(), secs(20));
         move |key: &str| Outcome::of(client.ask(&[&["INCR", key]]))
@@ -294,11 +306,9 @@ fn a_ring_of_e2d31c5_gets_format_4_although_hosts_are_killed_meanwhile() {
 
 /// Fills a ring of the program `old`, and replaces that host by host. Clients count meanwhile, and
 /// while `switch` upgrades the ring.
-fn upgrade_to_format_4(old: &Path, switch: impl FnOnce(&mut Hosts)) -> Hosts {
+fn upgrade_to_format_4(old: &Path, switch: impl FnOnce(&mut Upgrade)) -> Upgrade {
     let new = binaries::chordite();
-    let mut settings = deployed::lines(3);
-    settings.push("bootstrap_expect = 3".into());
-    let mut hosts = start(old, &settings);
+    let mut hosts = start(old, RingBuilder::new(3).set(&["bootstrap_expect = 3"]));
     let mut counts = Counts([(0, 0); 600]);
     counts.round(hosts.plans[0].resp()).expect("a round");
     let client = |number: usize| {
@@ -332,7 +342,7 @@ fn upgrade_to_format_4(old: &Path, switch: impl FnOnce(&mut Hosts)) -> Hosts {
 #[test]
 fn an_upgrade_waits_for_a_host_that_is_away() {
     let program = binaries::chordite();
-    let mut hosts = start(&program, &[]);
+    let mut hosts = start(&program, RingBuilder::without_init(3));
     assert_eq!(hosts.formats(), [5; 3], "a new ring starts upgraded");
     hosts.stop_at_format_2();
     hosts.launch_all(&program);
@@ -361,7 +371,7 @@ fn an_upgrade_waits_for_a_host_that_is_away() {
 #[test]
 fn hosts_that_have_lost_their_data_do_not_upgrade_their_ring() {
     let program = binaries::chordite();
-    let mut hosts = start(&program, &[]);
+    let mut hosts = start(&program, RingBuilder::without_init(3));
     hosts.stop_at_format_2();
     for host in [0, 1] {
         fs::remove_dir_all(hosts.plans[host].dir.join("data")).expect("it is there");

@@ -6,15 +6,15 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 
 use harness::binaries;
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::http::{self, Reply};
 use harness::process::Process;
-use harness::serve::Serve;
 use harness::test_slots::Permit;
 
 #[test]
 fn silent_admin_connections_make_room_for_an_operator() {
-    let node = Serve::single("admin", &[]);
+    let node = RingBuilder::new(1).single();
     let admin = node.plan.admin();
     let connect = |number: usize| {
         let mut stream = TcpStream::connect(admin).expect("the kernel accepts the connection");
@@ -41,7 +41,7 @@ fn silent_admin_connections_make_room_for_an_operator() {
 #[test]
 fn a_connection_takes_many_requests_until_another_client_needs_its_place() {
     let _permit = Permit::whole_machine();
-    let node = Serve::single("admin", &[]);
+    let node = RingBuilder::new(1).single();
     let admin = node.plan.admin();
     let ask = |stream: &mut TcpStream| {
         let sent = format!("GET /livez HTTP/1.1\r\nHost: {admin}\r\n\r\n");
@@ -72,10 +72,9 @@ fn a_connection_takes_many_requests_until_another_client_needs_its_place() {
 
 #[test]
 fn an_admin_request_by_a_strange_name_is_refused() {
-    let node = Serve::single(
-        "admin",
-        &["admin_hosts = node1.example.org, dht.example.org"],
-    );
+    let node = RingBuilder::new(1)
+        .set(&["admin_hosts = node1.example.org, dht.example.org"])
+        .single();
     let admin = node.plan.admin();
     let machine = fs::read_to_string("/proc/sys/kernel/hostname").expect("a name");
     for host in [
@@ -104,7 +103,7 @@ fn an_admin_request_by_a_strange_name_is_refused() {
 #[test]
 fn an_address_that_asks_the_admin_server_too_often_is_told_to_wait() {
     let limits = "[rate_limiter]\nrequests_per_second = 5\nburst_size = 10";
-    let node = Serve::single("admin", &[limits]);
+    let node = RingBuilder::new(1).set(&[limits]).single();
     let ask = |path| http::get(node.plan.admin(), path, secs(5)).expect("an answer");
     let replies: Vec<Reply> = (0..30).map(|_| ask("/livez")).collect();
     let refused = replies.iter().find(|reply| reply.status == 429);
@@ -131,7 +130,7 @@ fn an_address_that_asks_the_admin_server_too_often_is_told_to_wait() {
 
 #[test]
 fn an_upload_that_stops_loses_the_time_it_has_earned() {
-    let node = Serve::single("admin", &[]);
+    let node = RingBuilder::new(1).single();
     let mut stream = TcpStream::connect(node.plan.admin()).expect("a connection");
     stream.set_read_timeout(Some(secs(30))).expect("a limit");
     let head = "PUT /kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n";
@@ -145,7 +144,7 @@ fn an_upload_that_stops_loses_the_time_it_has_earned() {
 #[test]
 fn commands_for_values_wait_for_the_rate_limit() {
     let limits = "[rate_limiter]\nrequests_per_second = 1\nburst_size = 1";
-    let node = Serve::single("admin", &[limits]);
+    let node = RingBuilder::new(1).set(&[limits]).single();
     let admin = node.plan.admin().to_string();
     let put = Process::finish(
         &binaries::chordite(),
@@ -157,7 +156,9 @@ fn commands_for_values_wait_for_the_rate_limit() {
 
 #[test]
 fn an_address_has_so_many_admin_connections() {
-    let node = Serve::single("admin", &["[rate_limiter]\nconnections_per_address = 2"]);
+    let node = RingBuilder::new(1)
+        .set(&["[rate_limiter]\nconnections_per_address = 2"])
+        .single();
     let admin = node.plan.admin();
     let ask = || http::get(admin, "/livez", secs(5)).ok();
     let held = [(); 2].map(|()| TcpStream::connect(admin).expect("a place"));

@@ -6,6 +6,7 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 
 use harness::binaries;
+use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
 use harness::http;
@@ -27,7 +28,10 @@ const OWN_CERTIFICATE: &str = "client_cert = cert.pem\nclient_key = key.pem";
 fn start(settings: &str) -> Secure {
     let (authority, http) = (Authority::create("test"), ports::reserve(1));
     let settings = format!("{settings}\nhttp_address = 127.0.0.1:{http}");
-    let node = Serve::signed_by(&authority, "tls", &[&settings]);
+    let node = RingBuilder::new(1)
+        .named("tls")
+        .set(&[&settings])
+        .single_signed_by(&authority);
     Secure {
         node,
         authority,

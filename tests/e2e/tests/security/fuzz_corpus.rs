@@ -7,9 +7,9 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use files::config::Config;
 use harness::binaries::workspace_dir;
+use harness::builder::RingBuilder;
 use harness::ports;
 use harness::random::Dice;
-use harness::serve::Serve;
 
 /// Gives the target all inputs that the fuzzer has kept for it.
 fn replay(name: &str, target: impl Fn(&[u8])) {
@@ -109,7 +109,9 @@ fn http_requests_are_answered_alike_in_any_pieces() {
         b"ab",
     ];
     let address = format!("127.0.0.1:{}", ports::reserve(1));
-    let node = Serve::single("pages", &[&format!("http_address = {address}")]);
+    let node = RingBuilder::new(1)
+        .set(&[&format!("http_address = {address}")])
+        .single();
     let address = address.parse().expect("an address");
     let compared = Cell::new(0);
     let target = |data: &[u8]| {

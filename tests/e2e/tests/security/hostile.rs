@@ -6,6 +6,7 @@
 use std::fs;
 use std::path::PathBuf;
 
+use harness::builder::RingBuilder;
 use harness::certs::Authority;
 use harness::circle::Node;
 use harness::deadline::{self, secs};
@@ -177,7 +178,7 @@ impl Rig {
 
     /// The same with `settings` for every node.
     fn with(settings: &[&str]) -> Self {
-        let ring = Ring::alone(3, settings);
+        let ring = RingBuilder::without_init(3).set(settings).alone().dev();
         let all = ring.all();
         let keys = (0..200).map(|at| dht::key(&format!("key {at}")));
         let owners: Vec<usize> = keys.map(|key| ring.owner(&all, &key)).collect();
@@ -199,16 +200,7 @@ impl Rig {
         let limit = format!("--nofile={limit}:{limit}");
         let mut serve = plan.start_under(prlimit, &[&limit]);
         serve.wait_ready();
-        let node = Node {
-            index: 0,
-            pid: serve.process.pid(),
-            api: serve.plan.api(),
-            p2p: serve.plan.name(),
-            admin: serve.plan.admin(),
-            resp: serve.plan.resp(),
-            cluster: serve.plan.cluster(),
-            dir: serve.plan.dir.clone(),
-        };
+        let node = serve.node(0);
         Some(Self::new(vec![node], 0, None, Some((serve, permit))))
     }
 

@@ -3,6 +3,7 @@
 
 use std::net::TcpListener;
 
+use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
 use harness::circle;
 use harness::deadline::secs;
@@ -26,7 +27,7 @@ struct Rig {
 impl Rig {
     fn start() -> Self {
         let authority = Authority::create("attack");
-        let node = Serve::signed_by(&authority, RING, &[]);
+        let node = RingBuilder::new(1).named(RING).single_signed_by(&authority);
         Self {
             node,
             authority,

@@ -2,6 +2,7 @@
 //! differs in one thing: the ring, its parameters, the authority, or the dialled name. Nodes whose
 //! copies have other settings do form a ring, and warn.
 
+use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
 use harness::deadline::secs;
 use harness::http;
@@ -10,7 +11,7 @@ use harness::serve::{Plan, Serve};
 /// A running node, and the plan of another one that wants to join it.
 fn pair(ring: &str) -> (Serve, Authority, Plan) {
     let authority = Authority::create(ring);
-    let first = Serve::signed_by(&authority, ring, &[]);
+    let first = RingBuilder::new(1).named(ring).single_signed_by(&authority);
     let mut second = Plan::local(ring);
     second.bootstrapper = vec![first.plan.name().to_string()];
     (first, authority, second)

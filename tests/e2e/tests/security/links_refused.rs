@@ -7,6 +7,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::SystemTime;
 
+use harness::builder::RingBuilder;
 use harness::certs::{Authority, Pems, Subject};
 use harness::deadline::secs;
 use harness::native::{Native, Own};
@@ -30,7 +31,7 @@ struct Rig {
 impl Rig {
     fn start() -> Self {
         let authority = Authority::create("links");
-        let node = Serve::signed_by(&authority, RING, &[]);
+        let node = RingBuilder::new(1).named(RING).single_signed_by(&authority);
         let us = NodeName::parse("127.0.0.1:1").expect("a name");
         Self {
             node,

@@ -6,6 +6,7 @@
 use std::thread;
 
 use harness::binaries;
+use harness::builder::RingBuilder;
 use harness::deadline::{millis, secs};
 use harness::process::Process;
 use harness::ring::Ring;
@@ -15,7 +16,7 @@ use harness::workdir;
 #[test]
 #[ignore = "long: a flood takes the whole machine"]
 fn a_node_full_of_iterative_lookups_serves_others() {
-    let ring = Ring::alone(3, &[]);
+    let ring = RingBuilder::without_init(3).alone().dev();
     let all = ring.all();
     let mut keys = (0..).map(|at| harness::dht::key(&format!("calm {at}")));
     let key = keys.find(|key| ring.owner(&all, key) == 0);

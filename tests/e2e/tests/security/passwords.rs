@@ -5,9 +5,9 @@ use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 
+use harness::builder::RingBuilder;
 use harness::deadline::secs;
 use harness::process::{Finished, Process};
-use harness::serve::Serve;
 use harness::{binaries, http, ports};
 use proto::id::Id;
 
@@ -32,7 +32,9 @@ fn requirepass(users: &str) -> String {
 #[test]
 fn a_line_end_is_no_part_of_a_password() {
     let users = requirepass("default:admin:sésame");
-    let node = Serve::single("line-end", &[&users, "local_clients = password"]);
+    let node = RingBuilder::new(1)
+        .set(&[&users, "local_clients = password"])
+        .single();
     let file = node.plan.dir.join("saved").display().to_string();
     let chordite = |password, line: &str| {
         let line = format!("{line} -a {}", node.plan.admin());
@@ -108,10 +110,9 @@ impl Connection {
 #[test]
 fn a_reload_closes_the_connections_that_have_lost_rights_and_no_others() {
     let values = SocketAddr::from(([127, 0, 0, 1], ports::reserve(1)));
-    let node = Serve::single(
-        "users",
-        &[&format!("http_address = {values}"), "requirepass ="],
-    );
+    let node = RingBuilder::new(1)
+        .set(&[&format!("http_address = {values}"), "requirepass ="])
+        .single();
     let plan = &node.plan;
     let reload = |users| {
         let ini = plan.ini().replace("requirepass =", &requirepass(users));

@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use harness::builder::RingBuilder;
 use harness::certs::{Authority, Subject};
 use harness::deadline::{self, secs};
 use harness::dht::{self, Client, End};
@@ -17,7 +18,7 @@ use crate::redis::{connect, run};
 
 #[test]
 fn a_client_of_the_dht_api_that_asks_too_fast_is_slowed_and_never_told_absent() {
-    let node = Serve::single("limits", LIMITS);
+    let node = RingBuilder::new(1).set(LIMITS).single();
     let mut client = node.client();
     let key = dht::key("slowed");
     client.write(&key, b"value");
@@ -37,7 +38,10 @@ fn a_client_of_the_dht_api_that_asks_too_fast_is_slowed_and_never_told_absent() 
 #[test]
 fn a_native_client_that_asks_too_fast_is_slowed() {
     let authority = Authority::create("limits");
-    let node = Serve::signed_by(&authority, "limits", LIMITS);
+    let node = RingBuilder::new(1)
+        .named("limits")
+        .set(LIMITS)
+        .single_signed_by(&authority);
     let mut client = native(&authority, &node).expect("the node accepts the client");
     let key = Key::from_name("slowed");
     let put = Message::Request(Request::put(key, 60, b"value"));
@@ -56,7 +60,7 @@ fn a_native_client_that_asks_too_fast_is_slowed() {
 
 #[test]
 fn a_redis_client_that_asks_too_fast_is_slowed() {
-    let node = Serve::single("limits", LIMITS);
+    let node = RingBuilder::new(1).set(LIMITS).single();
     let mut client = connect(node.plan.resp());
     assert_eq!(run(&mut client, "SET slowed value"), "OK");
     let started = Instant::now();
@@ -73,7 +77,10 @@ fn a_redis_client_that_asks_too_fast_is_slowed() {
 fn an_address_has_as_many_connections_as_it_may_have() {
     let authority = Authority::create("limits");
     let settings = ["[rate_limiter]", "connections_per_address = 2"];
-    let node = Serve::signed_by(&authority, "limits", &settings);
+    let node = RingBuilder::new(1)
+        .named("limits")
+        .set(&settings)
+        .single_signed_by(&authority);
     let mut first = node.client();
     let mut second = node.client();
     let key = dht::key("places");

@@ -6,10 +6,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::dht::{self, Client};
 use harness::durable::Durable;
-use harness::ring::Ring;
 use harness::workdir;
 use rustix::process::Signal;
 
@@ -58,7 +58,7 @@ fn a_segment_that_is_removed_ends_the_writes() {
 
 #[test]
 fn a_node_whose_log_has_failed_leaves_its_keys_to_the_others() {
-    let mut ring = Ring::start(3);
+    let mut ring = RingBuilder::without_init(3).dev();
     let keys: Vec<_> = (0..100).map(|at| dht::key(&at.to_string())).collect();
     let victim = ring.owner(&ring.all(), &keys[0]);
     let mut client = ring.client((victim + 1) % 3);
@@ -81,11 +81,9 @@ fn a_node_whose_log_has_failed_leaves_its_keys_to_the_others() {
 /// A node that has written ten values, and its data folder.
 fn node_with_data(setting: &str) -> (Durable, PathBuf) {
     let data = workdir::create("lost").join("data");
-    let mut node = Durable::create(
-        "lost",
-        &data,
-        &["segment_bytes = 256KiB", "value_max = 64KiB", setting],
-    );
+    let mut node = RingBuilder::new(1)
+        .set(&["segment_bytes = 256KiB", "value_max = 64KiB", setting])
+        .durable(&data);
     node.start();
     let mut client = node.serve().client();
     for number in 0..10 {

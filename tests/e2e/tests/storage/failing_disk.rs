@@ -7,6 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::atomic::AtomicU64;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::durable::{self, Durable};
 use harness::mounts::{self, Disk, Mount};
@@ -59,7 +60,10 @@ fn a_disk_that_takes_writes_in_parts_loses_nothing() {
     for driver in drivers() {
         let shown = PassThrough::create(&workdir::create("backing"));
         let data = shown.path().join("data");
-        let mut node = Durable::create("parts", &data, &[SETTINGS, &[driver, ALWAYS]].concat());
+        let mut node = RingBuilder::new(1)
+            .set(SETTINGS)
+            .set(&[driver, ALWAYS])
+            .durable(&data);
         node.start();
         let mut writers = [writer(1)];
         for _ in 0..5 {
@@ -88,7 +92,7 @@ fn a_disk_that_keeps_silent_holds_up_nobody_who_reads() {
         let shown = PassThrough::create(&workdir::create("backing"));
         let data = shown.path().join("data");
         let settings = [SETTINGS, &[driver, ALWAYS, "request_deadline = 1s"]].concat();
-        let mut node = Durable::create("silent", &data, &settings);
+        let mut node = RingBuilder::new(1).set(&settings).durable(&data);
         node.start();
         let mut writers = [writer(1), writer(2)];
         for writer in &mut writers {
@@ -167,7 +171,10 @@ fn pass_through_breaks(fault: Fault, fsync: &str) {
 /// Breaks the disk of a node under load, checks the node, and repairs the disk. The node may refuse
 /// writes only with `refusals`.
 fn breaks(data: &Path, settings: &[&str], refusals: &[&str], spoil: impl Fn(), mend: impl Fn()) {
-    let mut node = Durable::create("broken", data, &[SETTINGS, settings].concat());
+    let mut node = RingBuilder::new(1)
+        .set(SETTINGS)
+        .set(settings)
+        .durable(data);
     node.start();
     let mut writers = [writer(1)];
     durable::under_load(&mut writers, &mut node, 1000, Durable::kill);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 
 use harness::binaries;
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::durable::{self, Durable};
 use harness::http;
@@ -97,7 +98,9 @@ fn fill_after_copy(kind: &str, bytes: u64) {
 /// back while the node runs. The second time, the node restarts before that.
 fn fill_within_segment(dir: &Path, settings: &[&str], fill: impl Fn(), free: impl Fn()) {
     let settings = [&["segment_bytes = 4MiB"], settings].concat();
-    let mut node = Durable::create("within", &dir.join("data"), &settings);
+    let mut node = RingBuilder::new(1)
+        .set(&settings)
+        .durable(&dir.join("data"));
     node.start();
     deadline::until("the spare segment is ready", secs(20), || {
         (node.segments().len() > 1).then_some(())
@@ -144,7 +147,10 @@ fn a_limit_on_file_sizes_does_not_kill_the_node() {
     let _permit = Permit::take(UNITS);
     for driver in [super::on_io_uring(), "io_driver = epoll"] {
         let data = workdir::create("limited");
-        let mut node = Durable::create("limited", &data, &[SETTINGS, &[driver]].concat());
+        let mut node = RingBuilder::new(1)
+            .set(SETTINGS)
+            .set(&[driver])
+            .durable(&data);
         node.launch_under(prlimit, &["--fsize=196608"]);
         node.wait_readyz(503, &["too large"], secs(20));
         let mut writer = [writer(1)];
@@ -168,7 +174,10 @@ fn a_limit_on_file_sizes_does_not_kill_the_node() {
 /// Fills the file system with a node's log, and then frees space.
 fn fill(disk: &Mount, driver: &str) {
     let data = disk.path().join("data");
-    let mut node = Durable::create("full", &data, &[SETTINGS, &[driver]].concat());
+    let mut node = RingBuilder::new(1)
+        .set(SETTINGS)
+        .set(&[driver])
+        .durable(&data);
     node.start();
     let ballast = disk.ballast(6 << 20);
     let mut writers = [writer(1)];

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use harness::builder::RingBuilder;
 use harness::deadline;
 use harness::durable::{self, Durable};
 use harness::random::Dice;
@@ -65,7 +66,9 @@ fn nothing_is_lost_when_a_node_that_does_not_sync_is_killed() {
 #[test]
 fn a_node_without_a_log_is_found_out() {
     let _permit = Permit::take(UNITS);
-    let mut node = Durable::create("forgetful", "".as_ref(), &["fsync = always"]);
+    let mut node = RingBuilder::new(1)
+        .set(&["fsync = always"])
+        .durable("".as_ref());
     node.start();
     let mut writers = writers(1);
     durable::under_load(&mut writers, &mut node, 3000, Durable::kill);
@@ -89,7 +92,10 @@ fn kill_rounds(name: &str, choices: &[&[&str]]) -> Durable {
     let seed = rounds::seed(name);
     let mut dice = Dice::new(seed);
     let data = workdir::create("data");
-    let mut node = Durable::create(name, &data, &[SETTINGS, choices[0]].concat());
+    let mut node = RingBuilder::new(1)
+        .set(SETTINGS)
+        .set(choices[0])
+        .durable(&data);
     let mut writers = writers(seed);
     node.start();
     let mut segments = 0;

@@ -12,8 +12,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use data::segments::DSYNC;
+use harness::builder::RingBuilder;
 use harness::dht::Client;
-use harness::durable::{self, Durable};
+use harness::durable::{self};
 use harness::power::{Cache, Stack};
 use harness::random::Dice;
 use harness::test_slots::Permit;
@@ -37,15 +38,13 @@ fn nothing_acknowledged_is_lost_in_a_power_cut() {
             "encryption_key = thirty-two-bytes-of-a-test-key-1",
         ],
     ];
-    for (variant, settings) in variants.iter().enumerate() {
+    for settings in variants {
         for cache in [Cache::None, Cache::Volatile] {
             let mut stack = Stack::create(cache);
-            let name = format!("cut{variant}");
-            let mut node = Durable::create(
-                &name,
-                &stack.path().join("data"),
-                &[settings, SETTINGS].concat(),
-            );
+            let mut node = RingBuilder::new(1)
+                .set(settings)
+                .set(SETTINGS)
+                .durable(&stack.path().join("data"));
             let mut writers = writers(seed);
             let rounds = rounds::count(20).div_ceil(2 * variants.len() as u64);
             for _ in 0..rounds {
@@ -84,7 +83,9 @@ fn a_value_that_was_served_is_there_after_a_power_cut() {
     }
     let _permit = Permit::whole_machine();
     let mut stack = Stack::create(Cache::Volatile);
-    let mut node = Durable::create("served", &stack.path().join("data"), SETTINGS);
+    let mut node = RingBuilder::new(1)
+        .set(SETTINGS)
+        .durable(&stack.path().join("data"));
     node.start();
     let mut served: Vec<u64> = Vec::new();
     for round in 0..rounds::count(5).div_ceil(4) {
@@ -128,8 +129,9 @@ fn a_node_that_never_syncs_is_found_out() {
     for cache in [Cache::None, Cache::Volatile] {
         let lost = (0..SELF_PROOF_ROUNDS).any(|round| {
             let mut stack = Stack::create(cache);
-            let mut node =
-                Durable::create("unsynced", &stack.path().join("data"), &["fsync = never"]);
+            let mut node = RingBuilder::new(1)
+                .set(&["fsync = never"])
+                .durable(&stack.path().join("data"));
             node.start();
             let mut writers = writers(round);
             durable::under_load(&mut writers, &mut node, 2000, |node| {

@@ -8,10 +8,9 @@ use std::path::{Path, PathBuf};
 
 use data::backup::Reader;
 use data::manifest::Manifest;
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
-use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::{binaries, http, workdir};
 use redis::Commands as _;
 use serde_json::json;
@@ -20,7 +19,9 @@ use crate::redis::{connect, run};
 
 #[test]
 fn the_values_of_a_ring_survive_the_loss_of_its_hosts_and_of_all_addresses() {
-    let mut ring = Ring::with(3, &["minority=refuse", "bootstrap_expect=2", "shards=2"]);
+    let mut ring = RingBuilder::new(3)
+        .set(&["bootstrap_expect=2", "shards=2"])
+        .dev();
     ring.wait_whole(&ring.all());
     let (dir, admin) = (&ring.dir.clone(), ring.nodes[0].admin);
     let mut client = connect(ring.nodes[0].resp);
@@ -111,7 +112,7 @@ fn the_values_of_a_ring_survive_the_loss_of_its_hosts_and_of_all_addresses() {
             .starts_with(b"chordite backup 1\n")
     );
 
-    let new = Serve::single("moved", &[]);
+    let new = RingBuilder::new(1).single();
     expect(
         dir,
         &format!("restore moved -a {}", new.plan.admin()),
@@ -157,7 +158,7 @@ fn an_encrypted_ring_that_refuses_starts_with_a_rebuilt_manifest() {
 }
 
 fn lose_a_manifest(settings: &[&str], key_flag: &str, misfit: &str) {
-    let mut ring = Ring::with(3, settings);
+    let mut ring = RingBuilder::without_init(3).set(settings).dev();
     ring.wait_whole(&ring.all());
     assert_eq!(
         run(&mut connect(ring.nodes[0].resp), "HSET user name Ada"),

@@ -4,10 +4,9 @@
 use std::fs;
 use std::path::Path;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
-use harness::ring::Ring;
-use harness::serve::Serve;
 use harness::{binaries, workdir};
 use serde_json::Value;
 
@@ -15,7 +14,7 @@ use crate::redis;
 
 #[test]
 fn an_open_loop_over_the_dht_api_verifies_every_value() {
-    let ring = Ring::with(3, &[]);
+    let ring = RingBuilder::new(3).dev();
     let targets: Vec<String> = ring.nodes.iter().map(|node| node.api.to_string()).collect();
     let (finished, out) = run(&[
         "--target",
@@ -65,7 +64,7 @@ fn an_open_loop_over_the_dht_api_verifies_every_value() {
 
 #[test]
 fn a_closed_loop_over_the_native_api_counts_hops() {
-    let ring = Ring::with(5, &[]);
+    let ring = RingBuilder::new(5).dev();
     let targets: Vec<String> = ring.nodes.iter().map(|node| node.p2p.to_string()).collect();
     let identity = ring.dir.join("client").display().to_string();
     let (finished, out) = run(&[
@@ -115,7 +114,7 @@ fn a_closed_loop_over_the_native_api_counts_hops() {
 #[test]
 #[ignore = "long: many runs"]
 fn the_mixes_of_ycsb_run_over_every_protocol() {
-    let ring = Ring::with(3, &[]);
+    let ring = RingBuilder::without_init(3).dev();
     let identity = ring.dir.join("client").display().to_string();
     let node = &ring.nodes[0];
     let [api, resp] = [node.api, node.resp].map(|address| address.to_string());
@@ -157,7 +156,7 @@ fn the_mixes_of_ycsb_run_over_every_protocol() {
 
 #[test]
 fn direct_requests_go_to_the_host_that_serves_the_key() {
-    let ring = Ring::with(5, &[]);
+    let ring = RingBuilder::new(5).dev();
     ring.wait_ideal(&ring.all(), secs(30));
     let identity = ring.dir.join("client").display().to_string();
     let node = &ring.nodes[0];
@@ -189,7 +188,7 @@ fn direct_requests_go_to_the_host_that_serves_the_key() {
 
 #[test]
 fn the_keys_of_a_run_expire_unless_they_are_kept() {
-    let ring = Ring::with(3, &[]);
+    let ring = RingBuilder::new(3).dev();
     let identity = ring.dir.join("client").display().to_string();
     let node = &ring.nodes[0];
     let (p2p, cluster) = (node.p2p.to_string(), node.cluster.to_string());
@@ -218,7 +217,7 @@ fn the_keys_of_a_run_expire_unless_they_are_kept() {
 
 #[test]
 fn a_low_limit_of_open_files_is_raised_or_named() {
-    let node = Serve::single("files", &[]);
+    let node = RingBuilder::new(1).single();
     let (loadgen, port) = (binaries::loadgen(), node.plan.api().port());
     let run = |limit: &str| {
         let command =

@@ -3,10 +3,10 @@
 
 use std::fs;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
 use harness::http;
 use harness::process::{self, Process};
-use harness::serve::Serve;
 use harness::skip::{has_module, program};
 use harness::{binaries, workdir};
 use rustix::process::Signal;
@@ -19,7 +19,7 @@ const RATE: u64 = 10_000;
 /// after the deadline count with their true latency.
 #[test]
 fn a_server_that_stands_still_makes_all_requests_late_that_were_due() {
-    let node = Serve::single("pause", &[]);
+    let node = RingBuilder::new(1).single();
     let out = workdir::create("pause");
     let (target, rate) = (node.plan.api().to_string(), RATE.to_string());
     let folder = out.display().to_string();
@@ -93,7 +93,7 @@ fn up_to(table: &str, us: f64) -> u64 {
 #[ignore = "long: the search goes by latencies"]
 fn the_highest_possible_rate_is_found() {
     let limit = "[rate_limiter]\nrequests_per_second = 2000\nburst_size = 100";
-    let node = Serve::single("max", &[limit]);
+    let node = RingBuilder::new(1).set(&[limit]).single();
     let out = workdir::create("max");
     let (target, folder) = (node.plan.api().to_string(), out.display().to_string());
     let args = [
@@ -155,7 +155,7 @@ fn another_library_reads_the_same_percentiles() {
     if !has_module("hdrh") {
         return;
     }
-    let node = Serve::single("hdr", &[]);
+    let node = RingBuilder::new(1).single();
     let out = workdir::create("hdr").display().to_string();
     let target = node.plan.api().to_string();
     let args = [

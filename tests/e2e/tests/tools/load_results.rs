@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use harness::binaries;
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::{Finished, Process};
 use harness::serve::Serve;
@@ -12,7 +13,7 @@ use serde_json::Value;
 
 #[test]
 fn runs_against_a_node_are_compared() {
-    let node = Serve::single("compare", &[]);
+    let node = RingBuilder::new(1).single();
     let dir = workdir::create("compare");
     run(&node, &dir, "alone", 2, &[]);
     run(&node, &dir, "crowded", 2, &["--depth", "64"]);
@@ -63,7 +64,7 @@ fn runs_against_a_node_are_compared() {
 
 #[test]
 fn generators_that_ran_together_become_one_result() {
-    let node = Serve::single("merge", &[]);
+    let node = RingBuilder::new(1).single();
     // On a busy machine one generator may start too late.
     let (dir, merged) = deadline::until("two runs overlap", secs(90), || {
         let dir = workdir::create("merge");

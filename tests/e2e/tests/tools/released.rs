@@ -5,6 +5,7 @@ use std::{env, fs};
 
 use files::config::keys::KEYS;
 use files::exit::Exit;
+use harness::builder::RingBuilder;
 use harness::deadline::secs;
 use harness::serve::Serve;
 use harness::{binaries, http};
@@ -20,7 +21,9 @@ fn nothing_released_is_removed() {
     for program in ["chordite", "loadgen", "bench", "sim"] {
         add_commands(program, &mut offered);
     }
-    let node = Serve::single("released", &["data_dir = data", "segment_bytes = 2MiB"]);
+    let node = RingBuilder::new(1)
+        .set(&["data_dir = data", "segment_bytes = 2MiB"])
+        .single();
     add_routes(&node, &mut offered);
     add_figures(&node, &mut offered);
     add_tables(&mut offered);

@@ -2,17 +2,18 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use harness::builder::RingBuilder;
+use harness::hosts::Hosts;
 use harness::{http, skip};
 use proto::version::Version;
 use rustix::process::Signal;
 
-use super::hosts::Hosts;
 use super::stock::{KEYS, Stock, during, pipe, write};
 
 /// Three hosts; the clock of the first one can be set.
 fn ring(settings: &[&str]) -> Option<(Hosts, Stock)> {
-    let mut hosts = Hosts::plan(3, settings, None);
-    hosts.faketime = Some(skip::find("faketime")?);
+    skip::find("faketime")?;
+    let mut hosts = RingBuilder::without_init(3).set(settings).plan();
     hosts.set_clock(0, "+0");
     hosts.start(0..3);
     hosts.wait_level();
@@ -120,7 +121,9 @@ fn the_first_host_of_a_ring_starts_alone_with_a_wrong_clock() {
 #[test]
 #[ignore = "long: waits for values to expire"]
 fn expired_values_in_the_log_do_not_keep_a_node_from_starting() {
-    let mut hosts = Hosts::plan(1, &["memory_max = 6MiB"], None);
+    let mut hosts = RingBuilder::without_init(1)
+        .set(&["memory_max = 6MiB"])
+        .plan();
     // With long segments, no compaction removes the values.
     hosts.plans[0]
         .settings

@@ -1,15 +1,17 @@
 //! The network between five hosts is cut, and mended.
 
+use harness::builder::RingBuilder;
+use harness::hosts::Hosts;
 use harness::namespace::{self, Switch};
 
-use super::hosts::Hosts;
 use super::losses::wait_copies;
 use super::stock::{KEYS, Stock, expect, pipe};
 
 fn ring(settings: &[&str]) -> (Hosts, Stock) {
-    let mut hosts = Hosts::plan(5, settings, Some(Switch::create(5)));
-    hosts.start(0..5);
-    hosts.wait_level();
+    let hosts = RingBuilder::without_init(5)
+        .set(settings)
+        .in_namespaces()
+        .start();
     let stock = hosts.at(0, || Stock::fill(hosts.resp(0)));
     wait_copies(&hosts);
     (hosts, stock)
@@ -17,11 +19,10 @@ fn ring(settings: &[&str]) -> (Hosts, Stock) {
 
 /// Cuts or mends all ways between the hosts before `border` and the others.
 fn across(hosts: &Hosts, border: usize, change: fn(&Switch, usize, usize)) {
-    let switch = hosts.switch.as_ref().expect("the hosts have namespaces");
-    for (one, other) in (0..border).flat_map(|one| (border..5).map(move |other| (one, other))) {
-        change(switch, one, other);
-        change(switch, other, one);
-    }
+    let all = [0, 1, 2, 3, 4];
+    hosts
+        .switch()
+        .between(&all[..border], &all[border..], change);
 }
 
 #[test]

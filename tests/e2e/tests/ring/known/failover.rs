@@ -15,53 +15,15 @@ use std::time::{Duration, Instant};
 
 use harness::counting::{Clients, Outcome};
 use harness::deadline::{self, secs};
-use harness::namespace::Switch;
-use harness::ring::Ring;
+use harness::hosts::Hosts;
 use harness::{deployed, http, resp};
 
-use super::hosts::Hosts;
 use super::stock::{KEYS, pipe};
 
 #[test]
 fn these_rings_refuse_in_a_minority_from_three_hosts_on() {
     let refuses = |count| deployed::lines(count).contains(&"minority=refuse".into());
     assert_eq!([2, 3, 32].map(refuses), [false, true, true]);
-}
-
-/// Hosts that do not run yet.
-fn plan(count: usize, switch: Option<Switch>) -> Hosts {
-    let mut settings = deployed::lines(count);
-    settings.push("bootstrap_expect = all".into());
-    let settings = Vec::from_iter(settings.iter().map(String::as_str));
-    Hosts::plan(count, &settings, switch)
-}
-
-fn ring(count: usize, switch: Option<Switch>) -> Hosts {
-    let mut hosts = plan(count, switch);
-    hosts.start(0..count);
-    hosts.wait_level();
-    hosts
-}
-
-/// A ring of `chordite dev`, with `more` settings.
-fn dev_ring(launch: fn(usize, &[&str]) -> Ring, count: usize, more: &[&str]) -> Ring {
-    let settings = deployed::lines(count);
-    let settings = settings
-        .iter()
-        .map(String::as_str)
-        .chain(more.iter().copied());
-    launch(count, &Vec::from_iter(settings))
-}
-
-/// Cuts or mends all ways between two sets of hosts.
-fn between(hosts: &Hosts, these: &[usize], those: &[usize], change: fn(&Switch, usize, usize)) {
-    let switch = hosts.switch.as_ref().expect("the hosts have namespaces");
-    for one in these {
-        for other in those {
-            change(switch, *one, *other);
-            change(switch, *other, *one);
-        }
-    }
 }
 
 /// Clients of one host that send INCR.

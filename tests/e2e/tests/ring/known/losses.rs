@@ -1,16 +1,16 @@
 //! Several hosts die at once, and an operator looks at the ring.
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
+use harness::hosts::Hosts;
 use harness::http;
-use harness::ring::Ring;
 use proto::slot::Slot;
 
-use super::hosts::Hosts;
 use super::stock::{KEYS, Stock, expect, pipe, write};
 
 /// Five hosts of which three have died, so that some slots have no copy in reach.
 fn three_down() -> (Hosts, Stock) {
-    let mut hosts = Hosts::ring(5, &[]);
+    let mut hosts = RingBuilder::without_init(5).start();
     let mut stock = Stock::fill(hosts.resp(0));
     wait_copies(&hosts);
     hosts.kill(2..5);
@@ -96,7 +96,7 @@ fn accept_loss_gives_up_only_the_slots_in_doubt_on_all_hosts() {
 
 #[test]
 fn every_report_names_the_awaited_hosts_and_the_way_out() {
-    let mut hosts = Hosts::ring(3, &[]);
+    let mut hosts = RingBuilder::without_init(3).start();
     let mut stock = Stock::fill(hosts.resp(0));
     wait_copies(&hosts);
     hosts.kill(0..3);
@@ -145,7 +145,7 @@ fn every_report_names_the_awaited_hosts_and_the_way_out() {
 
 #[test]
 fn a_ring_of_three_serves_everything_after_two_kills() {
-    let mut hosts = Hosts::ring(3, &[]);
+    let mut hosts = RingBuilder::without_init(3).start();
     let mut stock = Stock::fill(hosts.resp(0));
     wait_copies(&hosts);
     hosts.kill(0..2);
@@ -157,7 +157,7 @@ fn a_ring_of_three_serves_everything_after_two_kills() {
 #[test]
 #[ignore = "long: five hosts"]
 fn a_ring_without_data_folders_recovers_by_itself() {
-    let mut hosts = Hosts::plan(5, &[], None);
+    let mut hosts = RingBuilder::without_init(5).plan();
     for plan in &mut hosts.plans {
         plan.settings.retain(|line| line.starts_with("shards"));
     }
@@ -173,7 +173,9 @@ fn a_ring_without_data_folders_recovers_by_itself() {
 
 #[test]
 fn flushall_removes_nothing_while_a_slot_is_in_doubt() {
-    let ring = Ring::with(2, &["replication=1", "write_quorum=1"]);
+    let ring = RingBuilder::new(2)
+        .set(&["replication=1", "write_quorum=1"])
+        .dev();
     let address = ring.nodes[0].resp;
     let mut stock = Stock::fill(address);
     ring.kill(1);

@@ -4,10 +4,10 @@
 use std::fs;
 use std::path::Path;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use rustix::process::Signal;
 
-use super::hosts::Hosts;
 use super::stock::{expect, pipe, write};
 use crate::storage::rescue::{self, tree};
 
@@ -50,7 +50,7 @@ fn an_emptied_folder_removes_no_acknowledged_write() {
 
 /// `lose` gets the folder of the stopped host 1, with a `snapshot` of its data from before the writes.
 fn lose_writes(lose: impl FnOnce(&Path)) {
-    let mut hosts = Hosts::ring(3, &["minority = refuse", "bootstrap_expect = all"]);
+    let mut hosts = RingBuilder::new(3).start();
     let (dir, address) = (hosts.plans[1].dir.clone(), hosts.resp(0));
     let read = |key| format!("GET key{key}");
     write(address, KEYS, |key| format!("SET key{key} old"));

@@ -1,16 +1,17 @@
 //! Values stay readable while their slots move, or cannot move for lack of room.
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
+use harness::hosts::Hosts;
 use proto::slot::Slot;
 use rustix::process::Signal;
 
-use super::hosts::Hosts;
 use super::stock::{KEYS, Stock, during, expect, pipe, write};
 
 #[test]
 #[ignore = "long: fills a host"]
 fn all_values_are_readable_with_one_host_full_and_one_down() {
-    let mut hosts = Hosts::plan(3, &[], None);
+    let mut hosts = RingBuilder::without_init(3).plan();
     hosts.plans[2].settings.push(SMALL.into());
     hosts.start(0..3);
     hosts.wait_level();
@@ -42,7 +43,7 @@ fn all_values_are_readable_with_one_host_full_and_one_down() {
 #[test]
 #[ignore = "long: fills a host"]
 fn all_values_are_readable_when_a_host_with_too_little_memory_joins() {
-    let mut hosts = Hosts::plan(3, &[], None);
+    let mut hosts = RingBuilder::without_init(3).plan();
     hosts.plans[2].settings.push(SMALL.into());
     hosts.start(0..2);
     hosts.wait_level();
@@ -76,7 +77,7 @@ fn no_read_fails_while_slots_move_to_a_joiner_and_back_at_sigterm() {
 
 /// Moves `tagged` keys of one slot, and as many that are spread over all slots.
 fn read_through_moves(tagged: usize) {
-    let mut hosts = Hosts::plan(3, &[], None);
+    let mut hosts = RingBuilder::without_init(3).plan();
     let tag = tag_of(&hosts, 2);
     hosts.start(0..2);
     hosts.wait_level();

@@ -1,45 +1,49 @@
 //! An operator watches, stops, empties and retires the hosts of a ring with the rules of `init`.
 
 use std::fs;
-use std::path::PathBuf;
 
 use data::manifest::Manifest;
 use data::peers;
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
+use harness::hosts::Hosts;
 use proto::message::level::Level;
 use rustix::process::Signal;
 
-use super::hosts::Hosts;
 use super::stock::{KEYS, Stock, pipe, write};
-
-const OF_INIT: [&str; 2] = ["minority = refuse", "bootstrap_expect = all"];
 
 #[test]
 fn a_dead_host_shows_everywhere_until_it_returns_or_is_forgotten() {
-    let mut hosts = Hosts::ring(3, &[OF_INIT[0], OF_INIT[1], "repair_delay = 1s"]);
+    let mut hosts = RingBuilder::new(3).set(&["repair_delay = 1s"]).start();
     let dead = hosts.plans[2].at(1);
     let is_down = format!("{dead} is down");
     hosts.command(1, &["ready", "--to-stop", "--wait", "30s"]);
-    hosts.fails(0, &["forget", &dead], 5, "is in the ring");
-    hosts.fails(0, &["forget", "stranger"], 5, "not among the hosts");
-    hosts.fails(0, &["found"], 5, "has met its ring");
+    fails(&hosts, 0, &["forget", &dead], 5, "is in the ring");
+    fails(&hosts, 0, &["forget", "stranger"], 5, "not among the hosts");
+    fails(&hosts, 0, &["found"], 5, "has met its ring");
 
     hosts.kill([2]);
     hosts.wait_level();
-    hosts.wait_down(1);
+    wait_down(&hosts, 1);
     hosts.running[&0].wait_log(&["WARN", &is_down]);
-    assert_eq!(hosts.column(2, "STATE"), "down");
+    assert_eq!(column(&hosts, 2, "STATE"), "down");
     for command in [&["ring"][..], &["ring", "--check"], &["ready", "--level"]] {
         assert!(hosts.command(0, command).contains(&is_down), "{command:?}");
     }
-    hosts.fails(1, &["ready", "--to-stop"], 1, &is_down);
-    hosts.fails(1, &["leave"], 5, "no majority");
+    fails(&hosts, 1, &["ready", "--to-stop"], 1, &is_down);
+    fails(&hosts, 1, &["leave"], 5, "no majority");
 
     hosts.command(0, &["forget", &dead]);
-    hosts.wait_down(0);
+    wait_down(&hosts, 0);
     assert!(!hosts.command(1, &["ring"]).contains(&dead));
-    hosts.fails(1, &["ready", "--to-stop"], 1, "needs 2 of its hosts");
-    hosts.fails(1, &["leave"], 5, "no majority");
+    fails(
+        &hosts,
+        1,
+        &["ready", "--to-stop"],
+        1,
+        "needs 2 of its hosts",
+    );
+    fails(&hosts, 1, &["leave"], 5, "no majority");
     let stored = peers::read(&hosts.data(0)).unwrap().unwrap();
     assert_eq!(
         Vec::from_iter(stored.members.into_keys()),
@@ -51,16 +55,16 @@ fn a_dead_host_shows_everywhere_until_it_returns_or_is_forgotten() {
     hosts.command(1, &["ready", "--to-stop", "--wait", "50s"]);
     hosts.running[&2].wait_log(&["WARN", "ignoring", peers::FILE]);
     hosts.end([2], Signal::TERM);
-    hosts.wait_down(1);
+    wait_down(&hosts, 1);
 }
 
 #[test]
 fn two_emptied_hosts_wait_for_the_third() {
-    let mut hosts = Hosts::ring(3, &OF_INIT);
+    let mut hosts = RingBuilder::new(3).start();
     let mut stock = Stock::fill(hosts.resp(0));
-    hosts.wait_records(2 * KEYS);
+    wait_records(&hosts, 2 * KEYS);
     hosts.end(0..3, Signal::QUIT);
-    (0..2).for_each(|host| hosts.empty(host));
+    (0..2).for_each(|host| empty(&hosts, host));
     hosts.start(0..2);
     for host in 0..2 {
         // This line comes after the pauses of both bootstrappers.
@@ -80,37 +84,33 @@ fn two_emptied_hosts_wait_for_the_third() {
 
 #[test]
 fn an_emptied_host_that_lists_only_itself_is_found_by_its_grown_ring() {
-    let mut hosts = Hosts::plan(2, &["bootstrap_expect = all"], None);
-    hosts
-        .plans
-        .iter_mut()
-        .for_each(|it| it.bootstrapper.truncate(1));
-    hosts.start(0..2);
-    hosts.wait_level();
+    let mut hosts = RingBuilder::new(2).bootstrappers(1).start();
     let mut stock = Stock::fill(hosts.resp(0));
     hosts.kill([0]);
-    hosts.empty(0);
+    empty(&hosts, 0);
     hosts.wait_level();
     hosts.start([0]);
     stock.wait_whole(hosts.resp(0));
-    assert!(!hosts.manifest(0).is_founder());
+    assert!(!manifest(&hosts, 0).is_founder());
 }
 
 #[test]
 fn a_ring_is_founded_by_order_and_keeps_its_format_beside_an_older_folder() {
-    let mut hosts = Hosts::plan(3, &["bootstrap_expect = never"], None);
+    let mut hosts = RingBuilder::without_init(3)
+        .set(&["bootstrap_expect = never"])
+        .plan();
     hosts.start(0..2);
     hosts.wait_page(1, "/readyz", 503, "chordite found");
     hosts.command(1, &["found"]);
     hosts.wait_level();
     deadline::until("the format is final", secs(30), || {
         (0..2)
-            .all(|it| hosts.manifest(it).level == Level::Upgraded)
+            .all(|it| manifest(&hosts, it).level == Level::Upgraded)
             .then_some(())
     });
     let old = Manifest {
         level: Level::Compatible,
-        ..Manifest::first(&hosts.plans[2].at(1), "known", 2)
+        ..Manifest::first(&hosts.plans[2].at(1), &hosts.plans[2].ring, 2)
     };
     for shard in 0..2 {
         fs::create_dir_all(old.shard_path(&hosts.data(2), shard)).unwrap();
@@ -125,7 +125,7 @@ fn a_ring_is_founded_by_order_and_keeps_its_format_beside_an_older_folder() {
 
 #[test]
 fn the_largest_replication_holds_while_hosts_differ() {
-    let mut hosts = Hosts::ring(3, &OF_INIT);
+    let mut hosts = RingBuilder::new(3).start();
     let mut stock = Stock::fill(hosts.resp(0));
     hosts.end([2], Signal::TERM);
     hosts.plans[2]
@@ -134,8 +134,11 @@ fn the_largest_replication_holds_while_hosts_differ() {
     hosts.start([2]);
     hosts.wait_level();
     write(hosts.resp(2), KEYS, |key| format!("SET later{key} 1"));
-    hosts.wait_records(3 * KEYS);
-    assert_eq!([0, 2].map(|it| hosts.column(it, "REPLICATION")), ["3", "1"]);
+    wait_records(&hosts, 3 * KEYS);
+    assert_eq!(
+        [0, 2].map(|it| column(&hosts, it, "REPLICATION")),
+        ["3", "1"]
+    );
     assert!(
         hosts
             .command(0, &["ring"])
@@ -148,7 +151,7 @@ fn the_largest_replication_holds_while_hosts_differ() {
 #[test]
 fn a_full_host_warns_and_no_other_one_leaves_its_values_to_it() {
     let settings = ["replication = 1", "write_quorum = 1", "memory_max = 8MiB"];
-    let hosts = Hosts::ring(2, &settings);
+    let hosts = RingBuilder::without_init(2).set(&settings).start();
     let value = "v".repeat(8_000);
     let answers = pipe(hosts.resp(0), 3_000, |key| format!("SET big{key} {value}"));
     assert!(answers.iter().any(|it| it.starts_with("-OOM")));
@@ -159,13 +162,12 @@ fn a_full_host_warns_and_no_other_one_leaves_its_values_to_it() {
         200,
         &format!("{} is full", hosts.plans[1].at(1)),
     );
-    let percent: u8 = hosts
-        .column(1, "MEMORY")
+    let percent: u8 = column(&hosts, 1, "MEMORY")
         .trim_end_matches('%')
         .parse()
         .unwrap();
     assert!((80..=100).contains(&percent), "{percent}");
-    hosts.fails(0, &["leave"], 5, "has room for");
+    fails(&hosts, 0, &["leave"], 5, "has room for");
     hosts.command(0, &["ready", "--level"]);
 
     let plan = &hosts.plans[1];
@@ -187,13 +189,7 @@ fn a_ring_comes_back_after_its_three_bootstrappers_have_left() {
 }
 
 fn replace_bootstrappers(old: usize, new: usize) {
-    let mut hosts = Hosts::plan(old + new, &OF_INIT, None);
-    hosts
-        .plans
-        .iter_mut()
-        .for_each(|it| it.bootstrapper.truncate(old));
-    hosts.start(0..old + new);
-    hosts.wait_level();
+    let mut hosts = RingBuilder::new(old + new).bootstrappers(old).start();
     let mut stock = Stock::fill(hosts.resp(0));
     for host in 0..old {
         hosts.command(host, &["leave"]);
@@ -214,62 +210,56 @@ fn replace_bootstrappers(old: usize, new: usize) {
 #[test]
 #[ignore = "long: waits for a repair"]
 fn a_dead_host_of_four_shows_until_its_copies_are_replaced() {
-    let mut hosts = Hosts::ring(4, &[OF_INIT[0], OF_INIT[1], "repair_delay = 10s"]);
+    let mut hosts = RingBuilder::new(4).set(&["repair_delay = 10s"]).start();
     let mut stock = Stock::fill(hosts.resp(0));
     hosts.kill([3]);
-    hosts.wait_down(1);
-    hosts.wait_down(0);
+    wait_down(&hosts, 1);
+    wait_down(&hosts, 0);
     hosts.command(2, &["ready", "--to-stop", "--wait", "30s"]);
     hosts.kill([2]);
     stock.wait_whole(hosts.resp(0));
 }
 
-impl Hosts {
-    fn data(&self, host: usize) -> PathBuf {
-        self.plans[host].dir.join("data")
-    }
+fn manifest(hosts: &Hosts, host: usize) -> Manifest {
+    Manifest::read(&hosts.data(host)).unwrap().unwrap()
+}
 
-    fn manifest(&self, host: usize) -> Manifest {
-        Manifest::read(&self.data(host)).unwrap().unwrap()
-    }
+fn empty(hosts: &Hosts, host: usize) {
+    fs::remove_dir_all(hosts.data(host)).unwrap();
+    fs::remove_file(hosts.plans[host].log_path()).unwrap();
+}
 
-    fn empty(&self, host: usize) {
-        fs::remove_dir_all(self.data(host)).unwrap();
-        fs::remove_file(self.plans[host].log_path()).unwrap();
-    }
+#[track_caller]
+fn fails(hosts: &Hosts, host: usize, args: &[&str], code: i32, words: &str) {
+    let said = hosts.attempt(host, args);
+    let has_words = said.stdout.contains(words) || said.stderr.contains(words);
+    assert!(said.code == Some(code) && has_words, "{said:?}");
+}
 
-    #[track_caller]
-    fn fails(&self, host: usize, args: &[&str], code: i32, words: &str) {
-        let said = self.attempt(host, args);
-        let has_words = said.stdout.contains(words) || said.stderr.contains(words);
-        assert!(said.code == Some(code) && has_words, "{said:?}");
+fn wait_down(hosts: &Hosts, count: usize) {
+    for host in hosts.running.keys() {
+        hosts.wait_page(
+            *host,
+            "/metrics",
+            200,
+            &format!("\nchordite_hosts_down {count}"),
+        );
     }
+}
 
-    fn wait_down(&self, count: usize) {
-        for host in self.running.keys() {
-            self.wait_page(
-                *host,
-                "/metrics",
-                200,
-                &format!("\nchordite_hosts_down {count}"),
-            );
-        }
+fn wait_records(hosts: &Hosts, count: usize) {
+    for host in hosts.running.keys() {
+        hosts.wait_page(*host, "/status", 200, &format!("\n  \"records\": {count},"));
     }
+}
 
-    fn wait_records(&self, count: usize) {
-        for host in self.running.keys() {
-            self.wait_page(*host, "/status", 200, &format!("\n  \"records\": {count},"));
-        }
-    }
-
-    /// A cell in the row of a host, as `chordite ring` shows it on the first host.
-    fn column(&self, host: usize, title: &str) -> String {
-        let (table, name) = (self.command(0, &["ring"]), self.plans[host].at(1));
-        let row = table
-            .lines()
-            .find(|it| it.starts_with(&name))
-            .expect(&table);
-        let mut cells = table.split_whitespace().zip(row.split_whitespace());
-        cells.find(|it| it.0 == title).expect(&table).1.into()
-    }
+/// A cell in the row of a host, as `chordite ring` shows it on the first host.
+fn column(hosts: &Hosts, host: usize, title: &str) -> String {
+    let (table, name) = (hosts.command(0, &["ring"]), hosts.plans[host].at(1));
+    let row = table
+        .lines()
+        .find(|it| it.starts_with(&name))
+        .expect(&table);
+    let mut cells = table.split_whitespace().zip(row.split_whitespace());
+    cells.find(|it| it.0 == title).expect(&table).1.into()
 }

@@ -4,15 +4,15 @@ use std::fs;
 use std::time::Duration;
 
 use harness::binaries;
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use rustix::process::Signal;
 
-use super::hosts::Hosts;
 use super::stock::{Stock, during, expect, write};
 
 fn restart_all(signal: Signal, gap: Duration) {
-    let mut hosts = Hosts::ring(5, &[]);
+    let mut hosts = RingBuilder::without_init(5).start();
     let mut stock = Stock::fill(hosts.resp(0));
     stock.wait_whole(hosts.resp(1));
     hosts.end(0..5, signal);
@@ -46,7 +46,9 @@ fn five_hosts_that_start_in_turn_lose_nothing() {
 #[test]
 #[ignore = "long: waits for doubt_wait"]
 fn half_of_a_group_is_enough_after_doubt_wait_and_less_is_not() {
-    let mut hosts = Hosts::ring(3, &["doubt_wait = 3s"]);
+    let mut hosts = RingBuilder::without_init(3)
+        .set(&["doubt_wait = 3s"])
+        .start();
     let mut stock = Stock::fill(hosts.resp(0));
     hosts.kill(0..3);
     hosts.start([0]);
@@ -63,7 +65,7 @@ fn half_of_a_group_is_enough_after_doubt_wait_and_less_is_not() {
 #[test]
 #[ignore = "long: two starts of a ring"]
 fn a_folder_is_refused_under_a_new_name_and_completes_its_ring_under_the_old_one() {
-    let mut hosts = Hosts::ring(3, &[]);
+    let mut hosts = RingBuilder::without_init(3).start();
     let mut stock = Stock::fill(hosts.resp(0));
     hosts.kill(0..3);
     let old = hosts.plans[2].clone();
@@ -90,7 +92,9 @@ fn a_folder_is_refused_under_a_new_name_and_completes_its_ring_under_the_old_one
 #[test]
 #[ignore = "long: waits for tombstone_age"]
 fn a_host_that_is_back_after_tombstone_age_sets_deleted_values_aside() {
-    let mut hosts = Hosts::ring(3, &["tombstone_age = 3s", "ttl_default = 3s"]);
+    let mut hosts = RingBuilder::without_init(3)
+        .set(&["tombstone_age = 3s", "ttl_default = 3s"])
+        .start();
     let mut stock = Stock::fill(hosts.resp(0));
     // Half of the names are long. Most keys share a slot, which takes several steps.
     let keys = 12_000;
@@ -140,7 +144,7 @@ fn a_host_that_is_back_after_tombstone_age_sets_deleted_values_aside() {
 #[test]
 #[ignore = "long: three starts of a host"]
 fn a_founder_whose_logs_are_lost_does_not_found_again() {
-    let mut hosts = Hosts::ring(2, &[]);
+    let mut hosts = RingBuilder::without_init(2).start();
     let mut stock = Stock::fill(hosts.resp(0));
     hosts.kill(0..2);
     for shard in 0..2 {
@@ -160,7 +164,7 @@ fn a_founder_whose_logs_are_lost_does_not_found_again() {
 
 #[test]
 fn load_stores_only_live_values_of_absent_keys_and_names_a_bad_line() {
-    let hosts = Hosts::ring(1, &[]);
+    let hosts = RingBuilder::without_init(1).start();
     let line = |name: &str, expiry_ms: u64| {
         let line = serde_json::json!({
             "name": name, "key": "", "written_ms": 1, "expiry_ms": expiry_ms,

@@ -5,7 +5,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use data::manifest::Manifest;
-use harness::serve::{Plan, Serve};
+use harness::builder::RingBuilder;
+use harness::serve::Plan;
 use harness::{skip, workdir};
 use proto::key::Key;
 use proto::message::level::Level;
@@ -27,7 +28,7 @@ fn the_folders_of_every_release_give_whole_backups_and_stay_as_they_are() {
         let Some(dir) = &unpack_all(fixture) else {
             return;
         };
-        let node = Serve::single("restored", &[]);
+        let node = RingBuilder::new(1).single();
         let from = (0..hosts).map(|host| format!(" --from node-{host}/data"));
         let backup = format!(
             "backup {}/file{}",
@@ -61,7 +62,7 @@ fn released_backups_are_restored_whole() {
         (3, 53, assert_format_3 as fn(&Plan)),
         (5, 59, assert_format_5),
     ] {
-        let node = Serve::single("restored", &[]);
+        let node = RingBuilder::new(1).single();
         let restore = format!(
             "restore format-{format}-ring.backup -a {}",
             node.plan.admin()

@@ -5,8 +5,8 @@ mod commands;
 use std::{env, fs};
 
 use files::config::keys::{KEYS, Section};
+use harness::builder::RingBuilder;
 use harness::deadline::secs;
-use harness::serve::Serve;
 use harness::{binaries, http};
 
 #[test]
@@ -69,7 +69,7 @@ fn settings() -> Vec<String> {
 }
 
 fn metrics() -> Vec<String> {
-    let node = Serve::single("reference", &[]);
+    let node = RingBuilder::new(1).single();
     let page = http::get(node.plan.admin(), "/metrics", secs(10)).expect("an answer");
     let comments = |prefix: &'static str| {
         let lines = page.body.lines();

@@ -3,13 +3,15 @@
 use std::fs;
 use std::path::Path;
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, Limit, secs};
+use harness::hosts::Hosts;
 use harness::http;
 use harness::mounts::{self, Mount};
 use rustix::process::Signal;
 
 use super::super::stock::{KEYS, Stock, pipe, write};
-use super::{Hosts, PATIENCE, SERVED_WITHIN, expect_served, metric, plan};
+use super::{PATIENCE, SERVED_WITHIN, expect_served, metric};
 
 #[test]
 fn all_hosts_serve_all_keys_while_a_disk_is_full_and_after_its_host_restarts() {
@@ -17,7 +19,7 @@ fn all_hosts_serve_all_keys_while_a_disk_is_full_and_after_its_host_restarts() {
         return;
     }
     let disk = Mount::tmpfs("64m");
-    let mut hosts = plan(3, None);
+    let mut hosts = RingBuilder::new(3).plan();
     let settings = &mut hosts.plans[FULL].settings;
     settings.retain(|line| !line.starts_with("data_dir"));
     settings.push(format!("data_dir = {}/data", disk.path().display()));

@@ -1,9 +1,10 @@
 //! Some hosts do not reach each other, and each slot still has a connected majority.
 
+use harness::builder::RingBuilder;
 use harness::namespace::{self, Switch};
 
 use super::super::stock::Stock;
-use super::{between, expect_served, ring};
+use super::expect_served;
 
 #[test]
 fn all_hosts_serve_all_keys_while_two_do_not_reach_each_other() {
@@ -20,15 +21,15 @@ fn serve_across(count: usize, these: &[usize], those: &[usize], through: &[usize
     if !namespace::are_available() {
         return;
     }
-    let hosts = ring(count, Some(Switch::create(count)));
+    let hosts = RingBuilder::new(count).in_namespaces().start();
     let mut stock = hosts.at(0, || Stock::fill(hosts.resp(0)));
-    between(&hosts, these, those, Switch::mute);
+    hosts.switch().between(these, those, Switch::mute);
     expect_served(&hosts, through, "the cut");
     for host in through {
         let errors = hosts.at(*host, || stock.round(hosts.resp(*host)));
         assert_eq!(errors.first(), None, "older keys through host {host}");
     }
-    between(&hosts, these, those, Switch::unmute);
+    hosts.switch().between(these, those, Switch::unmute);
     hosts.wait_level();
     hosts.at(1, || stock.wait_whole(hosts.resp(1)));
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::resp::{self, Reply};
@@ -11,12 +12,12 @@ use harness::ring::Ring;
 use harness::{binaries, workdir};
 use serde_json::Value;
 
-use super::{PATIENCE, counting, dev_ring, errors_until_served, expect_unnoticed, metric};
+use super::{PATIENCE, counting, errors_until_served, expect_unnoticed, metric};
 
 #[test]
 #[ignore = "long: an overload takes the whole machine"]
 fn no_host_is_given_up_under_three_times_the_sustainable_load() {
-    let ring = dev_ring(Ring::alone, 5, &[]);
+    let ring = RingBuilder::new(5).alone().dev();
     let sustained = load(&ring, &["--depth=16", "--duration=5s"]);
     let rate = format!("--rate={:.0}", 3.0 * sustained);
     load(
@@ -29,7 +30,7 @@ fn no_host_is_given_up_under_three_times_the_sustainable_load() {
 #[test]
 #[ignore = "long: slow scripts take the whole machine"]
 fn no_host_is_given_up_beside_many_slow_scripts() {
-    let ring = dev_ring(Ring::alone, 3, &[]);
+    let ring = RingBuilder::new(3).alone().dev();
     let clients = counting(ring.nodes[0].resp);
     let end = Instant::now() + STRAIN;
     let ended: usize = thread::scope(|scope| {
@@ -54,7 +55,7 @@ fn no_host_is_given_up_beside_many_slow_scripts() {
 #[test]
 #[ignore = "long: lets a load last"]
 fn no_host_is_given_up_with_a_delay_of_40_ms() {
-    let ring = dev_ring(Ring::alone, 5, &["delay=40ms"]);
+    let ring = RingBuilder::new(5).set(&["delay=40ms"]).alone().dev();
     let clients = counting(ring.nodes[0].resp);
     deadline::pass(STRAIN);
     expect_unnoticed(&clients, "a delay");
@@ -64,7 +65,7 @@ fn no_host_is_given_up_with_a_delay_of_40_ms() {
 #[test]
 #[ignore = "long: a large ring"]
 fn no_host_is_given_up_while_32_nodes_form_a_ring_on_one_core() {
-    let ring = dev_ring(Ring::on_one_core, 32, &[]);
+    let ring = RingBuilder::new(32).alone().on_one_core().dev();
     expect_unnoticed(&counting(ring.nodes[0].resp), "in the new ring");
     expect_none_given_up(&ring);
 }

@@ -5,17 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use harness::builder::RingBuilder;
 use harness::counting::{Clients, Outcome};
 use harness::deadline::{self, millis, secs};
 use harness::resp;
 use rustix::process::Signal;
 
 use super::super::stock::pipe;
-use super::{CLIENTS, PATIENCE, brief, counting, expect_unnoticed, plan, ring};
+use super::{CLIENTS, PATIENCE, brief, counting, expect_unnoticed};
 
 #[test]
 fn no_request_fails_at_a_stop_a_start_a_join_or_a_leave() {
-    let mut hosts = plan(6, None);
+    let mut hosts = RingBuilder::new(6).plan();
     hosts.start(0..5);
     hosts.wait_level();
     let clients = counting(hosts.resp(0));
@@ -38,7 +39,7 @@ fn no_request_fails_at_a_stop_a_start_a_join_or_a_leave() {
 /// A request that was never sent to the host that has ended has no unknown outcome.
 #[test]
 fn increments_after_a_host_has_ended_in_order_all_succeed() {
-    let mut hosts = ring(3, None);
+    let mut hosts = RingBuilder::new(3).start();
     let gateways = [0, 1].map(|host| hosts.resp(host));
     let increment = |gateway: SocketAddr| {
         pipe(gateway, BURST, |key| {
@@ -82,7 +83,7 @@ fn rolling_restarts_of_five_hosts_fail_no_increment_transaction_or_script() {
 
 /// All hosts have clients. Those of the host that restarts use the next one meanwhile.
 fn restart_in_turn(count: usize, restarts: usize) {
-    let mut hosts = ring(count, None);
+    let mut hosts = RingBuilder::new(count).start();
     let addresses = Vec::from_iter((0..count).map(|host| hosts.resp(host)));
     let avoided = Arc::new(AtomicUsize::new(0));
     let client = |number| client(number, addresses.clone(), Arc::clone(&avoided));

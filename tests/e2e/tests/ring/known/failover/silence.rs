@@ -1,15 +1,17 @@
 //! A host falls silent and comes back. Only the silence may cost errors.
 
+use harness::builder::RingBuilder;
 use harness::deadline;
+use harness::hosts::Hosts;
 use harness::namespace::{self, Switch};
 use harness::process;
 use rustix::process::Signal;
 
-use super::{FAULT_LASTS, Hosts, between, counting, errors_until_served, expect_unnoticed, ring};
+use super::{FAULT_LASTS, counting, errors_until_served, expect_unnoticed};
 
 #[test]
 fn no_request_fails_when_a_silent_host_wakes() {
-    let hosts = ring(5, None);
+    let hosts = RingBuilder::new(5).start();
     let pid = hosts.running[&4].process.pid();
     heal(
         &hosts,
@@ -24,8 +26,8 @@ fn no_request_fails_when_the_cut_of_a_host_is_mended() {
     if !namespace::are_available() {
         return;
     }
-    let hosts = ring(5, Some(Switch::create(5)));
-    let change = |change| between(&hosts, &[0, 1, 2, 3], &[4], change);
+    let hosts = RingBuilder::new(5).in_namespaces().start();
+    let change = |change| hosts.switch().between(&[0, 1, 2, 3], &[4], change);
     heal(&hosts, || change(Switch::mute), || change(Switch::unmute));
 }
 

@@ -3,17 +3,18 @@
 use std::net::SocketAddr;
 
 use harness::binaries;
+use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
 use harness::raw_tls::{Offer, RawTls};
 use harness::ring::Ring;
 
 use super::super::stock::{KEYS, during, pipe};
-use super::{brief, dev_ring, write_and_read};
+use super::{brief, write_and_read};
 
 #[test]
 fn peers_get_their_links_beside_a_stranger_without_a_certificate() {
-    let mut ring = dev_ring(Ring::with, 3, &[]);
+    let mut ring = RingBuilder::new(3).dev();
     let port: SocketAddr = ring.nodes[0].p2p.as_str().parse().expect("an address");
     let handshakes = || {
         for _ in 0..HANDSHAKES {
@@ -27,7 +28,7 @@ fn peers_get_their_links_beside_a_stranger_without_a_certificate() {
 #[test]
 #[ignore = "long: a flood takes the whole machine"]
 fn peers_get_their_links_beside_a_flood_of_handshakes() {
-    let mut ring = dev_ring(Ring::alone, 3, &[]);
+    let mut ring = RingBuilder::new(3).alone().dev();
     let port = ring.nodes[0].p2p.as_str();
     let args = ["flood", "hellos", "--target", port, "--seconds", "300"];
     let mut flood = Process::start(&binaries::bench(), &args);

@@ -1,94 +1,69 @@
-//! The processes of a ring. Their settings are the defaults, but for two shards and short segments.
+//! The hosts of a ring, each a `chordite serve` that the test starts and ends itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use harness::certs::Authority;
-use harness::deadline::{self, secs};
-use harness::namespace::Switch;
-use harness::process::{self, Process};
-use harness::serve::{Plan, Serve};
-use harness::test_slots::Permit;
-use harness::{binaries, http};
+use proto::message::Role;
 use rustix::process::Signal;
 use serde_json::Value;
 
-pub(crate) struct Hosts {
-    pub(crate) plans: Vec<Plan>,
-    pub(crate) running: BTreeMap<usize, Serve>,
-    /// Gives each host a network namespace.
-    pub(super) switch: Option<Switch>,
-    /// The program `faketime`, for hosts whose clocks are set.
-    pub(super) faketime: Option<PathBuf>,
+use crate::certs::{Authority, Subject};
+use crate::circle::{self, Circle};
+use crate::deadline::{self, secs};
+use crate::namespace::Switch;
+use crate::native::{Native, Own};
+use crate::process::{self, Process};
+use crate::serve::{Plan, Serve};
+use crate::test_slots::Permit;
+use crate::{binaries, http, ports};
+
+pub struct Hosts {
+    /// A change of a plan applies from the next start of its host.
+    pub plans: Vec<Plan>,
+    pub running: BTreeMap<usize, Serve>,
+    pub(crate) switch: Option<Switch>,
     authority: Authority,
     _permit: Permit,
 }
 
 impl Hosts {
-    /// A running ring with data folders and all copies.
-    pub(crate) fn ring(count: usize, settings: &[&str]) -> Self {
-        let mut hosts = Self::plan(count, settings, None);
-        hosts.start(0..count);
-        hosts.wait_level();
-        hosts
-    }
-
-    /// Hosts that do not run yet. The first three are the bootstrappers.
-    pub(crate) fn plan(count: usize, settings: &[&str], switch: Option<Switch>) -> Self {
-        let _permit = Permit::take(2 * count);
-        let mut plans: Vec<_> = (0..count).map(|_| Plan::local("known")).collect();
-        for (host, plan) in plans.iter_mut().enumerate() {
-            let lines = ["shards = 2", "data_dir = data", "segment_bytes = 2MiB"];
-            plan.settings = lines
-                .iter()
-                .chain(settings)
-                .map(ToString::to_string)
-                .collect();
-            if let Some(switch) = &switch {
-                plan.host = switch.address(host);
-            }
-        }
-        let names: Vec<_> = plans.iter().take(3).map(|plan| plan.at(1)).collect();
-        plans
-            .iter_mut()
-            .for_each(|plan| plan.bootstrapper.clone_from(&names));
+    pub(crate) fn new(plans: Vec<Plan>, switch: Option<Switch>, _permit: Permit) -> Self {
         Self {
             plans,
             running: BTreeMap::new(),
             switch,
-            faketime: None,
             authority: Authority::create("test"),
             _permit,
         }
     }
 
-    pub(crate) fn start(&mut self, hosts: impl IntoIterator<Item = usize>) {
+    /// Starts hosts without waiting for them.
+    pub fn start(&mut self, hosts: impl IntoIterator<Item = usize>) {
         for host in hosts {
-            let plan = self.plans[host].clone();
-            plan.write(&self.authority);
-            let clock = plan.dir.join("clock");
-            let node = match (&self.switch, &self.faketime) {
-                (Some(switch), _) => {
-                    let file = plan.ini_path();
-                    let text = fs::read_to_string(&file).expect("it was written");
-                    fs::write(
-                        file,
-                        text.replace(&plan.resp().to_string(), &self.resp(host).to_string()),
-                    )
-                    .expect("the folder is ours");
-                    plan.start_in(&switch.name(host))
+            let namespace = self.switch.as_ref().map(|it| it.name(host));
+            let loopback = self.resp(host).to_string();
+            self.start_with(host, |plan| match namespace {
+                Some(namespace) => {
+                    let ini = plan.ini().replace(&plan.at(3), &loopback);
+                    fs::write(plan.ini_path(), ini).expect("the folder is ours");
+                    plan.start_in(&namespace)
                 }
-                (_, Some(faketime)) if clock.exists() => start_faked(plan, faketime, &clock),
-                _ => plan.start(),
-            };
-            self.running.insert(host, node);
+                None if plan.dir.join("clock").exists() => start_faked(plan),
+                None => plan.start(),
+            });
         }
     }
 
+    /// Writes the files of a host, and lets `start` run it.
+    pub(crate) fn start_with(&mut self, host: usize, start: impl FnOnce(Plan) -> Serve) {
+        self.plans[host].write(&self.authority);
+        self.running.insert(host, start(self.plans[host].clone()));
+    }
+
     /// Starts a host with this build of `chordite`. It keeps its files from an earlier start.
-    pub(crate) fn launch(&mut self, host: usize, chordite: &Path) {
+    pub fn launch(&mut self, host: usize, chordite: &Path) {
         let plan = self.plans[host].clone();
         if !plan.ini_path().exists() {
             plan.write(&self.authority);
@@ -96,8 +71,9 @@ impl Hosts {
         self.running.insert(host, plan.start_build(chordite));
     }
 
-    /// Shifts the wall clock of a host, as in `+3h`. The first call has to come before its start.
-    pub(super) fn set_clock(&self, host: usize, shift: &str) {
+    /// Shifts the wall clock of a host, as in `+3h`. The first call has to come before its start,
+    /// which then needs the program `faketime`.
+    pub fn set_clock(&self, host: usize, shift: &str) {
         let [new, path] = ["clock.new", "clock"].map(|name| self.plans[host].dir.join(name));
         fs::write(&new, shift)
             .and_then(|()| fs::rename(new, path))
@@ -105,14 +81,14 @@ impl Hosts {
     }
 
     /// Kills hosts so that none of them sees the end of another.
-    pub(crate) fn kill(&mut self, hosts: impl IntoIterator<Item = usize> + Clone) {
+    pub fn kill(&mut self, hosts: impl IntoIterator<Item = usize> + Clone) {
         for host in hosts.clone() {
             process::pause(self.running[&host].process.pid());
         }
         self.end(hosts, Signal::KILL);
     }
 
-    pub(crate) fn end(&mut self, hosts: impl IntoIterator<Item = usize>, signal: Signal) {
+    pub fn end(&mut self, hosts: impl IntoIterator<Item = usize>, signal: Signal) {
         let nodes = hosts
             .into_iter()
             .map(|host| self.running.remove(&host).expect("it runs"));
@@ -121,23 +97,46 @@ impl Hosts {
         for Serve { process, plan } in nodes {
             let ended = process.wait(secs(60));
             assert!(signal == Signal::KILL || ended.code == Some(0), "{ended:?}");
-            let are_free = || {
-                plan.ports
-                    .into_iter()
-                    .all(harness::ports::is_free)
-                    .then_some(())
-            };
+            let are_free = || plan.ports.into_iter().all(ports::is_free).then_some(());
             deadline::until("its ports are free", secs(10), are_free);
         }
     }
 
     /// Clients without a password have to use the loopback address of the host.
-    pub(super) fn resp(&self, host: usize) -> SocketAddr {
+    pub fn resp(&self, host: usize) -> SocketAddr {
         ([127, 0, 0, 1], self.plans[host].resp().port()).into()
     }
 
+    pub fn data(&self, host: usize) -> PathBuf {
+        self.plans[host].dir.join("data")
+    }
+
+    pub fn switch(&self) -> &Switch {
+        self.switch.as_ref().expect("the hosts have namespaces")
+    }
+
+    /// The correct pointers of the ring. All hosts have to run.
+    pub fn circle(&self) -> Circle {
+        let settings = Vec::from_iter(self.plans[0].settings.iter().map(String::as_str));
+        let nodes = (0..self.plans.len()).map(|host| self.running[&host].node(host));
+        Circle {
+            ring: self.plans[0].ring.clone(),
+            nodes: nodes.collect(),
+            places: circle::places(&settings),
+        }
+    }
+
+    /// Connects to the native API of a host. Call it inside the host's namespace.
+    pub fn native(&self, host: usize) -> Native {
+        let (ring, name) = (&self.plans[host].ring, self.plans[host].name());
+        let pems = self.authority.issue(&Subject::client(ring, &name));
+        let own = Own::new(pems, ring, &name, Role::Client);
+        let address = name.as_str().parse().expect("an address");
+        Native::dial(address, &own, Some(&name)).expect("the node accepts the client")
+    }
+
     /// Runs `work` where it reaches a host, whatever is cut.
-    pub(super) fn at<T: Send>(&self, host: usize, work: impl FnOnce() -> T + Send) -> T {
+    pub fn at<T: Send>(&self, host: usize, work: impl FnOnce() -> T + Send) -> T {
         match &self.switch {
             Some(switch) => switch.inside(host, work),
             None => work(),
@@ -145,7 +144,7 @@ impl Hosts {
     }
 
     /// Waits until a page of a host has this status and this text, and returns it.
-    pub(super) fn wait_page(&self, host: usize, path: &str, status: u16, text: &str) -> String {
+    pub fn wait_page(&self, host: usize, path: &str, status: u16, text: &str) -> String {
         let fits = |it: &http::Reply| it.status == status && it.body.contains(text);
         match deadline::within(secs(60), || self.page(host, path).filter(fits)) {
             Some(reply) => reply.body,
@@ -157,7 +156,7 @@ impl Hosts {
     }
 
     /// The sum of a field of `doubt` in the status of the running hosts.
-    pub(super) fn doubt(&self, field: &str) -> u64 {
+    pub fn doubt(&self, field: &str) -> u64 {
         let of_host = |host: &usize| self.page(*host, "/status")?.json()["doubt"][field].as_u64();
         self.running
             .keys()
@@ -166,7 +165,7 @@ impl Hosts {
     }
 
     /// Waits until the running hosts form one ring in which all slots are known and have all copies.
-    pub(super) fn wait_level(&self) {
+    pub fn wait_level(&self) {
         let names: BTreeSet<_> = self
             .running
             .keys()
@@ -199,14 +198,14 @@ impl Hosts {
     }
 
     /// Runs a command of `chordite` against a host, and returns its output.
-    pub(super) fn command(&self, host: usize, args: &[&str]) -> String {
+    pub fn command(&self, host: usize, args: &[&str]) -> String {
         let said = self.attempt(host, args);
         assert_eq!(said.code, Some(0), "{said:?}");
         said.stdout
     }
 
     /// The same for a command that may fail.
-    pub(crate) fn attempt(&self, host: usize, args: &[&str]) -> process::Finished {
+    pub fn attempt(&self, host: usize, args: &[&str]) -> process::Finished {
         let admin = self.plans[host].at(2);
         Process::finish(
             &binaries::chordite(),
@@ -215,16 +214,17 @@ impl Hosts {
         )
     }
 
-    pub(crate) fn page(&self, host: usize, path: &str) -> Option<http::Reply> {
+    pub fn page(&self, host: usize, path: &str) -> Option<http::Reply> {
         let admin = self.plans[host].admin();
         self.at(host, || http::get(admin, path, secs(20)).ok())
     }
 }
 
 /// Starts a node with the library of `faketime`. The program itself would hide the node's pid.
-fn start_faked(plan: Plan, faketime: &Path, clock: &Path) -> Serve {
+fn start_faked(plan: Plan) -> Serve {
+    let clock = plan.dir.join("clock");
     let library = Process::finish(
-        faketime,
+        Path::new("faketime"),
         &["-m", "-f", "+0", "printenv", "LD_PRELOAD"],
         secs(20),
     );
