@@ -12,7 +12,6 @@ pub(crate) mod libraries;
 pub(crate) mod node_clients;
 mod one_connection;
 mod patterns;
-mod pipeline;
 mod redis_cluster;
 mod redis_errors;
 mod redis_py;

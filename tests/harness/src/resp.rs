@@ -1,8 +1,11 @@
-//! A small client of the Redis protocol, which connects again after a failure.
+//! The client of the Redis protocol for tests and measurements. It never repeats a command, so its
+//! caller sees each failure. After one, the next command gets a new connection.
 
-use std::io::{self, BufRead, BufReader, Write as _};
+use std::io::{self, BufRead, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
+
+use crate::socket;
 
 #[derive(Debug)]
 pub struct Client {
@@ -36,46 +39,135 @@ impl Client {
     /// Sends the commands together. Returns the first error among the replies, or else the last
     /// reply.
     pub fn ask(&mut self, commands: &[&[&str]]) -> io::Result<Reply> {
-        // A failure drops the connection, because a late reply would answer the next request.
-        let mut stream = match self.stream.take() {
-            Some(stream) => stream,
-            None => self.connect()?,
-        };
-        stream.get_mut().write_all(encode(commands).as_bytes())?;
+        let mut pipeline = Pipeline::default();
+        commands.iter().for_each(|words| pipeline.add(words, ""));
+        self.send(&pipeline.commands)?;
         let mut outcome = Reply::Nil;
         for _ in commands {
-            let reply = decode(&mut stream)?;
+            let reply = self.receive()?;
             if !matches!(outcome, Reply::Error(_)) {
                 outcome = reply;
             }
         }
-        self.stream = Some(stream);
         Ok(outcome)
     }
-
-    fn connect(&self) -> io::Result<BufReader<TcpStream>> {
-        let stream = TcpStream::connect_timeout(&self.address, self.patience)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(self.patience))?;
-        Ok(BufReader::new(stream))
-    }
 }
 
-fn encode(commands: &[&[&str]]) -> String {
-    let mut text = String::new();
-    for command in commands {
-        text += &format!("*{}\r\n", command.len());
-        for word in *command {
-            text += &format!("${}\r\n{word}\r\n", word.len());
+#[doc(hidden)]
+impl Client {
+    /// Connects at once, and waits up to a minute for each reply.
+    #[must_use]
+    pub fn dial(address: SocketAddr) -> Self {
+        let mut client = Self::new(address, Duration::from_secs(60));
+        client.connect().expect("a connection");
+        client
+    }
+
+    /// Connects unless there is a connection, and returns its socket.
+    pub fn connect(&mut self) -> io::Result<&TcpStream> {
+        let stream = match self.stream.take() {
+            Some(stream) => stream,
+            None => {
+                let stream = TcpStream::connect_timeout(&self.address, self.patience)?;
+                stream.set_nodelay(true)?;
+                stream.set_read_timeout(Some(self.patience))?;
+                stream.set_write_timeout(Some(self.patience))?;
+                BufReader::new(stream)
+            }
+        };
+        Ok(self.stream.insert(stream).get_ref())
+    }
+
+    /// Sends any bytes, such as inline commands or a part of a command.
+    pub fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.connect()?;
+        self.transfer(|stream| stream.get_mut().write_all(bytes))
+    }
+
+    /// Reads the next reply or message.
+    pub fn receive(&mut self) -> io::Result<Reply> {
+        self.transfer(decode)
+    }
+
+    /// Sends all commands before it reads, and compares the replies byte by byte.
+    pub fn check(&mut self, pipeline: &Pipeline) {
+        self.send(&pipeline.commands)
+            .expect("the node reads all commands");
+        self.expect(&pipeline.replies);
+    }
+
+    /// Panics unless exactly these bytes come next.
+    pub fn expect(&mut self, mut rest: &[u8]) {
+        let stream = self.stream.as_mut().expect("a connection");
+        let mut buffer = vec![0; rest.len().min(64 * 1024)];
+        while !rest.is_empty() {
+            let room = buffer.len().min(rest.len());
+            let count = socket::read(stream, &mut buffer[..room]).expect("the node answers");
+            assert!(count > 0, "the node has closed the connection");
+            let got = &buffer[..count];
+            rest = rest.strip_prefix(got).unwrap_or_else(|| {
+                let same = got.iter().zip(rest).take_while(|(a, b)| a == b).count();
+                let [got, want] = [got, rest].map(|bytes| {
+                    bytes[same.saturating_sub(20)..bytes.len().min(same + 150)].escape_ascii()
+                });
+                panic!("got {got}\ninstead of {want}")
+            });
         }
     }
-    text
+
+    /// All that the node sends until it closes the connection in order.
+    pub fn rest(mut self) -> String {
+        let mut text = String::new();
+        let ended = self.transfer(|stream| stream.read_to_string(&mut text));
+        ended.unwrap_or_else(|error| panic!("{error} after {text:?}"));
+        text
+    }
+
+    /// A failure drops the connection, because a late reply would answer the next request.
+    fn transfer<T>(
+        &mut self,
+        work: impl FnOnce(&mut BufReader<TcpStream>) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let stream = self.stream.as_mut().ok_or(io::ErrorKind::NotConnected)?;
+        work(stream).inspect_err(|_| self.stream = None)
+    }
 }
+
+/// Commands and their right replies.
+#[derive(Debug, Default)]
+#[doc(hidden)]
+pub struct Pipeline {
+    pub commands: Vec<u8>,
+    pub replies: Vec<u8>,
+}
+
+#[doc(hidden)]
+impl Pipeline {
+    pub fn add(&mut self, words: &[&str], reply: &str) {
+        self.commands
+            .extend(format!("*{}\r\n", words.len()).as_bytes());
+        for word in words {
+            self.commands.extend(bulk(word).as_bytes());
+        }
+        self.replies.extend(reply.as_bytes());
+    }
+}
+
+#[doc(hidden)]
+#[must_use]
+pub fn bulk(text: &str) -> String {
+    format!("${}\r\n{text}\r\n", text.len())
+}
+
+#[doc(hidden)]
+pub const OK: &str = "+OK\r\n";
 
 fn decode(stream: &mut impl BufRead) -> io::Result<Reply> {
     let mut line = String::new();
     stream.read_line(&mut line)?;
-    let parts = line.trim_end().split_at_checked(1);
+    let parts = line
+        .strip_suffix("\r\n")
+        .and_then(|it| it.split_at_checked(1));
     let (kind, rest) = parts.ok_or(io::ErrorKind::UnexpectedEof)?;
     let length = || rest.parse::<usize>().map_err(io::Error::other);
     Ok(match kind {
@@ -111,5 +203,6 @@ mod tests {
         ];
         assert_eq!(list, Reply::List(wanted.into()));
         assert!(decode(&mut &b"*2\r\n:7\r\n"[..]).is_err());
+        assert!(decode(&mut &b":7"[..]).is_err());
     }
 }

@@ -1,12 +1,13 @@
 //! Transactions, scripts, databases, hashes, messages and eviction on rings.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::process::Process;
+use harness::resp::Client;
 use harness::ring::Ring;
 use harness::{binaries, http, workdir};
 use proto::id::Id;
@@ -392,10 +393,10 @@ fn a_publisher_waits_while_the_link_to_a_subscriber_lags() {
 fn a_subscriber_that_does_not_read_is_closed() {
     let node = RingBuilder::new(1).single();
     let (mut slow, client) = (
-        send(node.plan.resp(), "SUBSCRIBE news\r\n"),
+        Client::dial(node.plan.resp()),
         &mut connect(node.plan.resp()),
     );
-    slow.read_exact(&mut [0]).unwrap();
+    slow.ask(&[&["SUBSCRIBE", "news"]]).unwrap();
     deadline::until("it is gone", secs(60), || {
         (client.publish("news", vec![0u8; 1 << 20]) == Ok(0)).then_some(())
     });

@@ -1,7 +1,6 @@
 //! Every legal request ends, with any number of shards, and a closed client frees all that it held.
 
 use std::collections::HashMap;
-use std::io::Write as _;
 use std::thread;
 
 use harness::builder::RingBuilder;
@@ -9,6 +8,7 @@ use harness::certs::{Authority, Subject};
 use harness::deadline::{self, millis, secs};
 use harness::native::{Native, Own};
 use harness::random::Dice;
+use harness::resp::{Client, OK, Pipeline, bulk};
 use harness::serve::Serve;
 use harness::test_slots::Permit;
 use harness::{dht, http, rounds, usage};
@@ -17,8 +17,6 @@ use proto::limits::VALUE_BYTES_MAX;
 use proto::message::{Answer, Message, Request};
 use proto::peer::NodeName;
 use proto::resp::{COMMAND_BYTES_MAX, LONG_WORDS_MAX, WORDS_MAX};
-
-use super::pipeline::{OK, Pipeline, bulk, dial};
 
 #[test]
 fn requests_of_all_sizes_agree_with_a_map_and_leave_nothing_behind() {
@@ -58,7 +56,7 @@ fn a_long_mset_does_not_wait_for_its_own_values() {
         for key in &keys {
             pipeline.add(&["GET", key], &bulk(&value));
         }
-        pipeline.check(&dial(node.plan.resp()));
+        Client::dial(node.plan.resp()).check(&pipeline);
     }
 }
 
@@ -76,7 +74,7 @@ fn a_pipeline_may_use_the_memory_of_all_shards() {
     for _ in 0..100_000 {
         pipeline.add(&["SET", "k", &value[..50]], OK);
     }
-    pipeline.check(&dial(node.plan.resp()));
+    Client::dial(node.plan.resp()).check(&pipeline);
     await_rest(&node);
 }
 
@@ -84,29 +82,32 @@ fn a_pipeline_may_use_the_memory_of_all_shards() {
 #[ignore = "long: outlasts the 30 s in which a client has to read"]
 fn a_pipeline_may_take_any_time() {
     let (node, value) = (start(1, &[]), "x".repeat(500_000));
-    let (mut stream, mut pipeline) = (dial(node.plan.resp()), Pipeline::default());
+    let (mut client, mut pipeline) = (Client::dial(node.plan.resp()), Pipeline::default());
     for _ in 0..40 {
         pipeline.add(&["ECHO", &value], &bulk(&value));
-        stream.write_all(&pipeline.commands).expect("it is open");
+        client.send(&pipeline.commands).expect("it is open");
         pipeline.commands.clear();
         deadline::pass(secs(1));
     }
-    pipeline.check(&stream);
+    client.check(&pipeline);
 }
 
 #[test]
 fn unread_answers_leave_room_for_others_and_end_with_their_client() {
     let (node, value) = (start(1, &["buffers_max = 32MiB"]), "x".repeat(100_000));
-    let (other, mut greedy) = (dial(node.plan.resp()), dial(node.plan.resp()));
+    let (mut other, mut greedy) = (
+        Client::dial(node.plan.resp()),
+        Client::dial(node.plan.resp()),
+    );
     let mut pipeline = Pipeline::default();
     pipeline.add(&["SET", "k", &value], OK);
-    pipeline.check(&other);
+    other.check(&pipeline);
     greedy
-        .write_all(&b"GET k\r\n".repeat(2_000))
+        .send(&b"GET k\r\n".repeat(2_000))
         .expect("it is open");
     node.wait_log(&["buffers_max", "pipelines"]);
     assert!((24 << 20..32 << 20).contains(&metric(&node, "buffers_used_bytes")));
-    pipeline.check(&other);
+    other.check(&pipeline);
     drop((other, greedy));
     await_rest(&node);
 }
@@ -115,28 +116,26 @@ fn unread_answers_leave_room_for_others_and_end_with_their_client() {
 #[ignore = "long: outlasts the 10 s in which a short command has to arrive"]
 fn a_long_command_may_arrive_slowly() {
     let node = start(1, &[]);
-    let (mut stream, mut pipeline) = (dial(node.plan.resp()), Pipeline::default());
+    let (mut client, mut pipeline) = (Client::dial(node.plan.resp()), Pipeline::default());
     pipeline.add(&["SET", "k", &"x".repeat(700_000)], OK);
     for part in std::mem::take(&mut pipeline.commands).chunks(50_000) {
-        stream.write_all(part).expect("it is open");
+        client.send(part).expect("it is open");
         deadline::pass(secs(1));
     }
-    pipeline.check(&stream);
+    client.check(&pipeline);
 }
 
 #[test]
 #[ignore = "long: outlasts the 30 s in which a client has to read"]
 fn a_trickle_of_commands_does_not_keep_unread_answers() {
     let node = start(1, &[]);
-    let (mut stream, mut pipeline) = (dial(node.plan.resp()), Pipeline::default());
+    let (mut client, mut pipeline) = (Client::dial(node.plan.resp()), Pipeline::default());
     pipeline.add(&["SET", "k", &"x".repeat(VALUE_BYTES_MAX)], OK);
-    pipeline.check(&stream);
-    stream
-        .write_all(&b"GET k\r\n".repeat(50))
-        .expect("it is open");
+    client.check(&pipeline);
+    client.send(&b"GET k\r\n".repeat(50)).expect("it is open");
     deadline::until("the node closes the connection", secs(90), || {
         deadline::pass(secs(2));
-        stream.write_all(b"PING\r\n").err()
+        client.send(b"PING\r\n").err()
     });
     await_rest(&node);
 }
@@ -152,7 +151,7 @@ fn long_commands_that_fill_the_memory_do_not_wait_for_each_other() {
         for _ in 0..60 {
             scope.spawn(|| {
                 start.wait();
-                pipeline.check(&dial(node.plan.resp()));
+                Client::dial(node.plan.resp()).check(&pipeline);
             });
         }
     });
@@ -177,24 +176,25 @@ fn a_command_over_a_limit_is_refused_and_its_connection_goes_on() {
     let refused = "-ERR a value has at most 1000 bytes (value_max), this one has 1001\r\n";
     pipeline.add(&["MSET", "a", "1", "b", &value[..1_001]], refused);
     pipeline.add(&["EXISTS", "a", "b"], ":0\r\n");
-    pipeline.check(&dial(node.plan.resp()));
+    Client::dial(node.plan.resp()).check(&pipeline);
     let peak = usage::peak_bytes(node.process.pid()).expect("it runs");
     assert!(peak < before + (32 << 20), "from {before} to {peak} bytes");
     await_rest(&node);
 }
 
 fn redis_client(node: &Serve, model: &mut Model) {
-    model.pipeline().check(&dial(node.plan.resp()));
+    Client::dial(node.plan.resp()).check(&model.pipeline());
 }
 
 /// Leaves at any byte of a pipeline, without reading.
 fn broken_client(node: &Serve, model: &mut Model) {
     let commands = model.pipeline().commands;
     let cut = commands.len().min(model.dice.index(commands.len() * 2));
-    let mut stream = dial(node.plan.resp());
-    stream.write_all(&commands[..cut]).expect("it is open");
+    let mut client = Client::dial(node.plan.resp());
+    client.send(&commands[..cut]).expect("it is open");
     if model.dice.one_in(2) {
-        rustix::net::sockopt::set_socket_linger(&stream, Some(millis(0))).expect("a socket");
+        let socket = client.connect().expect("it is open");
+        rustix::net::sockopt::set_socket_linger(socket, Some(millis(0))).expect("a socket");
     }
 }
 

@@ -2,13 +2,14 @@
 //! redis-py.
 
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use harness::binaries;
 use harness::builder::RingBuilder;
 use harness::deadline::{self, millis, secs};
+use harness::resp::Client;
 use harness::skip::{has_module, program};
 use redis::Value;
 
@@ -141,13 +142,13 @@ fn unusual_arguments_get_the_replies_of_valkey() {
     let node = RingBuilder::new(1).single();
     let lines = include_str!("valkey.txt").lines();
     for (line, want) in lines.filter_map(|line| line.split_once(" => ")) {
-        let (mut stream, mut said) = (super::pipeline::dial(node.plan.resp()), String::new());
-        write!(stream, "{line}\r\n").expect("it is open");
-        stream
-            .shutdown(std::net::Shutdown::Write)
+        let mut client = Client::dial(node.plan.resp());
+        client
+            .send(format!("{line}\r\n").as_bytes())
             .expect("it is open");
-        stream.read_to_string(&mut said).expect("a reply");
-        let said = said.trim_end().replace("\r\n", " ");
+        let socket = client.connect().expect("it is open");
+        socket.shutdown(Shutdown::Write).expect("it is open");
+        let said = client.rest().trim_end().replace("\r\n", " ");
         let said = said.as_bytes().escape_ascii().to_string();
         assert_eq!(
             said.replace("\\'", "'").replace("\\\"", "\""),
@@ -324,9 +325,7 @@ fn bytes_that_are_no_commands_end_only_their_own_connection() {
         let mut said = Vec::new();
         if want.starts_with("-ERR unknown") {
             // This is a command for the server, although a strange one: the connection stays.
-            stream
-                .shutdown(std::net::Shutdown::Write)
-                .expect("it is open");
+            stream.shutdown(Shutdown::Write).expect("it is open");
         }
         let ended = stream.read_to_end(&mut said);
         let said = String::from_utf8_lossy(&said);

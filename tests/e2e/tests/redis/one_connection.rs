@@ -25,7 +25,7 @@ fn a_pipeline_shares_syncs_and_keeps_its_order() {
         messages::none_passes_a_write(&ring, gateway, THIRD, tags[0]);
     }
     let errors = order::holds_at(Signal::TERM, &ring, [OTHER, OWNER], tags[0]);
-    assert_eq!(errors, [""; 0], "an orderly stop fails no request");
+    assert_eq!(errors, [], "an orderly stop fails no request");
     ring.restart(OWNER);
     ring.wait_whole(&ring.all());
     order::holds_at(Signal::KILL, &ring, [OTHER, OWNER], tags[1]);

@@ -1,8 +1,8 @@
 //! The broker's work on patterns is bounded.
 
 use harness::builder::RingBuilder;
+use harness::resp::{Client, Pipeline, bulk};
 
-use super::pipeline::{Pipeline, bulk, dial};
 use super::{connect, run};
 
 /// With 200 such patterns, each message took 600 million steps.
@@ -11,39 +11,49 @@ fn costly_patterns_match_within_the_limit_or_the_call_is_refused() {
     let node = RingBuilder::new(1)
         .set(&["request_deadline = 15s"])
         .single();
-    let (subscriber, client) = (dial(node.plan.resp()), &mut connect(node.plan.resp()));
+    let (mut subscriber, client) = (
+        Client::dial(node.plan.resp()),
+        &mut connect(node.plan.resp()),
+    );
     let pattern = |number: usize| format!("*{}{number:04}*", "a".repeat(1_000));
     let channel = |number: usize| format!("{}{number:04}", "a".repeat(4_092));
     let mut count = 0;
-    let mut subscribe = |command: &str, names: Vec<String>| {
+    let mut subscribe = |subscriber: &mut Client, command: &str, names: Vec<String>| {
         let mut pipeline = Pipeline::default();
         for name in names {
             count += 1;
             let reply = format!("*3\r\n{}{}:{count}\r\n", bulk(command), bulk(&name));
             pipeline.add(&[command, &name], &reply);
         }
-        pipeline.check(&subscriber);
+        subscriber.check(&pipeline);
     };
 
-    subscribe("psubscribe", (0..200).map(pattern).collect());
+    subscribe(
+        &mut subscriber,
+        "psubscribe",
+        (0..200).map(pattern).collect(),
+    );
     for number in [0, 7, 199] {
         assert_eq!(run(client, &format!("PUBLISH {} hi", channel(number))), "1");
         let words = ["pmessage", &pattern(number), &channel(number), "hi"].map(bulk);
-        let replies = format!("*4\r\n{}", words.concat()).into();
-        Pipeline {
-            replies,
-            ..Pipeline::default()
-        }
-        .check(&subscriber);
+        subscriber.expect(format!("*4\r\n{}", words.concat()).as_bytes());
     }
 
-    subscribe("psubscribe", (200..500).map(pattern).collect());
+    subscribe(
+        &mut subscriber,
+        "psubscribe",
+        (200..500).map(pattern).collect(),
+    );
     let refusal = run(client, &format!("PUBLISH {} hi", channel(0)));
     assert!(refusal.contains("simpler patterns"), "{refusal}");
     assert_eq!(run(client, "PUBLISH news hi"), "0");
 
     // These replies also show that the refused message was not delivered.
-    subscribe("subscribe", (0..500).map(channel).collect());
+    subscribe(
+        &mut subscriber,
+        "subscribe",
+        (0..500).map(channel).collect(),
+    );
     let refusal = run(client, &format!("PUBSUB CHANNELS {}", pattern(0)));
     assert!(refusal.contains("simpler patterns"), "{refusal}");
     assert_eq!(run(client, "PUBSUB NUMPAT"), "500");

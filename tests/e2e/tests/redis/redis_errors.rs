@@ -1,13 +1,13 @@
 //! The errors with which a node refuses a command of a Redis client. Their first word tells
 //! programs that nothing was changed, and why.
 
-use std::io::Read as _;
 use std::net::TcpStream;
 
 use harness::builder::RingBuilder;
 use harness::certs::Authority;
 use harness::deadline::{self, secs};
 use harness::namespace::{self, Switch};
+use harness::resp::Client;
 use harness::serve::Plan;
 use harness::{http, ports};
 
@@ -80,10 +80,7 @@ fn clients_on_other_hosts_are_served_only_if_there_is_a_password() {
     let (addresses, with_password) = ([open.plan.resp(), open.plan.cluster()], locked.plan.resp());
     switch.inside(1, || {
         for address in addresses {
-            let mut stream = TcpStream::connect(address).expect("a connection");
-            stream.set_read_timeout(Some(secs(20))).expect("a limit");
-            let mut said = String::new();
-            stream.read_to_string(&mut said).expect("an answer");
+            let said = Client::dial(address).rest();
             assert!(said.starts_with("-DENIED"), "{said}");
         }
         let mut connection = connect(with_password);

@@ -1,12 +1,12 @@
 //! The discovery of Redis Sentinel, and the connections of a node that steps aside.
 //! `hosts/failover.rs` has real clients.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 use harness::builder::RingBuilder;
 use harness::deadline::{self, secs};
 use harness::http;
+use harness::resp::{Client, Reply};
 use harness::ring::Ring;
 
 use crate::redis::{connect, run};
@@ -60,19 +60,26 @@ fn a_node_announces_a_lost_host_and_closes_plain_clients_when_it_is_the_last() {
             .status
     };
     let mut subscriber = send(resp, "SUBSCRIBE +switch-master");
-    read_until(&mut subscriber, ":1");
-    let mut idle = send(resp, "PING");
+    subscriber.expect(b"*3\r\n$9\r\nsubscribe\r\n$14\r\n+switch-master\r\n:1\r\n");
+    let idle = send(resp, "PING");
     let mut of_cluster = connect(ring.nodes[0].cluster);
 
     ring.kill(2);
-    let message = read_until(&mut subscriber, "mymaster ");
+    let message = loop {
+        if let Reply::List(parts) = subscriber.receive().unwrap()
+            && let [_, _, Reply::Text(text)] = &parts[..]
+            && text.starts_with("mymaster ")
+        {
+            break text.clone();
+        }
+    };
     assert!(message.ends_with(&format!(" 127.0.0.1 {}", resp.port())));
     ring.wait_whole(&[0, 1]);
     assert_eq!(probe(), 200);
 
     ring.kill(1);
-    assert_eq!(rest(&mut idle), "+PONG\r\n");
-    rest(&mut subscriber);
+    assert_eq!(idle.rest(), "+PONG\r\n");
+    subscriber.rest();
     assert_eq!(probe(), 503);
     for (command, start) in [
         ("GET fruit", "CLUSTERDOWN"),
@@ -89,7 +96,7 @@ fn a_node_announces_a_lost_host_and_closes_plain_clients_when_it_is_the_last() {
     // A later client is closed only if it needs the ring, and it gets its answers first.
     let mut operator = connect(resp);
     assert!(run(&mut operator, "ROLE").starts_with("['slave'"));
-    let answers = rest(&mut send(resp, "GET fruit\r\nINCR count"));
+    let answers = send(resp, "GET fruit\r\nINCR count").rest();
     assert_eq!(answers.matches("-NOREPLICAS").count(), 2, "{answers}");
     assert_eq!(run(&mut operator, "PING"), "PONG");
 }
@@ -114,22 +121,8 @@ fn two_nodes_that_reach_only_each_other_step_aside_until_a_third_is_back() {
     wait_probes(&ring, 200);
 }
 
-fn send(address: SocketAddr, commands: &str) -> BufReader<TcpStream> {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(secs(30))).unwrap();
-    write!(stream, "{commands}\r\n").unwrap();
-    BufReader::new(stream)
-}
-
-/// The first line with this start.
-fn read_until(stream: &mut BufReader<TcpStream>, start: &str) -> String {
-    let mut lines = stream.lines().map(Result::unwrap);
-    lines.find(|it| it.starts_with(start)).expect(start)
-}
-
-/// All that the node sends until it closes the connection.
-fn rest(stream: &mut BufReader<TcpStream>) -> String {
-    let mut text = String::new();
-    stream.read_to_string(&mut text).expect("an orderly end");
-    text
+fn send(address: SocketAddr, commands: &str) -> Client {
+    let mut client = Client::dial(address);
+    client.send(format!("{commands}\r\n").as_bytes()).unwrap();
+    client
 }

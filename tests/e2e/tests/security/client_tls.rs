@@ -1,7 +1,7 @@
 //! Clients of Redis and HTTP that use TLS: redis-cli, redis-py and curl.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::net::TcpStream;
 use std::path::PathBuf;
 
@@ -12,6 +12,7 @@ use harness::deadline::{self, secs};
 use harness::http;
 use harness::ports;
 use harness::process::{Finished, Process};
+use harness::resp::Client;
 use harness::serve::{Plan, Serve};
 use harness::skip::{has_module, program};
 
@@ -99,11 +100,9 @@ fn clients_use_tls_and_those_without_it_are_told() {
         let said = program("/usr/bin/python3", &args).expect("it was there");
         assert_eq!(said.stdout, "ok\n", "{}", said.stderr);
     }
-    let mut plain = TcpStream::connect(secure.node.plan.resp()).expect("a connection");
-    plain.set_read_timeout(Some(secs(20))).expect("a limit");
-    plain.write_all(b"PING\r\n").expect("it is open");
-    let mut said = String::new();
-    plain.read_to_string(&mut said).expect("an answer");
+    let mut plain = Client::dial(secure.node.plan.resp());
+    plain.send(b"PING\r\n").expect("it is open");
+    let said = plain.rest();
     assert!(said.starts_with("-ERR this port needs TLS"), "{said}");
     let address = ([127, 0, 0, 1], secure.http).into();
     let plain = http::send(address, "GET /kv/fruit", "\r\n");

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::thread;
 
 use harness::deadline::{self, secs};
+use harness::resp::{Client, OK, Pipeline};
 use harness::ring::Ring;
 
-use crate::redis::pipeline::{OK, Pipeline, dial};
 use crate::redis::{connect, run};
 
 /// 2,000 messages on several channels reach a subscriber at node `listener`.
@@ -68,7 +68,7 @@ fn publish(
         });
     }
     thread::scope(|scope| {
-        scope.spawn(|| pipeline.check(&dial(address)));
+        scope.spawn(|| Client::dial(address).check(&pipeline));
         for (channel, text) in expected {
             let message = subscriber.get_message().expect("a message");
             let got: String = message.get_payload().expect("a text");

@@ -3,15 +3,13 @@
 //! Each write appends its own number, so a value shows the order in which they were applied. Each
 //! round has new keys, because the log gets the whole value for every append.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-
 use harness::deadline::{Limit, secs};
 use harness::process;
+use harness::resp::{Client, Pipeline, Reply};
 use harness::ring::Ring;
 use rustix::process::Signal;
 
 use crate::redis::connect;
-use crate::redis::pipeline::{Pipeline, dial};
 
 /// Sends rounds of writes through `gateway`, and `signal` to the owner amid them. It goes on until
 /// a whole round succeeds without the owner. Returns the errors among the replies.
@@ -20,34 +18,33 @@ pub(super) fn holds_at(
     ring: &Ring,
     [gateway, owner]: [usize; 2],
     tag: &str,
-) -> Vec<String> {
+) -> Vec<Reply> {
     let address = ring.nodes[gateway].resp;
-    let stream = dial(address);
-    let mut lines = BufReader::new(&stream).lines();
+    let mut client = Client::dial(address);
     let keys = |round: usize| [0, 1].map(|key| format!("{tag}round{round}.{key}"));
-    let send = |round| {
-        let sent = (&stream).write_all(&commands(&keys(round)));
+    let send = |client: &mut Client, round| {
+        let sent = client.send(&commands(&keys(round)));
         sent.expect("the node reads all commands");
     };
-    let (mut rounds, limit) = (Vec::<Vec<String>>::new(), Limit::new(secs(60)));
+    let (mut rounds, limit) = (Vec::<Vec<Reply>>::new(), Limit::new(secs(60)));
     // The gateway always has the next round already. The last one is read like the others.
     let (mut sent, mut is_over) = (1, false);
-    send(0);
+    send(&mut client, 0);
     while rounds.len() < sent {
         limit.check("a round succeeds without the owner");
         let has_ended = !process::runs(ring.nodes[owner].pid);
         if !is_over {
-            send(sent);
+            send(&mut client, sent);
             sent += 1;
         }
         let mut replies = Vec::new();
         for number in 0..WRITES {
-            replies.push(lines.next().expect("a reply").expect("a line"));
+            replies.push(client.receive().expect("a reply"));
             if (rounds.len(), number) == (2, 0) {
                 ring.signal(owner, signal);
             }
         }
-        is_over |= has_ended && !replies.iter().any(|it| is_error(it));
+        is_over |= has_ended && !replies.iter().any(is_error);
         rounds.push(replies);
     }
     let mut reader = connect(address);
@@ -58,11 +55,7 @@ pub(super) fn holds_at(
             panic!("round {round} at {signal:?}: {why}\n{values:?}\n{replies:?}");
         }
     }
-    rounds
-        .into_iter()
-        .flatten()
-        .filter(|it| is_error(it))
-        .collect()
+    rounds.into_iter().flatten().filter(is_error).collect()
 }
 
 /// The keys that a write appends to. Its reply is the new length of the first one.
@@ -92,20 +85,20 @@ fn commands(keys: &[String; 2]) -> Vec<u8> {
 
 /// Applies the writes in their order, and compares the replies and the final values. A write that
 /// has timed out counts as applied if any value has it.
-fn judge(replies: &[String], values: &[Option<String>; 2]) -> Result<(), String> {
+fn judge(replies: &[Reply], values: &[Option<String>; 2]) -> Result<(), String> {
     let values = values
         .each_ref()
         .map(|it| it.as_deref().unwrap_or_default());
     let mut expected = [String::new(), String::new()];
     for (number, reply) in replies.iter().enumerate() {
         let (mark, targets) = (mark(number), targets(number));
-        let is_unknown = reply.starts_with("-TIMEOUT");
+        let is_unknown = matches!(reply, Reply::Error(it) if it.starts_with("TIMEOUT"));
         if !is_error(reply) || is_unknown && values.iter().any(|it| it.contains(&mark)) {
             targets.iter().for_each(|key| expected[*key] += &mark);
         }
         let length = expected[targets[0]].len();
-        if !is_error(reply) && *reply != format!(":{length}") {
-            return Err(format!("write {number} gets {reply} instead of {length}"));
+        if !is_error(reply) && *reply != Reply::Integer(length as i64) {
+            return Err(format!("write {number} gets {reply:?} instead of {length}"));
         }
     }
     if expected != values {
@@ -118,8 +111,8 @@ fn mark(number: usize) -> String {
     format!("<{number}>")
 }
 
-fn is_error(reply: &str) -> bool {
-    reply.starts_with('-')
+fn is_error(reply: &Reply) -> bool {
+    matches!(reply, Reply::Error(_))
 }
 
 /// The writes of a round.

@@ -2,9 +2,8 @@
 
 use harness::deadline::{self, millis, secs};
 use harness::http;
+use harness::resp::{Client, OK, Pipeline, bulk};
 use harness::ring::Ring;
-
-use crate::redis::pipeline::{OK, Pipeline, bulk, dial};
 
 /// Sends each kind of pipeline through each gateway. The two hash tags have different slots.
 pub(super) fn writes_share_syncs(ring: &Ring, gateways: [usize; 2], tags: [&str; 2]) {
@@ -15,7 +14,7 @@ pub(super) fn writes_share_syncs(ring: &Ring, gateways: [usize; 2], tags: [&str;
     });
     let mut excesses = Vec::new();
     for gateway in gateways {
-        let stream = dial(ring.nodes[gateway].resp);
+        let mut client = Client::dial(ring.nodes[gateway].resp);
         for (kind, (name, add)) in KINDS.into_iter().enumerate() {
             let key = |tag, letter| format!("{tag}{gateway}.{kind}.{letter}");
             let keys = Keys {
@@ -27,7 +26,7 @@ pub(super) fn writes_share_syncs(ring: &Ring, gateways: [usize; 2], tags: [&str;
             let mut pipeline = Pipeline::default();
             (1..=WRITES).for_each(|count| add(&mut pipeline, &keys, count));
             let before = syncs(ring);
-            pipeline.check(&stream);
+            client.check(&pipeline);
             let taken = Vec::from_iter(syncs(ring).iter().zip(before).map(|(new, old)| new - old));
             let line = format!("{name} through node {gateway}: {taken:?} syncs");
             println!("{line}");

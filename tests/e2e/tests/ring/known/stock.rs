@@ -1,12 +1,13 @@
 //! The counters and locks of a ring, and the judge of all answers about them.
 
-use std::io::{self, BufRead as _, BufReader, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
+use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::sync::mpsc::{self, TryRecvError};
 use std::{panic, thread};
 
 use harness::deadline::{self, secs};
+use harness::resp::{Client, Reply};
 
 pub(super) struct Stock {
     /// For each counter: from its last answer to the count with all increments that may be applied.
@@ -123,23 +124,21 @@ pub(super) fn pipe(
     count: usize,
     command: impl Fn(usize) -> String,
 ) -> Vec<String> {
-    let Ok(mut stream) = TcpStream::connect(address) else {
+    let mut client = Client::new(address, secs(30));
+    if client.connect().is_err() {
         return vec!["-no connection".into(); count];
-    };
+    }
     let mut answers = Vec::new();
     let mut exchange = || -> io::Result<()> {
-        stream.set_read_timeout(Some(secs(30)))?;
         let commands: String = (0..count).map(|at| command(at) + "\r\n").collect();
-        stream.write_all(commands.as_bytes())?;
-        let mut lines = BufReader::new(&stream).lines();
-        let mut next = || lines.next().ok_or(io::ErrorKind::UnexpectedEof)?;
+        client.send(commands.as_bytes())?;
         for _ in 0..count {
-            let line = next()?;
-            answers.push(match line.split_at(1) {
-                ("$", "-1") => "nil".into(),
-                ("$", _) => next()?,
-                ("-", _) => line,
-                (_, value) => value.into(),
+            answers.push(match client.receive()? {
+                Reply::Nil => "nil".into(),
+                Reply::Text(text) => text,
+                Reply::Integer(number) => number.to_string(),
+                Reply::Error(error) => format!("-{error}"),
+                other => format!("{other:?}"),
             });
         }
         Ok(())
