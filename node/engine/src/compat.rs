@@ -9,4 +9,16 @@ pub mod redis {
     pub use redis_commands::{args, bulks, lua, packed, program, reply, simple, table};
 }
 
-pub use replication::replica;
+/// The copies of slots on other hosts.
+pub mod replica {
+    pub use proto::doubt::DoubtRules;
+    pub use replication::{
+        Copies, CopiesReport, DoubtReport, Effect, Placement, Placement as Places, Replica,
+        ReplicaConfig, ReplicaOutput, SlotState, SlotState as Share, choose_hosts,
+    };
+
+    /// Turns records into the form in which they travel between hosts, and back.
+    pub mod message {
+        pub use storage::store::copied::{copy_of, entry_of, record_of};
+    }
+}

@@ -6,7 +6,7 @@ use std::time::Duration;
 use proto::chord::LookupResult;
 use proto::message::copies::{Ask, Reply};
 use proto::time::Now;
-use replication::replica::{PUSHED, ReplicaOutput};
+use replication::{PUSHED, ReplicaOutput};
 
 use super::latency::Latencies;
 use super::request::Terms;

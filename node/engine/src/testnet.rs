@@ -14,7 +14,7 @@ use proto::message::{Answer, LookupAnswer, LookupMode, Request, Role};
 use proto::peer::{NodeName, RingParams};
 use proto::slot::Slot;
 use proto::time::Now;
-use replication::replica::ReplicaConfig;
+use replication::ReplicaConfig;
 use storage::shard::ShardConfig;
 use storage::wal::disk::DiskJob;
 use storage::wal::memory_disk::MemoryDisk;

@@ -3,7 +3,28 @@
 #![doc(hidden)]
 #![warn(missing_docs)]
 
+mod claim;
+mod config;
+mod copies;
+mod host;
+mod output;
+mod repair;
 pub mod replica;
+mod report;
+mod rules;
+mod slot;
+mod stream;
+mod unhashed;
+mod wire;
+
+pub use self::config::ReplicaConfig;
+pub use self::copies::Copies;
+pub use self::host::placement::{Placement, choose_hosts};
+pub use self::output::{Effect, ReplicaOutput};
+pub use self::replica::Replica;
+pub use self::report::{CopiesReport, DoubtReport};
+pub use self::slot::SlotState;
+pub use self::wire::{NO_ROUND, PUSHED};
 
 /// The view that all cores route by.
 pub type SharedView = std::sync::Arc<proto::chord::RoutingView>;

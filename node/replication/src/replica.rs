@@ -21,50 +21,16 @@
 //! After any call that takes `&mut self`, call [`Replica::poll_output`] until it returns `None`,
 //! then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
 
-mod catch_up;
-mod choice;
-mod context;
-mod copies;
-mod detours;
-mod doubt;
-mod evidence;
-mod floor_table;
-mod floors;
-mod follower;
-mod group;
-mod leadership;
 mod leaving;
-pub mod message;
-mod mirror;
-mod outbox;
-mod output;
-mod placement;
-mod priming;
-mod prober;
 mod queries;
-mod reach;
-mod reads;
-mod receipts;
-mod records;
-mod repair;
-mod room;
-mod route;
-mod scheduler;
-mod senders;
-mod session;
-mod slot;
-mod slots;
-
-mod stream;
 mod timers;
-mod tip;
-mod unhashed;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proto::copy_rules::Zone;
+use proto::doubt::DoubtRules;
 use proto::message::ReplyTo;
 use proto::message::copies::{Ask, Reply};
 use proto::message::group::{GroupAsk, GroupReply};
@@ -75,22 +41,27 @@ use proto::slot::Slot;
 use proto::time::Now;
 use storage::wal::names::Lsn;
 
-use self::context::{Context, Host};
-pub use self::doubt::DoubtReport;
-use self::evidence::Evidence;
-use self::message::{HAS_ROOM, PROBE_ROUND, ROOM_ROUND};
-pub use self::message::{NO_ROUND, PUSHED};
-pub use self::output::{Copies, CopiesReport, Effect, ReplicaConfig, ReplicaOutput};
-pub use self::placement::{Placement, Placement as Places, choose_hosts};
-use self::reach::{LOOK_PAUSE, PROBE_PAUSE};
-use self::receipts::Receipts;
-use self::scheduler::Scheduler;
-use self::slot::Loss;
-pub use self::slot::{SlotState, SlotState as Share};
-use self::slots::Slots;
-use self::unhashed::Unhashed;
 use crate::SharedView;
-pub use proto::doubt::DoubtRules;
+use crate::claim::evidence::Evidence;
+use crate::copies::Copies;
+use crate::host::Host;
+use crate::host::context::Context;
+use crate::host::placement::Placement;
+use crate::host::reach::{LOOK_PAUSE, PROBE_PAUSE};
+use crate::host::scheduler::Scheduler;
+use crate::output::Effect;
+use crate::slot::table::Slots;
+use crate::slot::{Loss, SlotState};
+use crate::stream::receipts::Receipts;
+use crate::unhashed::Unhashed;
+use crate::wire::{HAS_ROOM, NO_ROUND, PROBE_ROUND, PUSHED, ROOM_ROUND};
+
+pub use crate::{ReplicaConfig, ReplicaOutput, choose_hosts};
+
+/// The conversion of records for tests.
+pub mod message {
+    pub use storage::store::copied::copy_of;
+}
 
 /// The copies of a core's slots.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -216,7 +187,7 @@ impl Replica {
     pub fn handle_view(&mut self, view: &SharedView, copies: &mut impl Copies, now: Now) {
         let is_member = view.is_serving();
         if self.places().is_member() && !is_member {
-            leaving::leave(self, copies, now);
+            self.leave(copies, now);
         }
         let host = &mut self.host;
         host.is_new |= !host.placement.is_member();
@@ -239,7 +210,7 @@ impl Replica {
         }
         self.expect(self.places().next_given_up());
         if self.host.is_leaving {
-            leaving::tell_leaving(self);
+            self.tell_leaving();
         }
         let named = view.own_slots();
         for slot in self.slots.all() {
@@ -551,7 +522,7 @@ impl Replica {
         self.after_answers(copies, now);
         if self.keeps_marks() && copies.is_full() && self.host.room.note_own(true, now.mono) {
             self.probe_at = Some(now.mono);
-            timers::probe(self, copies, now);
+            self.probe(copies, now);
             self.expect(self.probe_at);
         }
     }
@@ -595,14 +566,8 @@ impl Replica {
     pub fn handle_timeout(&mut self, copies: &mut impl Copies, now: Now) {
         self.sweep(copies, now);
         if self.next_look.take_if(|at| *at <= now.mono).is_some() {
-            timers::look(self, copies, now);
+            self.look(copies, now);
         }
-    }
-
-    /// Finishes the writes in progress and stops to serve, because this host is about to leave the
-    /// ring: for good, or until it starts again. See [`Replica::has_handed_over`].
-    pub fn retire(&mut self, is_for_good: bool, copies: &impl Copies, now: Now) {
-        leaving::begin(self, is_for_good, copies, now);
     }
 
     /// The next effect in a ring without ranks.
@@ -791,7 +756,7 @@ impl Replica {
             .leaves_by
             .is_some_and(|at| at <= now.mono || self.is_quiet())
         {
-            leaving::leave(self, copies, now);
+            self.leave(copies, now);
         }
     }
 

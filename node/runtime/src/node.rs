@@ -17,7 +17,7 @@ use proto::peer::Peer;
 use proto::roster::Remembered;
 use proto::slot::Slot;
 use proto::time::Now;
-use replication::replica::ReplicaConfig;
+use replication::ReplicaConfig;
 use storage::shard::ShardConfig;
 use storage::wal::settings::LogConfig;
 use tokio::sync::{Notify, oneshot};

@@ -1,5 +1,5 @@
 //! Explores how the hosts of a ring keep the copies of one slot. Up to four production machines
-//! (`replication::replica`) exchange messages over simulated links. Their messages and the ends of
+//! (`replication`) exchange messages over simulated links. Their messages and the ends of
 //! disk writes come in many orders, with crashes, joins, leaves and cuts.
 //!
 //! `plan` has the events, `world` the hosts, and `cast` what an event does. `log` replaces a shard.

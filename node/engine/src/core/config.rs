@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::chord::{ChordConfig, RouterConfig};
 use proto::peer::{NodeName, RingParams};
 use proto::slot::Slot;
-use replication::replica::ReplicaConfig;
+use replication::ReplicaConfig;
 use storage::shard::ShardConfig;
 use storage::wal::settings::LogConfig;
 

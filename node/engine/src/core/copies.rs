@@ -8,7 +8,7 @@ use proto::message::{Message, ReplyTo, RequestId};
 use proto::peer::NodeName;
 use proto::rank::Rank;
 use proto::slot::Slot;
-use replication::replica::{Effect, NO_ROUND, ReplicaOutput};
+use replication::{Effect, NO_ROUND, ReplicaOutput};
 
 use super::exchange::for_ring;
 use super::frames::{BrokenRule, Sender};

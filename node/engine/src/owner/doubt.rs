@@ -8,7 +8,7 @@ use proto::message::{
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
-use replication::replica::Replica;
+use replication::Replica;
 use storage::shard::Shard;
 use storage::store::record::RecordRef;
 

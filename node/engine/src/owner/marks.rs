@@ -8,7 +8,7 @@ use proto::message::level::Level;
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::stamp_at;
-use replication::replica::Replica;
+use replication::Replica;
 use storage::shard::Shard;
 
 #[derive(Debug, Default)]

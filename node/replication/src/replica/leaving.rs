@@ -2,56 +2,55 @@
 
 use proto::time::Now;
 
-use super::{Copies, Replica, ReplicaOutput};
+use super::Replica;
+use crate::copies::Copies;
+use crate::output::ReplicaOutput;
 
-/// Takes no more writes, and leaves when those in progress are answered.
-pub(super) fn begin(replica: &mut Replica, is_for_good: bool, copies: &impl Copies, now: Now) {
-    (replica.is_retired, replica.host.is_gone) = (true, is_for_good);
-    if is_for_good {
-        replica.host.scheduler.note_leaving(now.mono);
+impl Replica {
+    /// Finishes the writes in progress and stops serving, because this host is about to leave the
+    /// ring: for good, or until it starts again. See [`Replica::has_handed_over`].
+    pub fn retire(&mut self, is_for_good: bool, copies: &impl Copies, now: Now) {
+        (self.is_retired, self.host.is_gone) = (true, is_for_good);
+        if is_for_good {
+            self.host.scheduler.note_leaving(now.mono);
+        }
+        if self.is_quiet() {
+            return self.leave(copies, now);
+        }
+        let until = now.mono + self.host.config.reach_timeout;
+        self.leaves_by = Some(until);
+        self.expect(self.leaves_by);
+        for slot in self.slots.select(|it| it.leadership.is_leading()) {
+            self.slots.get_mut(slot).stream.yield_until(Some(until * 2));
+            self.refile(slot, copies, now);
+        }
     }
-    if replica.is_quiet() {
-        return leave(replica, copies, now);
-    }
-    let until = now.mono + replica.host.config.reach_timeout;
-    replica.leaves_by = Some(until);
-    replica.expect(replica.leaves_by);
-    for slot in replica.slots.select(|it| it.leadership.is_leading()) {
-        replica
-            .slots
-            .get_mut(slot)
-            .stream
-            .yield_until(Some(until * 2));
-        replica.refile(slot, copies, now);
-    }
-}
 
-/// Stops to serve, because this host is in no ring.
-pub(super) fn leave(replica: &mut Replica, copies: &dyn Copies, now: Now) {
-    replica.leaves_by = None;
-    if std::mem::replace(&mut replica.host.is_leaving, true) {
-        return;
+    /// Stops to serve, because this host is in no ring.
+    pub(super) fn leave(&mut self, copies: &dyn Copies, now: Now) {
+        self.leaves_by = None;
+        if std::mem::replace(&mut self.host.is_leaving, true) {
+            return;
+        }
+        self.was_empty = copies.committed() == copies.appended();
+        for slot in self.slots.all() {
+            self.was_empty &= !copies.has_records(slot);
+            self.slots
+                .get_mut(slot)
+                .leave(slot, &mut self.host, copies, now.mono);
+            self.refile(slot, copies, now);
+        }
+        self.tell_leaving();
     }
-    replica.was_empty = copies.committed() == copies.appended();
-    for slot in replica.slots.all() {
-        replica.was_empty &= !copies.has_records(slot);
-        replica
-            .slots
-            .get_mut(slot)
-            .leave(slot, &mut replica.host, copies, now.mono);
-        replica.refile(slot, copies, now);
-    }
-    tell_leaving(replica);
-}
 
-pub(super) fn tell_leaving(replica: &mut Replica) {
-    for to in replica.host.placement.neighbours() {
-        if replica.told.insert(to.clone()) {
-            replica.untold.insert(to.clone());
-            replica
-                .host
-                .outbox
-                .send(ReplicaOutput::Leaving { to: to.clone() }, None);
+    pub(super) fn tell_leaving(&mut self) {
+        for to in self.host.placement.neighbours() {
+            if self.told.insert(to.clone()) {
+                self.untold.insert(to.clone());
+                self.host
+                    .outbox
+                    .send(ReplicaOutput::Leaving { to: to.clone() }, None);
+            }
         }
     }
 }

@@ -7,9 +7,13 @@ use proto::peer::{NodeName, Peer};
 use proto::slot::Slot;
 use storage::wal::names::Lsn;
 
-use super::catch_up::CatchUp;
-use super::{Copies, CopiesReport, DoubtReport, Placement, Replica, SlotState};
+use super::Replica;
 use crate::SharedView;
+use crate::claim::catch_up::CatchUp;
+use crate::copies::Copies;
+use crate::host::placement::Placement;
+use crate::report::{CopiesReport, DoubtReport};
+use crate::slot::SlotState;
 
 impl Replica {
     /// Whether this host answers all requests on a slot.

@@ -13,6 +13,7 @@ use proto::peer::Peer;
 use proto::version::Version;
 use storage::shard::ShardConfig;
 use storage::shard::{Shard, WriteError};
+use storage::store::copied::copy_of;
 use storage::store::record::Record;
 
 use super::*;
@@ -81,7 +82,7 @@ impl Holder {
         let ask = Ask::Store {
             member: 0,
             number: 1,
-            records: vec![message::copy_of(&record)],
+            records: vec![copy_of(&record)],
         };
         self.ask(from, ask);
     }

@@ -14,13 +14,14 @@ use proto::time::Now;
 use storage::store::record::Record;
 use storage::wal::names::Lsn;
 
-use super::follower::Asker;
-use super::message::{NO_ROUND, unstreamed};
-use super::priming::Priming;
-use super::route::{PeerId, Peers};
-use super::senders::Sent;
-use super::slot::Loss;
-use super::{Copies, Replica};
+use super::Replica;
+use crate::copies::Copies;
+use crate::slot::Loss;
+use crate::slot::follower::Asker;
+use crate::stream::priming::Priming;
+use crate::stream::route::{PeerId, Peers};
+use crate::stream::senders::Sent;
+use crate::wire::{NO_ROUND, unstreamed};
 
 impl Replica {
     /// Whether all hosts that get the next write of a key should have its present value.
@@ -72,7 +73,7 @@ impl Replica {
     }
 
     /// Sends a write to the holders. This host serves the slot, and has appended the record with
-    /// this lsn. Ends in a [`super::ReplicaOutput::Stored`] or [`super::ReplicaOutput::Unknown`].
+    /// this lsn. Ends in a [`crate::ReplicaOutput::Stored`] or [`crate::ReplicaOutput::Unknown`].
     #[inline(always)]
     pub fn write(
         &mut self,
@@ -84,7 +85,9 @@ impl Replica {
     ) {
         let state = self.slots.get_mut(slot);
         let is_repairing = state.route(slot, &mut self.host).is_repairing;
-        state.stream.send((slot, record, lsn), &mut self.host, now);
+        state
+            .stream
+            .send((slot, record, lsn), &mut self.host.outbox, now);
         if is_repairing || self.host.scheduler.is_unswept(slot) {
             self.slots.waiting.insert(slot);
         }

@@ -26,7 +26,7 @@ use proto::message::{Answer, LookupMode, Request, Summary};
 use proto::peer::NodeName;
 use proto::slot::Slot;
 use proto::time::Now;
-use replication::replica::{CopiesReport, DoubtReport};
+use replication::{CopiesReport, DoubtReport};
 use storage::shard::{Phase, ShardCounters, ShardMemory};
 use storage::wal::log::{AppendError, LogReport};
 use storage::wal::recovery::RecoveryReport;

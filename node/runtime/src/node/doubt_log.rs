@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use engine::operators::member::advise_on_doubt;
-use replication::replica::DoubtReport;
+use replication::DoubtReport;
 
 #[derive(Default)]
 pub(super) struct DoubtLog {

@@ -127,7 +127,7 @@ fn folders_do_not_import_each_other_in_circles() {
         "node/data/src",
         "node/engine/src",
         "node/files/src",
-        "node/replication/src/replica",
+        "node/replication/src",
         "node/runtime/src",
         "node/storage/src",
         "loadgen/src",

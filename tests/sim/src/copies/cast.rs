@@ -15,8 +15,8 @@ use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{VersionClock, WriteId};
-use replication::replica::message::record_of;
-use replication::replica::{Copies as _, Effect, Replica, ReplicaConfig, ReplicaOutput, Share};
+use replication::{Copies as _, Effect, Replica, ReplicaConfig, ReplicaOutput, SlotState};
+use storage::store::copied::record_of;
 use storage::store::record::Record;
 use storage::wal::names::Lsn;
 
@@ -174,7 +174,7 @@ impl Cast {
                 .machine
                 .share(self.slot)
                 .into_iter()
-                .flat_map(Share::owed);
+                .flat_map(SlotState::owed);
             awaited.extend(owed.map(|to| is_awaited(host_of(to), number, to.request)));
         }
         let World {

@@ -8,7 +8,7 @@ use proto::mark::Term;
 use proto::message::copies::Copied;
 use proto::rank::Rank;
 use proto::version::Version;
-use replication::replica::Copies as _;
+use replication::Copies as _;
 use storage::store::record::is_expired;
 use storage::wal::names::Lsn;
 

@@ -224,7 +224,7 @@ fn accept_loss(cast: &Cast, world: &mut World) -> bool {
     let Some(stuck) = members(world).first().copied().filter(is_stuck) else {
         return false;
     };
-    cast.on(world, stuck, replication::replica::Replica::accept_loss);
+    cast.on(world, stuck, replication::Replica::accept_loss);
     true
 }
 
@@ -319,7 +319,7 @@ fn check_rest(cast: &Cast, world: &World) -> Result<(), String> {
         let is_live = world.hosts[*number]
             .machine
             .share(cast.slot)
-            .is_some_and(replication::replica::SlotState::is_live);
+            .is_some_and(replication::SlotState::is_live);
         let is_member = world.hosts[*number].log.durable_standing().is_member();
         if [is_live, is_member] != [holders.contains(number); 2] {
             return Err(format!(

@@ -79,7 +79,7 @@ pub(super) fn note_outage(cast: &Cast, world: &mut World, number: Number) {
             world.hosts[host]
                 .machine
                 .share(cast.slot)
-                .is_some_and(replication::replica::SlotState::is_live)
+                .is_some_and(replication::SlotState::is_live)
         };
         world.writes[at].is_stranded |=
             has_it(number) && write.sent.iter().any(|it| is_live(*it) && !has_it(*it));

@@ -3,8 +3,8 @@
 
 use proto::time::Now;
 use proto::version::{VersionClock, WriteId};
-use replication::replica::Copies as _;
-use replication::replica::message::record_of;
+use replication::Copies as _;
+use storage::store::copied::record_of;
 use storage::store::record::Record;
 
 use super::cast::Cast;

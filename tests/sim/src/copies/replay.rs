@@ -5,7 +5,7 @@ use proto::mark::Term;
 use proto::rank::Rank;
 use proto::time::Now;
 use proto::version::{Version, stamp_at};
-use replication::replica::Copies;
+use replication::Copies;
 use storage::shard::{Phase, Shard, ShardConfig};
 use storage::store::record::Record;
 use storage::wal::settings::{LogConfig, SEGMENT_BYTES_MIN, SyncPolicy};

@@ -4,7 +4,7 @@
 use proto::message::copies::Reply;
 use proto::message::group::GroupReply;
 use proto::version::Version;
-use replication::replica::{Copies as _, Share};
+use replication::{Copies as _, SlotState};
 use storage::store::record::is_expired;
 
 use super::cast::Cast;
@@ -14,7 +14,7 @@ use super::world::{Number, World, Written};
 /// Whether a host may store records of `from`: it follows that host, or none.
 pub(super) fn may_store(cast: &Cast, world: &World, number: Number, from: Number) -> bool {
     let machine = &world.hosts[number].machine;
-    let followed = machine.share(cast.slot).and_then(Share::followed);
+    let followed = machine.share(cast.slot).and_then(SlotState::followed);
     // A host that leaves goes by the term alone.
     let followed = followed.filter(|_| !world.hosts[number].is_leaving);
     !machine.is_serving(cast.slot) && followed.is_none_or(|name| cast.number(name) == from)

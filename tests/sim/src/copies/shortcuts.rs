@@ -5,7 +5,7 @@
 
 use proto::message::copies::Ask;
 use proto::planted::Shortcut;
-use replication::replica::Copies as _;
+use replication::Copies as _;
 
 use super::plan::Change::{self, SetBoth, SetFirst, SetSecond};
 use super::plan::Step::{

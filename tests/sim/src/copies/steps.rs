@@ -1,6 +1,6 @@
 //! The events that are possible in a state.
 
-use replication::replica::Copies as _;
+use replication::Copies as _;
 
 use super::cast::Cast;
 use super::plan::Step;

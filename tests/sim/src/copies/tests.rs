@@ -1,6 +1,6 @@
 //! Small explorations, and random walks with faults.
 
-use replication::replica::Copies as _;
+use replication::Copies as _;
 
 use super::cast::Cast;
 use super::explore::{Explored, Scope, all};

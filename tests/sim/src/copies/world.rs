@@ -12,7 +12,7 @@ use proto::message::probe::{Confirmed, Probes};
 use proto::message::stream::Ack;
 use proto::rank::Rank;
 use proto::version::{Version, WriteId};
-use replication::replica::Replica;
+use replication::Replica;
 use storage::wal::names::Lsn;
 
 use super::history::History;

@@ -20,7 +20,7 @@ use proto::message::level::FEATURE_FORMAT_3;
 use proto::message::{Action, Answer, Change, Condition, Expiry, LookupMode, Request, Role};
 use proto::peer::NodeName;
 use proto::time::Now;
-use replication::replica::ReplicaConfig;
+use replication::ReplicaConfig;
 use storage::shard::ShardConfig;
 
 use super::Input;

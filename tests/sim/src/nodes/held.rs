@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proto::key::Key;
 use proto::message::copies::Copied;
 use proto::version::Version;
-use replication::replica::message::copy_of;
+use storage::store::copied::copy_of;
 use storage::store::record::is_expired;
 use storage::store::{ScanCursor, Store};
 

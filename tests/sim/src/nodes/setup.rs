@@ -10,7 +10,7 @@ use proto::doubt::DoubtRules;
 use proto::kademlia::KademliaConfig;
 use proto::peer::{NodeName, Peer, RingParams};
 use proto::slot::Slot;
-use replication::replica::ReplicaConfig;
+use replication::ReplicaConfig;
 use storage::shard::ShardConfig;
 use storage::store::Eviction;
 use storage::wal::settings::{LogConfig, SyncPolicy};

@@ -11,7 +11,7 @@ use proto::message::{self, FailureCode, Request};
 use proto::peer::{NodeName, RingParams};
 use proto::time::Now;
 use proto::version::Version;
-use replication::replica::{Replica, ReplicaConfig};
+use replication::{Replica, ReplicaConfig};
 use storage::shard::{Phase, ShardConfig};
 use storage::wal::cipher::Encryption;
 use storage::wal::disk::{DiskDone, DiskJob};

@@ -1,0 +1,659 @@
+//! Leadership: whether this host claims or serves a slot, in which term, and whether the slot is
+//! known.
+//!
+//! ```text
+//! Holder -> CatchingUp -> Claiming -> Known | InDoubt | Unmarked -> Holder
+//! ```
+
+pub(crate) mod catch_up;
+pub(crate) mod evidence;
+pub(crate) mod group;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proto::mark::Term;
+use proto::message::group::{Holding, Mandate};
+use proto::peer::NodeName;
+use proto::planted::{self, Bug};
+use proto::rank::Rank;
+
+use self::catch_up::{CatchUp, next_source};
+use self::evidence::{Evidence, Patience, Verdict};
+use self::group::Group;
+use crate::host::Host;
+use crate::host::context::Context;
+use crate::host::reach::{HAND_OVER_PAUSE, RETRY};
+use crate::host::scheduler::Work;
+use crate::repair::Repair;
+use crate::repair::records::take_head_start;
+use crate::rules::choice::Choice;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Leadership {
+    role: Role,
+    /// Whether the ring names this host for the slot.
+    is_named: bool,
+    /// The term of this host's last claim.
+    term: Term,
+    /// Whether that claim went by ranks.
+    is_ranked: bool,
+    /// The highest counter of a term that another host has named.
+    seen: u64,
+    /// The greatest version stamp of the hosts that have answered the claim.
+    floor: u64,
+    /// Whether the next claim begins without catching up.
+    is_caught_up: bool,
+    /// Whether the serving host has stopped for this one, whose claim must not wait then.
+    is_heir: bool,
+    /// Whether another host may serve the slot, although this one has not heard of it.
+    has_rival: bool,
+    /// Claims that were refused in a row.
+    refused: u32,
+    /// When a holder may claim, and when a serving host reminds the one that the ring names.
+    due: Option<Duration>,
+    /// It outlasts the claims that do not end it.
+    doubt: Option<Box<Doubt>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+enum Role {
+    #[default]
+    Holder,
+    CatchingUp(Box<CatchUp>),
+    Claiming(Box<Evidence>),
+    /// Serves in a ring that keeps no marks.
+    Unmarked,
+    Known(Box<Group>),
+    InDoubt(Box<Evidence>),
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+struct Doubt {
+    since: Duration,
+    /// Since when half of the group has answered. The other hosts have `doubt_wait` from then on.
+    half_since: Option<Duration>,
+    /// When the last claim was judged.
+    judged_at: Duration,
+    /// Whether clients hear of it. At first they wait, because most doubts end at once.
+    is_declared: bool,
+    accepts_loss: bool,
+    /// The hosts of the group that the last claim has missed.
+    awaited: Vec<NodeName>,
+    /// Further hosts to ask, because they have shown a copy.
+    witnesses: BTreeSet<NodeName>,
+}
+
+impl Leadership {
+    pub(crate) const fn is_named(&self) -> bool {
+        self.is_named
+    }
+
+    pub(crate) const fn is_holder(&self) -> bool {
+        matches!(self.role, Role::Holder | Role::CatchingUp(_))
+    }
+
+    pub(crate) const fn is_claiming(&self) -> bool {
+        matches!(self.role, Role::Claiming(_))
+    }
+
+    /// Whether the claim has ended. Clients may still have to wait.
+    pub(crate) const fn is_leading(&self) -> bool {
+        !self.is_holder() && !self.is_claiming()
+    }
+
+    /// Whether this host leads, and its copy may be sent to others as complete.
+    pub(crate) const fn is_complete(&self) -> bool {
+        matches!(self.role, Role::Known(_) | Role::Unmarked)
+    }
+
+    /// Whether this host answers all requests.
+    pub(crate) fn is_known(&self) -> bool {
+        self.is_complete() && self.group().is_none_or(Group::is_open)
+    }
+
+    /// Whether this host answers only the requests that need no complete copy.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.doubtful().is_some() && self.awaited().is_some()
+    }
+
+    /// Whether the last claim has ended in doubt.
+    pub(crate) const fn has_doubt(&self) -> bool {
+        self.doubt.is_some()
+    }
+
+    /// The hosts that a slot in doubt waits for, also while it is claimed again.
+    pub(crate) fn awaited(&self) -> Option<&[NodeName]> {
+        self.doubt
+            .as_ref()
+            .filter(|it| it.is_declared)
+            .map(|it| &it.awaited[..])
+    }
+
+    pub(crate) const fn term(&self) -> Term {
+        self.term
+    }
+
+    pub(crate) const fn is_ranked(&self) -> bool {
+        self.is_ranked
+    }
+
+    pub(crate) const fn floor(&self) -> u64 {
+        self.floor
+    }
+
+    pub(crate) fn group(&self) -> Option<&Group> {
+        match &self.role {
+            Role::Known(group) => Some(group),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn group_mut(&mut self) -> Option<&mut Group> {
+        match &mut self.role {
+            Role::Known(group) => Some(group),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn catch_up(&self) -> Option<&CatchUp> {
+        match &self.role {
+            Role::CatchingUp(catch_up) => Some(catch_up),
+            _ => None,
+        }
+    }
+
+    /// The answers to the claim in progress.
+    pub(crate) fn evidence(&self) -> Option<&Evidence> {
+        match &self.role {
+            Role::Claiming(evidence) => Some(evidence),
+            _ => None,
+        }
+    }
+
+    /// The answers that have left the slot in doubt.
+    pub(crate) fn doubtful(&self) -> Option<&Evidence> {
+        match &self.role {
+            Role::InDoubt(evidence) => Some(evidence),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn mandate(&self, clock: u64, host: &Host) -> Option<Mandate> {
+        let origin = self.group().map(|group| group.mark().origin);
+        host.keeps_marks().then_some(Mandate {
+            term: self.term,
+            clock,
+            origin,
+        })
+    }
+
+    pub(crate) fn next_due(&self, host: &Host) -> Option<Duration> {
+        let role = match &self.role {
+            Role::CatchingUp(catch_up) => Some(catch_up.next_due()),
+            Role::Known(group) => group
+                .awaited()
+                .map(|(_, since)| since + host.patience())
+                .min(),
+            Role::InDoubt(_) => self
+                .doubt
+                .iter()
+                .flat_map(|it| [it.declared_at(host), it.ends_at(host)])
+                .flatten()
+                .min(),
+            _ => None,
+        };
+        role.into_iter().chain(self.due).min()
+    }
+
+    pub(crate) fn set_named(&mut self, is_named: bool, now: Duration) {
+        if self.is_leading() && self.is_named && !is_named {
+            // Usually the other host claims the slot by itself.
+            self.due = Some(now + HAND_OVER_PAUSE);
+        }
+        if self.is_named != is_named {
+            self.refused = 0;
+        }
+        self.is_named = is_named;
+    }
+
+    pub(crate) fn note_term(&mut self, term: Term) {
+        self.seen = self.seen.max(term.counter);
+    }
+
+    /// Becomes a holder, which claims again if it is still meant to serve.
+    pub(crate) fn stop(&mut self) {
+        (self.role, self.due) = (Role::Holder, None);
+    }
+
+    /// Another host is to serve the slot.
+    pub(crate) fn resign(&mut self) {
+        self.stop();
+        (self.is_caught_up, self.is_heir, self.doubt) = (false, false, None);
+    }
+
+    /// Claims again after a pause. `at_once` spares the first claims in a row the pause.
+    pub(crate) fn postpone(&mut self, at_once: bool, now: Duration) {
+        let pause = CLAIM_PAUSE_MIN * (1 << self.refused);
+        self.due = (!at_once || self.refused > 1).then_some(now + pause);
+        self.refused = CLAIM_PAUSE_DOUBLINGS.min(self.refused + 1);
+    }
+
+    /// The next claim begins with a catch-up.
+    pub(crate) const fn catch_up_first(&mut self) {
+        (self.has_rival, self.is_caught_up) = (true, false);
+    }
+
+    /// The same, and earlier refusals no longer lengthen its pauses.
+    pub(crate) const fn expect_rival(&mut self) {
+        self.catch_up_first();
+        self.refused = 0;
+    }
+
+    pub(crate) const fn has_rival(&self) -> bool {
+        self.has_rival
+    }
+
+    pub(crate) const fn was_refused(&self) -> bool {
+        self.refused > 0
+    }
+
+    /// Whether claims were refused for longer than it takes a holder to notice a dead host.
+    pub(crate) const fn is_rejected(&self) -> bool {
+        self.refused >= REJECTED_CLAIMS
+    }
+
+    pub(crate) const fn set_due(&mut self, due: Option<Duration>) {
+        self.due = due;
+    }
+
+    pub(crate) const fn is_pausing(&self) -> bool {
+        self.due.is_some()
+    }
+
+    /// Handles the timers. Returns whether to remind the host that the ring names.
+    pub(crate) fn handle_timeout(&mut self, cx: &mut Context<'_>) -> bool {
+        if let Role::CatchingUp(catch_up) = &mut self.role {
+            catch_up.advance(cx);
+        }
+        if let Some(doubt) = &mut self.doubt {
+            doubt.is_declared |= cx.is_due(doubt.declared_at(cx.host));
+        }
+        self.due.take_if(|at| *at <= cx.now.mono).is_some() && self.is_leading() && !self.is_named
+    }
+
+    pub(crate) fn plan_reminder(&mut self, cx: &Context<'_>) {
+        if !self.is_named {
+            // The other host takes its slots one after the other, and needs no reminder meanwhile.
+            let is_busy = cx.host.reach.is_being_claimed(cx.now.mono);
+            let pause = if is_busy { RETRY * 4 } else { RETRY };
+            self.due.get_or_insert(cx.now.mono + pause);
+        }
+    }
+
+    /// Whether another claim may end the doubt: a time is over, or the ring has a new host.
+    pub(crate) fn has_hope(&self, cx: &Context<'_>) -> bool {
+        self.doubtful()
+            .zip(self.doubt.as_ref())
+            .is_some_and(|(evidence, doubt)| {
+                let mut hosts = cx.host.placement.hosts_after(cx.slot);
+                doubt.accepts_loss
+                    || cx.is_due(doubt.ends_at(cx.host))
+                    || hosts.any(|it| !evidence.was_asked(it))
+            })
+    }
+
+    pub(crate) fn add_witness(&mut self, host: &NodeName) {
+        if let Some(doubt) = &mut self.doubt {
+            doubt.witnesses.insert(host.clone());
+        }
+    }
+
+    /// Lets the next verdict go by the hosts in reach.
+    pub(crate) fn accept_loss(&mut self) {
+        if let Some(doubt) = &mut self.doubt {
+            doubt.accepts_loss = true;
+        }
+    }
+
+    /// Begins to catch up, unless that is done. Returns whether the claim has to wait for it.
+    pub(crate) fn must_catch_up(&mut self, hint: Option<&NodeName>, cx: &mut Context<'_>) -> bool {
+        if !self.is_caught_up && self.catch_up().is_none() {
+            let source = next_source(hint, &[], cx);
+            if cx.admit(Work::Background, &source) {
+                self.approach(hint, false, cx);
+            }
+        }
+        !self.is_caught_up
+    }
+
+    /// Asks a host to serve the slot until this one has the records.
+    pub(crate) fn approach(
+        &mut self,
+        host: Option<&NodeName>,
+        is_full: bool,
+        cx: &mut Context<'_>,
+    ) {
+        assert!(self.is_holder(), "a host catches up before it claims");
+        let catch_up = CatchUp::begin(host, is_full, cx);
+        self.is_caught_up = catch_up.is_none();
+        self.role = catch_up
+            .map(Box::new)
+            .map_or(Role::Holder, Role::CatchingUp);
+    }
+
+    /// Lets `goes_on` handle news of the host from which this one catches up. The claim begins if
+    /// it returns false.
+    pub(crate) fn hear_source(
+        &mut self,
+        from: &NodeName,
+        goes_on: impl FnOnce(&mut CatchUp) -> bool,
+    ) {
+        if let Role::CatchingUp(catch_up) = &mut self.role
+            && catch_up.source() == from
+            && !goes_on(catch_up)
+        {
+            (self.role, self.is_caught_up, self.is_heir) = (Role::Holder, true, true);
+        }
+    }
+
+    /// Asks the next hosts for their copies, and to follow this one, if they have credit.
+    /// Returns whether the claim has begun.
+    pub(crate) fn claim(
+        &mut self,
+        own: Holding,
+        repair: &mut Repair,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        assert!(self.is_holder(), "one claim at a time");
+        let host = &*cx.host;
+        let mut hosts: BTreeSet<_> = cx.holders().iter().cloned().collect();
+        if !planted::is(Bug::ClaimAsksFew) {
+            // Marks tell whether the nearest hosts are enough: see `advance_claim`.
+            let most = if host.keeps_marks() {
+                host.placement.copies().max(ASKED_FIRST_MIN)
+            } else {
+                usize::MAX
+            };
+            hosts.extend(host.placement.hosts_after(cx.slot).take(most).cloned());
+        }
+        let left = host
+            .reach
+            .left
+            .iter()
+            .filter(|_| !planted::is(Bug::LeaverNotAsked));
+        let witnesses = self.doubt.iter().flat_map(|it| &it.witnesses);
+        hosts.extend(
+            host.reach
+                .reminding
+                .iter()
+                .chain(left)
+                .chain(witnesses)
+                .cloned(),
+        );
+        // A holder that the ring does not name would forget its claim while it waits.
+        let may_wait = self.is_named && !std::mem::take(&mut self.is_heir);
+        if may_wait && !cx.admit(Work::Urgent, &hosts) {
+            return false;
+        }
+        // With marks the head start waits until the slot is known: a host that starts alone may have a wrong clock.
+        if !cx.host.keeps_marks() {
+            take_head_start(cx.copies, cx.now);
+        }
+        let (host, mut evidence) = (&*cx.host, Box::<Evidence>::default());
+        if let Some(tie) = host.tie {
+            let counter = self
+                .seen
+                .max(self.term.counter)
+                .max(own.standing.term.counter);
+            self.term = Term {
+                counter: counter.saturating_add(1),
+                tie,
+            };
+            self.floor = if host.needs_majority() {
+                cx.copies.stamp()
+            } else {
+                0
+            };
+            evidence.note_asked(host.name());
+            evidence.add(host.name(), own);
+            evidence.set_rank(host.name(), cx.rank());
+        }
+        (self.role, self.is_caught_up) = (Role::Claiming(evidence), true);
+        self.is_ranked = cx.host.keeps_ranks();
+        repair.begin_claim(self.is_ranked);
+        hosts
+            .iter()
+            .for_each(|host| self.ask(host, false, repair, cx));
+        true
+    }
+
+    /// Adds a host to the claim.
+    pub(crate) fn ask(
+        &mut self,
+        host: &NodeName,
+        is_repeated: bool,
+        repair: &mut Repair,
+        cx: &mut Context<'_>,
+    ) {
+        if let Role::Claiming(evidence) = &mut self.role
+            && host != cx.host.name()
+        {
+            evidence.note_asked(host);
+            repair.claim(host, is_repeated, self.mandate(0, cx.host), cx);
+        }
+    }
+
+    pub(crate) fn handle_held(
+        &mut self,
+        from: &NodeName,
+        holding: Holding,
+        rank: Option<Rank>,
+        clock: u64,
+    ) {
+        if let Role::Claiming(evidence) = &mut self.role {
+            evidence.add(from, holding);
+            evidence.set_rank(from, rank.filter(|_| self.is_ranked));
+            self.floor = self.floor.max(clock);
+        }
+    }
+
+    /// A host is lost before the claim has taken its copy.
+    pub(crate) fn discard_answer(&mut self, host: &NodeName) {
+        if let Role::Claiming(evidence) = &mut self.role {
+            evidence.remove(host);
+        }
+    }
+
+    /// Takes the next step of the claim, which goes to all successors unless the first answers are
+    /// conclusive. Returns false if it cannot go on.
+    #[must_use]
+    pub(crate) fn advance_claim(&mut self, repair: &mut Repair, cx: &mut Context<'_>) -> bool {
+        let patience = self.patience(cx);
+        if let Some(evidence) = self.evidence().filter(|_| repair.is_between_sources()) {
+            let mut hosts = evidence.unasked();
+            if hosts.is_empty() && cx.host.keeps_marks() && !evidence.is_conclusive() {
+                let after = cx.host.placement.hosts_after(cx.slot);
+                let others: BTreeSet<_> = after.chain(&cx.host.reach.reminding).collect();
+                hosts.extend(
+                    others
+                        .into_iter()
+                        .filter(|it| !evidence.was_asked(it))
+                        .cloned(),
+                );
+            }
+            for host in hosts {
+                self.ask(&host, false, repair, cx);
+            }
+        }
+        let Role::Claiming(evidence) = &mut self.role else {
+            return true;
+        };
+        // The rank of the own copy is known when the disk has all its records.
+        let is_ready = !self.is_ranked || repair.has_committed(cx.copies.committed());
+        if repair.is_between_sources() && is_ready && !take_copies(evidence, patience, repair, cx) {
+            return false;
+        }
+        let is_taken = repair.sessions().is_empty() && repair.has_committed(cx.copies.committed());
+        if is_taken || planted::is(Bug::ServesAtOnce) {
+            let evidence = std::mem::take(evidence);
+            self.decide(evidence, patience, cx);
+        }
+        true
+    }
+
+    fn decide(&mut self, evidence: Box<Evidence>, patience: Patience, cx: &mut Context<'_>) {
+        self.refused = 0;
+        if !cx.host.keeps_marks() {
+            take_head_start(cx.copies, cx.now);
+            self.role = Role::Unmarked;
+            return;
+        }
+        let verdict = evidence.verdict(patience);
+        if verdict == Verdict::InDoubt {
+            // A host that is cut off would come back with a higher term, and depose the serving one.
+            if !cx.host.needs_majority() || evidence.answers().len() > 1 {
+                cx.log_term(self.term);
+            }
+            let since = cx.now.mono;
+            let doubt = self.doubt.get_or_insert_with(|| {
+                Box::new(Doubt {
+                    since,
+                    ..Doubt::default()
+                })
+            });
+            doubt.judged_at = cx.now.mono;
+            doubt.half_since = evidence
+                .has_half()
+                .then(|| doubt.half_since.unwrap_or(since));
+            doubt.awaited = evidence
+                .missing()
+                .filter(|it| evidence.is_in_group(it))
+                .cloned()
+                .collect();
+            self.role = Role::InDoubt(evidence);
+            return;
+        }
+        take_head_start(cx.copies, cx.now);
+        cx.host.presumed += u64::from(verdict == Verdict::Presumed);
+        cx.host.given_up += u64::from(verdict == Verdict::GivenUp);
+        if self.is_ranked {
+            cx.log_rank(Some(Rank::whole(self.term, self.floor)));
+        }
+        let group = Group::succeed(self.term, &evidence, verdict, cx);
+        (self.role, self.doubt) = (Role::Known(Box::new(group)), None);
+        // If this host loses the slot and its copy falls behind, another one has to hand over.
+        (self.is_caught_up, self.has_rival) = (false, false);
+    }
+
+    /// Makes the first mark of a slot that had none. A serving host goes on without a claim.
+    pub(crate) fn found(&mut self, origin: u64, cx: &mut Context<'_>) {
+        let standing = cx.standing();
+        let counter = standing.term.counter + u64::from(standing.term != Term::default());
+        self.term = Term {
+            counter,
+            tie: cx.host.tie.unwrap_or_default(),
+        };
+        let group = Group::found(self.term, origin, cx);
+        if self.role == Role::Unmarked {
+            self.is_ranked = false;
+            self.role = Role::Known(Box::new(group));
+        }
+    }
+
+    fn patience(&self, cx: &Context<'_>) -> Patience {
+        let doubt = self.doubt.as_ref();
+        Patience {
+            rules: cx.host.rules,
+            waited_with_half: doubt
+                .and_then(|it| it.half_since)
+                .map_or(Duration::ZERO, |since| cx.now.mono.saturating_sub(since)),
+            waited: doubt.map_or(Duration::ZERO, |it| cx.now.mono.saturating_sub(it.since)),
+            accepts_loss: doubt.is_some_and(|it| it.accepts_loss),
+        }
+    }
+}
+
+impl Doubt {
+    fn declared_at(&self, host: &Host) -> Option<Duration> {
+        (!self.is_declared).then(|| self.since + host.config.reach_timeout * 2)
+    }
+
+    /// The next time at which fewer answers are enough.
+    fn ends_at(&self, host: &Host) -> Option<Duration> {
+        let waits = [
+            self.half_since.zip(host.rules.doubt_wait),
+            Some(self.since).zip(host.rules.give_up_after),
+        ];
+        waits
+            .into_iter()
+            .flatten()
+            .map(|(since, time)| since.saturating_add(time))
+            .filter(|at| *at > self.judged_at)
+            .min()
+    }
+}
+
+/// Goes on with the next copy that the claim needs. Returns false if it has to begin anew.
+fn take_copies(
+    evidence: &mut Evidence,
+    patience: Patience,
+    repair: &mut Repair,
+    cx: &mut Context<'_>,
+) -> bool {
+    if evidence.has_ranks() {
+        evidence.set_rank(cx.host.name(), cx.rank());
+    }
+    match evidence.choice(cx.host.name()) {
+        Some(Choice::Mirror(source, rank)) => match repair.mirror(source, rank, cx) {
+            Some(true) => repair.pass_over(|it| evidence.is_foreign(it), cx),
+            is_done => return is_done.is_some(),
+        },
+        Some(Choice::Wait) if evidence.verdict(patience) == Verdict::InDoubt => {
+            repair.pass_over(|_| false, cx);
+        }
+        _ => {
+            if !skip_stale(evidence, patience, repair, cx) {
+                return false;
+            }
+        }
+    }
+    let may_push = !cx.host.needs_majority() && !cx.standing().is_stale;
+    let left = cx.host.reach.left.clone();
+    repair.choose_source(
+        |it| may_push && evidence.is_keeper(it) && !left.contains(it),
+        cx,
+    );
+    true
+}
+
+/// Leaves out the stale copies that the claim must not take. Returns false if this host cannot set
+/// its own one aside.
+fn skip_stale(
+    evidence: &mut Evidence,
+    patience: Patience,
+    repair: &mut Repair,
+    cx: &mut Context<'_>,
+) -> bool {
+    let is_in_doubt = || evidence.verdict(patience) == Verdict::InDoubt;
+    let unwanted = evidence.unwanted(patience);
+    if unwanted.contains(cx.host.name()) && !is_in_doubt() {
+        if !cx.set_aside() {
+            return false;
+        }
+        evidence.skip(cx.host.name());
+    }
+    for host in unwanted {
+        if repair.abort(&host).is_some() {
+            evidence.skip(&host);
+        }
+    }
+    true
+}
+
+/// The pause after a claim that was refused. It doubles with each refusal in a row.
+const CLAIM_PAUSE_MIN: Duration = Duration::from_millis(50);
+const CLAIM_PAUSE_DOUBLINGS: u32 = 4;
+const REJECTED_CLAIMS: u32 = 3;
+/// A claim first goes to one successor more than the holders, and to at least so many.
+const ASKED_FIRST_MIN: usize = 3;

@@ -1,0 +1,271 @@
+//! A host that the ring names copies a slot before it claims it. Meanwhile the old host goes on to
+//! serve, sends the records, and gets the requests. That also lasts while the named host has no room.
+//! The old host finishes its writes before it tells the named one to claim, so none ends as unknown.
+
+use std::time::Duration;
+
+use proto::mark::Term;
+use proto::message::ReplyTo;
+use proto::message::copies::Reply;
+use proto::message::group::{GroupAsk, GroupReply, Progress};
+use proto::peer::NodeName;
+
+use crate::host::Host;
+use crate::host::context::Context;
+use crate::host::reach::RETRY;
+use crate::unhashed::Unhashed;
+
+/// The side of the named host.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct CatchUp {
+    /// The host that may serve the slot.
+    source: NodeName,
+    /// The hosts that were asked before.
+    tried: Vec<NodeName>,
+    /// Whether the source owes an answer by `due`. Otherwise it is asked again then.
+    is_asked: bool,
+    due: Duration,
+    /// Whether the source has said that it serves.
+    is_served: bool,
+    /// Whether this host has had no room for the records.
+    is_full: bool,
+}
+
+impl CatchUp {
+    /// Asks the first host that may serve the slot, if there is any.
+    pub(crate) fn begin(
+        hint: Option<&NodeName>,
+        is_full: bool,
+        cx: &mut Context<'_>,
+    ) -> Option<Self> {
+        let source = next_source(hint, &[], cx)?;
+        let mut catch_up = Self {
+            source,
+            tried: Vec::new(),
+            is_asked: false,
+            due: cx.now.mono,
+            is_served: false,
+            is_full,
+        };
+        catch_up.advance(cx);
+        Some(catch_up)
+    }
+
+    pub(crate) const fn source(&self) -> &NodeName {
+        &self.source
+    }
+
+    pub(crate) const fn is_served(&self) -> bool {
+        self.is_served
+    }
+
+    pub(crate) const fn lacks_room(&self) -> bool {
+        self.is_served && self.is_full
+    }
+
+    pub(crate) const fn note_full(&mut self) {
+        self.is_full = true;
+    }
+
+    pub(crate) const fn next_due(&self) -> Duration {
+        self.due
+    }
+
+    /// The source, if it owes an answer.
+    pub(crate) fn asked(&self) -> Option<&NodeName> {
+        self.is_asked.then_some(&self.source)
+    }
+
+    pub(crate) fn silent(&self, now: Duration) -> Option<&NodeName> {
+        (self.is_asked && self.due <= now).then_some(&self.source)
+    }
+
+    /// The source serves the slot.
+    pub(crate) fn wait(&mut self, cx: &Context<'_>) {
+        (self.is_asked, self.is_served) = (false, true);
+        self.due = cx.now.mono + REPEAT_PAUSE;
+    }
+
+    /// Asks another host. Returns false if none is left.
+    pub(crate) fn move_on(&mut self, hint: Option<&NodeName>, cx: &mut Context<'_>) -> bool {
+        self.tried.push(self.source.clone());
+        let Some(source) = next_source(hint, &self.tried, cx) else {
+            return false;
+        };
+        (self.source, self.due) = (source, cx.now.mono);
+        (self.is_asked, self.is_served) = (false, false);
+        self.is_full &= hint == Some(&self.source);
+        self.advance(cx);
+        true
+    }
+
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
+        if self.is_asked || self.due > cx.now.mono {
+            return;
+        }
+        let is_patient = cx.host.is_new || self.is_served;
+        let timeout = if is_patient {
+            cx.host.patience()
+        } else {
+            cx.host.urgent_patience()
+        };
+        (self.is_asked, self.due) = (true, cx.now.mono + timeout);
+        let has_room = !cx.host.room.is_lacking() && !cx.copies.is_full();
+        self.is_full |= !has_room;
+        let (at_ms, is_full) = (cx.now.wall_ms, self.is_full);
+        let ask = GroupAsk::CatchUp {
+            member: cx.member(),
+            digest: if has_room { cx.digest(at_ms) } else { NO_ROOM },
+            at_ms,
+            is_full,
+        };
+        cx.ask_group(&self.source, ask);
+    }
+}
+
+/// The host to ask next, apart from those that were `tried`.
+pub(crate) fn next_source(
+    hint: Option<&NodeName>,
+    tried: &[NodeName],
+    cx: &Context<'_>,
+) -> Option<NodeName> {
+    let host = &*cx.host;
+    let mut hosts = hint.into_iter().chain(host.placement.hosts_after(cx.slot));
+    hosts
+        .find(|it| *it != host.name() && !tried.contains(it) && !host.reach.is_lost(it))
+        .cloned()
+}
+
+/// The side of the serving host: the hosts that catch up. They get all writes.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Learners(Vec<Learner>);
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Learner {
+    host: NodeName,
+    /// Its request, until it is told to claim.
+    to: Option<Unhashed<ReplyTo>>,
+    is_full: bool,
+    lacks: Lack,
+    /// It is forgotten then, unless it asks again.
+    until: Duration,
+}
+
+/// The thing that a learner needs before it claims.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Lack {
+    Nothing,
+    Records,
+    /// Room on its disk. It asks again when it has some.
+    Room,
+}
+
+impl Learners {
+    pub(crate) fn add(
+        &mut self,
+        (host, to): (&NodeName, ReplyTo),
+        lacks: Lack,
+        is_full: bool,
+        now: Duration,
+    ) {
+        self.remove(host);
+        self.0.push(Learner {
+            host: host.clone(),
+            to: Some(Unhashed(to)),
+            is_full,
+            lacks,
+            until: now + REPEAT_PAUSE * 2,
+        });
+    }
+
+    pub(crate) fn remove(&mut self, host: &NodeName) {
+        self.0.retain(|it| it.host != *host);
+    }
+
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = &NodeName> {
+        self.0.iter().map(|it| &it.host)
+    }
+
+    pub(crate) fn contains(&self, host: &NodeName) -> bool {
+        self.hosts().any(|it| it == host)
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn lack_of(&self, host: &NodeName) -> Option<Lack> {
+        self.0.iter().find(|it| it.host == *host).map(|it| it.lacks)
+    }
+
+    pub(crate) fn lack_records(&self) -> bool {
+        self.0.iter().any(|it| it.lacks == Lack::Records)
+    }
+
+    /// Whether [`Learners::release`] would tell any learner to claim.
+    pub(crate) fn has_ready(&self, has_records: impl Fn(&NodeName, bool) -> bool) -> bool {
+        self.0.iter().any(|it| it.is_ready(&has_records))
+    }
+
+    /// Whether this host has to serve in place of one without room.
+    pub(crate) fn has_full(&self) -> bool {
+        self.0.iter().any(|it| it.is_full)
+    }
+
+    pub(crate) fn next_due(&self) -> Option<Duration> {
+        self.0.iter().map(|it| it.until).min()
+    }
+
+    /// Forgets the learners that have not asked again.
+    pub(crate) fn expire(&mut self, now: Duration) {
+        self.0.retain(|it| it.until > now);
+    }
+
+    /// Sends all learners to another host.
+    pub(crate) fn refer(&mut self, other: &NodeName, host: &mut Host) {
+        for Unhashed(to) in self.0.drain(..).filter_map(|it| it.to) {
+            host.outbox.reply(
+                to,
+                Reply::Elsewhere {
+                    host: other.clone(),
+                },
+            );
+        }
+    }
+
+    /// Tells the learners to claim that lack nothing, or for which `has_records` returns true. Its
+    /// second argument says whether the learner is full.
+    pub(crate) fn release(
+        &mut self,
+        has_records: impl Fn(&NodeName, bool) -> bool,
+        term: Term,
+        host: &mut Host,
+        now: Duration,
+    ) {
+        for learner in self.0.iter_mut().filter(|it| it.is_ready(&has_records)) {
+            if let Some(Unhashed(to)) = learner.to.take() {
+                (learner.until, learner.is_full) = (now + RETRY, false);
+                host.outbox.reply(
+                    to,
+                    Reply::Group(GroupReply::Progress(term, Progress::Ready)),
+                );
+            }
+        }
+    }
+}
+
+impl Learner {
+    fn is_ready(&self, has_records: impl Fn(&NodeName, bool) -> bool) -> bool {
+        self.to.is_some()
+            && match self.lacks {
+                Lack::Nothing => true,
+                Lack::Records => has_records(&self.host, self.is_full),
+                Lack::Room => false,
+            }
+    }
+}
+
+/// A host whose disk is full names this digest instead of its own.
+pub(crate) const NO_ROOM: u64 = u64::MAX;
+/// The time between two requests of a host that waits.
+const REPEAT_PAUSE: Duration = Duration::from_secs(2);

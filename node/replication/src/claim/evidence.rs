@@ -1,0 +1,251 @@
+//! The answers to a claim, and the rules by which they make a slot known
+//! (docs/design/replication.md#known-slots).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use proto::doubt::DoubtRules;
+use proto::mark::Mark;
+use proto::message::group::Holding;
+use proto::peer::NodeName;
+use proto::planted::{self, Bug};
+use proto::rank::{Rank, RankState};
+
+use crate::rules::choice::{Choice, choose};
+
+/// The answers to one claim, the claimant's own among them.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Evidence {
+    /// The answer of a host is removed if the host is lost before its last page is taken.
+    answers: BTreeMap<NodeName, Holding>,
+    asked: BTreeSet<NodeName>,
+    /// Hosts with stale copies whose records the claimant has not taken.
+    skipped: BTreeSet<NodeName>,
+    /// The newest mark in any answer, also in one that was removed.
+    newest: Option<Mark>,
+    /// The rank in each answer, if the slot has ranks.
+    ranks: BTreeMap<NodeName, Rank>,
+}
+
+/// The rule by which a slot is known.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Verdict {
+    /// A live host, the whole group, or a majority has answered.
+    Known,
+    /// Half of the group has answered, and `doubt_wait` is over.
+    Presumed,
+    /// The loss of the other copies is accepted.
+    GivenUp,
+    InDoubt,
+}
+
+/// The settings, and how long the slot has been in doubt.
+#[derive(Clone, Copy)]
+pub(crate) struct Patience {
+    pub(crate) rules: DoubtRules,
+    pub(crate) waited: Duration,
+    pub(crate) waited_with_half: Duration,
+    pub(crate) accepts_loss: bool,
+}
+
+impl Evidence {
+    pub(crate) fn note_asked(&mut self, host: &NodeName) {
+        self.asked.insert(host.clone());
+        self.remove(host);
+    }
+
+    pub(crate) fn add(&mut self, host: &NodeName, holding: Holding) {
+        if holding.standing.mark > self.newest {
+            self.newest.clone_from(&holding.standing.mark);
+        }
+        self.answers.insert(host.clone(), holding);
+    }
+
+    pub(crate) fn has_ranks(&self) -> bool {
+        !self.ranks.is_empty()
+    }
+
+    pub(crate) fn set_rank(&mut self, host: &NodeName, rank: Option<Rank>) {
+        self.ranks.extend(rank.map(|it| (host.clone(), it)));
+    }
+
+    /// The copy that the claimant `me` has to take, if the slot has ranks.
+    pub(crate) fn choice(&self, me: &NodeName) -> Option<Choice<'_>> {
+        self.choose(Some(me), |host, _| !self.is_skipped(host))
+    }
+
+    /// Whether a host's copy does not stem from the founding that the group goes back to.
+    pub(crate) fn is_foreign(&self, host: &NodeName) -> bool {
+        let mark = self
+            .answers
+            .get(host)
+            .and_then(|it| it.standing.mark.as_ref());
+        mark.is_some_and(|it| Some(it.origin) != self.origin())
+            || self
+                .ranks
+                .get(host)
+                .is_some_and(|it| it.state == RankState::Foreign)
+    }
+
+    fn choose(
+        &self,
+        me: Option<&NodeName>,
+        counts: impl Fn(&NodeName, &Holding) -> bool,
+    ) -> Option<Choice<'_>> {
+        let answers = self.answers.iter().filter(|(host, it)| counts(host, it));
+        let ranks = answers.map(|(host, holding)| {
+            let rank = self.ranks.get(host).filter(|_| self.is_marked(holding));
+            (host, rank.copied().unwrap_or_default())
+        });
+        let group = self.newest.as_ref().map_or(&[][..], |it| &it.group);
+        self.has_ranks()
+            .then(|| choose(&Vec::from_iter(ranks), group, me))
+    }
+
+    pub(crate) fn remove(&mut self, host: &NodeName) {
+        self.answers.remove(host);
+        self.skipped.remove(host);
+    }
+
+    pub(crate) fn skip(&mut self, host: &NodeName) {
+        self.skipped.insert(host.clone());
+    }
+
+    pub(crate) fn is_skipped(&self, host: &NodeName) -> bool {
+        self.skipped.contains(host)
+    }
+
+    pub(crate) fn was_asked(&self, host: &NodeName) -> bool {
+        self.asked.contains(host)
+    }
+
+    pub(crate) const fn answers(&self) -> &BTreeMap<NodeName, Holding> {
+        &self.answers
+    }
+
+    /// The hosts that were asked and have not answered.
+    pub(crate) fn missing(&self) -> impl Iterator<Item = &NodeName> {
+        self.asked
+            .iter()
+            .filter(|host| !self.answers.contains_key(host))
+    }
+
+    /// The hosts that the answers name, and that were not asked yet. After a cut, live hosts of
+    /// another group than the newest have records as well.
+    pub(crate) fn unasked(&self) -> BTreeSet<NodeName> {
+        let live = self.answers.values().filter(|it| it.is_live);
+        let others = live
+            .flat_map(|it| &it.standing.mark)
+            .flat_map(|mark| mark.group.iter());
+        let named = self.group().chain(others);
+        named
+            .filter(|host| !self.was_asked(host))
+            .cloned()
+            .collect()
+    }
+
+    pub(crate) fn origin(&self) -> Option<u64> {
+        self.newest.as_ref().map(|mark| mark.origin)
+    }
+
+    /// The group of the newest mark.
+    pub(crate) fn group(&self) -> impl Iterator<Item = &NodeName> {
+        self.newest.iter().flat_map(|mark| mark.group.iter())
+    }
+
+    pub(crate) fn is_in_group(&self, host: &NodeName) -> bool {
+        self.group().any(|it| it == host)
+    }
+
+    /// Whether a host of the group has answered with a copy that was complete once.
+    pub(crate) fn is_keeper(&self, host: &NodeName) -> bool {
+        self.answers.get(host).is_some_and(|it| self.is_marked(it)) && self.is_in_group(host)
+    }
+
+    /// Whether the whole group has answered, and a live host among them.
+    pub(crate) fn is_conclusive(&self) -> bool {
+        self.group().all(|it| self.answers.contains_key(it))
+            && self
+                .answers
+                .iter()
+                .any(|(host, it)| it.is_live && self.is_keeper(host))
+            && self.choose(None, |_, _| true) != Some(Choice::Wait)
+    }
+
+    pub(crate) fn has_half(&self) -> bool {
+        let keepers = self.group().filter(|it| self.is_keeper(it)).count();
+        keepers > 0 && keepers * 2 >= self.group().count()
+    }
+
+    fn is_marked(&self, holding: &Holding) -> bool {
+        let origin = holding.standing.mark.as_ref().map(|mark| mark.origin);
+        origin.is_some() && origin == self.origin() && !holding.standing.is_void
+    }
+
+    /// The verdict on the copies that the claimant has taken.
+    pub(crate) fn verdict(&self, patience: Patience) -> Verdict {
+        self.judge(patience, |host, _| !self.is_skipped(host))
+    }
+
+    /// The hosts with stale copies that the claimant must not take: the slot is known without them,
+    /// or is in doubt even with them. A copy of another origin may be the only one of its values.
+    pub(crate) fn unwanted(&self, patience: Patience) -> Vec<NodeName> {
+        let stale = self
+            .answers
+            .iter()
+            .filter(|(host, it)| it.standing.is_stale && !self.is_skipped(host));
+        let unwanted = stale.filter(|(host, holding)| {
+            let mut marks = holding.standing.mark.iter();
+            let is_related = marks.all(|mark| Some(mark.origin) == self.origin());
+            let without = self.judge(patience, |_, it| !it.standing.is_stale);
+            match self.verdict(patience) {
+                Verdict::InDoubt => true,
+                Verdict::GivenUp => false,
+                Verdict::Known | Verdict::Presumed => {
+                    is_related && (without == Verdict::Known || !self.is_in_group(host))
+                }
+            }
+        });
+        unwanted.map(|(host, _)| host.clone()).collect()
+    }
+
+    fn judge(&self, patience: Patience, counts: impl Fn(&NodeName, &Holding) -> bool) -> Verdict {
+        let (mut hosts, mut answered, mut marked, mut has_live) = (0, 0, 0, false);
+        for host in self.group() {
+            hosts += 1;
+            if let Some(holding) = self.answers.get(host).filter(|it| counts(host, it)) {
+                answered += 1;
+                marked += usize::from(self.is_marked(holding));
+                has_live |= holding.is_live && self.is_marked(holding);
+            }
+        }
+        let Patience {
+            rules,
+            waited,
+            waited_with_half,
+            accepts_loss,
+        } = patience;
+        let is_over = |time: Option<Duration>, waited| time.is_some_and(|time| time <= waited);
+        let is_enough = if rules.needs_majority {
+            marked * 2 > hosts
+        } else {
+            has_live
+        };
+        let is_half = marked > 0 && marked * 2 >= hosts && !rules.needs_majority;
+        let is_known = is_enough || answered == hosts && marked > 0;
+        if is_known && self.choose(None, counts) != Some(Choice::Wait)
+            || is_half && planted::is(Bug::HalfAtOnce)
+        {
+            Verdict::Known
+        } else if is_half
+            && is_over(rules.doubt_wait, waited_with_half)
+            && !planted::is(Bug::HalfNever)
+        {
+            Verdict::Presumed
+        } else if accepts_loss || is_over(rules.give_up_after, waited) {
+            Verdict::GivenUp
+        } else {
+            Verdict::InDoubt
+        }
+    }
+}

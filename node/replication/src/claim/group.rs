@@ -1,0 +1,491 @@
+//! The group of a known slot, as its serving host keeps it: sends out the first mark, adds hosts
+//! that are in sync, and removes those that are away or replaced. One change ends before the next
+//! one begins.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::mark::{GROUP_HOSTS_MAX, Mark, Term};
+use proto::message::copies::Ask;
+use proto::message::group::{CopyState, GroupAsk};
+use proto::peer::NodeName;
+use proto::planted::{self, Bug, Shortcut};
+use proto::rank::Rank;
+
+use super::evidence::{Evidence, Verdict};
+use crate::host::Host;
+use crate::host::context::Context;
+use crate::repair::{Repair, floors};
+use crate::wire::NO_ROUND;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Group {
+    mark: Mark,
+    /// The ticket of the mark, until this host's disk has it. No other host gets it before.
+    ticket: Option<u64>,
+    /// The hosts of the mark before, while a change is in progress.
+    former: Option<Arc<[NodeName]>>,
+    /// Whether the first mark is out, so that clients may be answered.
+    is_open: bool,
+    /// The hosts that get the marks, and those that are being removed.
+    members: Vec<Member>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Member {
+    host: NodeName,
+    copy: CopyState,
+    /// The step and the state in the last mark that was sent, and in the last one confirmed.
+    sent: Option<(u32, CopyState)>,
+    confirmed: Option<(u32, CopyState)>,
+    /// When it was last asked.
+    since: Duration,
+    tenure: Tenure,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+enum Tenure {
+    Stays,
+    /// It leaves the ring for good.
+    Leaves,
+    /// It was sent `Dismiss`.
+    Dismissing,
+    Dismissed,
+    /// It could not be dismissed, and gets no marks.
+    Unreachable,
+}
+
+impl Group {
+    /// Logs a mark that no other host has to confirm, because there was none before.
+    pub(crate) fn found(term: Term, origin: u64, cx: &mut Context<'_>) -> Self {
+        let mut group = Self::new(term, origin, vec![cx.host.name().clone()], cx);
+        group.is_open = true;
+        group
+    }
+
+    /// Logs the first mark of a claim.
+    pub(crate) fn succeed(
+        term: Term,
+        evidence: &Evidence,
+        verdict: Verdict,
+        cx: &mut Context<'_>,
+    ) -> Self {
+        let me = cx.host.name().clone();
+        let is_lost = verdict == Verdict::GivenUp;
+        let mut hosts: Vec<_> = evidence.group().filter(|_| !is_lost).cloned().collect();
+        // A group at its limit makes room for this host.
+        if planted::is(Bug::AbsentForgotten) || hosts.len() == GROUP_HOSTS_MAX {
+            hosts.retain(|host| evidence.answers().contains_key(host));
+            hosts.truncate(GROUP_HOSTS_MAX - 1);
+        }
+        if hosts.is_empty() || !cx.host.needs_majority() {
+            hosts.push(me.clone());
+        }
+        // After a long stop of all hosts, the absent ones must not set their newer records aside.
+        let is_guess = verdict == Verdict::Presumed
+            && evidence
+                .answers()
+                .iter()
+                .any(|(host, it)| it.standing.is_stale && evidence.is_keeper(host));
+        let origin = evidence.origin().filter(|_| !is_lost && !is_guess);
+        let mut group = Self::new(term, origin.unwrap_or(term.tie ^ term.counter), hosts, cx);
+        for (host, holding) in evidence.answers() {
+            let standing = &holding.standing;
+            let is_named = standing.mark.is_some() && group.mark.names(host);
+            if *host != me && (is_named || standing.is_member()) {
+                group.member(host).copy = match evidence.is_skipped(host) {
+                    true => CopyState::Unseen,
+                    false => CopyState::Merged,
+                };
+            }
+        }
+        for host in evidence.missing() {
+            if group.mark.names(host) && !cx.host.needs_majority() {
+                group.member(host).tenure = Tenure::Unreachable;
+            }
+        }
+        group
+    }
+
+    fn new(term: Term, origin: u64, mut hosts: Vec<NodeName>, cx: &mut Context<'_>) -> Self {
+        hosts.sort();
+        hosts.dedup();
+        let mut mark = Mark {
+            term,
+            step: 0,
+            origin,
+            group: hosts.into(),
+        };
+        cx.log_mark(&mut mark, true);
+        Self {
+            mark,
+            ticket: Some(cx.host.ticket),
+            former: None,
+            is_open: false,
+            members: Vec::new(),
+        }
+    }
+
+    pub(crate) const fn mark(&self) -> &Mark {
+        &self.mark
+    }
+
+    pub(crate) const fn is_open(&self) -> bool {
+        self.is_open
+    }
+
+    pub(crate) const fn is_logging(&self) -> bool {
+        self.ticket.is_some()
+    }
+
+    /// Whether the group has all `holders`, and every host has confirmed the mark.
+    pub(crate) fn is_settled(&self, holders: &[NodeName]) -> bool {
+        let is_idle = self.is_open && self.ticket.is_none() && self.former.is_none();
+        let has_all = holders
+            .iter()
+            .all(|host| self.mark.names(host) && self.counts(host));
+        is_idle && has_all && !self.members.iter().any(Member::is_awaited)
+    }
+
+    /// The hosts that have to get each write. This host may be among them, and some come twice.
+    pub(crate) fn keepers(&self) -> impl Iterator<Item = &NodeName> {
+        let hosts = self.groups().flatten();
+        hosts.filter(|host| !self.find(host).is_some_and(Member::is_out))
+    }
+
+    /// Whether a host may still believe that it gets all writes, although it is being removed.
+    fn is_dismissing(&self, host: &NodeName) -> bool {
+        self.find(host)
+            .is_some_and(|it| it.tenure == Tenure::Dismissing)
+    }
+
+    /// Whether a comparison with a host has to wait: it is being removed, or does not know yet that
+    /// its copy is merged.
+    pub(crate) fn is_busy_with(&self, host: &NodeName) -> bool {
+        self.is_dismissing(host)
+            || !self.is_open && self.find(host).is_some_and(|it| it.sent.is_none())
+    }
+
+    pub(crate) fn involves(&self, host: &NodeName) -> bool {
+        self.find(host).is_some() || self.groups().any(|group| group.contains(host))
+    }
+
+    /// Whether this host and the others for which `has` returns true are more than half of the
+    /// group, and during a change of the former group too.
+    pub(crate) fn is_majority(&self, me: &NodeName, has: impl Fn(&NodeName) -> bool) -> bool {
+        self.groups()
+            .all(|group| is_majority(group, |host| host == me || has(host)))
+    }
+
+    /// Whether a host has confirmed a mark of this term with all records, and has got all writes
+    /// since.
+    pub(crate) fn counts(&self, host: &NodeName) -> bool {
+        let confirmed = self.find(host).and_then(|it| it.confirmed);
+        confirmed.is_some_and(|(_, copy)| copy == CopyState::InSync)
+    }
+
+    /// Whether a host was told that its copy is in sync. From then on it has to refuse a write after a gap.
+    pub(crate) fn relies_on(&self, host: &NodeName) -> bool {
+        self.find(host).is_some_and(Member::is_relied_on)
+    }
+
+    /// The hosts whose answers are awaited, each with the time of the request.
+    pub(crate) fn awaited(&self) -> impl Iterator<Item = (&NodeName, Duration)> + Clone {
+        let awaited = self.members.iter().filter(|it| it.is_awaited());
+        awaited.map(|it| (&it.host, it.since))
+    }
+
+    pub(crate) fn handle_marked(&mut self, host: &NodeName, step: u32, copy: CopyState) {
+        if let Some(member) = self.find_mut(host)
+            && let Some(sent) = member.sent.filter(|sent| sent.0 == step)
+        {
+            member.confirmed = member.confirmed.max(Some((step, copy.min(sent.1))));
+        }
+    }
+
+    pub(crate) fn handle_dismissed(&mut self, host: &NodeName) {
+        if self.is_dismissing(host) {
+            self.member(host).tenure = Tenure::Dismissed;
+        }
+    }
+
+    /// A host has shown a mark that names it. It gets the present one.
+    pub(crate) fn inform(&mut self, host: &NodeName, is_gone: bool) {
+        let member = self.member(host);
+        member.tenure = match member.tenure {
+            Tenure::Stays | Tenure::Unreachable if is_gone => Tenure::Leaves,
+            Tenure::Unreachable => Tenure::Stays,
+            tenure => tenure,
+        };
+    }
+
+    /// A host in reach may lack records.
+    pub(crate) fn distrust(&mut self, host: &NodeName) {
+        self.find_mut(host).into_iter().for_each(Member::distrust);
+    }
+
+    /// Only the `targets` get the next writes.
+    pub(crate) fn keep_targets(&mut self, targets: &[NodeName]) {
+        let others = self
+            .members
+            .iter_mut()
+            .filter(|it| !targets.contains(&it.host));
+        others.for_each(Member::distrust);
+    }
+
+    /// A host is out of reach. Returns false if the first mark has not reached it, so that the slot
+    /// has to be claimed again.
+    #[must_use]
+    pub(crate) fn lose(&mut self, host: &NodeName) -> bool {
+        let is_open = self.is_open;
+        let Some(member) = self.find_mut(host) else {
+            return true;
+        };
+        if matches!(member.tenure, Tenure::Stays | Tenure::Leaves) {
+            let is_marked = is_open || member.confirmed.is_some();
+            self.members.retain(|it| it.host != *host);
+            return is_marked;
+        }
+        (member.tenure, member.sent, member.confirmed) = (Tenure::Unreachable, None, None);
+        true
+    }
+
+    /// Sends the marks that are due, and begins the next change. `clock` goes with each mark, and so
+    /// does the `position` of a slot with ranks.
+    /// `is_wanted` tells the hosts that stay although they are no holders.
+    pub(crate) fn advance(
+        &mut self,
+        repair: &Repair,
+        (clock, position): (u64, Option<u64>),
+        is_wanted: impl Fn(&NodeName) -> bool,
+        cx: &mut Context<'_>,
+    ) {
+        let holders = cx.holders();
+        loop {
+            self.ticket
+                .take_if(|ticket| *ticket <= cx.copies.standings_synced());
+            // A host whose log is stuck may serve, but no group may come to depend on it.
+            if self
+                .ticket
+                .is_some_and(|ticket| self.mark.step > 0 || !cx.is_logged(ticket))
+            {
+                return;
+            }
+            let needs_majority = cx.host.needs_majority();
+            for host in repair.in_sync() {
+                let is_candidate = needs_majority && holders.contains(host);
+                if is_candidate || self.groups().any(|group| group.contains(host)) {
+                    let member = self.member(host);
+                    if matches!(member.tenure, Tenure::Stays | Tenure::Leaves) {
+                        member.copy = CopyState::InSync;
+                    }
+                }
+            }
+            self.send_marks(clock, position, cx);
+            self.is_open |=
+                planted::is(Bug::ServesBeforeMark) || planted::takes(Shortcut::ServesBeforeSync);
+            if !self.is_confirmed(cx.host) {
+                return;
+            }
+            (self.is_open, self.former) = (true, None);
+            if self.ticket.is_some() {
+                return;
+            }
+            let mark = &self.mark;
+            self.members
+                .retain(|it| mark.names(&it.host) || needs_majority && holders.contains(&it.host));
+            let hosts = match needs_majority {
+                true => self.change_one(&holders, cx),
+                false => self
+                    .grown(&holders, repair, cx)
+                    .or_else(|| self.shrunk(&holders, &is_wanted, cx)),
+            };
+            let Some(hosts) = hosts else { return };
+            self.change(hosts, cx);
+        }
+    }
+
+    fn send_marks(&mut self, clock: u64, position: Option<u64>, cx: &mut Context<'_>) {
+        for member in &mut self.members {
+            let wanted = Some((self.mark.step, member.copy));
+            if member.sent < wanted
+                && !matches!(member.tenure, Tenure::Unreachable | Tenure::Dismissing)
+            {
+                let rank =
+                    position.map(|it| Rank::expected(self.mark.term, it, member.is_relied_on()));
+                (member.sent, member.since) = (wanted, cx.now.mono);
+                let (mark, copy) = (self.mark.clone(), member.copy);
+                cx.ask_ranked(
+                    &member.host,
+                    NO_ROUND,
+                    Ask::Group(GroupAsk::Mark { mark, clock, copy }),
+                    rank,
+                );
+                if let Some(floor) = floors::own(cx).filter(|_| copy == CopyState::InSync) {
+                    cx.ask_group(&member.host, GroupAsk::Floor(floor));
+                }
+            }
+        }
+    }
+
+    fn is_confirmed(&self, host: &Host) -> bool {
+        let has_majority = || self.is_majority(host.name(), |it| self.counts(it));
+        let is_confirmed = self.members.iter().all(|it| it.sent == it.confirmed)
+            && (!host.needs_majority() || has_majority());
+        is_confirmed || planted::is(Bug::ChangeUnconfirmed)
+    }
+
+    fn change(&mut self, mut hosts: Vec<NodeName>, cx: &mut Context<'_>) {
+        hosts.sort();
+        assert!(
+            self.is_open && self.former.is_none(),
+            "one change at a time"
+        );
+        assert!(
+            hosts.contains(cx.host.name()),
+            "the serving host keeps the slot"
+        );
+        self.former = Some(std::mem::replace(&mut self.mark.group, hosts.into()));
+        self.mark.step += 1;
+        cx.log_mark(&mut self.mark, true);
+        self.ticket = Some(cx.host.ticket);
+    }
+
+    /// The group with the holders that are in sync, if it lacks any.
+    fn grown(
+        &self,
+        holders: &[NodeName],
+        repair: &Repair,
+        cx: &Context<'_>,
+    ) -> Option<Vec<NodeName>> {
+        let host = &*cx.host;
+        let is_new = |it: &&NodeName| {
+            !self.mark.names(it) && repair.is_in_sync(it) && !host.reach.is_away(cx.slot, it)
+        };
+        let new = holders
+            .iter()
+            .filter(is_new)
+            .take(GROUP_HOSTS_MAX - self.mark.group.len());
+        new.clone().next()?;
+        Some(self.mark.group.iter().chain(new).cloned().collect())
+    }
+
+    /// Dismisses the hosts that have to go. Returns the group without those that know it or cannot
+    /// be told, if there are any.
+    fn shrunk(
+        &mut self,
+        holders: &[NodeName],
+        is_wanted: impl Fn(&NodeName) -> bool,
+        cx: &mut Context<'_>,
+    ) -> Option<Vec<NodeName>> {
+        let (hosts, term) = (Arc::clone(&self.mark.group), self.mark.term);
+        let is_complete = holders.len() + 1 >= cx.host.placement.copies()
+            && holders.iter().all(|it| self.counts(it));
+        for host in hosts.iter() {
+            let is_replaced = is_complete && !holders.contains(host) && !is_wanted(host);
+            let goes = match self.find(host).map_or(Tenure::Stays, |it| it.tenure) {
+                Tenure::Stays => is_replaced || cx.host.reach.is_away(cx.slot, host),
+                tenure => tenure == Tenure::Leaves,
+            };
+            if !goes || host == cx.host.name() {
+                continue;
+            }
+            self.distrust(host);
+            let member = self.member(host);
+            if planted::is(Bug::NoDismiss) {
+                member.tenure = Tenure::Dismissed;
+                continue;
+            }
+            (member.tenure, member.since) = (Tenure::Dismissing, cx.now.mono);
+            cx.ask_group(host, GroupAsk::Dismiss(term));
+        }
+        self.members
+            .iter()
+            .any(Member::is_out)
+            .then(|| self.keepers().cloned().collect())
+    }
+
+    /// The group with one host more or less, so that its majorities overlap with the present ones.
+    fn change_one(&self, holders: &[NodeName], cx: &Context<'_>) -> Option<Vec<NodeName>> {
+        let host = &*cx.host;
+        let (me, hosts) = (host.name(), &self.mark.group);
+        if planted::is(Bug::ChangeUnconfirmed)
+            && hosts.iter().any(|it| host.reach.is_away(cx.slot, it))
+        {
+            return Some(vec![me.clone()]);
+        }
+        let counts = |it: &NodeName| it == me || self.counts(it);
+        let leaves = |it: &NodeName| self.find(it).is_some_and(|it| it.tenure == Tenure::Leaves);
+        let mut new = [me]
+            .into_iter()
+            .chain(holders)
+            .filter(|it| !hosts.contains(it) && !leaves(it));
+        let may_grow = new.clone().any(|it| !host.reach.is_away(cx.slot, it));
+        if let Some(new) = new.find(|it| counts(it) && hosts.len() < GROUP_HOSTS_MAX) {
+            return Some(hosts.iter().chain([new]).cloned().collect());
+        }
+        let is_surplus =
+            |it: &NodeName| hosts.len() > host.placement.copies() && !holders.contains(it);
+        let going = hosts
+            .iter()
+            .filter(|it| *it != me && (is_surplus(it) || leaves(it) && !may_grow));
+        let going = going.min_by_key(|it| (!leaves(it), counts(it)))?;
+        let rest: Vec<_> = hosts.iter().filter(|it| *it != going).cloned().collect();
+        (rest.contains(me) && is_majority(&rest, counts)).then_some(rest)
+    }
+
+    pub(crate) fn groups(&self) -> impl Iterator<Item = &[NodeName]> {
+        [&*self.mark.group]
+            .into_iter()
+            .chain(self.former.as_deref())
+    }
+
+    fn find(&self, host: &NodeName) -> Option<&Member> {
+        self.members.iter().find(|it| it.host == *host)
+    }
+
+    fn find_mut(&mut self, host: &NodeName) -> Option<&mut Member> {
+        self.members.iter_mut().find(|it| it.host == *host)
+    }
+
+    fn member(&mut self, host: &NodeName) -> &mut Member {
+        let place = self.members.iter().position(|it| it.host == *host);
+        let place = place.unwrap_or_else(|| {
+            self.members.push(Member {
+                host: host.clone(),
+                copy: CopyState::Unseen,
+                sent: None,
+                confirmed: None,
+                since: Duration::ZERO,
+                tenure: Tenure::Stays,
+            });
+            self.members.len() - 1
+        });
+        &mut self.members[place]
+    }
+}
+
+impl Member {
+    fn distrust(&mut self) {
+        self.copy = self.copy.min(CopyState::Merged);
+        for (_, copy) in self.sent.iter_mut().chain(&mut self.confirmed) {
+            *copy = self.copy.min(*copy);
+        }
+    }
+
+    fn is_relied_on(&self) -> bool {
+        self.sent.is_some_and(|(_, copy)| copy == CopyState::InSync)
+    }
+
+    fn is_awaited(&self) -> bool {
+        self.sent != self.confirmed || self.tenure == Tenure::Dismissing
+    }
+
+    const fn is_out(&self) -> bool {
+        matches!(self.tenure, Tenure::Dismissed | Tenure::Unreachable)
+    }
+}
+
+fn is_majority(group: &[NodeName], has: impl Fn(&NodeName) -> bool) -> bool {
+    group.iter().filter(|host| has(host)).count() * 2 > group.len()
+}

@@ -1,0 +1,312 @@
+//! The records of a shard, as replication reads and writes them.
+
+use proto::key::Key;
+use proto::mark::Standing;
+use proto::rank::Rank;
+use proto::slot::Slot;
+use proto::time::Now;
+use storage::shard::{Shard, WriteError};
+use storage::store::record::{Record, is_expired};
+use storage::store::{KeyRange, digest_of};
+use storage::wal::names::Lsn;
+
+/// The records of a core, as the copies see them. The provided methods walk the whole slot, and
+/// keep no standings.
+pub trait Copies {
+    /// Applies a record that has a version.
+    fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError>;
+    /// Applies the records of a transaction. A shard does that in one step.
+    fn apply_all(
+        &mut self,
+        records: Vec<Record<'_>>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        records.iter().try_for_each(|it| self.apply(it, slot, now))
+    }
+    /// No tombstone of the slot with a greater stamp was dropped before its end.
+    fn dropped_stamp(&self, _: Slot) -> u64 {
+        0
+    }
+    /// Whether a flush has deleted this record, or is on its way to the disk.
+    fn is_flushed(&self, _: &Record<'_>) -> bool {
+        false
+    }
+
+    /// Whether a record of this key is on its way to the disk.
+    fn is_writing(&self, _: &Key) -> bool {
+        false
+    }
+    /// Visits all records of a slot that the log has committed, in any order. Records that have
+    /// ended may be among them.
+    fn walk(&self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>));
+
+    /// Whether [`Copies::walk`] finds any record. One turn may ask this about all slots.
+    fn has_records(&self, slot: Slot) -> bool {
+        let mut has_any = false;
+        self.walk(slot, &mut |_| has_any = true);
+        has_any
+    }
+
+    /// Whether records of a slot are on their way to the disk. [`Copies::walk`] leaves them out.
+    fn is_storing(&self, slot: Slot) -> bool;
+    /// The lsn of the last record that was appended to the log.
+    fn appended(&self) -> Lsn;
+    /// The lsn of the last record that the log has committed.
+    fn committed(&self) -> Lsn;
+    /// The greatest version stamp seen.
+    fn stamp(&self) -> u64;
+    /// Notes a version stamp, so that the next write gets a greater one.
+    fn observe(&mut self, stamp: u64);
+
+    /// Like [`Copies::apply`], also far above the memory cap.
+    fn apply_beyond_cap(
+        &mut self,
+        record: &Record<'_>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        self.apply(record, slot, now)
+    }
+
+    /// Visits the next records after a key, in any order. Returns the key up to which these are all,
+    /// or `None` at the end of the slot.
+    fn walk_from(
+        &self,
+        slot: Slot,
+        after: Option<Key>,
+        visit: &mut dyn FnMut(&Record<'_>),
+    ) -> Option<Key> {
+        self.walk(slot, &mut |record| {
+            if Some(record.key) > after {
+                visit(record);
+            }
+        });
+        None
+    }
+
+    /// The key that so many calls of [`Copies::walk_from`] would reach.
+    fn bound(&self, _slot: Slot, _after: Option<Key>, _steps: usize) -> Option<Key> {
+        None
+    }
+
+    /// A number that is equal only for copies with the same records in a range, apart from those that
+    /// have ended at `at_ms`. It is 0 without records.
+    fn digest(&self, slot: Slot, (after, last): KeyRange, at_ms: u64) -> u64 {
+        let mut sum = 0u64;
+        self.walk(slot, &mut |record| {
+            let is_inside = Some(record.key) > after && last.is_none_or(|last| record.key <= last);
+            if is_inside && !is_expired(record.end_ms, at_ms) {
+                sum = sum.wrapping_add(digest_of(record));
+            }
+        });
+        sum
+    }
+
+    /// Visits the committed record of a key, if there is one.
+    fn find(&self, slot: Slot, key: &Key, visit: &mut dyn FnMut(&Record<'_>)) {
+        self.walk(slot, &mut |record| {
+            if record.key == *key {
+                visit(record);
+            }
+        });
+    }
+
+    /// Visits and removes some thousand records of a slot, if the log allows it now.
+    fn take(&mut self, _slot: Slot, _visit: &mut dyn FnMut(&Record<'_>)) {}
+
+    /// The last standing that was set for a slot.
+    fn standing(&self, _slot: Slot) -> &Standing {
+        &Standing::BLANK
+    }
+
+    /// Logs a standing behind all records so far, and returns its ticket. Tickets ascend.
+    fn set_standing(&mut self, _slot: Slot, _standing: Standing) -> u64 {
+        0
+    }
+
+    /// The last rank that was set for a slot. That of a whole copy moves on with each committed write.
+    fn rank(&self, _slot: Slot) -> Option<Rank> {
+        None
+    }
+
+    /// Logs a rank as a part of the slot's standing, and returns its ticket.
+    fn set_rank(&mut self, _slot: Slot, _rank: Option<Rank>) -> u64 {
+        0
+    }
+
+    /// The greatest stamp that a slot has committed, or was given as the position of a whole copy.
+    fn position(&self, _slot: Slot) -> u64 {
+        0
+    }
+
+    /// Puts all standings into the log ahead of the next record. Returns whether the log takes them.
+    fn flush_standings(&mut self) -> bool {
+        true
+    }
+
+    /// Makes this the record of its key, whatever version that has, or leaves the key without one if it
+    /// is a [`Record::forget`]. It takes memory like [`Copies::apply_beyond_cap`] if `is_bound`.
+    fn replace(
+        &mut self,
+        _record: &Record<'_>,
+        _slot: Slot,
+        _is_bound: bool,
+        _now: Now,
+    ) -> Result<(), WriteError> {
+        Err(WriteError::NotOpen)
+    }
+
+    /// The ticket up to which all standings are on the disk.
+    fn standings_synced(&self) -> u64 {
+        0
+    }
+
+    /// Whether the log takes no values, because its disk is full.
+    fn is_full(&self) -> bool {
+        false
+    }
+
+    /// Whether the log takes no standings, for a reason that lasts.
+    fn is_stuck(&self) -> bool {
+        false
+    }
+}
+
+impl Copies for Shard {
+    #[inline(always)]
+    fn apply(&mut self, record: &Record<'_>, slot: Slot, now: Now) -> Result<(), WriteError> {
+        self.apply_copy(record, slot, now).map(|_| ())
+    }
+
+    fn apply_all(
+        &mut self,
+        records: Vec<Record<'_>>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        self.apply_copied_group(records, slot, now)
+    }
+
+    fn dropped_stamp(&self, slot: Slot) -> u64 {
+        self.store().dropped_stamp(slot)
+    }
+
+    fn is_flushed(&self, record: &Record<'_>) -> bool {
+        self.pending().is_flushed(record)
+    }
+
+    fn is_writing(&self, key: &Key) -> bool {
+        self.pending()
+            .last_write(self.store().probe(key), key)
+            .is_some()
+    }
+
+    fn walk(&self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
+        self.store().walk(slot, 0, visit);
+    }
+
+    fn apply_beyond_cap(
+        &mut self,
+        record: &Record<'_>,
+        slot: Slot,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        self.apply_beyond_cap(record, slot, now).map(|_| ())
+    }
+
+    fn walk_from(
+        &self,
+        slot: Slot,
+        after: Option<Key>,
+        visit: &mut dyn FnMut(&Record<'_>),
+    ) -> Option<Key> {
+        self.store().walk_from(slot, after, visit)
+    }
+
+    fn bound(&self, slot: Slot, after: Option<Key>, steps: usize) -> Option<Key> {
+        self.store().bound(slot, after, steps)
+    }
+
+    fn digest(&self, slot: Slot, range: KeyRange, at_ms: u64) -> u64 {
+        self.store().digest(slot, range, at_ms)
+    }
+
+    fn find(&self, _: Slot, key: &Key, visit: &mut dyn FnMut(&Record<'_>)) {
+        self.store().record(key).iter().for_each(visit);
+    }
+
+    fn take(&mut self, slot: Slot, visit: &mut dyn FnMut(&Record<'_>)) {
+        self.take_step(slot, visit);
+    }
+
+    fn standing(&self, slot: Slot) -> &Standing {
+        self.standing(slot)
+    }
+
+    fn set_standing(&mut self, slot: Slot, standing: Standing) -> u64 {
+        self.set_standing(slot, standing)
+    }
+
+    fn rank(&self, slot: Slot) -> Option<Rank> {
+        self.rank(slot)
+    }
+
+    fn set_rank(&mut self, slot: Slot, rank: Option<Rank>) -> u64 {
+        self.set_rank(slot, rank)
+    }
+
+    fn position(&self, slot: Slot) -> u64 {
+        self.position(slot)
+    }
+
+    fn flush_standings(&mut self) -> bool {
+        self.flush_standings()
+    }
+
+    fn replace(
+        &mut self,
+        record: &Record<'_>,
+        slot: Slot,
+        is_bound: bool,
+        now: Now,
+    ) -> Result<(), WriteError> {
+        storage::shard::replace(self, record, slot, is_bound, now)
+    }
+
+    fn standings_synced(&self) -> u64 {
+        self.standings_synced()
+    }
+
+    fn is_full(&self) -> bool {
+        self.is_full()
+    }
+
+    fn is_stuck(&self) -> bool {
+        self.is_stuck()
+    }
+
+    fn has_records(&self, slot: Slot) -> bool {
+        self.store().has_records(slot)
+    }
+
+    fn is_storing(&self, slot: Slot) -> bool {
+        self.is_storing(slot)
+    }
+
+    fn appended(&self) -> Lsn {
+        self.appended()
+    }
+
+    fn committed(&self) -> Lsn {
+        self.committed()
+    }
+
+    fn stamp(&self) -> u64 {
+        self.stamp()
+    }
+
+    fn observe(&mut self, stamp: u64) {
+        self.observe(stamp);
+    }
+}

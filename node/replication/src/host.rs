@@ -1,0 +1,139 @@
+//! The state that all slots of a core share: the rules, the other hosts, and the pace of work.
+
+pub(crate) mod context;
+pub(crate) mod detours;
+pub(crate) mod floor_table;
+pub(crate) mod placement;
+pub(crate) mod reach;
+pub(crate) mod room;
+pub(crate) mod scheduler;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::doubt::DoubtRules;
+use proto::message::copies::Ask;
+use proto::peer::NodeName;
+use proto::rank::Rank;
+use proto::slot::Slot;
+
+use self::floor_table::Floors;
+use self::placement::Placement;
+use self::reach::Reach;
+use self::room::Room;
+use self::scheduler::Scheduler;
+use crate::config::ReplicaConfig;
+use crate::output::ReplicaOutput;
+use crate::stream::outbox::Outbox;
+use crate::unhashed::Unhashed;
+
+/// This host, as one core knows it.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Host {
+    pub(crate) config: ReplicaConfig,
+    pub(crate) rules: DoubtRules,
+    /// The tie of this process's terms, if the ring keeps marks.
+    pub(crate) tie: Option<u64>,
+    /// Whether all hosts of the ring know ranks.
+    pub(crate) may_rank: bool,
+    pub(crate) placement: Placement,
+    pub(crate) reach: Reach,
+    pub(crate) floors: Unhashed<Floors>,
+    /// Large slots with stale records that are still to be set aside.
+    pub(crate) setting_aside: BTreeSet<Slot>,
+    pub(crate) scheduler: Scheduler,
+    pub(crate) outbox: Outbox,
+    pub(crate) room: Room,
+    /// Whether this host has not served all its slots since it joined the ring.
+    pub(crate) is_new: bool,
+    /// Whether a partition has just healed. The ring still names this host for too many slots, so
+    /// it claims none.
+    pub(crate) is_merging: bool,
+    /// Whether this host leaves the ring or has left it, and whether it will not come back.
+    pub(crate) is_leaving: bool,
+    pub(crate) is_gone: bool,
+    /// The ticket of the last standing that was set.
+    pub(crate) ticket: u64,
+    /// See [`crate::DoubtReport`].
+    pub(crate) presumed: u64,
+    pub(crate) given_up: u64,
+    /// The groups of recent marks. Most slots have the same group as many others.
+    groups: Unhashed<BTreeSet<Arc<[NodeName]>>>,
+}
+
+impl Host {
+    pub(crate) fn new(config: ReplicaConfig, placement: Placement, scheduler: Scheduler) -> Self {
+        Self {
+            config,
+            rules: DoubtRules::standard(true),
+            tie: None,
+            may_rank: false,
+            placement,
+            reach: Reach::default(),
+            floors: Unhashed::default(),
+            setting_aside: BTreeSet::new(),
+            scheduler,
+            outbox: Outbox::default(),
+            room: Room::default(),
+            is_new: true,
+            is_merging: false,
+            is_leaving: false,
+            is_gone: false,
+            ticket: 0,
+            presumed: 0,
+            given_up: 0,
+            groups: Unhashed::default(),
+        }
+    }
+
+    pub(crate) const fn name(&self) -> &NodeName {
+        &self.placement.name
+    }
+
+    pub(crate) const fn keeps_marks(&self) -> bool {
+        self.tie.is_some()
+    }
+
+    pub(crate) const fn needs_majority(&self) -> bool {
+        self.keeps_marks() && self.rules.needs_majority
+    }
+
+    /// Whether claims choose a copy by its rank.
+    pub(crate) const fn keeps_ranks(&self) -> bool {
+        self.may_rank && self.needs_majority()
+    }
+
+    /// The time that a host has for an answer for which no client waits.
+    pub(crate) fn patience(&self) -> Duration {
+        (self.config.reach_timeout + self.reach.slack.0) * PATIENCE
+    }
+
+    /// The same if clients may wait. The failure detector notices a silent host much sooner, so this
+    /// concerns one whose disk or core hangs.
+    pub(crate) fn urgent_patience(&self) -> Duration {
+        self.patience() / 2
+    }
+
+    pub(crate) fn ask(
+        &mut self,
+        to: &NodeName,
+        slot: Slot,
+        round: u32,
+        (ask, rank): (Ask, Option<Rank>),
+    ) {
+        self.reach.note_ask(to, slot);
+        let to = to.clone();
+        self.outbox.send(
+            ReplicaOutput::Ask {
+                to,
+                slot,
+                round,
+                ask,
+            },
+            rank,
+        );
+    }
+}
+
+const PATIENCE: u32 = 8;

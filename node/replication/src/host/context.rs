@@ -1,0 +1,206 @@
+//! The context in which one slot takes a step: its host, its records and the time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::mark::{Mark, Standing, Term};
+use proto::message::ReplyTo;
+use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::group::{GroupAsk, GroupReply};
+use proto::peer::NodeName;
+use proto::planted::{self, Shortcut};
+use proto::rank::{Rank, RankState};
+use proto::slot::Slot;
+use proto::time::Now;
+use storage::store::copied::{copy_of, record_of};
+
+use super::Host;
+use super::scheduler::Work;
+use crate::copies::Copies;
+use crate::output::ReplicaOutput;
+use crate::stream::outbox::intern;
+use crate::wire::{self, NO_ROUND};
+
+/// All that a step of one slot may read and change besides the slot's own state.
+pub(crate) struct Context<'a> {
+    pub(crate) slot: Slot,
+    pub(crate) now: Now,
+    pub(crate) host: &'a mut Host,
+    pub(crate) copies: &'a mut dyn Copies,
+}
+
+impl Context<'_> {
+    pub(crate) fn ask(&mut self, to: &NodeName, round: u32, ask: Ask) {
+        self.ask_ranked(to, round, ask, None);
+    }
+
+    pub(crate) fn ask_ranked(&mut self, to: &NodeName, round: u32, ask: Ask, rank: Option<Rank>) {
+        self.host.ask(to, self.slot, round, (ask, rank));
+    }
+
+    pub(crate) fn ask_group(&mut self, to: &NodeName, ask: GroupAsk) {
+        self.ask(to, NO_ROUND, Ask::Group(ask));
+    }
+
+    pub(crate) fn reply_group(&mut self, to: ReplyTo, reply: GroupReply) {
+        self.host.outbox.reply(to, Reply::Group(reply));
+    }
+
+    pub(crate) fn holders(&self) -> Arc<[NodeName]> {
+        self.host.placement.holders(self.slot)
+    }
+
+    /// The number of this host's virtual node that is nearest to the slot.
+    pub(crate) fn member(&self) -> u16 {
+        self.host.placement.member_number(self.slot)
+    }
+
+    /// Whether the slot may send requests to these hosts. If not, it takes another step when it may.
+    pub(crate) fn admit<'a>(
+        &mut self,
+        work: Work,
+        hosts: impl IntoIterator<Item = &'a NodeName>,
+    ) -> bool {
+        let scheduler = &mut self.host.scheduler;
+        scheduler.admit(self.slot, work, hosts, self.now.mono)
+    }
+
+    /// Notes records that were sent or taken to make copies equal.
+    pub(crate) fn pace(&mut self, records: &[Copied]) {
+        let bytes = records.iter().map(|it| wire::size(&record_of(it))).sum();
+        let rate = self.host.config.repair_rate;
+        self.host.scheduler.pace(bytes, rate, self.now.mono);
+    }
+
+    /// The time of the slot's comparison, so many intervals from now. Each slot has its own time within
+    /// the interval, and only a few times differ, so that the work comes in small portions.
+    pub(crate) fn next_comparison(&self, cycles: u32) -> Duration {
+        let interval = self.host.config.compare_interval;
+        let cycle = self.now.mono.as_nanos() / interval.as_nanos().max(1);
+        let cycle = u32::try_from(cycle).unwrap_or(u32::MAX - cycles);
+        interval * (cycle + cycles)
+            + interval / PORTIONS * (u32::from(self.slot.number()) % PORTIONS)
+    }
+
+    pub(crate) fn is_due(&self, at: Option<Duration>) -> bool {
+        at.is_some_and(|at| at <= self.now.mono)
+    }
+
+    pub(crate) fn digest(&self, at_ms: u64) -> u64 {
+        self.copies.digest(self.slot, (None, None), at_ms)
+    }
+
+    pub(crate) fn standing(&self) -> &Standing {
+        let standing = self.copies.standing(self.slot);
+        if self.host.keeps_marks() {
+            standing
+        } else {
+            &Standing::BLANK
+        }
+    }
+
+    /// Changes the standing, and logs it if it differs.
+    pub(crate) fn log(&mut self, change: impl FnOnce(&mut Standing)) {
+        let mut standing = self.standing().clone();
+        change(&mut standing);
+        if self.host.keeps_marks() && standing != *self.standing() {
+            assert!(standing.term >= self.standing().term, "terms ascend");
+            self.host.ticket = self.copies.set_standing(self.slot, standing);
+        }
+    }
+
+    pub(crate) fn log_term(&mut self, term: Term) {
+        if term > self.standing().term {
+            self.log(|standing| standing.term = term);
+        }
+    }
+
+    /// Logs a mark. `is_complete` says that this host has all records.
+    pub(crate) fn log_mark(&mut self, mark: &mut Mark, is_complete: bool) {
+        mark.group = intern(&mut self.host.groups.0, &mark.group);
+        let name = self.host.name().clone();
+        self.log(|standing| {
+            standing.term = standing.term.max(mark.term);
+            (standing.mark, standing.name) = (Some(mark.clone()), Some(name));
+            standing.is_void &= !is_complete;
+            standing.is_stale &= !is_complete;
+        });
+    }
+
+    /// The rank of this host's copy, if the ring keeps ranks.
+    pub(crate) fn rank(&self) -> Option<Rank> {
+        let standing = self.standing();
+        if planted::takes(Shortcut::RankByStamp)
+            && self.copies.rank(self.slot).is_some_and(|it| it.is_whole())
+        {
+            let mut stamp = 0;
+            self.copies
+                .walk(self.slot, &mut |it| stamp = it.version.stamp.max(stamp));
+            return Some(Rank::whole(Term::default(), stamp));
+        }
+        let unranked = || match &standing.mark {
+            Some(mark) => Rank {
+                term: mark.term,
+                position: 0,
+                state: RankState::Unranked,
+            },
+            None if self.copies.has_records(self.slot) => Rank {
+                state: RankState::Foreign,
+                ..Rank::default()
+            },
+            None => Rank::default(),
+        };
+        self.host.keeps_ranks().then(|| match standing.is_void {
+            true => Rank::default(),
+            false => self.copies.rank(self.slot).unwrap_or_else(unranked),
+        })
+    }
+
+    /// Logs a rank, unless the copy has it already. A foreign copy stays without one until it is merged.
+    pub(crate) fn log_rank(&mut self, rank: Option<Rank>) {
+        if rank != self.copies.rank(self.slot)
+            && rank.is_none_or(|it| it.state != RankState::Foreign)
+        {
+            self.host.ticket = self.copies.set_rank(self.slot, rank);
+        }
+    }
+
+    /// Whether a standing is on the disk. A host whose log takes nothing must still hand over its
+    /// records and show them, so it goes on with the standing in memory. A majority cannot rest on
+    /// that.
+    pub(crate) fn is_logged(&self, ticket: u64) -> bool {
+        ticket <= self.copies.standings_synced()
+            || !self.host.needs_majority() && self.copies.is_stuck()
+    }
+
+    /// Removes a stale copy before it can bring back deleted values. Returns false if the log does
+    /// not allow that now, or if it takes further steps.
+    pub(crate) fn set_aside(&mut self) -> bool {
+        if self.copies.is_stuck() || self.copies.is_storing(self.slot) {
+            return false;
+        }
+        self.log(|standing| (standing.is_void, standing.floor) = (true, 0));
+        self.host.floors.0.clear(self.slot);
+        let mut records = Vec::new();
+        if self.may_drop() {
+            self.copies
+                .take(self.slot, &mut |record| records.push(copy_of(record)));
+        }
+        let is_done = !self.copies.has_records(self.slot);
+        if is_done {
+            self.log(|standing| standing.is_stale = false);
+        } else {
+            self.host.setting_aside.insert(self.slot);
+        }
+        self.host.outbox.push(ReplicaOutput::SetAside { records });
+        is_done
+    }
+
+    /// A large slot loses records without an entry in the log, so its void mark has to be logged first.
+    pub(crate) fn may_drop(&self) -> bool {
+        self.is_logged(self.host.ticket) || self.copies.bound(self.slot, None, 1).is_none()
+    }
+}
+
+/// The number of times within an interval at which slots are compared.
+const PORTIONS: u32 = 12;

@@ -1,0 +1,65 @@
+//! The floors of a core's slots, which rise when the store drops tombstones.
+
+use std::collections::BTreeMap;
+
+use proto::mark::Standing;
+use proto::slot::{Slot, SlotSet};
+use storage::store::Eviction;
+
+use crate::copies::Copies;
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Floors {
+    pub(crate) eviction: Eviction,
+    /// The slots that were live at the last look. Before the first, the log speaks for all of its groups.
+    pub(crate) live: Option<SlotSet>,
+    /// The floors that have changed since the start.
+    pub(crate) exact: BTreeMap<Slot, u64>,
+    /// The log gets this bound of all floors, so that many slots have equal standings.
+    pub(crate) bound: u64,
+}
+
+impl Floors {
+    /// Logs the floors that have risen.
+    pub(crate) fn log(&mut self, slots: Vec<Slot>, live: SlotSet, copies: &mut impl Copies) {
+        let mut unlogged = Vec::new();
+        for slot in slots {
+            let (floor, standing) = (copies.dropped_stamp(slot), copies.standing(slot));
+            let is_complete = || {
+                self.live.as_ref().map_or_else(
+                    || standing.is_member(),
+                    |it| it.contains(slot) || live.contains(slot),
+                )
+            };
+            if floor > 0
+                && !standing.is_void
+                && is_complete()
+                && self.raise(slot, floor, standing.floor)
+            {
+                unlogged.push(slot);
+            }
+        }
+        for slot in unlogged {
+            copies.set_standing(
+                slot,
+                Standing {
+                    floor: self.bound,
+                    ..copies.standing(slot).clone()
+                },
+            );
+        }
+        self.live = Some(live);
+    }
+
+    /// The copy is removed.
+    pub(crate) fn clear(&mut self, slot: Slot) {
+        self.exact.remove(&slot);
+    }
+
+    /// Returns whether the log has a lower floor.
+    pub(crate) fn raise(&mut self, slot: Slot, floor: u64, logged: u64) -> bool {
+        let exact = self.exact.entry(slot).or_insert(logged);
+        (*exact, self.bound) = (floor.max(*exact), floor.max(self.bound));
+        floor > logged
+    }
+}

@@ -1,0 +1,586 @@
+//! The place of this host in the ring: the slots that the ring names it for, and the next hosts,
+//! which should have copies.
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::chord::OwnMember;
+use proto::copy_rules::Zone;
+use proto::id::Id;
+use proto::peer::{NodeName, Peer, RingParams};
+use proto::planted::{self, Bug};
+use proto::slot::Slot;
+
+use crate::SharedView;
+
+/// The place of this host.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct Placement {
+    #[doc(hidden)]
+    pub name: NodeName,
+    params: RingParams,
+    view: SharedView,
+    /// For each own member in the view, the first members of the other hosts after it, the nearest
+    /// first.
+    after: Vec<Vec<Peer>>,
+    /// The number of hosts that should have a copy of a slot: the largest one in `wanted`.
+    copies: usize,
+    /// The setting `replication` of this host, and of the hosts that have a larger one.
+    wanted: BTreeMap<NodeName, usize>,
+    /// The zones of hosts that have one, as far as they are known.
+    zones: BTreeMap<NodeName, Zone>,
+    /// Members of other hosts that the ring has lost, each with the time until which no other host
+    /// gets copies in its place.
+    lost: Vec<(Peer, Duration)>,
+    /// Hosts that have left for good, each with the time until which that is remembered. Old
+    /// successor lists may still name them.
+    gone: BTreeMap<NodeName, Duration>,
+    found: Found,
+}
+
+/// The known members cut the ring into arcs, and all slots of an arc have the same hosts. These are
+/// computed when they are first needed. They follow from the rest of the state, so they make no
+/// difference between two places.
+#[derive(Clone, Default, Debug)]
+struct Found(OnceCell<Vec<Stretch>>);
+
+#[derive(Clone, Default, Debug)]
+struct Stretch {
+    /// The highest 64 bits of the position at which the arc ends.
+    end: u64,
+    holders: OnceCell<Arc<[NodeName]>>,
+    regulars: OnceCell<Option<Vec<NodeName>>>,
+}
+
+impl PartialEq for Found {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Found {}
+
+impl Hash for Found {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+impl Placement {
+    /// The place of the host `name`, which is in no ring.
+    pub(crate) fn new(params: &RingParams, name: &NodeName, copies: usize) -> Self {
+        Self {
+            name: name.clone(),
+            params: params.clone(),
+            view: SharedView::default(),
+            after: Vec::new(),
+            copies,
+            wanted: [(name.clone(), copies)].into(),
+            zones: BTreeMap::new(),
+            lost: Vec::new(),
+            gone: BTreeMap::new(),
+            found: Found::default(),
+        }
+    }
+
+    /// Takes over a new view. The places of lost members are kept until `kept_until`. Returns
+    /// whether the neighbours of this host have changed.
+    pub(crate) fn set_view(&mut self, view: &SharedView, kept_until: Duration) -> bool {
+        let has_changed = view.own != self.view.own;
+        if has_changed {
+            let lost = lost_members(&self.view.own, &view.own);
+            // A member that is back keeps its entry, because it returns to the lists one by one.
+            self.lost.retain(|(peer, _)| !lost.contains(peer));
+            for peer in lost {
+                let is_gone = self.gone.contains_key(peer.name());
+                if !is_gone && !self.lost.iter().any(|(it, _)| *it == peer) {
+                    self.lost.push((peer, kept_until));
+                }
+            }
+        }
+        self.view = SharedView::clone(view);
+        if has_changed {
+            let own = view.own.iter();
+            self.after = own.map(|own| self.distinct_hosts(own)).collect();
+            self.found = Found::default();
+        }
+        has_changed
+    }
+
+    fn distinct_hosts(&self, own: &OwnMember) -> Vec<Peer> {
+        let mut hosts: Vec<Peer> = Vec::new();
+        for peer in &own.successors {
+            let is_known = hosts.iter().any(|host| host.name() == peer.name());
+            if *peer.name() != self.name && !is_known {
+                hosts.push(peer.clone());
+            }
+        }
+        hosts
+    }
+
+    /// The view that the copies follow.
+    #[must_use]
+    pub const fn view(&self) -> &SharedView {
+        &self.view
+    }
+
+    /// Whether this host is a member of the ring.
+    pub(crate) fn is_member(&self) -> bool {
+        self.view.is_serving()
+    }
+
+    /// Whether the ring names this host for a slot.
+    pub(crate) fn is_named(&self, slot: Slot) -> bool {
+        self.view.owner_of(&slot.position()).is_some()
+    }
+
+    /// The nearest member of another host for which `is_meant` returns true.
+    pub(crate) fn other(&self, slot: Slot, is_meant: impl Fn(&Peer) -> bool) -> Option<&Peer> {
+        self.view.closest_following(&slot.position(), is_meant)
+    }
+
+    /// Whether this host knows others in the ring.
+    #[must_use]
+    pub fn has_others(&self) -> bool {
+        !self.view.hops.is_empty()
+    }
+
+    /// The number of this host's member that is nearest to a slot.
+    pub(crate) fn member_number(&self, slot: Slot) -> u16 {
+        let member = self.view.member_after(&slot.position());
+        member.map_or(0, |member| member.me.vnode())
+    }
+
+    /// The distance from a slot to a member of a host. `None` if the ring allows no member with
+    /// this number.
+    pub(crate) fn distance(&self, slot: Slot, host: &NodeName, member: u16) -> Option<Id> {
+        let peer = Peer::derive(&self.params, host, member)?;
+        Some(slot.position().distance_to(&peer.id()))
+    }
+
+    /// The distance from a slot to this host's nearest member.
+    pub(crate) fn own_distance(&self, slot: Slot) -> Option<Id> {
+        self.distance(slot, &self.name, self.member_number(slot))
+    }
+
+    /// Notes the zone of a host. Returns whether it has changed.
+    pub(crate) fn set_zone(&mut self, host: &NodeName, zone: Zone) -> bool {
+        let has_changed = if zone.is_blank() {
+            self.zones.remove(host).is_some()
+        } else {
+            self.zones.insert(host.clone(), zone) != Some(zone)
+        };
+        if has_changed {
+            self.found = Found::default();
+        }
+        has_changed
+    }
+
+    pub(crate) const fn copies(&self) -> usize {
+        self.copies
+    }
+
+    /// Notes the number of copies that another host asks for. Returns whether the largest one has
+    /// changed.
+    pub(crate) fn set_wanted(&mut self, host: &NodeName, copies: usize) -> bool {
+        if *host == self.name {
+            return false;
+        }
+        if copies > self.wanted[&self.name] {
+            self.wanted.insert(host.clone(), copies);
+        } else {
+            self.wanted.remove(host);
+        }
+        let largest = self.wanted.values().copied().fold(1, usize::max);
+        let has_changed = std::mem::replace(&mut self.copies, largest) != largest;
+        if has_changed {
+            self.found = Found::default();
+        }
+        has_changed
+    }
+
+    /// The hosts that should have a copy, besides this one.
+    pub(crate) fn holders(&self, slot: Slot) -> Arc<[NodeName]> {
+        Arc::clone(
+            self.stretch(slot)
+                .holders
+                .get_or_init(|| self.find_holders(slot).into()),
+        )
+    }
+
+    fn stretch(&self, slot: Slot) -> &Stretch {
+        let stretches = self.found.0.get_or_init(|| {
+            let own = self
+                .view
+                .own
+                .iter()
+                .flat_map(|own| own.predecessor.iter().chain([&own.me]));
+            let known = own
+                .chain(self.after.iter().flatten())
+                .chain(self.lost.iter().map(|(peer, _)| peer));
+            let mut ends: Vec<_> = known
+                .map(|peer| peer.id().high())
+                .chain([u64::MAX])
+                .collect();
+            ends.sort_unstable();
+            ends.dedup();
+            ends.into_iter()
+                .map(|end| Stretch {
+                    end,
+                    ..Stretch::default()
+                })
+                .collect()
+        });
+        let position = slot.position().high();
+        &stretches[stretches.partition_point(|it| it.end < position)]
+    }
+
+    fn find_holders(&self, slot: Slot) -> Vec<NodeName> {
+        if planted::is(Bug::NearerCounted) {
+            let hosts = self.after_member(slot).iter().map(Peer::name);
+            return hosts.take(self.copies - 1).cloned().collect();
+        }
+        if self.zones.is_empty() {
+            let hosts = self.hosts_after(slot);
+            return hosts.take(self.copies - 1).cloned().collect();
+        }
+        let own = [&self.name].into_iter();
+        self.choose(own.chain(self.hosts_after(slot))).split_off(1)
+    }
+
+    fn choose<'a>(&self, hosts: impl Iterator<Item = &'a NodeName>) -> Vec<NodeName> {
+        let chosen = choose_hosts(hosts, self.copies, |host| self.zones.get(host));
+        chosen.into_iter().cloned().collect()
+    }
+
+    /// Whether a host should have a copy only because another one does not do its part now: that
+    /// one was lost a short time ago and may come back, or it is nearer to the slot and has not
+    /// claimed it yet.
+    pub(crate) fn is_substitute(&self, slot: Slot, host: &NodeName) -> bool {
+        let regulars = self
+            .stretch(slot)
+            .regulars
+            .get_or_init(|| self.find_regulars(slot));
+        regulars.as_ref().is_some_and(|hosts| !hosts.contains(host))
+    }
+
+    /// The hosts that would have the copies if all did their part, unless all do.
+    fn find_regulars(&self, slot: Slot) -> Option<Vec<NodeName>> {
+        let has_nearer = self.peers_after(slot).count() < self.after_member(slot).len();
+        if self.lost.is_empty() && !has_nearer && self.is_named(slot) {
+            return None;
+        }
+        let position = slot.position();
+        // After a start, a host is the predecessor of this one before it is in the successor lists.
+        let own = self.view.member_after(&position);
+        let before = own.and_then(|own| own.predecessor.as_ref());
+        let place = |peer: &Peer| position.distance_to(&peer.id());
+        let lost = self.lost.iter().map(|(peer, _)| peer);
+        let others = self.after_member(slot).iter().chain(lost).chain(before);
+        let mut hosts: BTreeMap<_, _> = others.map(|peer| (place(peer), peer.name())).collect();
+        hosts.extend(self.own_distance(slot).map(|place| (place, &self.name)));
+        let mut known = Vec::new();
+        hosts.retain(|_, host| {
+            let is_new = !known.contains(host);
+            known.push(*host);
+            is_new
+        });
+        Some(self.choose(hosts.into_values()))
+    }
+
+    /// Gives up the places of a host that has left for good, and keeps none for it before `until`.
+    /// Returns whether any was kept.
+    pub(crate) fn forget_lost(&mut self, host: &NodeName, until: Duration) -> bool {
+        self.gone.insert(host.clone(), until);
+        self.set_wanted(host, 0) | self.give_up(|(peer, _)| peer.name() == host)
+    }
+
+    fn give_up(&mut self, is_meant: impl Fn(&(Peer, Duration)) -> bool) -> bool {
+        let lost = Vec::from_iter(self.lost.extract_if(.., |it| is_meant(it)));
+        for (peer, _) in &lost {
+            if self.neighbours().all(|it| it != peer.name()) {
+                self.set_wanted(peer.name(), 0);
+            }
+        }
+        let has_any = !lost.is_empty();
+        if has_any {
+            self.found = Found::default();
+        }
+        has_any
+    }
+
+    /// Does not keep places any longer than until now. Returns whether any was kept.
+    pub(crate) fn give_up_overdue(&mut self, now: Duration) -> bool {
+        self.gone.retain(|_, until| *until > now);
+        self.give_up(|(_, until)| *until <= now)
+    }
+
+    /// The members whose places are kept.
+    pub(crate) fn lost(&self) -> impl Iterator<Item = &Peer> {
+        self.lost.iter().map(|(peer, _)| peer)
+    }
+
+    /// When the next kept place is given up.
+    pub(crate) fn next_given_up(&self) -> Option<Duration> {
+        self.lost.iter().map(|(_, until)| *until).min()
+    }
+
+    /// The hosts after this one in the order of the ring, each once. Hosts that are nearer to the
+    /// slot are left out: they have to claim it first.
+    pub(crate) fn hosts_after(&self, slot: Slot) -> impl Iterator<Item = &NodeName> {
+        self.peers_after(slot).map(Peer::name)
+    }
+
+    fn peers_after(&self, slot: Slot) -> impl Iterator<Item = &Peer> {
+        let position = slot.position();
+        let member = self.view.member_after(&position);
+        let own = member.map(|member| position.distance_to(&member.me.id()));
+        let is_after = move |peer: &&Peer| Some(position.distance_to(&peer.id())) > own;
+        self.after_member(slot).iter().filter(is_after)
+    }
+
+    /// The first members of other hosts after the own member that is nearest to the slot.
+    fn after_member(&self, slot: Slot) -> &[Peer] {
+        let member = self.view.member_after(&slot.position());
+        let place = member.and_then(|it| {
+            let mut own = self.view.own.iter();
+            own.position(|own| std::ptr::eq(own, it))
+        });
+        place.map_or(&[][..], |place| &self.after[place])
+    }
+
+    /// All hosts after this one.
+    pub(crate) fn neighbours(&self) -> impl Iterator<Item = &NodeName> {
+        self.after.iter().flatten().map(Peer::name)
+    }
+}
+
+/// The hosts that should have a copy if the first one serves. A zone gets a second copy only when
+/// all other zones have one.
+pub fn choose_hosts<H: Copy, Z: PartialEq>(
+    hosts: impl Iterator<Item = H>,
+    copies: usize,
+    zone_of: impl Fn(H) -> Option<Z>,
+) -> Vec<H> {
+    let (mut chosen, mut others) = (Vec::new(), Vec::new());
+    let mut zones = Vec::new();
+    for host in hosts {
+        let zone = zone_of(host);
+        if zone.as_ref().is_some_and(|zone| zones.contains(zone)) {
+            others.push(host);
+            continue;
+        }
+        zones.extend(zone);
+        chosen.push(host);
+        if chosen.len() == copies {
+            break;
+        }
+    }
+    chosen.extend(others);
+    chosen.truncate(copies);
+    chosen
+}
+
+/// Whether a member is among the neighbours of a member of this host.
+fn is_listed(peer: &Peer, own: &OwnMember) -> bool {
+    own.successors
+        .iter()
+        .chain(&own.predecessor)
+        .any(|it| it.id() == peer.id())
+}
+
+/// The neighbours that have gone. One that only lies too far away now, because others have joined,
+/// is not among them.
+fn lost_members(before: &[OwnMember], now: &[OwnMember]) -> Vec<Peer> {
+    let mut lost = Vec::new();
+    for own in now {
+        let Some(before) = before.iter().find(|before| before.me == own.me) else {
+            continue;
+        };
+        let me = own.me.id();
+        let is_in_reach = |peer: &&Peer| {
+            let last = own.successors.last().map(|last| me.distance_to(&last.id()));
+            own.successors.len() < before.successors.len()
+                || Some(me.distance_to(&peer.id())) < last
+        };
+        let is_nearer = |peer: &&Peer| {
+            let now = own.predecessor.as_ref().map(Peer::id);
+            now.is_none_or(|now| peer.id().distance_to(&me) < now.distance_to(&me))
+        };
+        let successors = before.successors.iter().filter(is_in_reach);
+        let predecessor = before.predecessor.iter().filter(is_nearer);
+        let gone = successors.chain(predecessor);
+        lost.extend(gone.filter(|peer| !is_listed(peer, own)).cloned());
+    }
+    lost
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use proto::chord::RoutingView;
+
+    use super::*;
+
+    /// A ring of hosts with one member each, in ascending order of their ids.
+    struct World {
+        params: RingParams,
+        peers: Vec<Peer>,
+    }
+
+    impl World {
+        fn new(hosts: u16) -> Self {
+            let params = RingParams {
+                ring: "places".into(),
+                successors: 4,
+                virtual_nodes_max: 1,
+                value_max: 1_000,
+            };
+            let peer = |port: u16| {
+                let name = NodeName::parse(&format!("a:{port}")).expect("valid");
+                Peer::derive(&params, &name, 0).expect("one member is allowed")
+            };
+            let mut peers: Vec<_> = (1..=hosts).map(peer).collect();
+            peers.sort_by_key(Peer::id);
+            Self { params, peers }
+        }
+
+        /// The view of the first host while these others are in the ring, in ascending order.
+        fn view(&self, others: &[usize]) -> SharedView {
+            let successors = others.iter().take(usize::from(self.params.successors));
+            let own = OwnMember {
+                me: self.peers[0].clone(),
+                predecessor: others.last().map(|at| self.peers[*at].clone()),
+                successors: successors.map(|at| self.peers[*at].clone()).collect(),
+                serving: true,
+            };
+            let hops = others.iter().map(|at| self.peers[*at].clone()).collect();
+            Arc::new(RoutingView::new(1, vec![own], hops))
+        }
+
+        fn places(&self, others: &[usize]) -> Placement {
+            let mut places = Placement::new(&self.params, self.peers[0].name(), 3);
+            places.set_view(&self.view(others), UNTIL);
+            places
+        }
+
+        fn numbers(&self, hosts: &[NodeName]) -> Vec<usize> {
+            let number = |host| self.peers.iter().position(|peer| peer.name() == host);
+            hosts.iter().filter_map(number).collect()
+        }
+
+        /// A slot that the first host serves, also without its predecessor.
+        fn slot(&self) -> Slot {
+            let is_own = |slot: &Slot| {
+                let position = slot.position();
+                let nearest = self
+                    .peers
+                    .iter()
+                    .min_by_key(|it| position.distance_to(&it.id()));
+                nearest == self.peers.first()
+            };
+            Slot::all().find(is_own).expect("its arc has a slot")
+        }
+
+        /// The holders that have a copy only because another host was lost.
+        fn substitutes(&self, places: &Placement, slot: Slot) -> Vec<usize> {
+            let mut holders = places.holders(slot).to_vec();
+            holders.retain(|host| places.is_substitute(slot, host));
+            self.numbers(&holders)
+        }
+    }
+
+    const UNTIL: Duration = Duration::from_secs(30);
+
+    #[test]
+    fn copies_go_to_other_zones_first() {
+        let world = World::new(5);
+        let (mut places, slot) = (world.places(&[1, 2, 3, 4]), world.slot());
+        assert_eq!(world.numbers(&places.holders(slot)), [1, 2]);
+        let mut set = |at: usize, zone: &str| {
+            let zone = Zone::parse(zone).expect("valid");
+            assert!(places.set_zone(world.peers[at].name(), zone));
+            world.numbers(&places.holders(slot))
+        };
+        assert_eq!(set(0, "a"), [1, 2], "the other zones are not known yet");
+        assert_eq!(set(1, "a"), [2, 3]);
+        assert_eq!(set(2, "b"), [2, 3]);
+        assert_eq!(set(3, "b"), [2, 4]);
+        assert_eq!(
+            set(4, "a"),
+            [2, 1],
+            "each zone has a copy: the nearest host is next"
+        );
+    }
+
+    #[test]
+    fn the_place_of_a_lost_host_is_kept_for_a_while() {
+        let world = World::new(6);
+        let (mut places, slot) = (world.places(&[1, 2, 3, 4, 5]), world.slot());
+        assert!(world.substitutes(&places, slot).is_empty());
+        places.set_view(&world.view(&[1, 3, 4, 5]), UNTIL);
+        assert_eq!(world.numbers(&places.holders(slot)), [1, 3]);
+        assert_eq!(world.substitutes(&places, slot), [3]);
+        assert!(!places.give_up_overdue(UNTIL / 2));
+        assert_eq!(places.next_given_up(), Some(UNTIL));
+        places.set_view(&world.view(&[1, 2, 3, 4, 5]), UNTIL * 2);
+        assert_eq!(
+            world.numbers(&places.holders(slot)),
+            [1, 2],
+            "the host is back"
+        );
+        assert!(world.substitutes(&places, slot).is_empty());
+        places.set_view(&world.view(&[1, 3, 4, 5]), UNTIL * 2);
+        assert!(places.give_up_overdue(UNTIL * 2));
+        assert!(world.substitutes(&places, slot).is_empty());
+        places.set_view(&world.view(&[1, 4, 5]), UNTIL * 3);
+        assert!(
+            places.forget_lost(world.peers[3].name(), UNTIL * 3),
+            "it has left for good"
+        );
+        assert!(world.substitutes(&places, slot).is_empty());
+    }
+
+    #[test]
+    fn the_heir_of_a_lost_host_keeps_its_place_too() {
+        let world = World::new(6);
+        let mut places = world.places(&[1, 2, 3, 4, 5]);
+        places.set_view(&world.view(&[1, 2, 3, 4]), UNTIL);
+        let position = world.peers[5].id();
+        let is_inherited = |slot: &Slot| {
+            let ahead = slot.position().distance_to(&position);
+            let others = world.peers[..5].iter();
+            others
+                .clone()
+                .all(|it| ahead < slot.position().distance_to(&it.id()))
+        };
+        let slot = Slot::all().find(is_inherited).expect("its arc has a slot");
+        assert_eq!(world.numbers(&places.holders(slot)), [1, 2]);
+        assert_eq!(world.substitutes(&places, slot), [2]);
+    }
+
+    #[test]
+    fn a_host_that_others_have_pushed_out_of_reach_is_not_lost() {
+        let world = World::new(7);
+        let mut places = world.places(&[1, 3, 4, 5, 6]);
+        places.set_view(&world.view(&[1, 2, 3, 4, 5, 6]), UNTIL);
+        assert_eq!(places.next_given_up(), None);
+    }
+
+    #[test]
+    fn no_place_is_kept_for_a_host_that_an_old_list_names_after_it_has_left() {
+        let world = World::new(6);
+        let (mut places, slot) = (world.places(&[1, 3, 4, 5]), world.slot());
+        let list_and_lose = |places: &mut Placement| {
+            places.set_view(&world.view(&[1, 2, 3, 4, 5]), UNTIL * 2);
+            places.set_view(&world.view(&[1, 3, 4, 5]), UNTIL * 2);
+            world.substitutes(places, slot)
+        };
+        places.forget_lost(world.peers[2].name(), UNTIL);
+        assert!(list_and_lose(&mut places).is_empty());
+        places.give_up_overdue(UNTIL);
+        assert_eq!(list_and_lose(&mut places), [3], "it has joined again");
+    }
+}

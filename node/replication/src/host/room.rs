@@ -1,0 +1,45 @@
+//! Whether this host's disk is full, and which other hosts could serve its slots then.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proto::peer::NodeName;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Room {
+    /// When the disk was last seen full, unless it has had room for long enough since.
+    full_at: Option<Duration>,
+    /// The hosts that have said meanwhile that their disks have room.
+    writable: BTreeSet<NodeName>,
+}
+
+impl Room {
+    /// Whether this host leaves its slots to others, if enough of them have room.
+    pub(crate) const fn is_lacking(&self) -> bool {
+        self.full_at.is_some()
+    }
+
+    pub(crate) fn is_writable(&self, host: &NodeName) -> bool {
+        self.writable.contains(host)
+    }
+
+    /// Notes the state of the own disk. Returns whether it has just become full.
+    pub(crate) fn note_own(&mut self, is_full: bool, now: Duration) -> bool {
+        if !is_full && self.full_at.is_some_and(|at| now >= at + ROOM_TIME) {
+            *self = Self::default();
+        }
+        is_full && self.full_at.replace(now).is_none()
+    }
+
+    /// Notes whether another host has room. Returns whether that is good news.
+    pub(crate) fn note_other(&mut self, host: &NodeName, has_room: bool) -> bool {
+        if !has_room {
+            self.writable.remove(host);
+        }
+        has_room && self.is_lacking() && self.writable.insert(host.clone())
+    }
+}
+
+/// A full host takes its slots back when it has had room for so long. Compaction may free a segment
+/// that is full again at once.
+const ROOM_TIME: Duration = Duration::from_secs(3);

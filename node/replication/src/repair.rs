@@ -1,0 +1,534 @@
+//! Repair: the sessions of one slot, and the copies that they have found to be in sync. It runs on
+//! the host that claims or serves the slot.
+
+pub(crate) mod floors;
+pub(crate) mod mirror;
+pub(crate) mod records;
+pub(crate) mod session;
+
+use std::time::Duration;
+
+use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::group::Mandate;
+use proto::peer::NodeName;
+use proto::planted::{self, Bug};
+use proto::rank::Rank;
+use storage::shard::WriteError;
+use storage::store::copied::record_of;
+use storage::wal::names::Lsn;
+
+use self::session::{Sending, Stage, SyncSession, Way};
+use crate::host::Host;
+use crate::host::context::Context;
+use crate::host::scheduler::Work;
+use crate::unhashed::Unhashed;
+use crate::wire::in_term;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Repair {
+    /// At most one for each host, in the order of the names.
+    sessions: Vec<SyncSession>,
+    begun: Unhashed<u32>,
+    /// Whether the sessions belong to a claim.
+    is_claim: bool,
+    /// Whether the slot has ranks, and the host whose copy the claim mirrors.
+    is_ranked: bool,
+    source: Option<NodeName>,
+    /// Hosts whose copies are equal to this one, apart from the writes in progress, in order.
+    in_sync: Vec<NodeName>,
+    /// Copies whose records this host has as well or in a newer version, in the order of the names.
+    merged: Vec<Merged>,
+    /// Hosts that have answered the claim with a lost copy, and are not mirrored yet.
+    lost: Vec<NodeName>,
+    /// Comparisons in a row that found a difference, and when another one may begin.
+    unlike: u32,
+    rest_until: Option<Duration>,
+    /// The last lsn of the records that this host has taken from others.
+    taken: Option<Lsn>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Merged {
+    host: NodeName,
+    digest: Option<u64>,
+    /// The time of the digest, while the copy is known not to have changed.
+    at_ms: Option<u64>,
+}
+
+impl Repair {
+    /// Forgets all other copies.
+    pub(crate) fn reset(&mut self) {
+        *self = Self {
+            begun: self.begun,
+            taken: self.taken,
+            ..Self::default()
+        };
+    }
+
+    /// The same at the start of a claim.
+    pub(crate) fn begin_claim(&mut self, is_ranked: bool) {
+        self.reset();
+        (self.is_claim, self.is_ranked) = (true, is_ranked);
+    }
+
+    pub(crate) fn sessions(&self) -> &[SyncSession] {
+        &self.sessions
+    }
+
+    pub(crate) fn session(&self, host: &NodeName) -> Option<&SyncSession> {
+        self.sessions.iter().find(|it| it.host == *host)
+    }
+
+    pub(crate) fn in_sync(&self) -> &[NodeName] {
+        &self.in_sync
+    }
+
+    pub(crate) fn is_in_sync(&self, host: &NodeName) -> bool {
+        self.in_sync.contains(host)
+    }
+
+    /// Whether this host has taken all newer records of another one's copy: of that with this
+    /// digest, or without one of any copy since the claim.
+    pub(crate) fn has_merged(&self, host: &NodeName, digest: Option<u64>) -> bool {
+        self.merged
+            .iter()
+            .any(|it| it.host == *host && (digest.is_none() || it.digest == digest))
+    }
+
+    /// Whether this host's disk has all records that came from other hosts.
+    pub(crate) fn has_committed(&self, committed: Lsn) -> bool {
+        self.taken <= Some(committed)
+    }
+
+    /// Whether a session waits for this host's disk.
+    pub(crate) fn is_waiting(&self, committed: Lsn) -> bool {
+        let is_waiting = |it: &SyncSession| it.stage == Stage::Syncing && it.covers > committed;
+        !self.has_committed(committed) || self.sessions.iter().any(is_waiting)
+    }
+
+    pub(crate) fn next_due(&self, host: &Host, now: Duration) -> Option<Duration> {
+        let sessions = self.sessions.iter().filter_map(|it| match it.stage {
+            Stage::Resting => host.scheduler.rests_until(now).or(Some(now)),
+            _ => it.until(host),
+        });
+        sessions.chain(self.rest_until).min()
+    }
+
+    /// Asks a host for its copy, and to follow this one.
+    pub(crate) fn claim(
+        &mut self,
+        host: &NodeName,
+        is_repeated: bool,
+        mandate: Option<Mandate>,
+        cx: &mut Context<'_>,
+    ) {
+        assert!(self.is_claim, "only a claimant asks for copies");
+        let (at, at_ms) = (cx.now.mono, cx.now.wall_ms);
+        let session = self.begin(host, Lsn(0), false);
+        session.stage = Stage::Claimed {
+            at,
+            is_patient: cx.host.is_new,
+        };
+        (session.at_ms, session.is_repeated) = (at_ms, is_repeated);
+        let ask = Ask::Claim {
+            member: cx.member(),
+            clock: cx.copies.stamp(),
+            at_ms,
+        };
+        let (round, rank) = (session.round.0, self.is_ranked.then(Rank::default));
+        cx.ask_ranked(host, round, in_term(mandate, ask), rank);
+    }
+
+    pub(crate) fn note_floor(&mut self, host: &NodeName, round: u32, floor: u64) {
+        // Since the merge, that copy has had only deletes of this host.
+        if !self.is_claim && (self.is_ranked || self.has_merged(host, None)) {
+            return;
+        }
+        for session in self
+            .sessions
+            .iter_mut()
+            .filter(|it| it.host == *host && it.round.0 == round)
+        {
+            session.floor = floor;
+        }
+    }
+
+    /// Notes the digest of a host's copy, unless its session may have missed records of that copy.
+    pub(crate) fn note_digest(&mut self, host: &NodeName, digest: u64) {
+        for session in self.sessions.iter_mut().filter(|it| it.host == *host) {
+            if matches!(session.stage, Stage::Claimed { .. }) {
+                session.stage = Stage::Syncing;
+            }
+            if matches!(session.stage, Stage::Syncing | Stage::Queued) {
+                session.held = Some(digest);
+            }
+        }
+    }
+
+    /// A host has answered the claim with a lost copy, so its answer did not count.
+    pub(crate) fn note_lost(&mut self, host: &NodeName) {
+        if !self.was_lost(host) {
+            self.lost.push(host.clone());
+        }
+    }
+
+    pub(crate) fn was_lost(&self, host: &NodeName) -> bool {
+        self.lost.contains(host)
+    }
+
+    /// Whether all hosts have answered the claim, and no copy is being taken.
+    pub(crate) fn is_between_sources(&self) -> bool {
+        self.sessions.iter().all(|it| it.stage == Stage::Syncing)
+    }
+
+    /// Chooses the next host from which a claimant takes records. It takes them from one host after
+    /// the other and leaves out those with an equal copy, because most hosts have the same records.
+    /// Until some keeper has all of the claimant's records, a keeper also gets those that it lacks.
+    pub(crate) fn choose_source(
+        &mut self,
+        is_keeper: impl Fn(&NodeName) -> bool,
+        cx: &mut Context<'_>,
+    ) {
+        if !self.is_between_sources() || !self.has_committed(cx.copies.committed()) {
+            return;
+        }
+        for session in &mut self.sessions {
+            let is_empty =
+                session.held == Some(0) && session.floor == 0 && !is_keeper(&session.host);
+            if is_empty || session.held == Some(cx.digest(session.at_ms)) {
+                session.stage = Stage::Done;
+            }
+        }
+        while self.poll_done(cx).is_some() {}
+        let is_shared = self.merged.iter().any(|it| is_keeper(&it.host));
+        if let Some(session) = self.sessions.first_mut() {
+            session.stage = Stage::Queued;
+            session.pushes = !is_shared && is_keeper(&session.host);
+        }
+    }
+
+    /// Lets a claimant mirror the copy of `source`, which has this rank. Returns whether that is done,
+    /// or `None` if the claim has gone too far with other copies.
+    pub(crate) fn mirror(
+        &mut self,
+        source: &NodeName,
+        rank: Rank,
+        cx: &mut Context<'_>,
+    ) -> Option<bool> {
+        if self.source.as_ref() == Some(source) {
+            return Some(true);
+        }
+        if !self.merged.is_empty() {
+            return None;
+        }
+        self.source = Some(source.clone());
+        let Some(session) = self.sessions.iter_mut().find(|it| it.host == *source) else {
+            return (source == cx.host.name()).then_some(true);
+        };
+        let is_equal = session.held == Some(cx.digest(session.at_ms));
+        (session.way, session.stage) = (
+            Way::Pull(rank),
+            if is_equal { Stage::Done } else { Stage::Queued },
+        );
+        while self.poll_done(cx).is_some() {}
+        Some(is_equal)
+    }
+
+    /// Ends the sessions of a claim whose copies are not `wanted`.
+    pub(crate) fn pass_over(
+        &mut self,
+        is_wanted: impl Fn(&NodeName) -> bool,
+        cx: &mut Context<'_>,
+    ) {
+        for session in self.sessions.iter_mut().filter(|it| !is_wanted(&it.host)) {
+            // The floor of a copy that is not chosen may stand for deletes that never counted.
+            (session.stage, session.floor) = (Stage::Done, 0);
+        }
+        while self.poll_done(cx).is_some() {}
+    }
+
+    /// Tells the sessions which hosts were told that their copies are in sync.
+    pub(crate) fn rely_on(&mut self, is_relied_on: impl Fn(&NodeName) -> bool) {
+        for session in &mut self.sessions {
+            session.is_relied_on = is_relied_on(&session.host);
+            // The host checks its first mark against its last comparison, so that one has to end first.
+            if session.way == Way::Push && !session.is_relied_on {
+                self.in_sync.retain(|it| *it != session.host);
+            }
+        }
+    }
+
+    /// Ends the claim. Of the hosts for which `is_target` returns true, those that have answered
+    /// with an equal copy need no comparison.
+    pub(crate) fn end_claim(&mut self, is_target: impl Fn(&NodeName) -> bool, cx: &Context<'_>) {
+        self.is_claim = false;
+        for merged in &mut self.merged {
+            let at_ms = merged.at_ms.take().filter(|_| is_target(&merged.host));
+            if at_ms.is_some_and(|at_ms| merged.digest == Some(cx.digest(at_ms))) {
+                self.in_sync.push(merged.host.clone());
+            }
+        }
+    }
+
+    /// Begins to compare copies with a host, unless a session is in progress.
+    pub(crate) fn compare(&mut self, host: &NodeName, pushes: bool, cx: &Context<'_>) {
+        assert!(!self.is_claim, "a claimant compares no copies");
+        if self.session(host).is_none() {
+            self.begin(host, cx.copies.appended(), pushes);
+        }
+    }
+
+    /// Begins no comparison before this time.
+    pub(crate) const fn rest(&mut self, until: Duration) {
+        self.rest_until = Some(until);
+    }
+
+    /// Only the `targets` get the next writes, so no other copy is or becomes in sync.
+    pub(crate) fn keep_targets(&mut self, targets: &[NodeName]) {
+        self.in_sync.retain(|host| targets.contains(host));
+        for session in &mut self.sessions {
+            // A host that should have no copy any more may still have newer records.
+            session.pushes &= targets.contains(&session.host);
+        }
+    }
+
+    /// Compares copies with the `targets` that are in reach and may lack records, except those
+    /// that `may_wait`.
+    pub(crate) fn advance(
+        &mut self,
+        targets: &[NodeName],
+        may_wait: impl Fn(&NodeName, &Host) -> bool,
+        sending: Sending,
+        cx: &mut Context<'_>,
+    ) {
+        self.keep_targets(targets);
+        self.rest_until.take_if(|at| *at <= cx.now.mono);
+        for host in targets {
+            let is_needed = !self.is_in_sync(host)
+                && self.session(host).is_none()
+                && !cx.host.reach.is_away(cx.slot, host);
+            if is_needed && self.rest_until.is_none() && !may_wait(host, cx.host) {
+                self.compare(host, true, cx);
+            }
+        }
+        for session in &mut self.sessions {
+            match session.stage {
+                // This host's disk must have all records that the digest covers.
+                Stage::Syncing if session.covers <= cx.copies.committed() => {
+                    session.stage = Stage::Queued;
+                }
+                Stage::Resting => session.transfer(sending, cx),
+                _ => {}
+            }
+        }
+    }
+
+    /// Starts the sessions that wait for credit, if the slot gets it.
+    pub(crate) fn start_queued(&mut self, sending: Sending, cx: &mut Context<'_>) {
+        for session in &mut self.sessions {
+            session.position.get_or_insert(sending.position);
+        }
+        let work = match sending.is_urgent {
+            true => Work::Urgent,
+            false => Work::Repair,
+        };
+        let queued = self
+            .sessions
+            .iter_mut()
+            .filter(|it| it.stage == Stage::Queued);
+        let mut queued = Vec::from_iter(queued);
+        if !queued.is_empty() && cx.admit(work, queued.iter().map(|it| &it.host)) {
+            for session in &mut queued {
+                session.start(self.is_claim, sending, cx);
+            }
+        }
+    }
+
+    /// Continues the session with a host after its answer. The error says why this host cannot
+    /// take the records in it. `is_bound` says that it takes them even above its memory cap.
+    pub(crate) fn handle_reply(
+        &mut self,
+        from: &NodeName,
+        reply: &Reply,
+        sending: Sending,
+        is_bound: bool,
+        cx: &mut Context<'_>,
+    ) -> Result<(), WriteError> {
+        let Some(place) = self.sessions.iter().position(|it| it.host == *from) else {
+            return Ok(());
+        };
+        let way = self.sessions[place].way;
+        match (self.sessions[place].stage, reply) {
+            (Stage::Comparing, Reply::Compared { is_same: true }) => self.unlike = 0,
+            (Stage::Comparing, Reply::Compared { is_same: false }) => {
+                self.in_sync.retain(|host| host != from);
+                // Copies that never become equal, for example in a full memory, must not be
+                // compared all the time.
+                self.rest(cx.now.mono + UNLIKE_PAUSE * ((1 << self.unlike) - 1));
+                self.unlike = UNLIKE_MAX.min(self.unlike + 1);
+            }
+            (Stage::Fetching, Reply::Fetched { records }) if !records.is_empty() => {
+                let (forgotten, new): (Vec<_>, _) = records
+                    .iter()
+                    .partition(|it| way == Way::Merge && floors::has_forgotten(&record_of(it), cx));
+                self.sessions[place].to_send.extend(
+                    forgotten
+                        .iter()
+                        .filter_map(|it| floors::tombstone_of(&record_of(it))),
+                );
+                self.take((from, way), &new, is_bound, cx)?;
+                if !self.is_claim {
+                    cx.pace(records);
+                }
+            }
+            _ => {}
+        }
+        self.sessions[place].handle_reply(reply, sending, cx);
+        let tombstones = std::mem::take(&mut self.sessions[place].to_store);
+        self.take((from, way), &Vec::from_iter(&tombstones), is_bound, cx)
+    }
+
+    fn take(
+        &mut self,
+        (from, way): (&NodeName, Way),
+        records: &[&Copied],
+        is_bound: bool,
+        cx: &mut Context<'_>,
+    ) -> Result<(), WriteError> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        if self.is_ranked {
+            mirror::begin_change(0, cx)?;
+        }
+        if way != Way::Merge {
+            let replaced = mirror::replace(records.iter().copied(), is_bound, cx);
+            self.taken = Some(cx.copies.appended());
+            return replaced;
+        }
+        let is_repeated = self.were_dropped(from, records, cx);
+        for copied in records {
+            cx.copies.observe(copied.entry.version.stamp);
+            match is_bound {
+                true => cx
+                    .copies
+                    .apply_beyond_cap(&record_of(copied), cx.slot, cx.now)?,
+                false => cx.copies.apply(&record_of(copied), cx.slot, cx.now)?,
+            }
+            self.taken = Some(cx.copies.appended());
+        }
+        if !self.is_claim {
+            let others = self.sessions.iter_mut().filter(|it| it.host != *from);
+            if is_repeated {
+                others.for_each(|it| it.pass_on(records));
+            } else {
+                // The other holders may lack these records.
+                self.in_sync.clear();
+                others.for_each(|it| it.is_outdated = true);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether these are tombstones that this host has had before, and that hide none of its values.
+    /// At the cap, each comparison brings some: as news, they would keep the copies out of sync for ever.
+    fn were_dropped(&self, from: &NodeName, records: &[&Copied], cx: &Context<'_>) -> bool {
+        // The value of a third host may be on its way to the disk while the session is outdated.
+        self.has_merged(from, None)
+            && self.session(from).is_some_and(|it| !it.is_outdated)
+            && records.iter().map(|it| record_of(it)).all(|record| {
+                let mut has_value = record.value.is_some();
+                cx.copies.find(cx.slot, &record.key, &mut |own| {
+                    has_value |= own.value.is_some();
+                });
+                !has_value && record.version.stamp <= cx.copies.dropped_stamp(cx.slot)
+            })
+    }
+
+    /// Records that this host has appended for another one count like those of its claim.
+    pub(crate) fn wait_for_disk(&mut self, cx: &Context<'_>) {
+        self.taken = Some(cx.copies.appended());
+    }
+
+    /// Removes the next session that has ended.
+    pub(crate) fn poll_done(&mut self, cx: &mut Context<'_>) -> Option<SyncSession> {
+        let place = self
+            .sessions
+            .iter()
+            .position(|it| it.stage == Stage::Done)?;
+        let session = self.sessions.remove(place);
+        floors::inherit(session.floor, cx);
+        if self.sessions.is_empty() {
+            self.sessions = Vec::new();
+        }
+        let host = &session.host;
+        let at_ms = (self.is_claim && !session.pushes).then_some(session.at_ms);
+        self.merged.retain(|it| it.host != *host);
+        let place = self.merged.partition_point(|it| it.host < *host);
+        self.merged.insert(
+            place,
+            Merged {
+                host: host.clone(),
+                digest: session.held,
+                at_ms,
+            },
+        );
+        if let Err(place) = self.in_sync.binary_search(host)
+            && !self.is_claim
+            && session.pushes
+            && !session.is_outdated
+        {
+            self.in_sync.insert(place, host.clone());
+            self.lost.retain(|it| it != host);
+        }
+        Some(session)
+    }
+
+    /// The copy of a host may differ from this one.
+    pub(crate) fn distrust(&mut self, host: &NodeName) {
+        self.in_sync
+            .retain(|it| it != host || planted::is(Bug::LevelForEver));
+        let merged = self.merged.iter_mut().filter(|it| it.host == *host);
+        merged.for_each(|it| it.at_ms = None);
+    }
+
+    pub(crate) fn abort(&mut self, host: &NodeName) -> Option<SyncSession> {
+        self.source.take_if(|it| it == host);
+        self.sessions.extract_if(.., |it| it.host == *host).next()
+    }
+
+    /// The log has dropped the records after `kept`, and with them writes if `has_lost_writes`.
+    /// Returns whether records of other hosts were among them.
+    pub(crate) fn handle_dropped(&mut self, kept: Lsn, has_lost_writes: bool) -> bool {
+        if has_lost_writes {
+            // The holders may have these writes, and the tombstones among them end some day.
+            self.in_sync.clear();
+            self.merged.clear();
+        }
+        for session in &mut self.sessions {
+            session.covers = session.covers.min(kept);
+        }
+        self.taken.take_if(|taken| *taken > kept).is_some()
+    }
+
+    fn begin(&mut self, host: &NodeName, covers: Lsn, pushes: bool) -> &mut SyncSession {
+        self.abort(host);
+        self.begun.0 = self.begun.0.wrapping_add(2);
+        let place = self.sessions.partition_point(|it| it.host < *host);
+        let way = if self.is_ranked && !self.is_claim {
+            Way::Push
+        } else {
+            Way::Merge
+        };
+        self.sessions.insert(
+            place,
+            SyncSession::new(host, self.begun.0 | 1, covers, pushes, way),
+        );
+        &mut self.sessions[place]
+    }
+}
+
+/// The pause after two comparisons in a row that found a difference. It doubles with each further
+/// one.
+const UNLIKE_PAUSE: Duration = Duration::from_millis(5);
+const UNLIKE_MAX: u32 = 8;

@@ -1,0 +1,97 @@
+//! Floors stand in for the tombstones that a cache has no memory for.
+//!
+//! A copy's floor is the greatest stamp of a tombstone that it has dropped while it had
+//! all records. If the copy has no record of a key, a value up to the floor was deleted. A wrong
+//! guess only evicts a value, so the rule applies to those values that the policy may evict.
+
+use proto::message::ReplyTo;
+use proto::message::copies::{Copied, Entry};
+use proto::message::group::GroupReply;
+use proto::version::Version;
+use storage::store::Eviction;
+use storage::store::copied::copy_of;
+use storage::store::record::Record;
+
+use crate::host::context::Context;
+
+/// Sends the floor of this host's copy ahead of an answer.
+pub(crate) fn tell(to: ReplyTo, cx: &mut Context<'_>) {
+    if let Some(floor) = own(cx) {
+        cx.reply_group(to, GroupReply::Floor(floor));
+    }
+}
+
+/// The floor of this host's copy, if it has one.
+pub(crate) fn own(cx: &Context<'_>) -> Option<u64> {
+    let (floors, standing) = (&cx.host.floors.0, cx.standing());
+    if floors.eviction == Eviction::None {
+        return None;
+    }
+    let is_rising =
+        !standing.is_void && floors.live.as_ref().is_some_and(|it| it.contains(cx.slot));
+    let floor = floors
+        .exact
+        .get(&cx.slot)
+        .copied()
+        .unwrap_or(standing.floor);
+    Some(floor.max(if is_rising {
+        cx.copies.dropped_stamp(cx.slot)
+    } else {
+        0
+    }))
+    .filter(|it| *it > 0)
+}
+
+/// This copy has all records of one with this floor.
+pub(crate) fn inherit(floor: u64, cx: &mut Context<'_>) {
+    let logged = cx.standing().floor;
+    if floor > 0 && cx.host.floors.0.raise(cx.slot, floor, logged) {
+        let bound = cx.host.floors.0.bound;
+        cx.log(|standing| standing.floor = bound);
+    }
+}
+
+/// Whether this host has once had another one's record, or a later one, and has dropped its tombstone.
+pub(crate) fn has_forgotten(record: &Record<'_>, cx: &Context<'_>) -> bool {
+    own(cx).is_some_and(|floor| {
+        let mut has_any = cx.copies.is_writing(&record.key);
+        cx.copies
+            .find(cx.slot, &record.key, &mut |_| has_any = true);
+        !has_any
+            && record.version.stamp <= floor
+            && cx.host.floors.0.eviction.may_evict(record.expiry_ms)
+    })
+}
+
+/// Tombstones for the own values that a copy with this floor has forgotten. Both lists cover the same keys.
+pub(crate) fn forgotten_by(
+    floor: u64,
+    listed: &[Entry],
+    own: &[Entry],
+    cx: &Context<'_>,
+) -> Vec<Copied> {
+    let mut tombstones = Vec::new();
+    for entry in own.iter().filter(|own| {
+        floor > 0
+            && own.version.stamp <= floor
+            && listed.binary_search_by_key(&own.key, |it| it.key).is_err()
+    }) {
+        cx.copies.find(cx.slot, &entry.key, &mut |record| {
+            if cx.host.floors.0.eviction.may_evict(record.expiry_ms) {
+                tombstones.extend(tombstone_of(record));
+            }
+        });
+    }
+    tombstones
+}
+
+/// The tombstone that hides this value and no later one. The shard gives it its end.
+pub(crate) fn tombstone_of(record: &Record<'_>) -> Option<Copied> {
+    let version = Version {
+        source: record.version.source.saturating_add(1),
+        ..record.version
+    };
+    record
+        .value
+        .map(|_| copy_of(&Record::tombstone(record.key, version, 1)))
+}

@@ -1,0 +1,370 @@
+//! A session that makes two copies of a slot equal, one page at a time.
+//!
+//! The hosts compare digests first. If these differ, the asking host lists a page of the other
+//! one's records, fetches the newer ones, and sends those that the other one lacks. In a large slot
+//! it skips the ranges of keys whose digests are equal. With ranks, the records go only one way.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proto::key::Key;
+use proto::message::copies::{Ask, Copied, Entry, Reply};
+use proto::message::group::{GroupAsk, Mandate};
+use proto::peer::NodeName;
+use proto::planted::{self, Shortcut};
+use proto::rank::Rank;
+use storage::wal::names::Lsn;
+
+use super::{floors, mirror, records};
+use crate::host::Host;
+use crate::host::context::Context;
+use crate::unhashed::Unhashed;
+use crate::wire::{PUSHED, in_term};
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct SyncSession {
+    pub(crate) host: NodeName,
+    /// The number of the session, which all its requests and answers have.
+    pub(crate) round: Unhashed<u32>,
+    pub(crate) stage: Stage,
+    /// The time of the last message.
+    pub(crate) since: Duration,
+    /// The wall clock of this host when the digests were taken.
+    pub(crate) at_ms: u64,
+    /// Whether the claim was sent a second time.
+    pub(crate) is_repeated: bool,
+    /// The last lsn when the session began. At its end the other host has all records up to there.
+    pub(crate) covers: Lsn,
+    /// The slot's position at that time. The other host has to get all later writes from the stream.
+    pub(crate) position: Option<u64>,
+    /// Whether the other host gets the records that it lacks. Otherwise it only hands over.
+    pub(crate) pushes: bool,
+    pub(crate) way: Way,
+    /// Whether the other host was told that its copy is in sync.
+    pub(crate) is_relied_on: bool,
+    /// The digest of the other host's copy, if that host has told it.
+    pub(crate) held: Option<u64>,
+    /// Whether this host has learnt records from a third one since the session began. Then the
+    /// copies have to be compared again.
+    pub(crate) is_outdated: bool,
+    /// The keys of the present page or range: after the first bound, up to the second.
+    range: (Option<Key>, Option<Key>),
+    /// The pages in the next range. It grows after an equal range, and shrinks after another one.
+    span: usize,
+    /// The keys of the present page whose records this host lacks, and the other one.
+    wanted: Vec<Key>,
+    owed: Vec<Key>,
+    /// The floor of the other host's copy.
+    pub(crate) floor: u64,
+    /// Tombstones for the other host's values that this one has forgotten, and the other way round.
+    pub(crate) to_send: Vec<Copied>,
+    pub(crate) to_store: Vec<Copied>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Stage {
+    /// A claim was sent at this time. A claimant that has just joined the ring is patient: its own
+    /// copy may be old or gone.
+    Claimed {
+        at: Duration,
+        is_patient: bool,
+    },
+    /// The own disk does not have all records yet, or the claimant takes another copy first.
+    Syncing,
+    /// The session goes on when the other host has credit.
+    Queued,
+    /// The digest of the slot was sent.
+    Comparing,
+    /// The digest of a range was sent.
+    Skipping,
+    Listing,
+    Fetching,
+    Pushing,
+    /// Records wait until the rate limit allows more.
+    Resting,
+    Done,
+}
+
+/// The way in which two copies become equal.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Way {
+    /// The higher version of each key wins.
+    Merge,
+    /// The other copy mirrors this one.
+    Push,
+    /// This copy mirrors the other one, as long as that has this rank.
+    Pull(Rank),
+}
+
+/// The conditions under which a session sends records.
+#[derive(Clone, Copy)]
+pub(crate) struct Sending {
+    pub(crate) mandate: Option<Mandate>,
+    /// The position of the slot.
+    pub(crate) position: u64,
+    /// Whether clients may wait for the session, so that the rate limit does not apply.
+    pub(crate) is_urgent: bool,
+}
+
+impl SyncSession {
+    pub(crate) fn new(host: &NodeName, round: u32, covers: Lsn, pushes: bool, way: Way) -> Self {
+        Self {
+            host: host.clone(),
+            round: Unhashed(round),
+            stage: Stage::Syncing,
+            since: Duration::ZERO,
+            at_ms: 0,
+            is_repeated: false,
+            covers,
+            position: None,
+            pushes,
+            way,
+            is_relied_on: false,
+            held: None,
+            is_outdated: false,
+            range: (None, None),
+            span: 1,
+            wanted: Vec::new(),
+            owed: Vec::new(),
+            floor: 0,
+            to_send: Vec::new(),
+            to_store: Vec::new(),
+        }
+    }
+
+    /// Whether digests or records are on their way.
+    const fn is_moving(&self) -> bool {
+        matches!(
+            self.stage,
+            Stage::Comparing | Stage::Skipping | Stage::Listing | Stage::Fetching | Stage::Pushing
+        )
+    }
+
+    /// When the other host counts as stalled, if it does not answer.
+    pub(crate) fn until(&self, host: &Host) -> Option<Duration> {
+        match self.stage {
+            Stage::Claimed { at, is_patient } if !is_patient => Some(at + host.urgent_patience()),
+            Stage::Claimed { at, .. } => Some(at + host.patience()),
+            _ => self.is_moving().then(|| self.since + host.patience()),
+        }
+    }
+
+    /// Whether the other host owes an answer.
+    pub(crate) const fn is_asking(&self) -> bool {
+        self.is_moving() || matches!(self.stage, Stage::Claimed { .. })
+    }
+
+    /// Leaves the queue. The digest of a claimed copy is known to differ.
+    pub(crate) fn start(&mut self, is_claim: bool, sending: Sending, cx: &mut Context<'_>) {
+        assert_eq!(self.stage, Stage::Queued);
+        if is_claim {
+            return self.skip(cx);
+        }
+        let (member, at_ms) = (cx.member(), cx.now.wall_ms);
+        self.at_ms = at_ms;
+        let ask = Ask::Compare {
+            member,
+            digest: cx.digest(at_ms),
+            at_ms,
+        };
+        let position = self.position.unwrap_or(sending.position);
+        self.ask_in_term(
+            Stage::Comparing,
+            ask,
+            Sending {
+                position,
+                ..sending
+            },
+            cx,
+        );
+    }
+
+    /// Goes on after an answer. The caller has applied the records in it.
+    pub(crate) fn handle_reply(&mut self, reply: &Reply, sending: Sending, cx: &mut Context<'_>) {
+        match (self.stage, reply) {
+            // Such a copy has nothing that this host wants.
+            _ if self.way == Way::Push && !self.pushes => self.stage = Stage::Done,
+            (Stage::Comparing, Reply::Compared { is_same: true }) => self.stage = Stage::Done,
+            (Stage::Comparing, Reply::Compared { .. }) => self.skip(cx),
+            (Stage::Skipping, Reply::Compared { is_same: true }) => {
+                self.span = self.span.saturating_mul(2);
+                self.turn_page(cx);
+            }
+            (Stage::Skipping, Reply::Compared { .. }) if self.span > 1 => {
+                self.span = self.span.div_ceil(4);
+                self.skip(cx);
+            }
+            (Stage::Skipping, Reply::Compared { .. }) => self.list(cx),
+            (Stage::Listing, Reply::Listed { entries, is_last }) => {
+                self.take_page(entries, *is_last, cx);
+                self.transfer(sending, cx);
+            }
+            (Stage::Fetching, Reply::Fetched { records }) => {
+                self.note_fetched(records);
+                self.transfer(sending, cx);
+            }
+            (Stage::Pushing, Reply::Stored { number: PUSHED }) => self.transfer(sending, cx),
+            _ => {}
+        }
+    }
+
+    /// Fetches or sends the next records of the page, or turns it.
+    pub(crate) fn transfer(&mut self, sending: Sending, cx: &mut Context<'_>) {
+        if !self.wanted.is_empty() {
+            let keys = self.wanted.iter().take(FETCH_KEYS_MAX).copied().collect();
+            return self.ask(Stage::Fetching, Ask::Fetch { keys }, cx);
+        }
+        if !self.pushes {
+            self.owed.clear();
+            self.to_send.clear();
+        }
+        if !self.owed.is_empty()
+            && !sending.is_urgent
+            && cx.host.scheduler.rests_until(cx.now.mono).is_some()
+        {
+            self.stage = Stage::Resting;
+            return;
+        }
+        let (records, used) = if self.way == Way::Push {
+            // The stream has brought a later record of such a key than the one that is committed here.
+            self.owed.retain(|key| {
+                !cx.copies.is_writing(key) || planted::takes(Shortcut::ForgetsNewWrites)
+            });
+            records::fetch(
+                cx.slot,
+                &self.owed,
+                |key| Some(mirror::forget(key)),
+                cx.copies,
+            )
+        } else if self.to_send.is_empty() {
+            records::fetch(cx.slot, &self.owed, |_| None, cx.copies)
+        } else {
+            (std::mem::take(&mut self.to_send), 0)
+        };
+        self.owed.drain(..used);
+        if records.is_empty() {
+            return self.turn_page(cx);
+        }
+        if !sending.is_urgent {
+            cx.pace(&records);
+        }
+        let ask = Ask::Store {
+            member: cx.member(),
+            number: PUSHED,
+            records,
+        };
+        self.ask_in_term(Stage::Pushing, ask, sending, cx);
+    }
+
+    /// Sends those of the tombstones whose keys are being fetched: the other host may have their values.
+    pub(crate) fn pass_on(&mut self, tombstones: &[&Copied]) {
+        let wanted = tombstones
+            .iter()
+            .filter(|it| self.wanted.binary_search(&it.entry.key).is_ok());
+        self.to_send.extend(wanted.copied().cloned());
+    }
+
+    fn turn_page(&mut self, cx: &mut Context<'_>) {
+        self.range = (self.range.1, None);
+        match self.range.0 {
+            Some(_) => self.skip(cx),
+            None => self.stage = Stage::Done,
+        }
+    }
+
+    /// Compares the next range, or lists the next page if that is all that this host has left.
+    fn skip(&mut self, cx: &mut Context<'_>) {
+        self.range.1 = cx.copies.bound(cx.slot, self.range.0, self.span);
+        if !cx.host.keeps_marks() || self.range.1.is_none() && self.span == 1 {
+            return self.list(cx);
+        }
+        let (range, at_ms) = (self.range, self.at_ms);
+        let digest = cx.copies.digest(cx.slot, range, at_ms);
+        self.ask(
+            Stage::Skipping,
+            Ask::Group(GroupAsk::CompareRange {
+                range,
+                digest,
+                at_ms,
+            }),
+            cx,
+        );
+    }
+
+    fn list(&mut self, cx: &mut Context<'_>) {
+        let (after, at_ms) = (self.range.0, self.at_ms);
+        self.ask(Stage::Listing, Ask::List { after, at_ms }, cx);
+    }
+
+    /// Compares the other host's page with the own records, as far as both reach.
+    fn take_page(&mut self, listed: &[Entry], is_last: bool, cx: &Context<'_>) {
+        let last = listed.last().map(|entry| entry.key).filter(|_| !is_last);
+        let (own, last) = match self.pushes || self.floor > 0 || self.way != Way::Merge {
+            true => records::page(cx.slot, (self.range.0, last), self.at_ms, cx.copies),
+            false => (
+                records::counterparts(cx.slot, listed, self.at_ms, cx.copies),
+                last,
+            ),
+        };
+        let listed = &listed[..listed.partition_point(|it| last.is_none_or(|last| it.key <= last))];
+        self.range.1 = last;
+        match self.way {
+            Way::Merge => self.plan_merge(listed, &own, cx),
+            Way::Push => self.owed = mirror::differing(listed, &own),
+            Way::Pull(_) => {
+                let is_listed = |key: &Key| listed.binary_search_by_key(key, |it| it.key).is_ok();
+                let (wanted, surplus) = mirror::differing(listed, &own)
+                    .into_iter()
+                    .partition::<Vec<_>, _>(is_listed);
+                (self.wanted, self.to_store) =
+                    (wanted, surplus.into_iter().map(mirror::forget).collect());
+            }
+        }
+    }
+
+    fn plan_merge(&mut self, listed: &[Entry], own: &[Entry], cx: &Context<'_>) {
+        self.wanted = records::newer(listed, own);
+        self.owed = records::newer(own, listed);
+        self.to_store = floors::forgotten_by(self.floor, listed, own, cx);
+        self.owed.retain(|key| {
+            self.to_store
+                .binary_search_by_key(key, |it| it.entry.key)
+                .is_err()
+        });
+    }
+
+    fn note_fetched(&mut self, records: &[Copied]) {
+        if records.is_empty() {
+            // All that were asked for are gone.
+            let gone = self.wanted.drain(..self.wanted.len().min(FETCH_KEYS_MAX));
+            self.to_store
+                .extend(gone.filter(|_| self.way != Way::Merge).map(mirror::forget));
+        }
+        let got: BTreeSet<_> = records.iter().map(|copied| copied.entry.key).collect();
+        self.wanted.retain(|key| !got.contains(key));
+    }
+
+    fn ask(&mut self, stage: Stage, ask: Ask, cx: &mut Context<'_>) {
+        (self.stage, self.since) = (stage, cx.now.mono);
+        let rank = match self.way {
+            Way::Pull(rank) => Some(rank),
+            Way::Merge | Way::Push => None,
+        };
+        cx.ask_ranked(&self.host, self.round.0, ask, rank);
+    }
+
+    fn ask_in_term(&mut self, stage: Stage, ask: Ask, sending: Sending, cx: &mut Context<'_>) {
+        (self.stage, self.since) = (stage, cx.now.mono);
+        let mandate = sending.mandate.filter(|_| self.way == Way::Push);
+        let rank = mandate.map(|it| Rank::expected(it.term, sending.position, self.is_relied_on));
+        cx.ask_ranked(
+            &self.host,
+            self.round.0,
+            in_term(sending.mandate, ask),
+            rank,
+        );
+    }
+}
+
+/// The most keys in one request for records.
+const FETCH_KEYS_MAX: usize = 1_024;

@@ -1,0 +1,45 @@
+//! The reports on the copies of a core, for operators.
+
+use std::collections::BTreeSet;
+
+use proto::peer::NodeName;
+
+/// The state of the copies, for reports. All fields are numbers of slots.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct CopiesReport {
+    /// This host answers clients about them.
+    pub served: u64,
+    /// The ring names this host for them, and it does not serve them yet.
+    pub unserved: u64,
+    /// This host serves them, and some host that should have a copy may lack records.
+    pub lacking: u64,
+    /// This host serves them, although the ring names another one.
+    pub misplaced: u64,
+    /// This host has records of them, and no host has asked for these yet.
+    pub loose: u64,
+    /// This host leaves, and others do not have all records yet.
+    pub leaving: u64,
+}
+
+impl CopiesReport {
+    /// The number of slots of which some host may lack records that it should have.
+    #[must_use]
+    pub const fn incomplete(&self) -> u64 {
+        self.lacking + self.misplaced + self.loose
+    }
+}
+
+/// The slots of a core that need an operator's attention.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct DoubtReport {
+    /// Slots of which this host cannot tell whether it has all records.
+    pub in_doubt: u64,
+    /// The hosts that these slots wait for. It is empty if no host in reach knows their groups.
+    pub awaited: BTreeSet<NodeName>,
+    /// Slots that another host serves, because this one has no room for them.
+    pub without_room: u64,
+    /// Slots that became known after `doubt_wait` since the start. They may have old values.
+    pub presumed: u64,
+    /// Slots whose loss was accepted since the start, by an operator or by `give_up_after`.
+    pub given_up: u64,
+}

@@ -1,0 +1,3 @@
+//! The rules of replication.
+
+pub(crate) mod choice;

@@ -1,0 +1,731 @@
+//! The machines of one slot, and the order in which they take their steps. Each machine owns its
+//! state. `asks` and `replies` pass the messages of other hosts to them.
+
+mod asks;
+pub(crate) mod follower;
+mod replies;
+mod routing;
+pub(crate) mod table;
+mod tip;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use proto::message::ReplyTo;
+use proto::message::copies::Ask;
+use proto::peer::NodeName;
+use proto::planted::{self, Bug, Shortcut};
+use proto::slot::Slot;
+use storage::wal::names::Lsn;
+
+use self::follower::Follower;
+use crate::claim::Leadership;
+use crate::claim::catch_up::{Lack, Learners};
+use crate::claim::group::Group;
+use crate::copies::Copies;
+use crate::host::Host;
+use crate::host::context::Context;
+use crate::host::reach::RETRY;
+use crate::host::scheduler::Work;
+use crate::repair::Repair;
+use crate::repair::session::Sending;
+use crate::stream::Stream;
+use crate::wire::NO_ROUND;
+
+/// This host's part in one slot.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub struct SlotState {
+    pub(crate) leadership: Leadership,
+    pub(crate) repair: Repair,
+    pub(crate) stream: Stream,
+    pub(crate) follower: Follower,
+    pub(crate) learners: Learners,
+    /// When a serving host compares the copies again.
+    pub(crate) compare_at: Option<Duration>,
+    /// The turn of this slot in the repair after a loss. New holders get no older records before.
+    pub(crate) repair_at: Option<Duration>,
+}
+
+/// The way in which another host fails.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Loss {
+    /// The path to it has ended. The host may still be there.
+    Link,
+    /// It has missed a deadline of progress.
+    Stall,
+    /// It answers, and stores no records.
+    Refusal,
+}
+
+impl SlotState {
+    /// The host that this one follows.
+    #[must_use]
+    pub fn followed(&self) -> Option<&NodeName> {
+        self.follower.followed()
+    }
+
+    /// The requests whose answers wait for this host's disk.
+    pub fn owed(&self) -> impl Iterator<Item = ReplyTo> {
+        self.follower.deferred().map(|(_, to)| to)
+    }
+
+    /// Whether this host waits for an answer with this number.
+    #[must_use]
+    pub fn is_awaited(&self, from: &NodeName, round: u32) -> bool {
+        let session = self.repair.session(from);
+        self.follower.is_awaited(from, round) || session.is_some_and(|it| it.round.0 == round)
+    }
+
+    /// Whether this host has had all records, and has been sent every write since.
+    #[must_use]
+    pub const fn is_live(&self) -> bool {
+        self.follower.is_live()
+    }
+
+    /// The other hosts that get the writes: the holders, the rest of the group, and the learners.
+    pub(crate) fn targets(&self, slot: Slot, host: &Host) -> Arc<[NodeName]> {
+        let mut targets = host.placement.holders(slot);
+        let keepers = self.leadership.group().into_iter().flat_map(Group::keepers);
+        for other in keepers.chain(self.learners.hosts()) {
+            if other != host.name() && !targets.contains(other) {
+                targets = targets.iter().chain([other]).cloned().collect();
+            }
+        }
+        targets
+    }
+
+    /// Whether no other host has a part in the slot, apart from the holders.
+    pub(crate) fn is_private(&self) -> bool {
+        self.learners.is_empty()
+            && self
+                .leadership
+                .group()
+                .is_none_or(|it| it.mark().group.len() == 1)
+    }
+
+    /// Whether all holders are in sync and in the group, and no other host may have newer records.
+    pub(crate) fn is_level(&self, holders: &[NodeName], committed: Lsn) -> bool {
+        let is_asking = self.repair.sessions().iter().any(|it| !it.pushes)
+            || !self.repair.has_committed(committed);
+        let is_marked = self
+            .leadership
+            .group()
+            .is_none_or(|it| it.is_settled(holders));
+        self.leadership.is_known()
+            && !is_asking
+            && is_marked
+            && holders.iter().all(|it| self.repair.is_in_sync(it))
+    }
+
+    /// Whether a step waits for this host's disk.
+    pub(crate) fn is_waiting(&self, committed: Lsn) -> bool {
+        self.owed().next().is_some()
+            || self.repair.is_waiting(committed)
+            || self.leadership.group().is_some_and(Group::is_logging)
+    }
+
+    /// Whether nothing is in progress: this host serves or follows, and no host waits for another.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        let leadership = &self.leadership;
+        let is_settled = match leadership.group() {
+            Some(group) => group.is_settled(&[]),
+            None => leadership.is_holder() && leadership.catch_up().is_none(),
+        };
+        is_settled
+            && self.stream.is_empty()
+            && !self.stream.is_closed()
+            && self.repair.sessions().is_empty()
+            && self.learners.is_empty()
+            && self.follower.asked().is_none()
+            && self.owed().next().is_none()
+    }
+
+    /// Whether clients may wait for the sessions.
+    pub(crate) fn is_urgent(&self) -> bool {
+        !self.leadership.is_known()
+            || !self.stream.is_empty()
+            || self.stream.is_closed()
+            || self.learners.lack_records()
+    }
+
+    /// Whether there may be something to do after a change of the ring.
+    pub(crate) fn is_of_interest(&self) -> bool {
+        let leadership = &self.leadership;
+        let was_named = leadership.catch_up().is_some() || leadership.awaited().is_some();
+        leadership.is_named()
+            || was_named
+            || !leadership.is_holder()
+            || self.follower.next_due().is_none()
+    }
+
+    /// Whether this host has no part in the slot, apart from a planned offer.
+    pub(crate) fn is_idle(&self) -> bool {
+        !self.is_of_interest()
+            && self.followed().is_none()
+            && self.owed().next().is_none()
+            && self.learners.is_empty()
+    }
+
+    /// The hosts that owe answers, apart from those to writes.
+    pub(crate) fn asked(&self) -> impl Iterator<Item = &NodeName> + Clone {
+        let sessions = self.repair.sessions().iter().filter(|it| it.is_asking());
+        let members = self.leadership.group().map(Group::awaited);
+        let members = members.into_iter().flatten().map(|(it, _)| it);
+        let source = self.leadership.catch_up().and_then(|it| it.asked());
+        let others = sessions.map(|it| &it.host).chain(members);
+        others.chain(source).chain(self.follower.asked())
+    }
+
+    /// Whether the loss of a host may change anything.
+    pub(crate) fn depends_on(&self, host: &NodeName) -> bool {
+        self.followed() == Some(host)
+            || self.repair.session(host).is_some()
+            || self.repair.is_in_sync(host)
+            || self.leadership.is_claiming() && self.repair.has_merged(host, None)
+            || !self.stream.is_empty()
+            || self.learners.contains(host)
+            || self.leadership.group().is_some_and(|it| it.involves(host))
+            || self
+                .leadership
+                .catch_up()
+                .is_some_and(|it| it.source() == host)
+            || self.follower.deferred().any(|(it, _)| it == host)
+    }
+
+    /// When there is something to do next, apart from the timeouts of writes.
+    pub(crate) fn next_due(&self, host: &Host, now: Duration) -> Option<Duration> {
+        let times = [
+            self.leadership.next_due(host),
+            self.repair.next_due(host, now),
+            self.follower.next_due(),
+            self.learners.next_due(),
+            self.stream.next_due(),
+            self.compare_at,
+            self.repair_at,
+        ];
+        times.into_iter().flatten().min()
+    }
+
+    /// Lets each machine take its next step.
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>) {
+        self.stream.set_route(None);
+        self.learners.expire(cx.now.mono);
+        self.repair_at.take_if(|at| *at <= cx.now.mono);
+        self.follower.flush(cx);
+        if !self.leadership.is_holder() && self.leadership.is_ranked() != cx.host.keeps_ranks() {
+            self.claim_again(cx);
+        }
+        if self.stream.is_drained(cx.now.mono) {
+            self.stop(cx.host);
+        }
+        if self.leadership.has_hope(cx) || self.lacks_majority(cx.host) {
+            self.reclaim(cx);
+        }
+        if cx.host.room.is_lacking() {
+            self.step_aside(cx);
+        }
+        if self.leadership.is_holder() {
+            self.aspire(cx);
+        }
+        if self.leadership.is_claiming() {
+            self.advance_claim(cx);
+        }
+        if self.leadership.is_leading() {
+            self.lead(cx);
+        } else if self.leadership.is_holder() {
+            self.follower.plan(self.is_meant(), cx);
+        }
+        if !self.repair.sessions().is_empty() {
+            let group = self.leadership.group();
+            self.repair
+                .rely_on(|host| group.is_some_and(|it| it.relies_on(host)));
+            self.repair.start_queued(self.sending(cx.host), cx);
+        }
+        self.hand_over(cx);
+
+        let is_holder = self.leadership.is_holder();
+        assert!(
+            is_holder || self.followed().is_none(),
+            "only a holder follows"
+        );
+        assert!(
+            !is_holder || self.repair.sessions().is_empty(),
+            "a holder has no sessions"
+        );
+        assert!(
+            self.leadership.is_leading() || self.stream.is_empty(),
+            "only a leader has writes"
+        );
+    }
+
+    /// Tells the learners to claim that have the records. A serving host first finishes its writes,
+    /// and takes no more until the claim has had its time.
+    fn hand_over(&mut self, cx: &mut Context<'_>) {
+        let (is_complete, repair) = (self.leadership.is_complete(), &self.repair);
+        let has_records = |host: &NodeName, is_full: bool| match is_complete {
+            true => repair.is_in_sync(host),
+            false => !is_full,
+        };
+        let is_over = cx.is_due(self.stream.yields_until());
+        if !self.learners.has_ready(has_records) {
+            if is_over {
+                self.stream.yield_until(None);
+            }
+            return;
+        }
+        let may_release = self.stream.is_empty() || is_over;
+        if self.leadership.is_leading() && (may_release || self.stream.yields_until().is_none()) {
+            let until = cx.now.mono + cx.host.config.reach_timeout;
+            self.stream.yield_until(Some(until));
+        }
+        if may_release {
+            let term = self.leadership.term();
+            self.learners
+                .release(has_records, term, cx.host, cx.now.mono);
+        }
+    }
+
+    /// This host's disk is full. It lets the next host of the group serve, if enough of them have room.
+    fn step_aside(&mut self, cx: &mut Context<'_>) {
+        let Some(group) = self.leadership.group() else {
+            return;
+        };
+        let host = &*cx.host;
+        let is_able = |it: &NodeName| {
+            host.room.is_writable(it) && group.mark().names(it) && !host.reach.is_away(cx.slot, it)
+        };
+        let able = Vec::from_iter(host.placement.hosts_after(cx.slot).filter(|it| is_able(it)));
+        let is_enough = able.len() >= host.config.write_quorum_min
+            && (!host.needs_majority() || able.len() * 2 > group.mark().group.len());
+        let Some(deputy) = able.first().filter(|_| is_enough).copied().cloned() else {
+            return;
+        };
+        if self.stream.is_empty() && cx.admit(Work::Urgent, [&deputy]) {
+            self.stop(cx.host);
+            self.learners.refer(&deputy, cx.host);
+            self.leadership.approach(Some(&deputy), true, cx);
+        } else {
+            // Writes wait for the deputy, instead of failing here.
+            let until = cx.now.mono + cx.host.config.reach_timeout;
+            self.stream.yield_until(Some(until));
+        }
+    }
+
+    /// Whether the ring names this host, or a host without room has asked it to serve.
+    fn is_meant(&self) -> bool {
+        self.leadership.is_named() || self.learners.has_full()
+    }
+
+    pub(crate) fn lacks_majority(&self, host: &Host) -> bool {
+        let group = self.leadership.group().filter(|_| host.needs_majority());
+        group.is_some_and(|it| !it.is_majority(host.name(), |it| !host.reach.is_lost(it)))
+    }
+
+    /// Takes a holder's next step towards serving, if it is meant to serve.
+    fn aspire(&mut self, cx: &mut Context<'_>) {
+        if !self.is_meant() {
+            return self.leadership.resign();
+        }
+        if self.leadership.is_pausing() || self.follower.is_checking() || cx.host.is_merging {
+            return;
+        }
+        if self.followed().is_some()
+            && self
+                .follower
+                .nearer_than(cx.host.placement.own_distance(cx.slot))
+                .is_some()
+        {
+            // The ring does not tell of that host yet, or not any more.
+            return self.follower.check(cx);
+        }
+        // Even a host with all records lets the serving one finish its writes.
+        let has_rival = !self.is_live() || self.followed().is_some() || self.leadership.has_rival();
+        let may_lag = cx.host.keeps_marks() && has_rival && !self.learners.has_full();
+        let is_behind = may_lag || self.leadership.catch_up().is_some();
+        if !is_behind || !self.leadership.must_catch_up(self.follower.followed(), cx) {
+            self.claim(cx);
+        }
+    }
+
+    fn claim(&mut self, cx: &mut Context<'_>) {
+        if self
+            .leadership
+            .claim(self.follower.holding(0, cx), &mut self.repair, cx)
+        {
+            self.follower.unfollow();
+            self.follower.set_led(cx.host.keeps_marks());
+            self.follower.tip.lose();
+            // A host without room is nearer to the slot, and may have its only mark.
+            for host in self.learners.hosts() {
+                if self.repair.session(host).is_none() {
+                    self.leadership.ask(host, false, &mut self.repair, cx);
+                }
+            }
+            if cx.host.keeps_marks() {
+                self.repair.wait_for_disk(cx);
+            }
+        }
+    }
+
+    /// Claims the slot anew. A host that the ring does not name does so too, unless it is new:
+    /// no other host may know where the records are.
+    pub(crate) fn reclaim(&mut self, cx: &mut Context<'_>) {
+        self.stop(cx.host);
+        self.claim(cx);
+    }
+
+    /// The same after the requests in progress.
+    fn claim_again(&mut self, cx: &mut Context<'_>) {
+        match self.stream.is_empty() {
+            true => self.reclaim(cx),
+            false => self.drain(cx),
+        }
+    }
+
+    /// The same, and asks a further host. With ranks, only a claim takes records of other copies.
+    fn claim_with(&mut self, host: &NodeName, cx: &mut Context<'_>) {
+        cx.host.reach.reminding.insert(host.clone());
+        self.claim_again(cx);
+    }
+
+    fn advance_claim(&mut self, cx: &mut Context<'_>) {
+        if !self.leadership.advance_claim(&mut self.repair, cx) {
+            return self.retreat(cx);
+        }
+        if self.leadership.is_claiming() {
+            return;
+        }
+        let (targets, group) = (self.targets(cx.slot, cx.host), self.leadership.group());
+        self.repair
+            .end_claim(|it| group.is_some() && targets.contains(it), cx);
+        self.open_stream(self.leadership.floor(), cx);
+    }
+
+    fn open_stream(&mut self, floor: u64, cx: &mut Context<'_>) {
+        if cx.host.needs_majority() {
+            self.stream.open(floor);
+            cx.copies.observe(self.stream.bound());
+        }
+    }
+
+    fn lead(&mut self, cx: &mut Context<'_>) {
+        self.leadership.plan_reminder(cx);
+        if self.compare_at.is_none() && cx.host.placement.has_others() {
+            self.compare_at = Some(cx.next_comparison(1));
+        }
+        if self.leadership.is_complete() {
+            self.end_sessions(cx);
+            let learners = &self.learners;
+            let stamps = (
+                self.stream.bound(),
+                self.leadership.is_ranked().then(|| self.stream.position()),
+            );
+            if let Some(group) = self.leadership.group_mut() {
+                group.advance(&self.repair, stamps, |it| learners.contains(it), cx);
+                if group.is_open() {
+                    self.follower.enliven();
+                }
+            }
+            let (slot, sending) = (cx.slot, self.sending(cx.host));
+            let (targets, group) = (self.targets(slot, cx.host), self.leadership.group());
+            let may_wait = |other: &NodeName, host: &Host| {
+                // A write that began before the host was a holder waits for it.
+                let is_needed = self.stream.has_missed(host.outbox.senders.find(other))
+                    || learners.contains(other)
+                    || group.is_some_and(|it| it.involves(other));
+                group.is_some_and(|it| it.is_busy_with(other))
+                    || learners.lack_of(other) == Some(Lack::Nothing) && self.stream.is_empty()
+                    || !is_needed
+                        && (self.repair_at.is_some() || host.placement.is_substitute(slot, other))
+            };
+            // A comparison may set a stale copy aside, so this host has to remember its own one first.
+            if !group.is_some_and(|it| it.is_logging() && !it.is_open()) {
+                self.repair.advance(&targets, may_wait, sending, cx);
+            }
+            if self.end_sessions(cx) {
+                return self.lead(cx);
+            }
+        }
+        self.answer_writes(cx.slot, cx.copies.committed(), cx.host);
+        // A host that knows a later term refuses each probe, and each refusal would cause the next ones.
+        if !self.stream.is_empty() && !self.stream.is_draining() {
+            // Probes may be lost, or other hosts may count by now.
+            let (reads, route) = self.stream.reads();
+            reads.probe(cx.slot, route, &mut cx.host.outbox);
+        }
+    }
+
+    /// Returns whether any session has ended.
+    fn end_sessions(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut has_ended = false;
+        while let Some(session) = self.repair.poll_done(cx) {
+            has_ended = true;
+            if session.pushes && !self.stream.is_empty() {
+                self.stream
+                    .confirm_all(cx.host.outbox.senders.id(&session.host), session.covers);
+            }
+        }
+        has_ended
+    }
+
+    pub(crate) fn sending(&self, host: &Host) -> Sending {
+        Sending {
+            mandate: self.leadership.mandate(self.stream.bound(), host),
+            position: self.stream.position(),
+            is_urgent: self.is_urgent(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn answer_writes(&mut self, slot: Slot, committed: Lsn, host: &mut Host) {
+        if !self.stream.is_empty() {
+            self.route(slot, host);
+            self.stream
+                .answer(slot, committed, &host.config, &mut host.outbox);
+        }
+    }
+
+    /// Becomes a holder. The outcomes of the writes in progress are unknown.
+    pub(crate) fn stop(&mut self, host: &mut Host) {
+        self.leadership.stop();
+        self.repair.reset();
+        self.stream.close(&mut host.outbox);
+        self.compare_at = None;
+    }
+
+    /// Stops when the requests in progress are answered.
+    fn drain(&mut self, cx: &Context<'_>) {
+        self.stream
+            .drain(&cx.host.config, &cx.host.outbox, cx.now.mono);
+    }
+
+    /// Stops, and claims again after a pause.
+    fn retreat(&mut self, cx: &mut Context<'_>) {
+        self.stop(cx.host);
+        self.leadership.postpone(false, cx.now.mono);
+        if cx.host.room.is_lacking() {
+            // A claim needs room too. The catch-up asks a host with room to serve instead.
+            self.leadership.catch_up_first();
+        }
+    }
+
+    /// Leaves the slot to another host.
+    fn resign(&mut self, host: &mut Host, now: Duration) {
+        self.stop(host);
+        self.leadership.resign();
+        std::mem::take(&mut self.learners).release(|_, _| true, self.leadership.term(), host, now);
+    }
+
+    /// This host leaves the ring.
+    pub(crate) fn leave(
+        &mut self,
+        slot: Slot,
+        host: &mut Host,
+        copies: &dyn Copies,
+        now: Duration,
+    ) {
+        let was_leading = self.leadership.is_leading();
+        self.resign(host, now);
+        self.leadership.set_named(false, now);
+        self.follower.unfollow();
+        let is_member = host.keeps_marks() && copies.standing(slot).is_member();
+        let is_needed =
+            copies.committed() < copies.appended() || copies.has_records(slot) || is_member;
+        self.follower.owe(was_leading && is_needed, is_needed, now);
+    }
+
+    /// Another host leaves the ring. It serves nothing any more, but still hands over records.
+    pub(crate) fn handle_leaving(&mut self, host: &NodeName, cx: &mut Context<'_>) {
+        if self.followed() == Some(host) {
+            self.follower.unfollow();
+        }
+        self.learners.remove(host);
+        self.leadership.hear_source(host, |_| false);
+        if self.leadership.is_claiming() && self.repair.session(host).is_none() {
+            self.leadership.ask(host, false, &mut self.repair, cx);
+        } else if self.leadership.is_complete() && !cx.host.keeps_marks() {
+            self.repair.distrust(host);
+            self.repair.abort(host);
+            self.repair.compare(host, false, cx);
+        }
+    }
+
+    /// Goes on without a host.
+    pub(crate) fn lose(&mut self, host: &NodeName, loss: Loss, cx: &mut Context<'_>) {
+        self.repair.distrust(host);
+        self.stream
+            .give_up(cx.host.outbox.senders.find(host), cx.now.mono);
+        if loss == Loss::Refusal {
+            // The host still hands over its records.
+            if self.leadership.is_leading() && self.repair.session(host).is_some_and(|it| it.pushes)
+            {
+                self.repair.abort(host);
+            }
+            return self
+                .leadership
+                .group_mut()
+                .into_iter()
+                .for_each(|it| it.distrust(host));
+        }
+        if self.followed() == Some(host) {
+            self.follower.unfollow();
+        }
+        if loss == Loss::Link {
+            self.follower.refuse_claims(host, cx.host);
+        }
+        self.learners.remove(host);
+        self.leadership.hear_source(host, |it| it.move_on(None, cx));
+        self.abort_session(host, loss == Loss::Link, cx);
+        if self.leadership.group_mut().is_some_and(|it| !it.lose(host)) {
+            self.reclaim(cx);
+        }
+    }
+
+    fn abort_session(&mut self, host: &NodeName, may_repeat: bool, cx: &mut Context<'_>) {
+        if let Some(session) = self.repair.abort(host) {
+            self.leadership.discard_answer(host);
+            if may_repeat && !session.is_repeated {
+                self.leadership.ask(host, true, &mut self.repair, cx);
+            }
+        }
+    }
+
+    /// The log has dropped the records after `kept`.
+    pub(crate) fn handle_dropped(&mut self, kept: Lsn, cx: &mut Context<'_>) {
+        self.follower.handle_dropped(kept, cx.host);
+        let has_lost_writes = self.stream.handle_dropped(kept);
+        // The holders may have the lost writes, and the next ones would get the same ranks.
+        let has_forked = has_lost_writes
+            && self.leadership.is_ranked()
+            && !planted::takes(Shortcut::GoesOnAfterDrop);
+        if self.repair.handle_dropped(kept, has_lost_writes) || has_forked {
+            // This host lacks the records of others again, so it has to ask for them again.
+            self.retreat(cx);
+        }
+    }
+
+    /// This core has not run for so long that the others may have gone on without it.
+    pub(crate) fn handle_pause(&mut self, cx: &mut Context<'_>) {
+        if !self.leadership.is_holder() {
+            self.stop(cx.host);
+        } else if self.is_live() {
+            self.follower.offer_by(cx.now.mono + RETRY);
+        }
+        self.follower.lapse();
+    }
+
+    /// Other hosts have taken this one for down. If they were wrong, the writes in progress still end.
+    pub(crate) fn handle_given_up(&mut self, cx: &mut Context<'_>) {
+        if self.stream.is_empty() {
+            return self.handle_pause(cx);
+        }
+        self.give_way(cx);
+    }
+
+    /// Stops, because another host has probably served the slot meanwhile.
+    pub(crate) fn give_way(&mut self, cx: &mut Context<'_>) {
+        self.leadership.expect_rival();
+        self.drain(cx);
+    }
+
+    /// The ring begins to keep marks. The serving host vouches for its copy, and a founder for
+    /// all.
+    pub(crate) fn begin_marks(&mut self, founding: Option<u64>, floor: u64, cx: &mut Context<'_>) {
+        if self.leadership.is_leading() || founding.is_some() {
+            self.leadership.found(founding.unwrap_or_default(), cx);
+            self.repair.reset();
+            self.open_stream(floor, cx);
+        }
+        if self.leadership.is_claiming() {
+            self.stop(cx.host);
+        }
+    }
+
+    /// The ring has given way to one without marks.
+    pub(crate) fn end_marks(&mut self, cx: &mut Context<'_>) {
+        self.learners = Learners::default();
+        self.follower.set_led(false);
+        self.resign(cx.host, cx.now.mono);
+        self.follower.lapse();
+    }
+
+    /// The hosts that have missed a deadline of progress. One that answers other requests is busy, and
+    /// gets more time. To go on without it would change all its groups, and make the ring busier still.
+    pub(crate) fn stalled(&mut self, cx: &Context<'_>) -> Vec<NodeName> {
+        let (host, now) = (&*cx.host, cx.now.mono);
+        let mut stalled = Vec::new();
+        if !self.stream.is_empty()
+            && let Some(since) = now.checked_sub(host.urgent_patience())
+        {
+            stalled = if host.needs_majority() {
+                self.targets(cx.slot, host)
+            } else {
+                cx.holders()
+            }
+            .to_vec();
+            stalled.retain(|it| {
+                !host.reach.is_away(cx.slot, it)
+                    && self.stream.is_silent(host.outbox.senders.find(it), since)
+            });
+            if stalled.is_empty() {
+                self.stream.extend_waits(since, now);
+            }
+        }
+        let lately = now.saturating_sub(host.urgent_patience());
+        let late = self
+            .overdue(host, now)
+            .filter(|it| !host.reach.has_answered(it, lately));
+        stalled.extend(
+            late.chain(self.overdue(host, now.saturating_sub(host.patience())))
+                .cloned(),
+        );
+        stalled
+    }
+
+    /// The hosts whose answers were due by this time, apart from those to writes.
+    fn overdue<'a>(&'a self, host: &'a Host, at: Duration) -> impl Iterator<Item = &'a NodeName> {
+        let sessions = self
+            .repair
+            .sessions()
+            .iter()
+            .filter(move |it| it.until(host).is_some_and(|until| until <= at));
+        let members = self.leadership.group().into_iter().flat_map(Group::awaited);
+        let members = members.filter(move |(_, since)| *since + host.patience() <= at);
+        let source = self.leadership.catch_up().and_then(|it| it.silent(at));
+        let others = sessions.map(|it| &it.host).chain(members.map(|(it, _)| it));
+        others.chain(source).chain(self.follower.silent(at))
+    }
+
+    pub(crate) fn handle_timeout(&mut self, cx: &mut Context<'_>) {
+        // If the named host has begun with other slots, a reminder might cross its claim: it would
+        // start over. Other hosts need not wait for it, or many joiners would come one by one.
+        let may_remind = self.learners.is_empty() && !planted::is(Bug::NoReminder);
+        let is_claiming = |cx: &Context<'_>| {
+            self.follower
+                .peek_nearest(cx)
+                .is_some_and(|it| cx.host.reach.is_claiming(it, cx.now.mono))
+        };
+        if self.leadership.handle_timeout(cx)
+            && may_remind
+            && !is_claiming(cx)
+            && let Some(host) = self.follower.nearest(cx)
+        {
+            cx.ask(&host, NO_ROUND, Ask::Remind);
+        }
+        self.follower
+            .handle_timeout(self.is_meant() || !self.leadership.is_holder(), cx);
+        if self.compare_at.take_if(|at| *at <= cx.now.mono).is_none() {
+            return;
+        }
+        if !self.leadership.is_complete() {
+            return self.reclaim(cx);
+        }
+        for host in self.targets(cx.slot, cx.host).iter() {
+            let may_wait =
+                !self.repair.is_in_sync(host) && cx.host.placement.is_substitute(cx.slot, host);
+            if !cx.host.reach.is_away(cx.slot, host) && !may_wait {
+                self.repair.compare(host, true, cx);
+            }
+        }
+    }
+}

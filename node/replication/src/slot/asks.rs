@@ -1,0 +1,662 @@
+//! Checks the right of another host to make a request about a slot, and passes the request to the
+//! machine that it concerns.
+
+use proto::id::Id;
+use proto::mark::{GROUP_HOSTS_MAX, Term};
+use proto::message::ReplyTo;
+use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::group::{GroupAsk, GroupReply, Holding, Mandate, Progress};
+use proto::peer::{NodeName, Peer};
+use proto::planted::{self, Bug};
+use proto::rank::{Rank, RankState};
+
+use super::SlotState;
+use super::follower::{Answer, Asker};
+use crate::claim::catch_up::{Lack, NO_ROOM};
+use crate::host::context::Context;
+use crate::host::reach::RETRY;
+use crate::repair::{floors, records};
+use crate::wire::{HAS_ROOM, PUSHED, ROOM_ROUND};
+
+impl SlotState {
+    pub(crate) fn handle_ask(
+        &mut self,
+        asker: Asker<'_>,
+        (ask, rank): (Ask, Option<Rank>),
+        cx: &mut Context<'_>,
+    ) {
+        let (mandate, ask) = match ask {
+            Ask::InTerm(mandate, ask) => (cx.host.keeps_marks().then_some(mandate), *ask),
+            ask => (None, ask),
+        };
+        let (from, to) = asker;
+        if !check_rank(&ask, rank, to, cx) {
+            return;
+        }
+        match ask {
+            Ask::Claim {
+                member,
+                clock,
+                at_ms,
+            } => {
+                if let Some(distance) = cx.host.placement.distance(cx.slot, from, member) {
+                    cx.copies.observe(clock);
+                    self.take_claim(asker, distance, mandate, at_ms, cx);
+                }
+            }
+            Ask::Store {
+                member,
+                number,
+                records,
+            } => {
+                if self.admit(asker, member, mandate, cx) {
+                    self.store(asker, (mandate, rank), number, &records, cx);
+                }
+            }
+            Ask::Compare {
+                member,
+                digest,
+                at_ms,
+            } => {
+                if !self.admit(asker, member, mandate, cx) {
+                    return;
+                }
+                self.follower.tip.note_comparison(rank);
+                if cx.standing().is_stale && digest == cx.digest(at_ms) {
+                    cx.log(|standing| standing.is_stale = false);
+                }
+                // A host that cannot log its mark counts for no majority, however equal its copy is.
+                let is_useless = cx.host.needs_majority() && cx.copies.is_stuck();
+                let origin = cx.standing().mark.as_ref().map(|it| it.origin);
+                let is_foreign = origin.is_some() && origin != mandate.and_then(|it| it.origin);
+                // A mirror brings back no deleted value, so a stale copy may stay.
+                match !is_useless && (rank.is_some() || freshen(from, mandate, cx)) {
+                    true => self.follower.defer(
+                        asker,
+                        Answer::Compared {
+                            digest,
+                            at_ms,
+                            is_foreign,
+                        },
+                        cx,
+                    ),
+                    false => cx.host.outbox.reply(to, Reply::Failed),
+                }
+            }
+            Ask::List { after, at_ms } => {
+                floors::tell(to, cx);
+                let (entries, last) = records::page(cx.slot, (after, None), at_ms, cx.copies);
+                cx.host.outbox.reply(
+                    to,
+                    Reply::Listed {
+                        entries,
+                        is_last: last.is_none(),
+                    },
+                );
+            }
+            Ask::Fetch { .. } if to.request.sequence() == ROOM_ROUND => {
+                let is_full = cx.copies.is_full();
+                cx.host
+                    .outbox
+                    .reply(to, if is_full { Reply::Failed } else { HAS_ROOM });
+            }
+            Ask::Fetch { keys } => {
+                let (records, _) = records::fetch(cx.slot, &keys, |_| None, cx.copies);
+                cx.host.outbox.reply(to, Reply::Fetched { records });
+            }
+            Ask::Remind => self.take_reminder(asker, cx),
+            Ask::Spare {
+                digest,
+                at_ms,
+                is_gone,
+            } => {
+                let reply = self.take_offer(
+                    from,
+                    (
+                        &Holding {
+                            digest,
+                            ..Holding::default()
+                        },
+                        None,
+                    ),
+                    at_ms,
+                    is_gone,
+                    cx,
+                );
+                cx.host.outbox.reply(to, reply);
+            }
+            Ask::Group(ask) if cx.host.keeps_marks() => self.take_group_ask(asker, ask, rank, cx),
+            Ask::Group(_) | Ask::InTerm(..) => cx.host.outbox.reply(to, Reply::Failed),
+        }
+    }
+
+    fn take_group_ask(
+        &mut self,
+        asker: Asker<'_>,
+        ask: GroupAsk,
+        rank: Option<Rank>,
+        cx: &mut Context<'_>,
+    ) {
+        let (from, to) = asker;
+        match ask {
+            GroupAsk::Mark { .. } | GroupAsk::Dismiss(_) if !self.leadership.is_holder() => {
+                refuse(to, cx);
+            }
+            GroupAsk::Mark { mark, clock, copy } => {
+                cx.copies.observe(clock);
+                if accept_term(mark.term, to, cx) {
+                    self.follower.take_mark(asker, mark, (copy, rank), cx);
+                }
+            }
+            GroupAsk::Floor(floor) => {
+                if self.follower.is_live() && self.followed() == Some(from) {
+                    floors::inherit(floor, cx);
+                }
+            }
+            GroupAsk::Dismiss(term) => {
+                if accept_term(term, to, cx) {
+                    self.follower.lapse();
+                    cx.reply_group(to, GroupReply::Dismissed(term));
+                }
+            }
+            GroupAsk::CatchUp {
+                member,
+                digest,
+                at_ms,
+                is_full,
+            } => {
+                if let Some(reply) = self.take_learner(asker, member, (digest, at_ms), is_full, cx)
+                {
+                    cx.host.outbox.reply(to, reply);
+                }
+            }
+            GroupAsk::Offer {
+                holding,
+                at_ms,
+                is_gone,
+            } => {
+                let reply = self.take_offer(from, (&holding, rank), at_ms, is_gone, cx);
+                cx.host.outbox.reply(to, reply);
+            }
+            GroupAsk::CompareRange {
+                range,
+                digest,
+                at_ms,
+            } => {
+                let is_same = digest == cx.copies.digest(cx.slot, range, at_ms);
+                cx.host.outbox.reply(to, Reply::Compared { is_same });
+            }
+        }
+    }
+
+    /// Follows a host that wants to serve the slot, unless this one knows a nearer host.
+    fn take_claim(
+        &mut self,
+        (from, to): Asker<'_>,
+        distance: Id,
+        mandate: Option<Mandate>,
+        at_ms: u64,
+        cx: &mut Context<'_>,
+    ) {
+        if let Some(host) = self.nearer(from, distance, cx) {
+            self.follower.check(cx);
+            if self.followed() == Some(&host) {
+                cx.host.reach.detours.0.set(cx.slot, &host, cx.now.mono);
+            }
+            return cx.host.outbox.reply(to, Reply::Follows { host });
+        }
+        match mandate {
+            Some(it) if planted::is(Bug::TermNotLogged) && it.term >= cx.standing().term => {}
+            Some(it) if !accept_term(it.term, to, cx) => return,
+            // The claimant hears of the upgrade soon.
+            None if cx.host.keeps_marks() => return refuse(to, cx),
+            _ => {}
+        }
+        cx.host.reach.left.remove(from);
+        // The claimant needs the records that this host is still taking from others, and those of
+        // hosts that have left the ring and are still up. Two hosts that leave do not name each
+        // other: a claimant would never come to an end.
+        let left = cx.host.reach.left.iter().filter(|_| !cx.host.is_leaving);
+        let sources = self.repair.sessions().iter().map(|it| &it.host).chain(left);
+        for host in sources
+            .filter(|host| *host != from)
+            .cloned()
+            .collect::<Vec<_>>()
+        {
+            cx.host.outbox.reply(to, Reply::Elsewhere { host });
+        }
+        if self.leadership.is_leading() {
+            cx.host.reach.note_claim(from, cx.now.mono);
+        }
+        if !self.leadership.is_holder() {
+            // If the claimant does not serve in the end, another host needs the records.
+            self.follower.offer_by(cx.now.mono + RETRY);
+        }
+        if self
+            .leadership
+            .catch_up()
+            .is_none_or(|it| it.source() != from)
+        {
+            self.resign(cx.host, cx.now.mono);
+        }
+        self.follower.follow_claim(from, distance, cx.now.mono);
+        self.follower.tip.note_comparison(None);
+        self.follower.defer((from, to), Answer::Held { at_ms }, cx);
+    }
+
+    /// This host or the one that it follows, if that is nearer to the slot than the claimant.
+    fn nearer(&self, from: &NodeName, distance: Id, cx: &Context<'_>) -> Option<NodeName> {
+        if cx.host.is_leaving {
+            return None;
+        }
+        if !self.leadership.is_holder() {
+            return (cx.host.placement.own_distance(cx.slot)? < distance)
+                .then(|| cx.host.name().clone());
+        }
+        self.follower
+            .nearer_than(Some(distance))
+            .filter(|host| *host != from)
+            .cloned()
+    }
+
+    /// The host that `from` should ask in place of this one, which does not serve the slot.
+    fn redirect(&self, from: &NodeName, cx: &Context<'_>) -> Option<NodeName> {
+        if let Some(catch_up) = self.leadership.catch_up() {
+            return (catch_up.is_served() && catch_up.source() != from)
+                .then(|| catch_up.source().clone());
+        }
+        if !self.leadership.is_holder() || self.is_meant() {
+            return None;
+        }
+        // Each host names one that is nearer to the slot, so that `from` is not sent in a circle.
+        let placement = &cx.host.placement;
+        let own = placement.own_distance(cx.slot);
+        let known = placement
+            .other(cx.slot, |_| true)
+            .filter(|other| Some(cx.slot.position().distance_to(&other.id())) < own);
+        let mut hosts = self
+            .follower
+            .nearer_than(own)
+            .into_iter()
+            .chain(known.map(Peer::name));
+        hosts.find(|host| *host != from).cloned()
+    }
+
+    /// Whether the sender may store and compare records here. If not, it is told why.
+    fn admit(
+        &mut self,
+        (from, to): Asker<'_>,
+        member: u16,
+        mandate: Option<Mandate>,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        // A claim need not reach the hosts outside the group. They hear of it from its first request.
+        let is_later = mandate
+            .is_some_and(|it| it.origin.is_some() && it.term > cx.standing().term)
+            && !cx.standing().is_member();
+        let other = match self.leadership.is_holder() {
+            true => self
+                .followed()
+                .filter(|host| *host != from && !cx.host.is_leaving && !is_later),
+            false => Some(cx.host.name()),
+        };
+        if let Some(host) = other.cloned() {
+            if !planted::is(Bug::StoresForAll) {
+                cx.host.outbox.reply(to, Reply::Follows { host });
+            }
+            return planted::is(Bug::StoresForAll);
+        }
+        if let Some(mandate) = mandate {
+            cx.copies.observe(mandate.clock);
+        }
+        mandate.is_none_or(|it| accept_term(it.term, to, cx))
+            && (cx.host.is_leaving || self.follower.follow(from, member, cx))
+    }
+
+    fn store(
+        &mut self,
+        asker: Asker<'_>,
+        (mandate, expected): (Option<Mandate>, Option<Rank>),
+        number: u64,
+        records: &[Copied],
+        cx: &mut Context<'_>,
+    ) {
+        let is_stored = match expected {
+            Some(expected) if number == PUSHED => self.follower.tip.mirror(records, expected, cx),
+            _ => {
+                self.is_willing(asker.0, mandate, expected, cx) && self.follower.store(records, cx)
+            }
+        };
+        if let Some(write) = records.last().filter(|_| is_stored && number != PUSHED) {
+            self.follower.tip.note_write(write.entry.version.stamp);
+        }
+        if !is_stored {
+            self.note_full(asker.0);
+        }
+        // A claim shares its records if it can, and must not fail because of that.
+        let is_claim = number == PUSHED && mandate.is_some_and(|it| it.origin.is_none());
+        if is_stored || is_claim {
+            return self.follower.defer(asker, Answer::Stored { number }, cx);
+        }
+        self.follower.lapse();
+        cx.host.outbox.reply(asker.1, Reply::Failed);
+    }
+
+    /// Whether a record of a stream may be stored. If not, the sender is told why.
+    pub(crate) fn admit_stream(
+        &mut self,
+        asker: Asker<'_>,
+        member: u16,
+        (mandate, expected): (Option<Mandate>, Option<Rank>),
+        cx: &mut Context<'_>,
+    ) -> bool {
+        if !self.admit(asker, member, mandate, cx) {
+            return false;
+        }
+        let is_willing = self.is_willing(asker.0, mandate, expected, cx);
+        if !is_willing {
+            self.refuse_record(asker, cx);
+        }
+        is_willing
+    }
+
+    /// Whether this host stores a write now. A majority may need one that leaves, until the group has
+    /// changed.
+    fn is_willing(
+        &mut self,
+        from: &NodeName,
+        mandate: Option<Mandate>,
+        expected: Option<Rank>,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        match expected {
+            Some(expected) => cx.host.keeps_ranks() && self.follower.tip.admit_write(expected, cx),
+            None => {
+                (!cx.host.is_leaving || cx.host.needs_majority())
+                    && !has_rank(cx)
+                    && freshen(from, mandate, cx)
+            }
+        }
+    }
+
+    /// This host cannot store a record of a stream.
+    pub(crate) fn refuse_record(&mut self, (from, to): Asker<'_>, cx: &mut Context<'_>) {
+        self.note_full(from);
+        self.follower.lapse();
+        cx.host.outbox.reply(to, Reply::Failed);
+    }
+
+    fn note_full(&mut self, sender: &NodeName) {
+        self.leadership.hear_source(sender, |catch_up| {
+            catch_up.note_full();
+            true
+        });
+    }
+
+    /// Handles the reminder of a host that serves a slot of this one.
+    fn take_reminder(&mut self, (from, to): Asker<'_>, cx: &mut Context<'_>) {
+        cx.host.reach.reminding.insert(from.clone());
+        self.follower.end_check();
+        self.leadership.set_due(None);
+        if self.leadership.is_leading() && self.is_meant() {
+            self.drain(cx);
+        } else if let Some(host) = self.redirect(from, cx) {
+            cx.host.outbox.reply(to, Reply::Elsewhere { host });
+        }
+    }
+
+    /// Answers a host that wants the records before it claims.
+    fn take_learner(
+        &mut self,
+        (from, to): Asker<'_>,
+        member: u16,
+        (digest, at_ms): (u64, u64),
+        is_full: bool,
+        cx: &mut Context<'_>,
+    ) -> Option<Reply> {
+        cx.host.reach.left.remove(from);
+        if self.followed() == Some(from) {
+            self.follower.unfollow();
+        }
+        if let Some(host) = self.followed().filter(|_| !cx.host.is_leaving).cloned() {
+            return Some(Reply::Elsewhere { host });
+        }
+        let lacks = match self.leadership.is_complete() {
+            true if digest == NO_ROOM => Some(Lack::Room),
+            true if digest != cx.digest(at_ms) => Some(Lack::Records),
+            true => Some(Lack::Nothing),
+            false if !is_full || cx.host.is_leaving || cx.copies.is_full() => None,
+            false if digest == NO_ROOM => Some(Lack::Room),
+            false => Some(Lack::Records),
+        };
+        let placement = &cx.host.placement;
+        let is_nearer =
+            || placement.distance(cx.slot, from, member) < placement.own_distance(cx.slot);
+        let progress = if let Some(lacks) = lacks.filter(|_| is_nearer()) {
+            self.learners.add((from, to), lacks, is_full, cx.now.mono);
+            if lacks == Lack::Nothing && self.stream.is_empty() {
+                // It is told to claim in this very step.
+                return None;
+            }
+            Progress::Wait
+        } else if self.leadership.is_holder() && !cx.standing().is_member() {
+            Progress::Stranger
+        } else {
+            Progress::Ready
+        };
+        let term = cx.standing().term;
+        Some(Reply::Group(GroupReply::Progress(term, progress)))
+    }
+
+    /// Tells whether another host may drop its copy, and takes what is newer there.
+    fn take_offer(
+        &mut self,
+        from: &NodeName,
+        (holding, rank): (&Holding, Option<Rank>),
+        at_ms: u64,
+        is_gone: bool,
+        cx: &mut Context<'_>,
+    ) -> Reply {
+        if let Some(host) = self.redirect(from, cx) {
+            return Reply::Elsewhere { host };
+        }
+        let (term, own) = (holding.standing.term, self.leadership.term());
+        self.leadership.note_term(term);
+        self.leadership.add_witness(from);
+        let is_unheard = self
+            .leadership
+            .doubtful()
+            .is_some_and(|it| !it.answers().contains_key(from));
+        if is_unheard || self.leadership.is_leading() && term > own {
+            self.claim_again(cx);
+        }
+        // Within one term a copy gets records only from this host.
+        let digest = (!cx.host.keeps_marks() || term != own).then_some(holding.digest);
+        let mut is_merged =
+            self.repair.has_merged(from, digest) || holding.digest == cx.digest(at_ms);
+        if let Some(group) = self
+            .leadership
+            .group()
+            .filter(|_| self.leadership.is_ranked())
+        {
+            // Any other copy of this origin has only writes that this one has, or that never counted.
+            let is_foreign = rank.is_some_and(|it| it.state == RankState::Foreign)
+                || holding
+                    .standing
+                    .mark
+                    .iter()
+                    .any(|it| it.origin != group.mark().origin);
+            is_merged |= !is_foreign || self.repair.has_merged(from, None);
+            if !is_merged {
+                self.claim_with(from, cx);
+            }
+        }
+        if let Some(evidence) = self.leadership.evidence() {
+            let has_answered = evidence.answers().contains_key(from);
+            let is_news = holding.standing.mark.is_some() && !has_answered;
+            is_merged |= has_answered && self.leadership.is_ranked();
+            if (is_news || !is_merged) && self.repair.session(from).is_none() {
+                // The other host was out of reach when this one asked for its copy.
+                self.leadership.ask(from, true, &mut self.repair, cx);
+            }
+        }
+        if self.leadership.is_complete() && (is_merged || !self.leadership.is_ranked()) {
+            return self.judge_offer(from, holding, is_merged, is_gone, cx);
+        }
+        let has_all = self.leadership.is_leading() && is_merged;
+        // A farther host that claimed between two attempts of this one would defeat each of them.
+        let tries_again =
+            self.is_meant() && self.leadership.was_refused() && !self.leadership.is_rejected();
+        Reply::Keep {
+            is_serving: !self.leadership.is_holder() || tries_again,
+            has_all,
+            are_level: false,
+        }
+    }
+
+    fn judge_offer(
+        &mut self,
+        from: &NodeName,
+        holding: &Holding,
+        is_merged: bool,
+        is_gone: bool,
+        cx: &Context<'_>,
+    ) -> Reply {
+        let (holders, host) = (cx.holders(), &*cx.host);
+        let has_all = is_merged
+            && self.leadership.is_known()
+            && self.repair.has_committed(cx.copies.committed());
+        if !is_merged {
+            // The copy may be newer: another host may have served the slot meanwhile.
+            self.repair.distrust(from);
+            // A substitute gets no old records yet, but may have newer ones.
+            if !holders.contains(from)
+                || host.placement.is_substitute(cx.slot, from)
+                || host.reach.is_away(cx.slot, from)
+            {
+                self.repair.compare(from, false, cx);
+                self.repair.note_digest(from, holding.digest);
+            }
+        }
+        let mut is_surplus = !holders.contains(from) && !self.learners.contains(from);
+        if let Some(group) = self.leadership.group_mut() {
+            let is_member = group.mark().names(from);
+            if is_member
+                && !holding.is_live
+                && holding.standing.mark.as_ref() == Some(group.mark())
+                && group.counts(from)
+            {
+                group.distrust(from);
+                self.repair.distrust(from);
+            }
+            if has_all && (is_member || holding.standing.is_member()) {
+                group.inform(from, is_gone);
+            }
+            is_surplus &= !is_member && !holding.standing.is_member() && group.is_settled(&holders);
+        }
+        let is_level = |it: &NodeName| {
+            self.repair.is_in_sync(it)
+                && !host
+                    .outbox
+                    .senders
+                    .is_lagging(it, host.outbox.number_at_change)
+        };
+        // A holder that has confirmed the present mark has the writes that were sent before it.
+        let is_drained =
+            self.stream.is_empty() || host.keeps_marks() && holding.standing.mark.is_some();
+        let are_level = is_surplus && has_all && is_drained && holders.iter().all(is_level);
+        let is_early = planted::is(Bug::ReleaseTooEarly) && is_surplus && has_all;
+        if (are_level || is_early) && holders.len() + 1 == host.placement.copies() {
+            return Reply::Release;
+        }
+        Reply::Keep {
+            is_serving: true,
+            has_all,
+            are_level,
+        }
+    }
+}
+
+/// Logs a term, or tells the sender the higher one that this host has.
+fn accept_term(term: Term, to: ReplyTo, cx: &mut Context<'_>) -> bool {
+    let own = cx.standing().term;
+    if term < own {
+        cx.reply_group(to, GroupReply::Outdated(own));
+    }
+    cx.log_term(term);
+    term >= own
+}
+
+fn refuse(to: ReplyTo, cx: &mut Context<'_>) {
+    let host = cx.host.name().clone();
+    cx.host.outbox.reply(to, Reply::Follows { host });
+}
+
+/// Whether a request with this rank, or without one, suits the copy. If not, the sender is told.
+fn check_rank(ask: &Ask, rank: Option<Rank>, to: ReplyTo, cx: &mut Context<'_>) -> bool {
+    let Some(rank) = rank else {
+        // The sender hears of the upgrade soon. Until its next claim, it may go on without ranks.
+        let is_refused = match ask {
+            Ask::Claim { .. } => cx.host.keeps_ranks(),
+            Ask::Store { .. } | Ask::Compare { .. } | Ask::Group(GroupAsk::Mark { .. }) => {
+                has_rank(cx)
+            }
+            _ => false,
+        };
+        if is_refused {
+            refuse(to, cx);
+        }
+        return !is_refused;
+    };
+    let is_valid = match ask {
+        // A later owner may have changed the copy that a claimant is mirroring.
+        Ask::List { .. } | Ask::Fetch { .. } | Ask::Group(GroupAsk::CompareRange { .. }) => {
+            cx.rank() == Some(rank) && !cx.copies.is_storing(cx.slot)
+        }
+        _ => cx.host.keeps_ranks(),
+    };
+    if !is_valid {
+        cx.host.outbox.reply(to, Reply::Failed);
+    }
+    is_valid
+}
+
+/// Whether an owner with ranks has had a part in the copy.
+fn has_rank(cx: &Context<'_>) -> bool {
+    cx.host.keeps_ranks() && cx.copies.rank(cx.slot).is_some()
+}
+
+/// Sets a stale copy aside if the sender's slot is known without it. Returns whether the copy may
+/// be merged now.
+fn freshen(from: &NodeName, mandate: Option<Mandate>, cx: &mut Context<'_>) -> bool {
+    if !cx.standing().is_stale {
+        return true;
+    }
+    let Some(origin) = mandate.and_then(|it| it.origin) else {
+        return false;
+    };
+    if cx.standing().mark.iter().all(|mark| mark.origin == origin) {
+        point_to(from, cx);
+        return cx.set_aside();
+    }
+    // The sender's copy does not stem from this one, which may be the only one of its values.
+    cx.log(|standing| standing.is_stale = false);
+    true
+}
+
+/// Adds the host whose copy replaces this one to the group of this host's mark. That host's own mark
+/// may never reach its disk, and a newest mark whose hosts have no copy leaves the slot in doubt.
+fn point_to(owner: &NodeName, cx: &mut Context<'_>) {
+    let standing = cx.standing();
+    let is_needed = standing.is_member() && !cx.host.needs_majority();
+    let mark = standing
+        .mark
+        .clone()
+        .filter(|it| is_needed && !it.names(owner) && it.group.len() < GROUP_HOSTS_MAX);
+    if let Some(mut mark) = mark {
+        let mut hosts = Vec::from_iter(mark.group.iter().chain([owner]).cloned());
+        hosts.sort();
+        mark.group = hosts.into();
+        cx.log_mark(&mut mark, false);
+    }
+}

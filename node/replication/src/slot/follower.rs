@@ -1,0 +1,660 @@
+//! The part of a host that keeps a copy of a slot for another one: it stores the records and marks
+//! of the host that it follows, asks whether its copy is still needed, and hands it over when it
+//! leaves the ring.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use proto::id::Id;
+use proto::mark::{Mark, Term};
+use proto::message::ReplyTo;
+use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::group::{CopyState, GroupAsk, GroupReply, Holding};
+use proto::peer::{NodeName, Peer};
+use proto::planted::{self, Bug, Shortcut};
+use proto::rank::{Rank, RankState};
+use storage::store::copied::record_of;
+use storage::wal::names::Lsn;
+
+use super::tip::Tip;
+use crate::host::Host;
+use crate::host::context::Context;
+use crate::host::reach::{HAND_OVER_PAUSE, RETRY};
+use crate::host::scheduler::Work;
+use crate::output::ReplicaOutput;
+use crate::repair::floors;
+use crate::unhashed::Unhashed;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Follower {
+    /// The host whose records this one stores, and its distance from the slot.
+    followed: Option<(NodeName, Id)>,
+    /// The host that is nearest to the slot, if another host has named it.
+    nearest: Option<NodeName>,
+    /// Whether this host has had all records, and has been sent every write since.
+    is_live: bool,
+    /// Whether this host has claimed the slot, and no later serving host is known to have its records.
+    has_led: bool,
+    /// The term in which it has last shown its copy, unless it may have missed a record since.
+    shown_in: Option<Term>,
+    pub(crate) tip: Tip,
+    /// Grows whenever an earlier answer to an offer becomes void.
+    round: Unhashed<u32>,
+    /// Whether the followed host owes the answer to a check whether it serves, and to an offer.
+    is_checked: bool,
+    is_offered: bool,
+    /// Whether an offer is due, and waits for credit.
+    is_queued: bool,
+    /// When the followed host counts as stalled, if it owes such an answer.
+    answer_by: Duration,
+    /// The slot is not claimed before this time, because the followed host was asked.
+    checked_until: Option<Duration>,
+    /// When the copy is offered next, and the offers in a row that may have had newer records.
+    offer_at: Option<Duration>,
+    offers: u32,
+    /// Whether the copy is released, and records are left to be removed.
+    is_dropping: bool,
+    /// Whether this host leaves, and the next serving host may lack records.
+    is_owing: bool,
+    /// Whether this host leaves, and some host that should have a copy may lack records.
+    is_needed: bool,
+    /// Answers that wait for this host's disk, in the order of their lsns.
+    deferred: VecDeque<Deferred>,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+struct Deferred {
+    lsn: Lsn,
+    ticket: u64,
+    host: NodeName,
+    to: Unhashed<ReplyTo>,
+    answer: Answer,
+    /// The rank of the copy at `lsn`, which has to be logged first.
+    rank: Option<Rank>,
+}
+
+/// An answer that has to wait until the disk has everything that was appended before.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) enum Answer {
+    Held {
+        at_ms: u64,
+    },
+    Compared {
+        digest: u64,
+        at_ms: u64,
+        is_foreign: bool,
+    },
+    Stored {
+        number: u64,
+    },
+    Marked(Term, u32, CopyState),
+}
+
+/// The sender of a request, and where the answer goes.
+pub(crate) type Asker<'a> = (&'a NodeName, ReplyTo);
+
+impl Follower {
+    pub(crate) fn followed(&self) -> Option<&NodeName> {
+        self.followed.as_ref().map(|(host, _)| host)
+    }
+
+    /// The followed host, if it is nearer to the slot than `distance`.
+    pub(crate) fn nearer_than(&self, distance: Option<Id>) -> Option<&NodeName> {
+        let followed = self
+            .followed
+            .as_ref()
+            .filter(|(_, it)| Some(*it) < distance);
+        followed.map(|(host, _)| host)
+    }
+
+    pub(crate) fn is_awaited(&self, from: &NodeName, round: u32) -> bool {
+        self.followed() == Some(from) && round == self.round.0
+    }
+
+    pub(crate) const fn is_live(&self) -> bool {
+        self.is_live
+    }
+
+    pub(crate) const fn is_dropping(&self) -> bool {
+        self.is_dropping
+    }
+
+    pub(crate) const fn is_owing(&self) -> bool {
+        self.is_owing
+    }
+
+    pub(crate) const fn is_needed(&self) -> bool {
+        self.is_needed
+    }
+
+    pub(crate) const fn is_checking(&self) -> bool {
+        self.is_checked || self.checked_until.is_some()
+    }
+
+    /// Whether no serving host is known to have seen this copy.
+    pub(crate) const fn is_loose(&self) -> bool {
+        self.followed.is_none() || self.is_offered || self.has_led
+    }
+
+    /// Whether further records of this host change nothing here. While an offer is open, each of them
+    /// has to void a late `Release`.
+    pub(crate) fn is_settled(&self, host: &NodeName) -> bool {
+        self.followed() == Some(host) && !self.is_checked && !self.is_offered
+    }
+
+    pub(crate) fn deferred(&self) -> impl Iterator<Item = (&NodeName, ReplyTo)> {
+        self.deferred.iter().map(|it| (&it.host, it.to.0))
+    }
+
+    pub(crate) fn next_due(&self) -> Option<Duration> {
+        let answer_by = self.asked().map(|_| self.answer_by);
+        [self.offer_at, self.checked_until, answer_by]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// The followed host, if it owes the answer to a check or an offer.
+    pub(crate) fn asked(&self) -> Option<&NodeName> {
+        self.followed()
+            .filter(|_| self.is_checked || self.is_offered)
+    }
+
+    pub(crate) fn silent(&self, now: Duration) -> Option<&NodeName> {
+        self.asked().filter(|_| self.answer_by <= now)
+    }
+
+    pub(crate) fn holding(&self, digest: u64, cx: &Context<'_>) -> Holding {
+        Holding {
+            digest,
+            standing: cx.standing().clone(),
+            is_live: self.is_live,
+        }
+    }
+
+    pub(crate) const fn set_led(&mut self, has_led: bool) {
+        self.has_led = has_led;
+    }
+
+    /// This host serves the slot as known.
+    pub(crate) const fn enliven(&mut self) {
+        self.is_live = true;
+    }
+
+    /// This host may have missed a record.
+    pub(crate) const fn lapse(&mut self) {
+        (self.is_live, self.shown_in) = (false, None);
+        self.tip.lapse();
+    }
+
+    /// Follows no host any more, and ignores the answers to earlier offers.
+    pub(crate) fn unfollow(&mut self) {
+        self.void_answers();
+        self.is_queued = false;
+        (
+            self.followed,
+            self.checked_until,
+            self.offer_at,
+            self.offers,
+        ) = (None, None, None, 0);
+    }
+
+    pub(crate) const fn end_check(&mut self) {
+        (self.is_checked, self.checked_until) = (false, None);
+    }
+
+    const fn void_answers(&mut self) {
+        self.round.0 = self.round.0.wrapping_add(2) % ROUNDS;
+        (self.is_checked, self.is_offered, self.is_dropping) = (false, false, false);
+    }
+
+    /// Follows a host that claims the slot.
+    pub(crate) fn follow_claim(&mut self, host: &NodeName, distance: Id, now: Duration) {
+        if self.is_offered || self.is_queued {
+            self.offer_again(now);
+        }
+        let offer_at = self.offer_at;
+        self.unfollow();
+        (self.followed, self.offer_at) = (Some((host.clone(), distance)), offer_at);
+    }
+
+    /// Follows a host that sends records or compares them. Returns false if the ring allows no
+    /// such virtual node.
+    pub(crate) fn follow(&mut self, host: &NodeName, member: u16, cx: &Context<'_>) -> bool {
+        let soon = cx.now.mono + RETRY;
+        let Some(distance) = cx.host.placement.distance(cx.slot, host, member) else {
+            return false;
+        };
+        // An offer only guesses the distance. With that guess, a further host could win a claim here.
+        let before = self.followed.replace((host.clone(), distance));
+        if before.is_none_or(|(it, _)| it != *host) {
+            // Perhaps no other host knows of this copy, and this one stops to serve before it has
+            // the records.
+            self.offer_at = Some(soon);
+        } else if self.is_offered {
+            self.offer_again(cx.now.mono);
+        } else if self.offers == 0 {
+            self.offer_at.take_if(|at| *at > soon);
+        }
+        self.void_answers();
+        true
+    }
+
+    /// Applies records. Returns false if this host has no room for them.
+    pub(crate) fn store(&mut self, records: &[Copied], cx: &mut Context<'_>) -> bool {
+        let mut is_stored = true;
+        // The tombstones behind a refused value make room.
+        for copied in records {
+            cx.copies.observe(copied.entry.version.stamp);
+            if is_stored || copied.value.is_none() {
+                is_stored &= cx.copies.apply(&record_of(copied), cx.slot, cx.now).is_ok();
+            }
+        }
+        if !is_stored {
+            if planted::is(Bug::RefusalCostsMark) {
+                cx.log(|standing| standing.mark = None);
+            }
+            self.lapse();
+        }
+        is_stored
+    }
+
+    /// Logs a mark. A host gets its first one only when it has all records.
+    pub(crate) fn take_mark(
+        &mut self,
+        asker: Asker<'_>,
+        mut mark: Mark,
+        (mut copy, expected): (CopyState, Option<Rank>),
+        cx: &mut Context<'_>,
+    ) {
+        let has_gap = expected.is_some_and(|it| self.tip.has_gap(it, copy));
+        let has_shown = self.shown_in == Some(mark.term) && !has_gap;
+        if expected.is_some() {
+            // The term of the next mark says nothing about the records.
+            cx.log_rank(cx.rank());
+        }
+        if planted::takes(Shortcut::RankByMark) && cx.rank().is_some_and(|it| it.is_whole()) {
+            cx.log_rank(Some(Rank::whole(mark.term, 0)));
+        }
+        if copy == CopyState::InSync && !has_shown {
+            // The serving host means the copy before a restart, a pause or a refusal.
+            cx.host.outbox.reply(asker.1, Reply::Failed);
+            copy = CopyState::Merged;
+        }
+        let is_in_sync = copy == CopyState::InSync;
+        self.has_led &= copy == CopyState::Unseen || !has_shown;
+        if cx
+            .standing()
+            .mark
+            .as_ref()
+            .map_or(is_in_sync, |own| *own <= mark)
+        {
+            cx.log_mark(&mut mark, is_in_sync);
+            if copy == CopyState::Merged && has_shown && cx.standing().is_stale {
+                cx.log(|standing| standing.is_stale = false);
+            }
+            let is_member = mark.names(cx.host.name());
+            self.is_live = is_member && (self.is_live || is_in_sync);
+            if is_member && is_in_sync && !cx.host.is_leaving {
+                // The serving host has seen the copy, and needs it.
+                (self.offer_at, self.offers) = (None, 0);
+            } else if !is_member && cx.copies.has_records(cx.slot) {
+                self.offer_by(cx.now.mono + RETRY);
+            }
+        }
+        let mut rank = expected
+            .filter(|_| is_in_sync)
+            .map(|it| Rank::whole(it.term, it.position));
+        if let Some(rank) = rank {
+            self.tip.set(rank, cx.copies.appended());
+        }
+        // The log may still drop records that are on their way, and would keep the rank behind them.
+        if let Some(rank) = rank.take_if(|_| !cx.copies.is_storing(cx.slot)) {
+            log_whole(rank, cx);
+        }
+        self.defer(asker, Answer::Marked(mark.term, mark.step, copy), cx);
+        if let Some(last) = self.deferred.back_mut() {
+            last.rank = rank;
+        }
+    }
+
+    /// Answers once this host's disk has everything that is appended now.
+    pub(crate) fn defer(&mut self, (host, to): Asker<'_>, answer: Answer, cx: &mut Context<'_>) {
+        let (is_early, ticket) = match answer {
+            Answer::Stored { .. } => (planted::is(Bug::StoredBeforeDisk), 0),
+            Answer::Held { .. } => (planted::is(Bug::HeldBeforeDisk), cx.host.ticket),
+            Answer::Compared { .. } => (false, 0),
+            Answer::Marked(..) => (false, cx.host.ticket),
+        };
+        if matches!(answer, Answer::Held { .. } | Answer::Compared { .. }) {
+            self.shown_in = Some(cx.standing().term);
+        }
+        if is_early {
+            return self.send(to, answer, cx);
+        }
+        let lsn = cx.copies.appended();
+        assert!(
+            self.deferred.back().is_none_or(|last| last.lsn <= lsn),
+            "answers keep their order"
+        );
+        self.deferred.push_back(Deferred {
+            lsn,
+            ticket,
+            host: host.clone(),
+            to: Unhashed(to),
+            answer,
+            rank: None,
+        });
+    }
+
+    /// Sends the answers whose time has come.
+    pub(crate) fn flush(&mut self, cx: &mut Context<'_>) {
+        while let Some(first) = self.deferred.front_mut()
+            && first.lsn <= cx.copies.committed()
+        {
+            match (first.rank.take(), &mut first.answer) {
+                (Some(rank), _) if self.tip.has_lasted(rank.term, first.lsn) => {
+                    log_whole(rank, cx);
+                    first.ticket = cx.host.ticket;
+                }
+                (Some(_), Answer::Marked(.., copy)) => *copy = CopyState::Merged,
+                _ => {}
+            }
+            if !cx.is_logged(first.ticket) && !cx.copies.is_stuck() {
+                return;
+            }
+            let (to, answer, is_logged) = (first.to.0, first.answer, cx.is_logged(first.ticket));
+            self.deferred.pop_front();
+            match is_logged {
+                true => self.send(to, answer, cx),
+                false => self.refuse(to, answer, cx),
+            }
+            if self.deferred.is_empty() {
+                self.deferred = VecDeque::new();
+            }
+        }
+    }
+
+    /// The log takes no standing. The sender goes on without this host, which counts for no majority.
+    fn refuse(&mut self, to: ReplyTo, answer: Answer, cx: &mut Context<'_>) {
+        self.lapse();
+        cx.host.outbox.reply(to, Reply::Failed);
+        if let Answer::Marked(term, step, copy) = answer {
+            let copy = copy.min(CopyState::Merged);
+            self.send(to, Answer::Marked(term, step, copy), cx);
+        }
+    }
+
+    fn send(&self, to: ReplyTo, answer: Answer, cx: &mut Context<'_>) {
+        let clock = cx.copies.stamp();
+        let rank = match answer {
+            Answer::Held { .. } => cx.rank(),
+            // The owner's next stamp has to be above all that this copy has had.
+            Answer::Compared { is_foreign, .. } => cx.rank().map(|it| Rank {
+                position: cx.copies.position(cx.slot),
+                state: if is_foreign {
+                    RankState::Foreign
+                } else {
+                    it.state
+                },
+                ..it
+            }),
+            Answer::Stored { .. } | Answer::Marked(..) => None,
+        };
+        let reply = match answer {
+            Answer::Held { at_ms } if cx.host.keeps_marks() => {
+                floors::tell(to, cx);
+                let holding = Box::new(self.holding(cx.digest(at_ms), cx));
+                Reply::Group(GroupReply::Held { holding, clock })
+            }
+            Answer::Held { at_ms } => Reply::Held {
+                digest: cx.digest(at_ms),
+                clock,
+            },
+            Answer::Compared { digest, at_ms, .. } => Reply::Compared {
+                is_same: digest == cx.digest(at_ms),
+            },
+            Answer::Stored { number } => Reply::Stored { number },
+            Answer::Marked(term, step, copy) => Reply::Group(GroupReply::Marked(term, step, copy)),
+        };
+        cx.host
+            .outbox
+            .send(ReplicaOutput::Reply { to, reply }, rank);
+    }
+
+    /// The log has dropped the records after `kept`.
+    pub(crate) fn handle_dropped(&mut self, kept: Lsn, host: &mut Host) {
+        let mut has_refused = false;
+        self.deferred.retain_mut(|it| {
+            let is_refused = it.lsn > kept && matches!(it.answer, Answer::Stored { .. });
+            if is_refused {
+                host.outbox.reply(it.to.0, Reply::Failed);
+            }
+            has_refused |= is_refused;
+            it.lsn = it.lsn.min(kept);
+            !is_refused
+        });
+        if has_refused {
+            self.lapse();
+            self.tip.lose();
+        }
+    }
+
+    /// Refuses the waiting claims of a host that this one follows no longer. Perhaps only one link
+    /// has broken: then the claimant is there, and claims again.
+    pub(crate) fn refuse_claims(&mut self, claimant: &NodeName, host: &mut Host) {
+        self.deferred.retain(|it| {
+            let is_claim = it.host == *claimant && matches!(it.answer, Answer::Held { .. });
+            if is_claim {
+                host.outbox.reply(
+                    it.to.0,
+                    Reply::Follows {
+                        host: host.name().clone(),
+                    },
+                );
+            }
+            !is_claim
+        });
+    }
+
+    /// Asks the followed host whether it serves the slot, because another host wants to.
+    pub(crate) fn check(&mut self, cx: &mut Context<'_>) {
+        if self.followed.is_some() && !self.is_checked {
+            self.is_checked = true;
+            self.checked_until = Some(cx.now.mono + cx.host.config.reach_timeout);
+            self.send_offer(cx);
+        }
+    }
+
+    /// Sets what this host has to hand over before it may end.
+    pub(crate) fn owe(&mut self, is_owing: bool, is_needed: bool, now: Duration) {
+        (self.is_owing, self.is_needed) = (is_owing, is_needed);
+        self.offer_at = is_needed.then_some(now + HAND_OVER_PAUSE);
+    }
+
+    pub(crate) fn offer_by(&mut self, at: Duration) {
+        self.offer_at = Some(self.offer_at.map_or(at, |planned| planned.min(at)));
+    }
+
+    /// The serving host may lack records of this copy, and the link may break while it takes them.
+    fn offer_again(&mut self, now: Duration) {
+        self.offer_by(now + RETRY * (1 << self.offers));
+        self.offers = OFFER_DOUBLINGS.min(self.offers + 1);
+    }
+
+    /// Handles the timers. A host that is about to claim the slot offers nothing.
+    pub(crate) fn handle_timeout(&mut self, will_claim: bool, cx: &mut Context<'_>) {
+        self.checked_until.take_if(|at| *at <= cx.now.mono);
+        if self.offer_at.take_if(|at| *at <= cx.now.mono).is_some() && !will_claim {
+            self.offer(cx);
+        }
+    }
+
+    /// Offers the copy, or removes more of one that is released.
+    fn offer(&mut self, cx: &mut Context<'_>) {
+        let has_records = cx.copies.has_records(cx.slot);
+        self.is_dropping &= has_records && !cx.copies.is_stuck();
+        if self.is_dropping {
+            return self.drop_records(cx);
+        }
+        // A host that leaves must not overlook records that are still on their way to its disk.
+        let is_storing = cx.host.is_leaving && cx.copies.is_storing(cx.slot);
+        if !has_records && !is_storing && !cx.standing().is_member() {
+            (self.is_owing, self.is_needed) = (false, false);
+            self.has_led = false;
+            return;
+        }
+        let host = self.followed().or_else(|| self.peek_nearest(cx)).cloned();
+        self.is_queued = !cx.admit(Work::Background, &host);
+        if self.is_queued {
+            return;
+        }
+        if self.followed.is_none()
+            && let Some(host) = self.nearest(cx)
+        {
+            // It may have a nearer member, which does no harm: its next message tells.
+            let distance = cx.host.placement.distance(cx.slot, &host, 0);
+            self.followed = distance.map(|distance| (host, distance));
+        }
+        self.is_offered = self.followed.is_some();
+        self.send_offer(cx);
+    }
+
+    /// Plans the next offer, unless there is one.
+    pub(crate) fn plan(&mut self, will_claim: bool, cx: &mut Context<'_>) {
+        if std::mem::take(&mut self.is_queued) && !will_claim {
+            self.offer(cx);
+        }
+        if self.offer_at.is_some() || !cx.host.placement.has_others() || self.is_queued {
+            return;
+        }
+        let has_copy = || {
+            !self.deferred.is_empty()
+                || cx.copies.has_records(cx.slot)
+                || cx.standing().is_member()
+                || cx.copies.is_storing(cx.slot)
+        };
+        let is_awaited = self.is_owing || self.is_needed && cx.host.is_gone;
+        self.offer_at = Some(if is_awaited && !self.is_offered {
+            cx.now.mono + HAND_OVER_PAUSE
+        } else if self.is_needed || (self.followed.is_none() || self.has_led) && has_copy() {
+            // No host has asked for this copy, which may have what the others lack.
+            cx.now.mono + RETRY
+        } else {
+            cx.next_comparison(3)
+        });
+    }
+
+    fn send_offer(&mut self, cx: &mut Context<'_>) {
+        self.answer_by = cx.now.mono + cx.host.urgent_patience();
+        let Some(host) = self.followed() else { return };
+        let (at_ms, is_gone) = (cx.now.wall_ms, cx.host.is_gone);
+        // While records are on their way to the disk, the digest differs from that of every copy.
+        // So the serving host compares the records, which waits for the disk, before it releases.
+        let unseen = cx
+            .copies
+            .is_storing(cx.slot)
+            .then(|| cx.copies.appended().0);
+        let digest = cx.digest(at_ms).wrapping_add(unseen.unwrap_or(0));
+        let ask = match cx.host.keeps_marks() {
+            true => Ask::Group(GroupAsk::Offer {
+                holding: Box::new(self.holding(digest, cx)),
+                at_ms,
+                is_gone,
+            }),
+            false => Ask::Spare {
+                digest,
+                at_ms,
+                is_gone,
+            },
+        };
+        cx.ask_ranked(host, self.round.0, ask, cx.rank());
+    }
+
+    /// Takes the followed host's answer to an offer.
+    pub(crate) fn take_verdict(&mut self, reply: Reply, cx: &mut Context<'_>) {
+        (self.is_checked, self.is_offered) = (false, false);
+        self.has_led &= !matches!(reply, Reply::Release | Reply::Keep { has_all: true, .. });
+        match reply {
+            // The records of a host that leaves stay on its disk. It may come back.
+            Reply::Release if cx.host.is_leaving => {
+                (self.is_owing, self.is_needed) = (false, false);
+            }
+            Reply::Release if cx.standing().is_member() => {}
+            Reply::Release => {
+                self.lapse();
+                self.tip.lose();
+                cx.log_rank(cx.copies.rank(cx.slot).map(|_| Rank::default()));
+                cx.log(|standing| {
+                    standing.mark.take_if(|_| planted::is(Bug::MarkDropped));
+                    standing.is_void = standing.mark.is_some();
+                    standing.floor = 0;
+                });
+                cx.host.floors.0.clear(cx.slot);
+                self.drop_records(cx);
+            }
+            Reply::Keep {
+                is_serving,
+                has_all,
+                are_level,
+            } => {
+                self.is_owing &= !has_all;
+                self.is_needed &= !are_level;
+                if !is_serving {
+                    self.unfollow();
+                } else if self.is_needed {
+                    self.offer_at = None;
+                } else if has_all {
+                    self.offers = 0;
+                } else {
+                    self.offer_again(cx.now.mono);
+                }
+            }
+            Reply::Elsewhere { host } => {
+                self.unfollow();
+                (self.nearest, self.offer_at) = (Some(host), Some(cx.now.mono));
+            }
+            _ => self.offer_again(cx.now.mono),
+        }
+    }
+
+    fn drop_records(&mut self, cx: &mut Context<'_>) {
+        (self.is_dropping, self.offer_at) = (true, Some(cx.now.mono));
+        if cx.may_drop() {
+            cx.host.outbox.push(ReplicaOutput::Drop { slot: cx.slot });
+        }
+    }
+
+    pub(crate) fn note_nearest(&mut self, host: NodeName) {
+        self.nearest = Some(host);
+    }
+
+    /// The host that the ring names for the slot, as far as this one can tell.
+    pub(crate) fn nearest(&mut self, cx: &Context<'_>) -> Option<NodeName> {
+        let nearest = self.peek_nearest(cx).cloned();
+        // Another host's word counts only once: it may be out of date.
+        self.nearest = None;
+        nearest
+    }
+
+    pub(crate) fn peek_nearest<'a>(&'a self, cx: &'a Context<'_>) -> Option<&'a NodeName> {
+        let told = self.nearest.as_ref().filter(|host| *host != cx.host.name());
+        let may_ask = |peer: &Peer| !cx.host.is_leaving || !cx.host.reach.is_lost(peer.name());
+        told.or_else(|| Some(cx.host.placement.other(cx.slot, may_ask)?.name()))
+    }
+}
+
+/// Logs the rank of a copy that is in sync, unless its records show as much.
+fn log_whole(rank: Rank, cx: &mut Context<'_>) {
+    if cx
+        .rank()
+        .is_none_or(|it| !it.is_whole() || it.order() < rank.order())
+    {
+        cx.log_rank(Some(rank));
+    }
+}
+
+/// The pause before the next offer of a copy doubles up to this many times.
+const OFFER_DOUBLINGS: u32 = 7;
+/// The rounds of offers stay below those with a special meaning.
+const ROUNDS: u32 = 1 << 31;

@@ -1,0 +1,280 @@
+//! Passes the answer of another host to the machine that waits for it.
+
+use proto::message::copies::Reply;
+use proto::message::group::{GroupReply, Holding, Progress};
+use proto::peer::NodeName;
+use proto::planted::{self, Bug, Shortcut};
+use proto::rank::{Rank, RankState};
+use storage::shard::WriteError;
+use storage::wal::log::AppendError;
+
+use super::SlotState;
+use crate::claim::group::Group;
+use crate::host::context::Context;
+use crate::host::reach::RETRY;
+
+impl SlotState {
+    pub(crate) fn handle_reply(
+        &mut self,
+        from: &NodeName,
+        round: u32,
+        (reply, rank): (Reply, Option<Rank>),
+        cx: &mut Context<'_>,
+    ) {
+        let is_current = self.is_awaited(from, round);
+        if self.leadership.is_holder() {
+            if is_current
+                && self.leadership.is_named()
+                && matches!(
+                    reply,
+                    Reply::Release
+                        | Reply::Keep {
+                            is_serving: true,
+                            ..
+                        }
+                )
+                && self
+                    .follower
+                    .nearer_than(cx.host.placement.own_distance(cx.slot))
+                    .is_some()
+            {
+                cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
+            }
+            return match is_current {
+                true => self.follower.take_verdict(reply, cx),
+                false => self.take_progress(from, &reply, cx),
+            };
+        }
+        let is_claiming = self.leadership.is_claiming();
+        match reply {
+            Reply::Follows { .. } if is_current && planted::is(Bug::RefusalIgnored) => {
+                self.abort_session(from, false, cx);
+            }
+            // The other holders may still store the writes in progress, as if this answer came later.
+            Reply::Follows { .. } if !self.stream.is_empty() => {
+                self.drain(cx);
+            }
+            // It was told to claim, and a claim of this host would cross that one.
+            Reply::Follows { .. } if !is_claiming && self.learners.contains(from) => {
+                self.retreat(cx);
+            }
+            // The host has followed another one since it answered the claim, or before.
+            Reply::Follows { .. } if !is_claiming => self.stop(cx.host),
+            // The host without room has to turn to that other one. At first the answer may be out of date.
+            Reply::Follows { host }
+                if is_current
+                    && !self.leadership.is_named()
+                    && !self.learners.contains(&host)
+                    && (self.leadership.is_rejected() || !self.learners.has_full()) =>
+            {
+                self.resign(cx.host, cx.now.mono);
+            }
+            Reply::Follows { .. } if is_current => {
+                if self.leadership.is_rejected() {
+                    cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
+                }
+                self.retreat(cx);
+            }
+            Reply::Elsewhere { host } if host == *cx.host.name() => {}
+            Reply::Elsewhere { host } if !is_claiming => {
+                self.follower.note_nearest(host);
+                self.leadership.set_due(Some(cx.now.mono));
+            }
+            Reply::Elsewhere { host } => {
+                // A host that has logged the term takes no records of earlier ones.
+                let has_answered = cx.host.keeps_marks()
+                    && self
+                        .leadership
+                        .evidence()
+                        .is_some_and(|it| it.answers().contains_key(&host));
+                if !has_answered && self.repair.session(&host).is_none() {
+                    self.leadership.ask(&host, false, &mut self.repair, cx);
+                }
+            }
+            Reply::Failed if is_current => self.abort_session(from, true, cx),
+            Reply::Held { digest, clock } => self.take_held(
+                from,
+                is_current,
+                (
+                    Holding {
+                        digest,
+                        ..Holding::default()
+                    },
+                    None,
+                ),
+                clock,
+                cx,
+            ),
+            Reply::Group(GroupReply::Held { holding, clock }) => {
+                self.take_held(from, is_current, (*holding, rank), clock, cx);
+            }
+            Reply::Group(GroupReply::Floor(floor)) => self.repair.note_floor(from, round, floor),
+            Reply::Group(reply) => self.take_group_reply(from, &reply, cx),
+            Reply::Compared { is_same }
+                if is_current && !is_claiming && self.was_missed(from, rank, is_same) =>
+            {
+                self.claim_with(from, cx);
+            }
+            reply if is_current => self.continue_session(from, &reply, cx),
+            _ => {}
+        }
+    }
+
+    /// Whether a copy must not be mirrored before a claim has asked for it: it has records of another
+    /// origin, stamps that the next write would not exceed, or a vote that it may have forgotten.
+    fn was_missed(&self, host: &NodeName, rank: Option<Rank>, is_same: bool) -> bool {
+        rank.filter(|_| self.leadership.is_ranked())
+            .is_some_and(|rank| {
+                rank.position > self.stream.position()
+                    || rank.state == RankState::Lost && self.may_have_voted(host)
+                    || rank.state == RankState::Foreign
+                        && !is_same
+                        && !self.repair.has_merged(host, None)
+            })
+    }
+
+    /// Whether a host may have given a later term its majority before it lost its disk. Together with it,
+    /// this host would then be a second majority.
+    fn may_have_voted(&self, host: &NodeName) -> bool {
+        let mut groups = self.leadership.group().into_iter().flat_map(Group::groups);
+        groups.any(|it| it.contains(host))
+            && !self.repair.was_lost(host)
+            && !planted::takes(Shortcut::MirrorsLostDiskAtOnce)
+    }
+
+    fn take_progress(&mut self, from: &NodeName, reply: &Reply, cx: &mut Context<'_>) {
+        if let Reply::Group(GroupReply::Progress(term, _) | GroupReply::Outdated(term)) = reply {
+            self.leadership.note_term(*term);
+        }
+        if matches!(
+            reply,
+            Reply::Group(GroupReply::Progress(_, Progress::Ready))
+        ) && self.followed() == Some(from)
+        {
+            // That host serves no longer, so the claim must not wait for the end of a check.
+            self.follower.end_check();
+        }
+        self.leadership.hear_source(from, |catch_up| match reply {
+            Reply::Group(GroupReply::Progress(_, Progress::Ready)) | Reply::Failed => false,
+            Reply::Group(GroupReply::Progress(_, Progress::Wait)) => {
+                catch_up.wait(cx);
+                true
+            }
+            Reply::Group(GroupReply::Progress(_, Progress::Stranger)) => catch_up.move_on(None, cx),
+            Reply::Elsewhere { host } => catch_up.move_on(Some(host), cx),
+            _ => true,
+        });
+    }
+
+    fn take_held(
+        &mut self,
+        from: &NodeName,
+        is_current: bool,
+        (holding, rank): (Holding, Option<Rank>),
+        clock: u64,
+        cx: &mut Context<'_>,
+    ) {
+        cx.host.reach.detours.0.end(cx.slot, from);
+        let is_lost = rank.is_some_and(|it| it.state == RankState::Lost);
+        if is_lost && holding.standing.term == self.leadership.term() {
+            self.repair.note_lost(from);
+        }
+        let evidence = self.leadership.evidence().or(self.leadership.doubtful());
+        let has_answered = match evidence {
+            Some(evidence) => evidence.answers().contains_key(from),
+            None => self.repair.has_merged(from, None),
+        };
+        if is_current {
+            cx.host.reach.end_refusal(cx.slot, from);
+            cx.copies.observe(clock);
+            self.repair.note_digest(from, holding.digest);
+            return self.leadership.handle_held(from, holding, rank, clock);
+        }
+        if has_answered && cx.host.keeps_marks() {
+            return;
+        }
+        // The answer comes too late, and the host may have newer records.
+        if self.leadership.is_complete() {
+            // With ranks, a foreign copy is taken when its host offers it.
+            if !self.leadership.is_ranked() {
+                self.repair.compare(from, false, cx);
+            }
+            if let Some(group) = self.leadership.group_mut().filter(|_| holding.is_live) {
+                group.inform(from, false);
+            }
+        } else if self.leadership.is_leading() {
+            self.leadership.add_witness(from);
+            self.reclaim(cx);
+        } else if self.repair.session(from).is_none() {
+            self.leadership.ask(from, true, &mut self.repair, cx);
+        }
+    }
+
+    fn take_group_reply(&mut self, from: &NodeName, reply: &GroupReply, cx: &mut Context<'_>) {
+        let own = self.leadership.term();
+        match (reply, self.leadership.group_mut()) {
+            (&GroupReply::Marked(term, step, copy), Some(group)) if term == own => {
+                group.handle_marked(from, step, copy);
+            }
+            (&GroupReply::Dismissed(term), Some(group)) if term == own => {
+                group.handle_dismissed(from);
+                // The host has forgotten the comparisons so far, and may miss writes from now on.
+                self.repair.distrust(from);
+                if self.repair.session(from).is_some_and(|it| it.pushes) {
+                    self.repair.abort(from);
+                }
+            }
+            (&GroupReply::Outdated(term), _) if term > own => {
+                self.leadership.note_term(term);
+                if !self.stream.is_empty() {
+                    return self.drain(cx);
+                }
+                self.stop(cx.host);
+                self.leadership.postpone(true, cx.now.mono);
+            }
+            _ => {}
+        }
+    }
+
+    fn continue_session(&mut self, from: &NodeName, reply: &Reply, cx: &mut Context<'_>) {
+        // A host of the group lacks few records. If it refused them, a full ring could not even
+        // delete values.
+        let is_bound = match self.leadership.evidence() {
+            Some(evidence) => evidence.is_keeper(cx.host.name()) || self.learners.has_full(),
+            None => cx.host.keeps_marks(),
+        };
+        match self
+            .repair
+            .handle_reply(from, reply, self.sending(cx.host), is_bound, cx)
+        {
+            Ok(()) => drop(self.end_sessions(cx)),
+            // The slot is known without these records, and another claim would not make room.
+            Err(_) if self.leadership.group().is_some() => {
+                self.repair.abort(from);
+                self.repair.rest(cx.now.mono + RETRY);
+            }
+            Err(WriteError::Log(AppendError::Busy)) => self.retreat(cx),
+            Err(_) => self.delegate(from, cx),
+        }
+    }
+
+    /// This host has no room for the records of `source`. It asks the nearest host of the group to
+    /// serve in its place.
+    fn delegate(&mut self, source: &NodeName, cx: &mut Context<'_>) {
+        let deputy = self
+            .leadership
+            .evidence()
+            .filter(|_| cx.host.keeps_marks())
+            .map(|evidence| {
+                let mut hosts = cx.host.placement.hosts_after(cx.slot);
+                let keeper =
+                    hosts.find(|it| evidence.is_keeper(it) && !cx.host.reach.left.contains(it));
+                keeper.unwrap_or(source).clone()
+            });
+        self.retreat(cx);
+        self.learners.refer(source, cx.host);
+        if deputy.is_some() && self.leadership.is_named() {
+            self.leadership.approach(deputy.as_ref(), true, cx);
+        }
+    }
+}

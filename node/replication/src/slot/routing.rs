@@ -1,0 +1,88 @@
+//! Derives the route of a slot's writes from its other machines.
+
+use proto::peer::NodeName;
+use proto::slot::Slot;
+
+use super::SlotState;
+use crate::host::Host;
+use crate::stream::route::{Peers, Route};
+
+impl SlotState {
+    /// The route of the writes, which is computed once after each step.
+    #[inline]
+    pub(crate) fn route(&mut self, slot: Slot, host: &mut Host) -> &Route {
+        if self
+            .stream
+            .route()
+            .is_none_or(|it| it.epoch != host.reach.epoch())
+        {
+            // The sweep may not have reached this slot, and a former holder misses the next write.
+            let targets = self.targets(slot, host);
+            self.repair.keep_targets(&targets);
+            if let Some(group) = self.leadership.group_mut() {
+                group.keep_targets(&targets);
+            }
+            let route = self.find_route(slot, host);
+            self.stream.set_route(Some(host.outbox.share_route(route)));
+        }
+        let route = self.stream.route().expect("it was just set");
+        debug_assert_eq!(*route, self.find_route(slot, host));
+        route
+    }
+
+    fn find_route(&self, slot: Slot, host: &mut Host) -> Route {
+        let (targets, holders) = (self.targets(slot, host), host.placement.holders(slot));
+        let (group, needs_majority) = (self.leadership.group(), host.needs_majority());
+        let mandate = self.leadership.mandate(0, host);
+        let Host {
+            outbox,
+            reach,
+            placement,
+            config,
+            ..
+        } = host;
+        let mut ids = |hosts: &[NodeName], is_meant: &dyn Fn(&NodeName) -> bool| -> Peers {
+            hosts
+                .iter()
+                .filter(|it| is_meant(it))
+                .map(|it| outbox.senders.id(it))
+                .collect()
+        };
+        // A host that is away gets the write if it is being compared, or may believe to be live.
+        let may_be_live = |other: &NodeName| {
+            !needs_majority && group.is_some_and(|it| it.keepers().any(|it| it == other))
+        };
+        let is_there = |it: &NodeName| !reach.is_away(slot, it);
+        let mut majorities = Vec::new();
+        if let Some(group) = group.filter(|_| needs_majority) {
+            for hosts in group.groups() {
+                let needed = hosts.len() / 2 + usize::from(!hosts.contains(&placement.name));
+                majorities.push((ids(hosts, &|it| group.counts(it)), needed));
+            }
+        }
+        let is_ranked = self.leadership.is_ranked();
+        let relied_on =
+            is_ranked.then(|| ids(&targets, &|host| group.is_some_and(|it| it.relies_on(host))));
+        let reached = ids(&holders, &is_there);
+        let has_majority =
+            !needs_majority || group.is_some_and(|it| it.is_majority(&placement.name, is_there));
+        Route {
+            epoch: reach.epoch(),
+            member: placement.member_number(slot),
+            mandate: mandate.map(|it| (it.term, it.origin)),
+            targets: ids(&targets, &|it| {
+                is_there(it)
+                    || self.repair.session(it).is_some()
+                    || may_be_live(it)
+                    || is_ranked && self.repair.is_in_sync(it)
+            }),
+            quorum: config.write_quorum.min(1 + reached.len()),
+            has_hosts: has_majority && 1 + reached.len() >= config.write_quorum_min,
+            holders: reached,
+            majorities,
+            relied_on,
+            is_single: self.is_private() && !needs_majority && holders.is_empty(),
+            is_repairing: !self.repair.sessions().is_empty(),
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! The table of a core's slots, and the indexes by which the replica finds those that have
+//! something to do.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use proto::mark::Term;
+use proto::slot::{SLOTS, Slot, SlotSet};
+use storage::store::{prefetch, prefetch_whole};
+use storage::wal::names::Lsn;
+
+use super::SlotState;
+use crate::host::Host;
+use crate::stream::route::PeerId;
+use crate::unhashed::Unhashed;
+
+/// The slots of a core, in ascending order, with this host's part in each.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Slots {
+    slots: Vec<Slot>,
+    /// The slots that are at the place which follows from their numbers.
+    evenly_placed: SlotSet,
+    states: Vec<SlotState>,
+    /// The time of each slot in `plans`.
+    planned: Vec<Option<Duration>>,
+    /// The slots that may have something to do later, each with a time that is not too late.
+    plans: BTreeSet<(Duration, Slot)>,
+    /// The slots with unanswered writes. Their timeouts are not in `plans`, because it is slow to
+    /// change such a large set for each write.
+    pub(crate) writing: Tally,
+    /// The host and the term whose records each slot has admitted since its last step.
+    admitted: Unhashed<Vec<Option<(PeerId, Term)>>>,
+    /// The slots in which a step waits for this host's disk.
+    pub(crate) waiting: BTreeSet<Slot>,
+    /// Every request asks for these, and the states do not fit into the processor's cache.
+    pub(crate) known: Tally,
+    pub(crate) in_doubt: Tally,
+    /// The slots in doubt, also those whose requests still wait.
+    pub(crate) doubtful: Tally,
+    /// The slots that the ring names this host for, and that it does not serve.
+    pub(crate) unserved: Tally,
+    /// The slots whose writes go to other hosts even if there are no holders.
+    pub(crate) shared: Tally,
+    /// The slots that were served, named and in sync after their last steps. That spares a report the
+    /// look at them.
+    pub(crate) in_sync: Tally,
+    /// The slots that are not idle. In a large ring these are few.
+    pub(crate) active: SlotSet,
+    /// The slots that take no requests, and whose last writes were just answered.
+    pub(crate) drained: Vec<Slot>,
+    /// Whether a slot has become known since the owner last asked.
+    pub(crate) has_opened: Unhashed<bool>,
+}
+
+/// A set of slots that knows its size.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Tally {
+    slots: SlotSet,
+    len: usize,
+}
+
+impl Slots {
+    /// These slots, for which this host does nothing yet.
+    pub(crate) fn new(slots: Vec<Slot>) -> Self {
+        let none = || Tally {
+            slots: slots
+                .last()
+                .copied()
+                .map(SlotSet::up_to)
+                .unwrap_or_default(),
+            len: 0,
+        };
+        Self {
+            known: none(),
+            in_doubt: none(),
+            doubtful: none(),
+            unserved: none(),
+            shared: none(),
+            in_sync: none(),
+            active: slots.iter().copied().collect(),
+            evenly_placed: (0..)
+                .zip(&slots)
+                .filter(|(place, it)| even_place(**it, slots.len()) == *place)
+                .map(|(_, it)| *it)
+                .collect(),
+            writing: none(),
+            admitted: Unhashed(vec![None; slots.len()]),
+            states: vec![SlotState::default(); slots.len()],
+            planned: vec![None; slots.len()],
+            slots,
+            ..Self::default()
+        }
+    }
+
+    /// Brings the indexes up to date after a step of a slot. Returns when its next step is due.
+    pub(crate) fn refile(
+        &mut self,
+        slot: Slot,
+        host: &mut Host,
+        committed: Lsn,
+        now: Duration,
+    ) -> Option<Duration> {
+        let place = self.place(slot)?;
+        let state = &self.states[place];
+        self.admitted.0[place] = None;
+        let leadership = &state.leadership;
+        let (is_known, is_in_doubt) = (
+            leadership.is_known() && !state.stream.is_closed(),
+            leadership.is_in_doubt(),
+        );
+        self.has_opened.0 |= is_known && !self.known.contains(slot);
+        self.known.set(slot, is_known);
+        self.in_doubt.set(slot, is_in_doubt);
+        self.doubtful.set(slot, leadership.doubtful().is_some());
+        self.unserved
+            .set(slot, leadership.is_named() && !is_known && !is_in_doubt);
+        let is_in_sync = is_known
+            && leadership.is_named()
+            && state.is_at_rest()
+            && state.is_level(&host.placement.holders(slot), committed);
+        self.in_sync.set(slot, is_in_sync);
+        self.shared.set(slot, !state.is_private());
+        self.active.set(slot, !state.is_idle());
+        let (due, is_waiting) = (state.next_due(host, now), state.is_waiting(committed));
+        if is_waiting {
+            self.waiting.insert(slot);
+        }
+        // A slot keeps its credit while it waits for the disk, because its next requests need none.
+        if !is_waiting || state.asked().next().is_some() {
+            host.scheduler.set_awaited(slot, state.asked());
+        }
+        self.writing.set(slot, !state.stream.is_empty());
+        due.inspect(|at| self.plan(slot, *at))
+    }
+
+    /// See the field. `None` if the slot belongs to another core.
+    #[inline]
+    pub(crate) fn admitted(&mut self, slot: Slot) -> Option<&mut Option<(PeerId, Term)>> {
+        self.place(slot).map(|place| &mut self.admitted.0[place])
+    }
+
+    /// Begins to load the state that a write of a slot needs into the processor's cache.
+    #[inline]
+    pub(crate) fn prefetch(&self, slot: Slot) {
+        match self.place(slot) {
+            Some(place) if self.known.contains(slot) => prefetch_whole(&self.states[place].stream),
+            Some(place) => {
+                prefetch(&self.admitted.0[place]);
+                prefetch_whole(&self.states[place].follower.tip);
+            }
+            None => {}
+        }
+    }
+
+    /// The second pass after [`Slots::prefetch`], for a slot whose writes are about to be confirmed.
+    #[inline]
+    pub(crate) fn warm(&self, slot: Slot) {
+        self.get(slot)
+            .into_iter()
+            .for_each(|it| it.stream.prefetch());
+    }
+
+    /// Notes that a slot has something to do at this time.
+    pub(crate) fn plan(&mut self, slot: Slot, at: Duration) {
+        let place = self.place(slot).expect("the core has the slot");
+        if self.planned[place].is_none_or(|before| at < before) {
+            if let Some(before) = self.planned[place].replace(at) {
+                self.plans.remove(&(before, slot));
+            }
+            self.plans.insert((at, slot));
+        }
+    }
+
+    /// Whether all writes are answered.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.writing.is_empty()
+    }
+
+    pub(crate) fn take_waiting(&mut self) -> BTreeSet<Slot> {
+        std::mem::take(&mut self.waiting)
+    }
+
+    /// The first slots that may have something to do by now, `most` at most. They have to be planned
+    /// again.
+    pub(crate) fn take_due(&mut self, most: usize, patience: Duration, now: Duration) -> Vec<Slot> {
+        let timeouts = self.write_timeouts(patience);
+        let late: Vec<_> = timeouts.filter(|(at, _)| *at <= now).collect();
+        // By way of the plans, each slot is taken only once.
+        late.into_iter().for_each(|(at, slot)| self.plan(slot, at));
+        let mut due = Vec::new();
+        while due.len() < most
+            && let Some((_, slot)) = self.plans.first().copied().filter(|(at, _)| *at <= now)
+        {
+            self.plans.pop_first();
+            let place = self.place(slot).expect("the core has the slot");
+            self.planned[place] = None;
+            due.push(slot);
+        }
+        due
+    }
+
+    /// When a slot may have something to do next.
+    pub(crate) fn next_due(&self, patience: Duration) -> Option<Duration> {
+        let next = self
+            .write_timeouts(patience)
+            .chain(self.plans.first().copied());
+        next.map(|(at, _)| at).min()
+    }
+
+    /// For each slot with unanswered writes, when the oldest of them has waited too long.
+    fn write_timeouts(&self, patience: Duration) -> impl Iterator<Item = (Duration, Slot)> {
+        let since = |slot: Slot| Some((self.get(slot)?.stream.waiting_since()?, slot));
+        self.writing
+            .iter()
+            .filter_map(since)
+            .map(move |(since, slot)| (since + patience, slot))
+    }
+
+    /// The place of a slot in the table. If the slots are evenly spread, as those of a core are,
+    /// the first guess is right.
+    #[inline]
+    fn place(&self, slot: Slot) -> Option<usize> {
+        // The table of the slots does not stay in the processor's cache, but their set does.
+        if self.evenly_placed.contains(slot) {
+            return Some(even_place(slot, self.slots.len()));
+        }
+        self.slots.binary_search(&slot).ok()
+    }
+
+    /// This host's part in a slot, unless the slot belongs to another core.
+    pub(crate) fn get(&self, slot: Slot) -> Option<&SlotState> {
+        self.place(slot).map(|place| &self.states[place])
+    }
+
+    /// The same, to change it. The core must have the slot.
+    pub(crate) fn get_mut(&mut self, slot: Slot) -> &mut SlotState {
+        let place = self.place(slot).expect("the core has the slot");
+        &mut self.states[place]
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (Slot, &SlotState)> {
+        self.slots.iter().copied().zip(&self.states)
+    }
+
+    pub(crate) fn all(&self) -> Vec<Slot> {
+        self.slots.clone()
+    }
+
+    pub(crate) fn iter_active(&self) -> impl Iterator<Item = (Slot, &SlotState)> {
+        self.active
+            .iter()
+            .filter_map(|slot| Some((slot, self.get(slot)?)))
+    }
+
+    /// Chooses among the slots that are not idle.
+    pub(crate) fn select(&self, is_meant: impl Fn(&SlotState) -> bool) -> Vec<Slot> {
+        let meant = self.iter_active().filter(|(_, state)| is_meant(state));
+        meant.map(|(slot, _)| slot).collect()
+    }
+}
+
+/// The place of a slot among so many that are evenly spread.
+fn even_place(slot: Slot, slots: usize) -> usize {
+    usize::from(slot.number()) * slots / usize::from(SLOTS)
+}
+
+impl Tally {
+    #[inline]
+    pub(crate) fn contains(&self, slot: Slot) -> bool {
+        self.slots.contains(slot)
+    }
+
+    #[inline]
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.len == 0
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = Slot> {
+        self.slots.iter()
+    }
+
+    pub(crate) fn set(&mut self, slot: Slot, is_in: bool) {
+        self.len = self.len + usize::from(is_in) - usize::from(self.contains(slot));
+        self.slots.set(slot, is_in);
+    }
+}

@@ -1,0 +1,73 @@
+//! The messages and writes of all slots on their way to other hosts.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use proto::message::ReplyTo;
+use proto::message::copies::Reply;
+use proto::rank::Rank;
+use proto::slot::Slot;
+
+use super::prober::Prober;
+use super::route::{Route, Write};
+use super::senders::Senders;
+use crate::output::{Effect, ReplicaOutput};
+use crate::unhashed::Unhashed;
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Outbox {
+    pub(crate) outputs: VecDeque<Effect>,
+    pub(crate) senders: Senders,
+    pub(crate) prober: Prober,
+    /// The number of the last write that was sent to holders. The first one is 1.
+    pub(crate) number: u64,
+    /// The same when the holders last changed. A host that is no holder has no later write.
+    pub(crate) number_at_change: u64,
+    /// The slots whose next answer to a write waits only for this host's disk.
+    pub(crate) unsynced: Unhashed<Vec<Slot>>,
+    pub(crate) spare_queues: Unhashed<Vec<VecDeque<Write>>>,
+    /// The routes of recent writes. Most slots have the same route as many others.
+    routes: Unhashed<BTreeSet<Arc<Route>>>,
+}
+
+impl Outbox {
+    pub(crate) fn reply(&mut self, to: ReplyTo, reply: Reply) {
+        self.send(ReplicaOutput::Reply { to, reply }, None);
+    }
+
+    /// Sends a message behind the writes so far.
+    pub(crate) fn send(&mut self, output: ReplicaOutput, rank: Option<Rank>) {
+        self.flush();
+        self.outputs.push_back(Effect { output, rank });
+    }
+
+    /// Adds an output that may overtake the writes so far.
+    #[inline]
+    pub(crate) fn push(&mut self, output: ReplicaOutput) {
+        self.outputs.push_back(output.into());
+    }
+
+    /// Ends the frames of the writes so far.
+    #[inline]
+    pub(crate) fn flush(&mut self) {
+        self.senders.flush(&mut self.outputs);
+    }
+
+    pub(crate) fn share_route(&mut self, route: Route) -> Arc<Route> {
+        intern(&mut self.routes.0, &Arc::new(route))
+    }
+}
+
+/// The known item that is equal to this one, so that slots share its memory.
+pub(crate) fn intern<T: Ord + ?Sized>(known: &mut BTreeSet<Arc<T>>, item: &Arc<T>) -> Arc<T> {
+    if let Some(known) = known.get(item) {
+        return Arc::clone(known);
+    }
+    if known.len() >= INTERNED_MAX {
+        known.clear();
+    }
+    known.insert(Arc::clone(item));
+    Arc::clone(item)
+}
+
+const INTERNED_MAX: usize = 1_024;

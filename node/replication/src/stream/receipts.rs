@@ -1,0 +1,68 @@
+//! The receiving side of the streams of writes: holds acknowledgements until the disk has their
+//! records.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use proto::message::ReplyTo;
+use proto::message::stream::Ack;
+use proto::planted::{self, Bug};
+use proto::slot::Slot;
+use storage::wal::names::Lsn;
+
+use crate::output::{Effect, ReplicaOutput};
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
+pub(crate) struct Receipts {
+    /// In the order of their lsns. A refusal keeps its place, or the sender would see a gap.
+    acks: VecDeque<(Lsn, ReplyTo, Ack)>,
+    /// The slot of each of their records.
+    slots: VecDeque<Slot>,
+}
+
+impl Receipts {
+    /// Adds the outcome of records of these slots. `appended` is the last lsn of the log: a record
+    /// that changed nothing may have lost to one that is not durable yet.
+    pub(crate) fn push(
+        &mut self,
+        to: ReplyTo,
+        ack: Ack,
+        slots: impl Iterator<Item = Slot>,
+        appended: Lsn,
+    ) {
+        self.slots.extend(slots);
+        self.acks.push_back((appended, to, ack));
+    }
+
+    /// Sends one acknowledgement for the records of each stream that are committed now.
+    pub(crate) fn flush(&mut self, committed: Lsn, outputs: &mut VecDeque<Effect>) {
+        while let Some(&(lsn, to, ack)) = self.acks.front()
+            && (lsn <= committed || planted::is(Bug::StoredBeforeDisk))
+        {
+            self.acks.pop_front();
+            self.slots.drain(..ack.span.count as usize);
+            let mut recent = outputs
+                .iter_mut()
+                .rev()
+                .map_while(|it| match &mut it.output {
+                    ReplicaOutput::Ack { to, ack } => Some((to, ack)),
+                    _ => None,
+                });
+            if !recent
+                .find(|(other, _)| **other == to)
+                .is_some_and(|(_, last)| last.join(&ack))
+            {
+                outputs.push_back(ReplicaOutput::Ack { to, ack }.into());
+            }
+        }
+    }
+
+    /// Refuses the records that the log has dropped, which are those after `kept`. Returns their slots.
+    pub(crate) fn handle_dropped(&mut self, kept: Lsn) -> BTreeSet<Slot> {
+        let mut dropped = 0;
+        for (lsn, _, ack) in self.acks.iter_mut().filter(|(lsn, ..)| *lsn > kept) {
+            (*lsn, ack.is_stored) = (kept, false);
+            dropped += ack.span.count as usize;
+        }
+        self.slots.iter().rev().take(dropped).copied().collect()
+    }
+}

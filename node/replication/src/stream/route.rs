@@ -1,0 +1,94 @@
+//! The route of a slot's writes: the hosts that get them, and those that have to acknowledge them.
+//! It follows from the slot's other machines, and lasts until these take a step.
+
+use std::time::Duration;
+
+use proto::key::Key;
+use proto::mark::Term;
+use proto::planted::{self, Bug};
+use proto::rank::Rank;
+use smallvec::SmallVec;
+use storage::wal::names::Lsn;
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct Route {
+    /// The route is void when `Reach::epoch` is another one.
+    pub(crate) epoch: u64,
+    pub(crate) member: u16,
+    /// The term and the origin, if the ring keeps marks.
+    pub(crate) mandate: Option<(Term, Option<u64>)>,
+    pub(crate) targets: Peers,
+    /// The holders in reach, and how many hosts must have a write, this one included.
+    pub(crate) holders: Peers,
+    pub(crate) quorum: usize,
+    /// For each group whose majority must have a write: the others that count, and how many it takes.
+    pub(crate) majorities: Vec<(Peers, usize)>,
+    /// If the slot has ranks: the hosts that were told that their copies are in sync.
+    pub(crate) relied_on: Option<Peers>,
+    /// Whether enough hosts are in reach for a write.
+    pub(crate) has_hosts: bool,
+    /// Whether a write concerns no other host.
+    pub(crate) is_single: bool,
+    /// Whether sessions are in progress, which a write makes urgent.
+    pub(crate) is_repairing: bool,
+}
+
+/// A core's number for another host. It is never given again.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub(crate) struct PeerId(pub(crate) u32);
+
+pub(crate) type Peers = SmallVec<[PeerId; 4]>;
+
+impl Route {
+    /// The number of hosts that count for a write which these peers have, if that is enough.
+    #[inline]
+    pub(crate) fn count(&self, confirmed: &[PeerId]) -> Option<usize> {
+        let count = |peers: &Peers| confirmed.iter().filter(|it| peers.contains(it)).count();
+        let hosts = 1 + if planted::is(Bug::SurplusCounted) {
+            confirmed.len()
+        } else {
+            count(&self.holders)
+        };
+        (hosts >= self.quorum && self.is_majority(|it| confirmed.contains(it))).then_some(hosts)
+    }
+
+    /// Whether this host and the peers for which `has` returns true are a majority of each group.
+    #[inline]
+    pub(crate) fn is_majority(&self, has: impl Fn(&PeerId) -> bool) -> bool {
+        let mut majorities = self.majorities.iter();
+        majorities.all(|(peers, needed)| peers.iter().filter(|it| has(it)).count() >= *needed)
+    }
+
+    /// The rank that a peer's copy should have when the slot is at this position.
+    #[inline]
+    pub(crate) fn expected(&self, peer: PeerId, position: u64) -> Option<Rank> {
+        let (relied_on, (term, _)) = self.relied_on.as_ref().zip(self.mandate)?;
+        Some(Rank::expected(term, position, relied_on.contains(&peer)))
+    }
+}
+
+/// A write that is not answered yet.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Write {
+    /// Its number in messages. Lsns may be given again.
+    pub(crate) number: u64,
+    pub(crate) lsn: Lsn,
+    pub(crate) key: Key,
+    /// The bound of stamps that went with it.
+    pub(crate) bound: u64,
+    /// When the holders were asked, or when one of them was last given up.
+    pub(crate) since: Duration,
+    /// The holders that were asked to store it.
+    pub(crate) asked: Peers,
+    /// The holders that have it on their disks, in ascending order.
+    pub(crate) confirmed: Peers,
+}
+
+impl Write {
+    #[inline]
+    pub(crate) fn confirm(&mut self, peer: PeerId) {
+        if let Err(place) = self.confirmed.binary_search(&peer) {
+            self.confirmed.insert(place, peer);
+        }
+    }
+}
