@@ -205,7 +205,7 @@ impl Core {
     /// Sets the level that an earlier process has stored. Call this before any input.
     pub fn restore_level(&mut self, level: Level) {
         self.levels = Levels::stored(level);
-        formats::switch_formats(self);
+        self.switch_formats();
         self.gateway.handle_level(level);
         self.owner.handle_level(level, self.now);
     }
@@ -213,13 +213,13 @@ impl Core {
     /// The same for the rank level, which the shell stores at each `Output::Level`.
     pub fn restore_rank_level(&mut self, level: Level) {
         self.rank_levels = Levels::stored_for_ranks(level);
-        formats::switch_formats(self);
+        self.switch_formats();
     }
 
     /// The same for the delta level.
     pub fn restore_delta_level(&mut self, level: Level) {
         self.delta_levels = Levels::stored_for_deltas(level);
-        formats::switch_formats(self);
+        self.switch_formats();
     }
 
     /// The delta levels of this node and its peers, unless the ring is open.
@@ -271,20 +271,20 @@ impl Core {
     /// Asks all peers for their levels, which then appear in [`Core::levels`] and
     /// [`Core::rank_levels`].
     pub fn ask_levels(&mut self) {
-        formats::steer(self, Levels::ask_all);
+        self.steer_formats(Levels::ask_all);
     }
 
     /// Switches the whole ring to the newest format that its settings allow. Check
     /// [`Levels::obstacles`] of both levels first.
     #[cold]
     pub fn upgrade(&mut self) {
-        formats::steer(self, |levels| levels.raise(Level::Upgraded));
+        self.steer_formats(|levels| levels.raise(Level::Upgraded));
     }
 
     /// Makes the formats with which the ring was founded final. It switches no format on.
     #[cold]
     pub fn confirm_formats(&mut self) {
-        formats::steer(self, |levels| {
+        self.steer_formats(|levels| {
             if levels.own() == Level::New {
                 levels.raise(Level::Upgraded);
             }
@@ -418,7 +418,7 @@ impl Core {
         } else {
             self.peers.handle_requests(name);
         }
-        paths::drain(self);
+        self.drain_peers();
     }
 
     /// The slots for which the ring names this node.
@@ -432,7 +432,7 @@ impl Core {
     pub fn handle_unreachable(&mut self, name: &NodeName, was_up: bool, now: Now) {
         self.now = now;
         self.peers.handle_unreachable(name, was_up, now.mono);
-        paths::drain(self);
+        self.drain_peers();
     }
 
     /// A peer runs, but its settings or certificates allow no link. Call this before
@@ -443,7 +443,7 @@ impl Core {
             ring.handle_refusal(name, reason, now);
         }
         self.peers.handle_refusal(name, now.mono);
-        paths::drain(self);
+        self.drain_peers();
     }
 
     /// The failure detector, for reports.
@@ -495,7 +495,7 @@ impl Core {
             let answer = AdminAnswer::Doubt(None);
             self.outbox.push(Output::Admin { ticket, answer });
         }
-        paths::handle_timeout(self);
+        self.judge_peers();
         if let Some(ring) = &mut self.ring {
             // The members only repeat their requests: the detector tells them who is down.
             ring.excuse(|_, _| true, now);
@@ -574,7 +574,7 @@ impl Core {
                 return Some(output);
             }
             let output = self.outbox.pop()?;
-            if let Some(output) = paths::pass(self, output) {
+            if let Some(output) = self.route_effect(output) {
                 return Some(output);
             }
         }
@@ -601,7 +601,7 @@ impl Core {
         self.needs_majority = rules.needs_majority;
         self.gateway.set_sends_once(rules.needs_majority);
         self.owner.set_doubt_rules(rules);
-        formats::switch_formats(self);
+        self.switch_formats();
     }
 
     /// Lets commands that can only read skip the confirmation by a majority.

@@ -171,7 +171,7 @@ impl Gateway {
         now: Now,
     ) {
         self.counters.gateway_requests += 1;
-        if !pipeline::add_member(self, asker, request, router, now) {
+        if !self.add_member(asker, request, router, now) {
             let (terms, relay_at) = self.terms(asker, request.write_id(), now);
             if let Some(number) = self.admit_request(&terms, request, relay_at, router, now) {
                 self.begin(number, router, now);
@@ -205,8 +205,7 @@ impl Gateway {
     #[inline(always)]
     pub(super) fn must_wait(&mut self, terms: &Terms, key: &Key, now: Now) -> bool {
         let line = || self.order.line_of(&terms.asker, key, key.slot());
-        let must_wait =
-            self.may_hold_own(now) && line().is_some_and(|line| pipeline::holds(self, line));
+        let must_wait = self.may_hold_own(now) && line().is_some_and(|line| self.holds_line(line));
         if must_wait {
             self.own_until = self.own_until.max(terms.deadline);
         }
@@ -303,12 +302,12 @@ impl Gateway {
         now: Now,
     ) -> Option<End<'a>> {
         if let (TAG_MEMBER, Message::Answer(answer)) = (id.tag(), &mut message)
-            && let Some(asker) = pipeline::end_member(self, id, from, answer, now)
+            && let Some(asker) = self.end_member(id, from, answer, now)
             && let Message::Answer(answer) = message
         {
             return Some((asker, answer));
         }
-        let number = pipeline::operation_of(self, id, router)?;
+        let number = self.operation_of(id, router)?;
         self.take_answer(number, from, &message, router, now)
     }
 
@@ -400,7 +399,7 @@ impl Gateway {
         if !self.sweep.begin(self.operations.capacity(), now.mono) {
             return;
         }
-        pipeline::promote_late(self, router, now);
+        self.promote_late(router, now);
         let is_due = |it: &Operation| it.due() <= now.mono;
         let mut relays = relay::PER_SWEEP;
         for number in self.operations.select(is_due) {
@@ -552,7 +551,7 @@ impl Gateway {
             return Some(number);
         };
         if let Some(member) = self.batches.marking(line) {
-            pipeline::promote(self, member, router);
+            self.promote(member, router);
         }
         if self
             .order
@@ -560,7 +559,7 @@ impl Gateway {
         {
             return Some(number);
         }
-        pipeline::add_followers(self, line, router, now);
+        self.add_followers(line, router, now);
         None
     }
 
@@ -636,7 +635,7 @@ impl Gateway {
             // A write that is not sent cannot end as unknown.
             return self.back_off(number, now);
         }
-        if fences::hold_back(self, number) {
+        if self.hold_for_fence(number) {
             return self.pause_briefly(number, now);
         }
         let Some((number, operation)) = self.operations.next_attempt(number) else {
@@ -651,11 +650,11 @@ impl Gateway {
         self.sweep.expect(operation.due());
         let line = operation.line.filter(|_| operation.failures == 0);
         let tag = operation.passed_tag().filter(|_| operation.is_diverted);
-        if pipeline::add_operation(self, number, name, now) {
+        if self.add_operation(number, name, now) {
             // After a refusal the request tries alone.
             return line
                 .into_iter()
-                .for_each(|it| pipeline::add_followers(self, it, router, now));
+                .for_each(|it| self.add_followers(it, router, now));
         }
         let with_tag =
             |tag| RequestId::of(number.core(), tag, number.instance(), number.sequence());
@@ -733,7 +732,7 @@ impl Gateway {
         }
         let end = (terms.asker, terms.settle(answer));
         if is_chained {
-            pipeline::end_chained(self, number, &end.1);
+            self.end_chained(number, &end.1);
         }
         self.remove(number);
         Some(end)

@@ -21,9 +21,7 @@ use proto::time::Now;
 use replication::SharedView;
 
 use super::frames::Sender;
-use super::{
-    Core, NO_LINK, TAG_COPIES, TAG_HEALTH, TAG_ROSTER, TAG_SCAN, batches, copies, fences, formats,
-};
+use super::{Core, NO_LINK, TAG_COPIES, TAG_HEALTH, TAG_ROSTER, TAG_SCAN, fences};
 use crate::clock::RingClock;
 use crate::dispatch::{self, Detour};
 use crate::gateway::{GatewayOutput, Wanted};
@@ -130,7 +128,7 @@ impl Core {
     fn take_mail(&mut self, mail: Mail, values: &Values) {
         match mail {
             Mail::Frame { reply, header, .. } if fences::is_fence(&reply, &header) => {
-                fences::take(self, header.request);
+                self.take_fence(header.request);
             }
             Mail::Frame {
                 reply,
@@ -162,7 +160,7 @@ impl Core {
             Mail::Ward(host) => self.owner.add_ward(host),
             Mail::Level(level) => {
                 self.levels.raise(level);
-                formats::drain(self);
+                self.drain_formats();
                 self.owner.handle_level(level, self.now);
             }
             Mail::Clock(verdict) => {
@@ -196,7 +194,7 @@ impl Core {
                 ..
             } => {
                 if header.kind == kind::BATCH {
-                    batches::refuse(self, *reply, body);
+                    self.refuse_batch(*reply, body);
                 }
                 // The sender must not believe that this node has the record.
                 if kind::is_on_copies(header.kind) && header.kind != kind::PROBES {
@@ -264,7 +262,7 @@ impl Core {
     pub(super) fn drain_owner(&mut self) {
         let now = self.now;
         while let Some(effect) = self.owner.poll_effect(now) {
-            copies::send_about_copies(self, effect);
+            self.send_about_copies(effect);
         }
 
         while let Some((to, slot, evict)) = self.owner.poll_demand() {
@@ -291,7 +289,7 @@ impl Core {
                 break;
             }
         }
-        copies::send_probes(self);
+        self.send_probes();
     }
 
     fn drain_broker(&mut self) {
@@ -433,7 +431,7 @@ impl Core {
         ring.note_drained(Ring::poll_timeout);
         if let Some(view) = view {
             if view.is_serving() && view.hops.is_empty() {
-                formats::found(self);
+                self.found_formats();
             }
             if view.own != self.view.own {
                 self.take_neighbours(&view);
@@ -588,7 +586,7 @@ impl Core {
                 GatewayOutput::EndIfStuck { peer, silence } => {
                     self.outbox.push(Output::EndIfStuck { peer, silence });
                 }
-                GatewayOutput::Fence(fence) => fences::send(self, fence),
+                GatewayOutput::Fence(fence) => self.send_fence(fence),
                 GatewayOutput::Begin(number) => {
                     self.gateway.begin(number, &mut self.router, self.now);
                 }
@@ -666,7 +664,7 @@ impl Core {
             self.gateway.handle_view(self.now);
         }
         for (from, reply, ask) in self.hold.release(self.now.mono) {
-            copies::take_ask(self, &from, reply, ask);
+            self.take_ask(&from, reply, ask);
         }
     }
 

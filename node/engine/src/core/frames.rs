@@ -25,7 +25,7 @@ use thiserror::Error;
 use super::exchange::for_ring;
 use super::{
     Core, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_OPERATION, TAG_PEERS, TAG_RING,
-    TAG_ROSTER, TAG_ROUTER, TAG_SCAN, batches, copies, formats, paths,
+    TAG_ROSTER, TAG_ROUTER, TAG_SCAN,
 };
 use crate::dispatch;
 use crate::gateway::PASSED_TAGS;
@@ -83,7 +83,7 @@ impl Core {
         features: u64,
         is_dialled: bool,
     ) -> Result<(), TooOld> {
-        formats::greet(self, name, features, is_dialled)?;
+        self.greet(name, features, is_dialled)?;
         if is_dialled {
             self.gateway.handle_features(name, features);
             self.owner.handle_streams(name, streams_of(features));
@@ -94,7 +94,7 @@ impl Core {
         if *name != self.config.name {
             self.peers
                 .handle_hello(name, features, is_dialled, self.now.mono);
-            paths::drain(self);
+            self.drain_peers();
             self.steer_clock(|clock, _| clock.handle_link(name));
         }
         Ok(())
@@ -128,7 +128,7 @@ impl Core {
                 kind::APPEND | kind::RANKED_APPEND | kind::PROBES | kind::TUNNEL
             );
             let is_too_new = kind::needs_format_3(kind) && self.levels.is_old(peer)
-                || formats::later(self, kind).is_some_and(|it| it.is_old(peer))
+                || self.later(kind).is_some_and(|it| it.is_old(peer))
                 || matches!(kind, kind::RUMOUR | kind::SLOTS) && !self.peers.is_linked(peer);
             if is_over || is_too_new {
                 continue;
@@ -136,9 +136,9 @@ impl Core {
             // A peer that has missed the upgrade would drop the names, and keep no ranks.
             if !is_level_told && (kind::needs_upgrade(kind) || kind::needs_ranks(kind)) {
                 is_level_told = true;
-                kept.extend(formats::frames(self, peer));
+                kept.extend(self.level_frames(peer));
             }
-            batches::keep_wanted(self, &frame, peer, &mut kept);
+            self.keep_wanted(&frame, peer, &mut kept);
         }
         *frames = kept;
     }
@@ -237,7 +237,7 @@ impl Core {
     fn note_level(&mut self, body: &[u8]) {
         if let Ok(Message::Level(report)) = codec::decode(&self.config.params, kind::LEVEL, body) {
             self.levels.handle_level(report.level);
-            formats::drain(self);
+            self.drain_formats();
         }
     }
 
@@ -254,7 +254,7 @@ impl Core {
         self.counters.frames_in += 1;
         let is_pong = frame.header.kind == kind::PONG;
         let is_path = self.peers.handle_answer(from, is_pong, now.mono);
-        paths::drain(self);
+        self.drain_peers();
         self.take_answer_frame(from, frame, is_path)
     }
 
@@ -272,7 +272,7 @@ impl Core {
                 if matches!(request.tag(), TAG_OPERATION | TAG_MEMBER | TAG_BATCHED)
                     || PASSED_TAGS.contains(&request.tag()) =>
             {
-                batches::take_answer(self, request, from, message);
+                self.take_gateway_answer(request, from, message);
                 return Ok(());
             }
             // The copies count on the order of the answers, which two paths do not keep.
@@ -280,15 +280,15 @@ impl Core {
             Ok(message) => self.take_answer(request, from, for_ring(message, &self.levels)),
             Err(error) => match frame.header.kind {
                 kind::SLOTS | kind::RANKED_REPLY if !is_path => Ok(()),
-                kind::RANKED_REPLY => copies::take_ranked_answer(self, request, from, frame.body),
-                kind::BATCH => batches::take_answers(self, from, frame.body),
-                kind::CONFIRMED => copies::take_confirmed(self, from, frame.body),
-                kind::SLOTS => copies::take_slot_answers(self, from, frame.body),
+                kind::RANKED_REPLY => self.take_ranked_answer(request, from, frame.body),
+                kind::BATCH => self.take_batch_of_answers(from, frame.body),
+                kind::CONFIRMED => self.take_confirmed(from, frame.body),
+                kind::SLOTS => self.take_slot_answers(from, frame.body),
                 kind::REPORT => self.take_report(from, frame.body),
                 kind @ (kind::RANK_LEVEL | kind::DELTA_LEVEL) => {
-                    formats::take_later_answer(self, from, kind, frame.body)
+                    self.take_later_answer(from, kind, frame.body)
                 }
-                kind::RUMOUR | kind::TUNNEL => paths::take_answer(self, from, frame),
+                kind::RUMOUR | kind::TUNNEL => self.take_peer_answer(from, frame),
                 _ => Err(error.into()),
             },
         };
@@ -321,7 +321,7 @@ impl Core {
             TAG_LEVEL | TAG_SCAN => match message {
                 Message::Level(report) => {
                     self.levels.handle_answer(from, report);
-                    formats::drain(self);
+                    self.drain_formats();
                 }
                 Message::Page(page) => self.scans.handle_page(request, from, page, now),
                 _ => self.counters.stray_answers += 1,
@@ -340,7 +340,7 @@ impl Core {
             },
             TAG_COPIES => match message {
                 Message::CopiesReply(reply) => {
-                    copies::take_reply(self, request, from, (reply, None));
+                    self.take_reply(request, from, (reply, None));
                 }
                 Message::Done => self.owner.handle_told(from),
                 Message::Ack(ack) => self.owner.handle_ack(from, &ack, now),
@@ -383,15 +383,15 @@ impl Core {
         let taken = match codec::decode(&self.config.params, header.kind, body) {
             Ok(message) => self.take_message(sender, header, for_ring(message, &self.levels)),
             Err(_) if matches!(header.kind, kind::RANKED_ASK | kind::PROBES) => {
-                copies::take_ranked(self, sender, header.kind, body)
+                self.take_ranked(sender, header.kind, body)
             }
-            Err(_) if header.kind == kind::BATCH => batches::take_requests(self, sender, body),
+            Err(_) if header.kind == kind::BATCH => self.take_batch(sender, body),
             Err(_) if header.kind == kind::REPORT => self.answer_report(sender, body),
             Err(_) if matches!(header.kind, kind::RANK_LEVEL | kind::DELTA_LEVEL) => {
-                formats::take_later_level(self, sender, header.kind, body)
+                self.take_later_level(sender, header.kind, body)
             }
             Err(_) if matches!(header.kind, kind::RUMOUR | kind::TUNNEL) => {
-                paths::take_request(self, sender, header.kind, body)
+                self.take_peer_request(sender, header.kind, body)
             }
             Err(error) => Err(error.into()),
         };
@@ -449,7 +449,7 @@ impl Core {
                 self.outbox.reply(reply, &Message::Doubt(doubt));
             }
             Message::CopiesAsk(ask) => {
-                copies::admit_ask(self, sender, (ask, None), header.body_len as usize);
+                self.admit_ask(sender, (ask, None), header.body_len as usize);
             }
             Message::Append(append) if self.clock.state() == ClockState::Comparing => {
                 self.outbox.reply(
@@ -480,7 +480,7 @@ impl Core {
                     .ring
                     .iter()
                     .any(|it| it.is_upkeep(reply.request, &message))
-                    && paths::shuts_out(self, from) =>
+                    && self.shuts_out(from) =>
             {
                 // Otherwise it would win back its place after each verdict, and nobody would serve its slots.
                 if let Some(ring) = &mut self.ring {

@@ -55,37 +55,37 @@ impl Fences {
     }
 }
 
-/// Mails a fence if an operation must not leave the node yet. Returns whether it does.
-pub(super) fn hold_back(gateway: &mut Gateway, operation: RequestId) -> bool {
-    let operation = gateway.operations.get_mut(operation);
-    let slot = operation.and_then(|it| it.slot_of_client());
-    let fences = &mut gateway.fences;
-    let Some(slot) = slot.filter(|it| fences.is_needed(*it)) else {
-        return false;
-    };
-    fences.count = fences.count.wrapping_add(1);
-    let number = *fences.open.entry(slot).or_insert(fences.count);
-    gateway
-        .outputs
-        .push_back(Step::Fence(Fence { slot, number }));
-    true
-}
+impl Gateway {
+    /// Mails a fence if an operation must not leave the node yet. Returns whether it does.
+    pub(super) fn hold_for_fence(&mut self, operation: RequestId) -> bool {
+        let operation = self.operations.get_mut(operation);
+        let slot = operation.and_then(|it| it.slot_of_client());
+        let fences = &mut self.fences;
+        let Some(slot) = slot.filter(|it| fences.is_needed(*it)) else {
+            return false;
+        };
+        fences.count = fences.count.wrapping_add(1);
+        let number = *fences.open.entry(slot).or_insert(fences.count);
+        self.outputs.push_back(Step::Fence(Fence { slot, number }));
+        true
+    }
 
-/// Whether the fence of another core may return.
-pub(crate) fn may_return(gateway: &Gateway, from: u8, fence: Fence) -> bool {
-    let is_before = |it: &Operation| {
-        let connection = it.terms.asker.connection();
-        connection.is_some_and(|it| it.0 == from) && it.slot_of_client() == Some(fence.slot)
-    };
-    !gateway.operations.iter().any(is_before)
-}
+    /// Whether the fence of another core may return.
+    pub(crate) fn may_return_fence(&self, from: u8, fence: Fence) -> bool {
+        let is_before = |it: &Operation| {
+            let connection = it.terms.asker.connection();
+            connection.is_some_and(|it| it.0 == from) && it.slot_of_client() == Some(fence.slot)
+        };
+        !self.operations.iter().any(is_before)
+    }
 
-/// A fence of this core has returned.
-pub(crate) fn handle_returned(gateway: &mut Gateway, Fence { slot, number }: Fence) {
-    let fences = &mut gateway.fences;
-    if fences.open.get(&slot) == Some(&number) {
-        fences.open.remove(&slot);
-        fences.mailed.set(slot, false);
-        gateway.wake(|it| it.slot_of_client() == Some(slot));
+    /// A fence of this core has returned.
+    pub(crate) fn handle_fence(&mut self, Fence { slot, number }: Fence) {
+        let fences = &mut self.fences;
+        if fences.open.get(&slot) == Some(&number) {
+            fences.open.remove(&slot);
+            fences.mailed.set(slot, false);
+            self.wake(|it| it.slot_of_client() == Some(slot));
+        }
     }
 }

@@ -8,7 +8,6 @@ use proto::message::{Answer, FailureCode, Message, RequestId, Route};
 use proto::time::Now;
 use proto::version::WriteId;
 
-use super::fences;
 use super::operation::Stage;
 use super::{End, Gateway, Step, elapsed_us};
 use crate::request::{Asker, Terms};
@@ -47,7 +46,7 @@ impl Gateway {
 
     /// Relays an operation to a third node, if the router knows one that may reach the owner.
     pub(super) fn relay(&mut self, number: RequestId, router: &mut Router, now: Now) {
-        let (patience, is_held_back) = (self.relay_patience(), fences::hold_back(self, number));
+        let (patience, is_held_back) = (self.relay_patience(), self.hold_for_fence(number));
         let Some(operation) = self.operations.get_mut(number) else {
             return;
         };

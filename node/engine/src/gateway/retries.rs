@@ -13,7 +13,6 @@ use super::Gateway;
 use super::operation::{Operation, Stage, Task};
 use super::outcome::{LostWrite, OWN_LINK};
 use super::output::Step;
-use super::pipeline;
 use crate::request::{Asker, Terms, failure};
 
 impl Gateway {
@@ -21,7 +20,7 @@ impl Gateway {
     /// wait for their time limits. Otherwise it could apply one after the client's next write.
     pub(crate) fn handle_lost(&mut self, host: &NodeName, was_up: bool, router: &Router, now: Now) {
         self.batches.end_open(host);
-        pipeline::promote_all(self, router, |it| it.host == *host);
+        self.promote_all(router, |it| it.host == *host);
         for number in self.operations.select(|it| it.peer() == Some(host)) {
             let Some(operation) = self.operations.get_mut(number) else {
                 continue;
@@ -44,7 +43,7 @@ impl Gateway {
         now: Now,
     ) {
         self.batches.set_features(host, 0);
-        pipeline::promote_all(self, router, |it| it.host == *host);
+        self.promote_all(router, |it| it.host == *host);
         for number in self
             .operations
             .select(|it| is_dead && it.peer() == Some(host))
@@ -223,7 +222,7 @@ impl Gateway {
     fn pause_until(&mut self, number: RequestId, mut until: Duration) {
         if let Some(operation) = self.operations.get_mut(number) {
             if operation.is_chained {
-                return pipeline::requeue(self, number);
+                return self.requeue(number);
             }
             if operation.is_taken_back && !operation.terms.asker.is_client() {
                 until = until.min(operation.held_until());
