@@ -8,14 +8,14 @@ use std::hint::black_box;
 use std::mem;
 use std::time::Duration;
 
+use engine::core::effect::Effect;
 use engine::core::{Core, CoreConfig, OPERATIONS_MAX};
-use engine::output::Output;
 use engine::request::Ticket;
 use files::config::{Config, Flag};
 use proto::chord::{ChordConfig, Pace, RouterConfig};
 use proto::codec;
 use proto::key::Key;
-use proto::message::level::{FEATURE_CONFIRMED_READS, Level};
+use proto::message::level::FEATURE_CONFIRMED_READS;
 use proto::message::{Answer, Hello, Request, Role};
 use proto::peer::{NodeName, Peer};
 use proto::proximity::FEATURE_PROXIMITY;
@@ -32,7 +32,7 @@ pub(crate) struct Ring {
     seats: Vec<Seat>,
     now: Now,
     /// The outputs of the present turn.
-    outputs: Vec<Output>,
+    outputs: Vec<Effect>,
     quorum: usize,
     /// Answers with a value, or that say that a quorum has stored one.
     good: usize,
@@ -173,7 +173,7 @@ impl Ring {
     /// Ends a turn as the shell does. An answer of the disk is an input of the next turn.
     fn turn(&mut self, node: usize) {
         let (seat, mut outputs) = (&mut self.seats[node], mem::take(&mut self.outputs));
-        while let Some(output) = seat.core.poll_output() {
+        while let Some(output) = seat.core.poll_effect() {
             outputs.push(output);
         }
         black_box(seat.core.poll_timeout());
@@ -184,10 +184,10 @@ impl Ring {
         self.outputs = outputs;
     }
 
-    fn carry_out(&mut self, node: usize, output: Output) {
+    fn carry_out(&mut self, node: usize, output: Effect) {
         let now = self.now;
         match output {
-            Output::Send { to, frames } => {
+            Effect::Send { to, frames } => {
                 let to = usize::from(to.port()) - 1;
                 if !mem::replace(&mut self.seats[node].dialled[to], true) {
                     self.dial(node, to);
@@ -196,7 +196,7 @@ impl Ring {
                 let core = self.seats[to].wake();
                 core.handle_frames(node as u64, &name, Role::Node, frames, now);
             }
-            Output::Reply { link, frames } => {
+            Effect::Reply { link, frames } => {
                 let name = self.name(node);
                 let core = self.seats[link as usize].wake();
                 for frame in codec::frames(&frames).flatten() {
@@ -204,20 +204,22 @@ impl Ring {
                     handled.expect("a valid answer");
                 }
             }
-            Output::Mail { to, parcel } => {
-                self.seats[usize::from(to)].wake().handle_mail(parcel, now);
+            Effect::Mail { to, parcel } => {
+                self.seats[usize::from(to)]
+                    .wake()
+                    .handle_parcel(parcel, now);
             }
-            Output::Disk(job) => {
+            Effect::Disk(job) => {
                 let done = Disk::that_forgets().carry_out(job);
                 self.seats[node].wake().handle_disk(done, now);
             }
-            Output::Answers(answers) => answers.each(|_, answer| {
+            Effect::Answers(answers) => answers.each(|_, answer| {
                 self.good += usize::from(match answer {
                     Answer::Stored(it) => usize::from(it.hosts) >= self.quorum,
                     other => matches!(other, Answer::Value(_)),
                 });
             }),
-            Output::Close { reason, .. } => panic!("a link is closed: {reason}"),
+            Effect::Close { reason, .. } => panic!("a link is closed: {reason}"),
             _ => {}
         }
     }
@@ -248,24 +250,12 @@ impl Ring {
 impl Seat {
     fn new(config: &Config, number: u8, seed: u64) -> Self {
         let mut features = config.features();
-        let mut core = Core::new(core_config(config, number, seed));
-        core.restore_level(Level::default());
-        core.restore_rank_level(Level::default());
-        core.restore_delta_level(Level::default());
+        let core = runtime::builder(core_config(config, number, seed), config).build();
         if config.has_proximity() {
-            core.use_proximity();
             features |= FEATURE_PROXIMITY;
         }
-        core.set_eviction(config.eviction);
-        core.set_open(config.work().is_some());
-        core.set_doubt_rules(config.doubt_rules());
-        core.set_local_reads(config.has_local_reads());
         if !config.has_local_reads() {
             features |= FEATURE_CONFIRMED_READS;
-        }
-        if let Some(ring) = core.ring_mut() {
-            ring.set_founding_rule(config.founding_rule());
-            ring.want_hosts(usize::from(config.replication) + 1);
         }
         Self {
             core,

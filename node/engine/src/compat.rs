@@ -1,6 +1,10 @@
 //! The paths that earlier releases offered for items that now live elsewhere. No other module
 //! imports this one.
 
+pub mod mail;
+pub mod output;
+
+pub use crate::cluster::{clock, levels, peers, roster};
 pub use redis_commands::glob;
 pub use storage::{rewind, shard, store, wal};
 

@@ -1,68 +1,79 @@
 //! One core of a node. It passes each input to the state machine that it concerns (peers, ring,
-//! router, gateway, owner, levels, scans or operators), and passes their outputs to each other and to the
-//! outbox. `dispatch` decides which of them gets a request.
+//! router, gateway, owner, formats, scans or operators), and passes their outputs to each other and to
+//! the outbox. `dispatch` decides which of them gets a request.
 //!
-//! Drain rule: after any call that takes `&mut self`, call [`Core::poll_output`] until it returns
+//! Drain rule: after any call that takes `&mut self`, call [`Core::poll_effect`] until it returns
 //! `None`, then [`Core::poll_timeout`], and call [`Core::handle_timeout`] when that moment comes.
 //! Calls may be batched: draining once after several keeps frames for one peer together.
 
 mod batches;
+mod builder;
+mod compat;
 mod config;
 mod copies;
+#[doc(hidden)]
+pub mod effect;
 mod exchange;
-mod fences;
 mod formats;
 mod frames;
+mod inbound;
+mod inbox;
 mod lazy;
+#[doc(hidden)]
+pub mod mail;
+#[cfg(test)]
+mod mail_tests;
+mod outbox;
 mod paths;
+#[cfg(test)]
+mod tests;
+mod time;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proto::chord::{Ring, Router};
 use proto::copy_rules::Zone;
-use proto::doubt::DoubtRules;
 use proto::id::Id;
-use proto::kademlia::KademliaConfig;
 use proto::key::{ALL_DATABASES, Key, slot_of_database};
 use proto::message::copies::Copied;
 use proto::message::health::ClockState;
-use proto::message::level::Level;
 use proto::message::scan::Tally;
 use proto::message::{Answer, FailureCode, LookupMode, Request, RequestIds};
 use proto::peer::{NodeName, Peer};
 use proto::roster::Remembered;
 use proto::slot::Slot;
 use proto::time::Now;
-use redis_commands::lua::Stopwatch;
 use replication::{CopiesReport, DoubtReport, Replica, ReplicaConfig, SharedView};
 use storage::shard::Shard;
-use storage::store::{Eviction, Probe, to_warm};
+use storage::store::{Probe, to_warm};
 use storage::wal::cipher::Encryption;
 use storage::wal::disk::DiskDone;
 use storage::wal::recovery::FoundFile;
 
+#[doc(hidden)]
+pub use self::builder::{Builder, StoredLevels};
 pub use self::config::{CoreConfig, CoreRenewal};
+use self::effect::Effect;
 pub use self::frames::BrokenRule;
 use self::lazy::Lazy;
-use super::clock::RingClock;
-use super::clock::hold::Hold;
+use self::outbox::Outbox;
 use super::counters::Counters;
-use super::dispatch;
 pub use super::gateway::OPERATIONS_MAX;
 use super::gateway::{Gateway, GatewayConfig};
-use super::levels::Levels;
 use super::operators::inquiries::Inquiries;
 use super::operators::{AdminAnswer, AdminRequest, Operators};
-use super::outbox::Outbox;
-use super::output::Output;
-use super::owner::{LocalRead, Located, Owner, OwnerConfig, Prepared};
-use super::peers::Peers;
-use super::peers::tunnels::Tunnels;
+use super::owner::{LocalRead, Located, Owner, OwnerConfig, Prepared, Serving};
 use super::request::{AHEAD_MAX, Asker, AtOnce, Taker, Terms, Ticket};
-use super::roster::Roster;
 use super::scan::pager::Pager;
 use super::scan::{ScanError, ScanRequest, Scans};
+use crate::cluster::clock::RingClock;
+use crate::cluster::clock::hold::Hold;
+use crate::cluster::formats::{Capabilities, Formats, Support};
+use crate::cluster::peers::Peers;
+use crate::cluster::peers::tunnels::Tunnels;
+use crate::cluster::roster::Roster;
+use crate::ids::{TAG_CRAWL, TAG_HEALTH, TAG_OPERATION, TAG_RING, TAG_ROUTER, TAG_SCAN};
 
 /// One core of a node. The module's documentation has the drain rule.
 pub struct Core {
@@ -77,13 +88,8 @@ pub struct Core {
     inquiries: Inquiries,
     clock: RingClock,
     hold: Hold,
-    levels: Levels,
-    rank_levels: Levels,
-    delta_levels: Levels,
-    /// The setting. The replica follows it only once it keeps marks, which is after the first links.
-    needs_majority: bool,
-    /// Whether the owner was told to keep ranks.
-    has_ranks: bool,
+    formats: Formats,
+    capabilities: Capabilities,
     roster: Option<Box<Roster>>,
     scans: Scans,
     pager: Pager,
@@ -145,6 +151,7 @@ impl Core {
         let replica = Replica::new(config.copies, &config.params, name, slots.collect());
         let mut owner = Owner::new(owner, replica).with_members(config.virtual_nodes);
         owner.programs.time_max = (config.copies.reach_timeout / 5).min(PROGRAM_TIME_MAX);
+        let formats = Formats::new();
         Self {
             ring: (core == 0).then(make_ring).map(Lazy::new),
             peers: Peers::new(name.clone(), config.copies.reach_timeout),
@@ -156,11 +163,8 @@ impl Core {
             inquiries: Inquiries::new(RequestIds::new(core, TAG_HEALTH, 0)),
             clock: RingClock::new(core == 0),
             hold: Hold::default(),
-            levels: Levels::default(),
-            rank_levels: Levels::stored_for_ranks(Level::Joining),
-            delta_levels: Levels::stored_for_deltas(Level::Joining),
-            needs_majority: false,
-            has_ranks: false,
+            capabilities: formats.capabilities(),
+            formats,
             roster: None,
             scans: Scans::new(RequestIds::new(core, TAG_SCAN, 0)),
             pager: Pager::default(),
@@ -172,123 +176,6 @@ impl Core {
             now: Now::default(),
             config,
         }
-    }
-
-    /// Routes by buckets instead of fingers. Call this before any input.
-    pub fn use_kademlia(&mut self, config: KademliaConfig) {
-        self.router
-            .use_kademlia(config, !self.config.seed ^ u64::from(self.config.core));
-        if let Some(ring) = &mut self.ring {
-            ring.drop_fingers();
-        }
-    }
-
-    /// Chooses fingers or contacts by their round trips. Call this before any input, and after
-    /// [`Core::use_kademlia`].
-    pub fn use_proximity(&mut self) {
-        self.router.use_proximity();
-        if let Some(ring) = &mut self.ring {
-            ring.use_proximity();
-        }
-    }
-
-    /// Makes the core a cache. Call this before any input.
-    pub fn set_eviction(&mut self, policy: Eviction) {
-        self.owner.set_eviction(policy);
-    }
-
-    /// Limits programs by their processor time instead of by their steps.
-    pub fn set_stopwatch(&mut self, stopwatch: Stopwatch) {
-        self.owner.programs.stopwatch = Some(stopwatch);
-    }
-
-    /// Sets the level that an earlier process has stored. Call this before any input.
-    pub fn restore_level(&mut self, level: Level) {
-        self.levels = Levels::stored(level);
-        self.switch_formats();
-        self.gateway.handle_level(level);
-        self.owner.handle_level(level, self.now);
-    }
-
-    /// The same for the rank level, which the shell stores at each `Output::Level`.
-    pub fn restore_rank_level(&mut self, level: Level) {
-        self.rank_levels = Levels::stored_for_ranks(level);
-        self.switch_formats();
-    }
-
-    /// The same for the delta level.
-    pub fn restore_delta_level(&mut self, level: Level) {
-        self.delta_levels = Levels::stored_for_deltas(level);
-        self.switch_formats();
-    }
-
-    /// The delta levels of this node and its peers, unless the ring is open.
-    #[must_use]
-    pub fn delta_levels(&self) -> Option<&Levels> {
-        (!self.levels.is_open).then_some(&self.delta_levels)
-    }
-
-    /// The newest format that the ring writes.
-    #[must_use]
-    pub fn format(&self) -> u8 {
-        match self.has_format_5() {
-            true => 5,
-            false => 2 + u8::from(self.levels.own().writes_format_3()) + u8::from(self.has_ranks),
-        }
-    }
-
-    /// Whether the ring writes format 5: deltas, sets, flush marks and the databases from 16 on.
-    #[inline]
-    #[must_use]
-    pub const fn has_format_5(&self) -> bool {
-        self.delta_levels.own().writes_format_3() && self.levels.own().writes_format_3()
-    }
-
-    /// The levels of this node and its peers.
-    #[must_use]
-    pub const fn levels(&self) -> &Levels {
-        &self.levels
-    }
-
-    /// Their rank levels, if the settings of the ring allow ranks.
-    #[must_use]
-    pub fn rank_levels(&self) -> Option<&Levels> {
-        (self.needs_majority && !self.levels.is_open).then_some(&self.rank_levels)
-    }
-
-    /// The rank level of this node, if the settings of the ring allow ranks.
-    #[must_use]
-    pub fn rank_level(&self) -> Option<Level> {
-        self.rank_levels().map(Levels::own)
-    }
-
-    /// Whether copies have ranks: the ring writes format 4.
-    #[must_use]
-    pub const fn has_ranks(&self) -> bool {
-        self.has_ranks
-    }
-
-    /// Asks all peers for their levels, which then appear in [`Core::levels`] and
-    /// [`Core::rank_levels`].
-    pub fn ask_levels(&mut self) {
-        self.steer_formats(Levels::ask_all);
-    }
-
-    /// Switches the whole ring to the newest format that its settings allow. Check
-    /// [`Levels::obstacles`] of both levels first.
-    #[cold]
-    pub fn upgrade(&mut self) {
-        self.steer_formats(|levels| levels.raise(Level::Upgraded));
-    }
-
-    /// Makes the formats with which the ring was founded final. It switches no format on.
-    #[cold]
-    pub fn confirm_formats(&mut self) {
-        self.steer_formats(|levels| {
-            if levels.own() == Level::New {
-                levels.raise(Level::Upgraded);
-            }
-        });
     }
 
     /// Begins to read the log, if there is one. `files` are the files in the folder of this core's
@@ -334,11 +221,15 @@ impl Core {
         ring.remember_hosts(&Vec::from_iter(remembered.members.keys().cloned()), now);
         // Without marks, a host that starts alone would take the others' keys for absent.
         let has_left = remembered.gone.contains_key(&self.config.name);
-        if self.levels.own().refuses_old() && self.owner.shard().has_marks() && !has_left {
+        if self.capabilities.sends_names && self.owner.shard().has_marks() && !has_left {
             ring.allow_restart();
         }
         let name = self.config.name.clone();
-        self.roster = Some(Box::new(Roster::new(name, remembered, self.levels.is_open)));
+        self.roster = Some(Box::new(Roster::new(
+            name,
+            remembered,
+            self.formats.is_open(),
+        )));
     }
 
     /// The hosts in the groups that this one belongs to, whether they run or not.
@@ -388,12 +279,12 @@ impl Core {
             .handle_request(ticket, request, ring, router, now);
     }
 
-    /// Handles a step of a scan, which gets an answer in `Output::Admin`.
+    /// Handles a step of a scan, which gets an answer in `Effect::Admin`.
     pub fn handle_scan(&mut self, ticket: Ticket, request: ScanRequest, now: Now) {
         self.now = now;
         if !self.view.is_serving() {
             let answer = AdminAnswer::Keys(Err(ScanError::NotMember));
-            self.outbox.push(Output::Admin { ticket, answer });
+            self.outbox.push(Effect::Admin { ticket, answer });
             return;
         }
         let slots = if request.is_own {
@@ -473,7 +364,7 @@ impl Core {
         self.pager.forget();
     }
 
-    /// Handles the end of a job of `Output::Disk`.
+    /// Handles the end of a job of `Effect::Disk`.
     pub fn handle_disk(&mut self, done: DiskDone, now: Now) {
         self.now = now;
         self.owner.handle_disk(done, now);
@@ -493,7 +384,7 @@ impl Core {
         let now = self.now;
         while let Some(ticket) = self.inquiries.poll_overdue(now.mono) {
             let answer = AdminAnswer::Doubt(None);
-            self.outbox.push(Output::Admin { ticket, answer });
+            self.outbox.push(Effect::Admin { ticket, answer });
         }
         self.judge_peers();
         if let Some(ring) = &mut self.ring {
@@ -542,16 +433,17 @@ impl Core {
 
     /// The next effect. Call this until it returns `None` at the end of a turn: the records that
     /// the turn has appended to the log then become one batch.
-    pub fn poll_output(&mut self) -> Option<Output> {
+    #[doc(hidden)]
+    pub fn poll_effect(&mut self) -> Option<Effect> {
         loop {
-            if let Some(output) = self.poll_decided() {
+            if let Some(output) = self.poll_decided_effect() {
                 return Some(output);
             }
             if !self.owner.is_changed() {
                 return None;
             }
             if let Some(job) = self.owner.poll_job(self.now) {
-                return Some(Output::Disk(job));
+                return Some(Effect::Disk(job));
             }
             // The log may have dropped records, and the answers to that may append others.
             let logged = |core: &Self| (core.shard().appended(), core.replica().ticket());
@@ -563,9 +455,10 @@ impl Core {
         }
     }
 
-    /// The next effect in the middle of a turn: like [`Core::poll_output`], but the log's batch
+    /// The next effect in the middle of a turn: like [`Core::poll_effect`], but the log's batch
     /// stays open.
-    pub fn poll_decided(&mut self) -> Option<Output> {
+    #[doc(hidden)]
+    pub fn poll_decided_effect(&mut self) -> Option<Effect> {
         loop {
             if self.outbox.is_empty() {
                 self.settle();
@@ -596,27 +489,7 @@ impl Core {
         self.owner.retire(is_for_good, now);
     }
 
-    /// Replaces [`DoubtRules::standard`]. Call this before any input.
-    pub fn set_doubt_rules(&mut self, rules: DoubtRules) {
-        self.needs_majority = rules.needs_majority;
-        self.gateway.set_sends_once(rules.needs_majority);
-        self.owner.set_doubt_rules(rules);
-        self.switch_formats();
-    }
-
-    /// Lets commands that can only read skip the confirmation by a majority.
-    pub fn set_local_reads(&mut self, is_local: bool) {
-        self.owner.set_local_reads(is_local);
-    }
-
-    /// The log may lack writes that this host has acknowledged, so its copies count for no majority
-    /// until they are mirrored. Call this before any input, at each start until
-    /// [`Core::has_distrusted`] is true.
-    pub fn distrust_copies(&mut self) {
-        self.owner.distrust_copies();
-    }
-
-    /// Whether the log has the effect of [`Core::distrust_copies`], or the ring has no ranks.
+    /// Whether the log has the effect of [`Builder::is_distrusted`], or the ring has no ranks.
     #[must_use]
     pub fn has_distrusted(&self) -> bool {
         self.owner.has_distrusted()
@@ -643,14 +516,8 @@ impl Core {
         self.replica().is_in_doubt(|| slot)
     }
 
-    /// An earlier process has stored `Level::Founding`, whichever level came later. Call this
-    /// before any input.
-    pub fn restore_founder(&mut self) {
-        self.owner.handle_level(Level::Founding, self.now);
-    }
-
     /// The next records that this core drops because the host was off for longer than
-    /// `tombstone_age`, or because its copy has diverged. The shell saves them before it carries out the next `Output::Disk`.
+    /// `tombstone_age`, or because its copy has diverged. The shell saves them before it carries out the next `Effect::Disk`.
     pub fn poll_set_aside(&mut self) -> Option<Vec<Copied>> {
         self.owner.without_effects().poll_set_aside()
     }
@@ -873,7 +740,7 @@ impl Core {
     }
 
     /// Handles a client's request to one of this core's own servers (DHT API or admin), which gets
-    /// an answer in `Output::Answers`. Returns the part of the system that has the request now.
+    /// an answer in `Effect::Answers`. Returns the part of the system that has the request now.
     #[inline(always)]
     pub fn handle_request(
         &mut self,
@@ -886,7 +753,7 @@ impl Core {
     }
 
     /// The same for a server that can send an answer at once. Returns [`Taker::Answered`] if
-    /// `on_answer` has got the answer. Otherwise the answer comes in `Output::Answers`.
+    /// `on_answer` has got the answer. Otherwise the answer comes in `Effect::Answers`.
     pub fn handle_or_answer(
         &mut self,
         ticket: Ticket,
@@ -938,13 +805,14 @@ impl Core {
         if let Err(failed) = self
             .gateway
             .accept(terms.asker, request)
-            .and_then(|()| dispatch::check_level(self.levels.own(), request))
-            .and_then(|()| dispatch::check_format_5(self.delta_levels(), request))
+            .and_then(|()| self.capabilities.admit(request))
         {
             self.outbox.answer(terms.asker, Answer::Failed(failed));
             return Taker::Elsewhere;
         }
-        if dispatch::goes_to_shard(&mut self.gateway, &self.owner, terms, request, self.now) {
+        if self.owner.serving(request) == Serving::Here
+            && !self.gateway.must_wait(terms, &request.key, self.now)
+        {
             return self.serve(terms, request, probe, at_once);
         }
         self.gateway
@@ -975,15 +843,13 @@ impl Core {
             return self.mail_to_core(core, *terms, *request);
         }
         let probe = probe.unwrap_or_else(|| self.shard().prepare(&request.key));
-        if let Some(detour) =
-            dispatch::detour(&mut self.owner, &terms.asker, request, probe, self.now)
-        {
+        if let Some(detour) = self.owner.detour(&terms.asker, request, probe, self.now) {
             return self.take_detour(detour, *terms, *request);
         }
         if request.is_call() {
             return self.serve_call(terms, request);
         }
-        if !self.levels.own().writes_format_3() {
+        if self.capabilities.names != Support::On {
             request.name = None;
         }
 
@@ -1008,30 +874,5 @@ impl Core {
     }
 }
 
-/// Request ids of the ring on core 0; the instance is the virtual node.
-const TAG_RING: u8 = 1;
-/// Request ids of a router.
-const TAG_ROUTER: u8 = 2;
-/// Request ids of a gateway, which also has the tags in `PASSED_TAGS` and those of batches.
-const TAG_OPERATION: u8 = 3;
-/// Request ids of a crawl.
-const TAG_CRAWL: u8 = 4;
-/// Request ids of levels.
-const TAG_LEVEL: u8 = 6;
-/// Request ids of scans: the instance is the slot.
-const TAG_SCAN: u8 = 7;
-/// Request ids of questions about clocks and about slots in doubt.
-const TAG_HEALTH: u8 = 8;
-/// Request ids of the roster.
-const TAG_ROSTER: u8 = 9;
-/// Request ids about copies: the instance is the slot, and the sequence number is the exchange. The
-/// answers to this tag may come in sets of slots. Nodes without `FEATURE_PEERS` use the tag 5.
-const TAG_COPIES: u8 = 10;
-/// Request ids of the failure detector: the sequence number is that of a tunnel.
-const TAG_PEERS: u8 = 11;
-/// Request ids of the tunnels that this core carries.
-const TAG_CARRIED: u8 = 12;
-/// The link of a frame that this node sent to itself; the shell gives no link this number.
-const NO_LINK: u64 = u64::MAX;
 /// Less than a gateway waits for an answer.
 const PROGRAM_TIME_MAX: Duration = Duration::from_millis(200);

@@ -1,9 +1,7 @@
 //! Decides which way a request takes through a node: straight to a shard, through the gateway, or
-//! back to its sender. The rules depend on both the gateway and the owner. The core carries out the
-//! result.
+//! back to its sender. The core carries out the result.
 
 use proto::key::DATABASES;
-use proto::message::level::Level;
 use proto::message::{Action, Answer, Edit, Failed, FailureCode, Message, Request};
 use proto::peer::NodeName;
 use proto::time::Now;
@@ -11,10 +9,9 @@ use redis_commands::outcome::invalid;
 use redis_commands::table::NEEDS_FORMAT_5;
 use storage::store::Probe;
 
-use super::gateway::Gateway;
 use super::owner::{Owner, Serving};
-use super::request::{Asker, Terms, failure};
-use crate::levels::Levels;
+use super::request::{Asker, failure};
+use crate::cluster::formats::{Capabilities, Support};
 
 /// The way of a request that the core with its slot cannot serve now.
 pub(super) enum Detour {
@@ -24,145 +21,127 @@ pub(super) enum Detour {
     Refuse(FailureCode),
 }
 
-/// Whether a new request goes straight to a shard of this node. Otherwise the gateway takes it.
-#[inline(always)]
-pub(super) fn goes_to_shard(
-    gateway: &mut Gateway,
-    owner: &Owner,
-    terms: &Terms,
-    request: &mut Request<&[u8]>,
-    now: Now,
-) -> bool {
-    owner.serving(request) == Serving::Here && !gateway.must_wait(terms, &request.key, now)
-}
-
-/// The way of a request that has reached the core with its slot; `None` if the owner serves it.
-#[inline(always)]
-pub(super) fn detour(
-    owner: &mut Owner,
-    asker: &Asker,
-    request: &mut Request<&[u8]>,
-    probe: Probe,
-    now: Now,
-) -> Option<Detour> {
-    if !owner.takes(request) {
-        return Some(unserved(owner, *asker, request, now));
-    }
-    if asker.is_client() {
-        return (!is_ready(owner, request, probe, now))
-            .then(|| unserved(owner, *asker, request, now));
-    }
-    let is_refused = is_late(request, now) || !owner.can_run(request, probe, now);
-    is_refused.then_some(Detour::Refuse(FailureCode::Overloaded))
-}
-
-/// Whether the owner can carry out a request now. Otherwise it probably can in a moment, so the
-/// gateway keeps the request and the client sees no error.
-#[inline(always)]
-fn is_ready(owner: &mut Owner, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
-    let waits_for_log = request.is_write() && owner.shard().is_backed_up(request.held_bytes());
-    // A confirmed read waits in the owner, and the front of another core cannot see that it is full.
-    let waits_for_room =
-        owner.replica().needs_majority() && !request.is_write() && !owner.has_room(0);
-    !waits_for_log && !waits_for_room && owner.can_run(request, probe, now)
-}
-
-/// The way of a request that this core cannot serve now, mostly because another host does.
-#[cold]
-pub(super) fn unserved(
-    owner: &Owner,
-    asker: Asker,
-    request: &mut Request<&[u8]>,
-    now: Now,
-) -> Detour {
-    match owner.former_host(request.slot(), now) {
-        None if !asker.is_client() && owner.serving(request) != Serving::Here => {
-            Detour::Refuse(FailureCode::NotMember)
+impl Owner {
+    /// The way of a request that has reached the core with its slot; `None` if the owner serves it.
+    #[inline(always)]
+    pub(super) fn detour(
+        &mut self,
+        asker: &Asker,
+        request: &mut Request<&[u8]>,
+        probe: Probe,
+        now: Now,
+    ) -> Option<Detour> {
+        if !self.takes(request) {
+            return Some(self.detour_unserved(*asker, request, now));
         }
-        former_host => Detour::Retry(former_host),
-    }
-}
-
-/// Checks whether the gateway may hand a request to a shard of this node. The error names the host
-/// that probably still serves its slot.
-pub(super) fn check_hand_over(
-    owner: &mut Owner,
-    core: u8,
-    request: &mut Request<Vec<u8>>,
-    now: Now,
-) -> Result<(), Option<NodeName>> {
-    // Another core checks by itself whether it is ready.
-    let is_mailed = owner.core_of(request) != core;
-    if owner.can_serve(request)
-        && (is_mailed
-            || is_ready(
-                owner,
-                &request.borrowed(),
-                owner.shard().prepare(&request.key),
-                now,
-            ))
-    {
-        return Ok(());
-    }
-    owner.hasten(request.slot(), now);
-    Err(owner.former_host(request.slot(), now))
-}
-
-/// The refusal of a request from the gateway of host `from`; `None` if this node takes it. It does
-/// so if it owns the key, or if the new owner has not taken over the key yet and passes it on.
-#[inline]
-pub(super) fn refusal(
-    owner: &Owner,
-    from: &NodeName,
-    request: &mut Request<&[u8]>,
-) -> Option<Message<'static>> {
-    match owner.serving(request) {
-        Serving::NotYet => {
-            let failed = failure(FailureCode::NotMember);
-            Some(Message::Answer(Answer::Failed(failed)))
+        if asker.is_client() {
+            return (!self.is_ready(request, probe, now))
+                .then(|| self.detour_unserved(*asker, request, now));
         }
-        Serving::Elsewhere if !owner.is_heir(from, request.slot()) => Some(Message::NotOwner),
-        Serving::Here | Serving::Elsewhere => None,
+        let is_refused = is_late(request, now) || !self.can_run(request, probe, now);
+        is_refused.then_some(Detour::Refuse(FailureCode::Overloaded))
     }
-}
 
-/// Refuses the requests that an old node would not understand.
-#[inline(always)]
-pub(crate) fn check_level(level: Level, request: &Request<&[u8]>) -> Result<(), Failed> {
-    let is_new = || {
-        request.is_call()
-            || request.key.database() != 0
-            || matches!(request.action, Action::Change(it) if it.edit == Edit::PutHash)
-    };
-    match level {
-        Level::Joining if is_new() => Err(failure(FailureCode::NotMember)),
-        Level::Compatible if is_new() => Err(invalid(
-            "this needs format 3: run `chordite upgrade`".into(),
-        )),
-        _ => Ok(()),
+    /// Whether the owner can carry out a request now. Otherwise it probably can in a moment, so the
+    /// gateway keeps the request and the client sees no error.
+    #[inline(always)]
+    fn is_ready(&mut self, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
+        let waits_for_log = request.is_write() && self.shard().is_backed_up(request.held_bytes());
+        // A confirmed read waits in the owner, and the front of another core cannot see that it is full.
+        let waits_for_room =
+            self.replica().needs_majority() && !request.is_write() && !self.has_room(0);
+        !waits_for_log && !waits_for_room && self.can_run(request, probe, now)
     }
-}
 
-/// The same for a node of format 4. A flush mark can only be deleted.
-#[inline(always)]
-pub(crate) fn check_format_5(
-    levels: Option<&Levels>,
-    request: &Request<&[u8]>,
-) -> Result<(), Failed> {
-    let is_mark = request.key.flushed_database().is_some();
-    let is_new = is_mark
-        || request.key.database() >= DATABASES
-        || matches!(request.action, Action::Change(it) if it.edit == Edit::PutHash && !it.operand.starts_with(b"$"));
-    if !is_new {
-        return Ok(());
-    }
-    match (levels.map(Levels::own), request.action) {
-        (Some(Level::Joining), _) => Err(failure(FailureCode::NotMember)),
-        (None | Some(Level::Compatible), _) => Err(invalid(NEEDS_FORMAT_5.into())),
-        (_, Action::Put { .. } | Action::Change(_)) if is_mark && !request.is_call() => {
-            Err(invalid("this key is reserved for FLUSHDB".into()))
+    /// The way of a request that this core cannot serve now, mostly because another host does.
+    #[cold]
+    pub(super) fn detour_unserved(
+        &self,
+        asker: Asker,
+        request: &mut Request<&[u8]>,
+        now: Now,
+    ) -> Detour {
+        match self.former_host(request.slot(), now) {
+            None if !asker.is_client() && self.serving(request) != Serving::Here => {
+                Detour::Refuse(FailureCode::NotMember)
+            }
+            former_host => Detour::Retry(former_host),
         }
-        _ => Ok(()),
+    }
+
+    /// Checks whether the gateway may hand a request to a shard of this node. The error names the host
+    /// that probably still serves its slot.
+    pub(super) fn check_hand_over(
+        &mut self,
+        core: u8,
+        request: &mut Request<Vec<u8>>,
+        now: Now,
+    ) -> Result<(), Option<NodeName>> {
+        // Another core checks by itself whether it is ready.
+        let is_mailed = self.core_of(request) != core;
+        if self.can_serve(request)
+            && (is_mailed
+                || self.is_ready(&request.borrowed(), self.shard().prepare(&request.key), now))
+        {
+            return Ok(());
+        }
+        self.hasten(request.slot(), now);
+        Err(self.former_host(request.slot(), now))
+    }
+
+    /// The refusal of a request from the gateway of host `from`; `None` if this node takes it. It does
+    /// so if it owns the key, or if the new owner has not taken over the key yet and passes it on.
+    #[inline]
+    pub(super) fn refusal_for_peer(
+        &self,
+        from: &NodeName,
+        request: &mut Request<&[u8]>,
+    ) -> Option<Message<'static>> {
+        match self.serving(request) {
+            Serving::NotYet => {
+                let failed = failure(FailureCode::NotMember);
+                Some(Message::Answer(Answer::Failed(failed)))
+            }
+            Serving::Elsewhere if !self.is_heir(from, request.slot()) => Some(Message::NotOwner),
+            Serving::Here | Serving::Elsewhere => None,
+        }
+    }
+}
+
+impl Capabilities {
+    /// Refuses the requests that need a format which the ring does not write.
+    #[inline(always)]
+    pub(crate) fn admit(self, request: &Request<&[u8]>) -> Result<(), Failed> {
+        let needs_names = || {
+            request.is_call()
+                || request.key.database() != 0
+                || matches!(request.action, Action::Change(it) if it.edit == Edit::PutHash)
+        };
+        match self.names {
+            Support::Unknown if needs_names() => return Err(failure(FailureCode::NotMember)),
+            Support::Off if needs_names() => {
+                return Err(invalid(
+                    "this needs format 3: run `chordite upgrade`".into(),
+                ));
+            }
+            _ => {}
+        }
+        let is_mark = request.key.flushed_database().is_some();
+        let needs_deltas = is_mark
+            || request.key.database() >= DATABASES
+            || matches!(request.action, Action::Change(it) if it.edit == Edit::PutHash && !it.operand.starts_with(b"$"));
+        if !needs_deltas {
+            return Ok(());
+        }
+        match (self.deltas, request.action) {
+            (Support::Unknown, _) => Err(failure(FailureCode::NotMember)),
+            (Support::Off, _) => Err(invalid(NEEDS_FORMAT_5.into())),
+            // A flush mark can only be deleted.
+            (_, Action::Put { .. } | Action::Change(_)) if is_mark && !request.is_call() => {
+                Err(invalid("this key is reserved for FLUSHDB".into()))
+            }
+            _ => Ok(()),
+        }
     }
 }
 

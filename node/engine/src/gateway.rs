@@ -10,13 +10,13 @@
 
 mod batches;
 mod clocks;
+mod fallback;
 pub(crate) mod fences;
 mod operation;
 mod order;
 mod outcome;
 mod output;
 mod pipeline;
-mod relay;
 mod retries;
 mod slot_map;
 #[cfg(test)]
@@ -28,7 +28,6 @@ use std::time::Duration;
 use proto::chord::{LookupResult, Router};
 use proto::id::Id;
 use proto::key::Key;
-use proto::message::level::Level;
 use proto::message::{Action, Change, Edit};
 use proto::message::{
     Answer, Failed, FailureCode, LookupAnswer, LookupFailure, LookupMode, Message, Request,
@@ -44,17 +43,16 @@ use self::batches::Batches;
 use self::clocks::Clocks;
 use self::fences::Fences;
 pub use self::operation::OPERATIONS_MAX;
-pub(crate) use self::operation::PASSED_TAGS;
 use self::operation::{Operation, Operations, Stage, Task};
 use self::order::{Access, Order};
-pub(crate) use self::outcome::OWN_LINK;
 use self::output::Step;
 pub(super) use self::output::{GatewayOutput, Wanted};
 use self::slot_map::SlotMap;
 use super::counters::Counters;
 use super::request::{Asker, Terms, failure};
 use super::sweep::Sweep;
-use crate::request::TAG_MEMBER;
+use crate::cluster::formats::Capabilities;
+use crate::ids::TAG_MEMBER;
 
 /// The settings of a gateway.
 #[derive(Clone, Debug)]
@@ -189,9 +187,8 @@ impl Gateway {
         self.batches.are_taken_by(host)
     }
 
-    /// The ring has this level.
-    pub(super) const fn handle_level(&mut self, level: Level) {
-        self.may_batch = level.refuses_old();
+    pub(super) const fn handle_capabilities(&mut self, capabilities: Capabilities) {
+        self.may_batch = capabilities.sends_names;
     }
 
     /// Begins to load the owner of a slot into the processor's cache.
@@ -401,7 +398,7 @@ impl Gateway {
         }
         self.promote_late(router, now);
         let is_due = |it: &Operation| it.due() <= now.mono;
-        let mut relays = relay::PER_SWEEP;
+        let mut relays = fallback::PER_SWEEP;
         for number in self.operations.select(is_due) {
             let Some(operation) = self.operations.get_mut(number) else {
                 continue;

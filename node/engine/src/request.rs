@@ -6,6 +6,8 @@ use proto::message::{Answer, Failed, FailureCode, ReplyTo};
 use proto::planted::{self, Bug};
 use storage::store::Probe;
 
+use crate::ids;
+
 /// The shell's number for a client's request. The answer has the same number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Ticket(pub u64);
@@ -59,11 +61,6 @@ pub struct AtOnce<'a> {
     pub on_answer: &'a mut dyn FnMut(&Answer<&[u8]>),
 }
 
-/// The tags of the requests in a batch. That of a member has its index as the instance, and the
-/// number of its batch as the sequence number. The other one is that of an operation.
-pub(super) const TAG_MEMBER: u8 = 13;
-pub(super) const TAG_BATCHED: u8 = 14;
-
 /// The number of requests whose records are prefetched together.
 pub const AHEAD_MAX: usize = 32;
 
@@ -89,7 +86,7 @@ impl Asker {
     /// Whether the request came in a batch. Its answer then joins a batch on the core that gives it.
     #[inline]
     pub(super) const fn is_batched(&self) -> bool {
-        matches!(self, Self::Gateway(it) if matches!(it.request.tag(), TAG_MEMBER | TAG_BATCHED))
+        matches!(self, Self::Gateway(it) if ids::is_batched(it.request))
     }
 
     /// The connection of this node's client.

@@ -21,10 +21,10 @@ use storage::wal::memory_disk::MemoryDisk;
 use storage::wal::settings::{LogConfig, SyncPolicy};
 
 use super::core::{Core, CoreConfig};
-use super::mail::Parcel;
 use super::operators::{AdminAnswer, AdminRequest};
-use super::output::Output;
 use super::request::Ticket;
+use crate::core::effect::Effect;
+use crate::core::mail::Parcel;
 
 /// A place frames go to: node, core.
 type Place = (usize, u8);
@@ -333,33 +333,33 @@ impl TestNet {
         };
         let core = &mut cores[usize::from(place.1)];
         hand(core, now);
-        while let Some(output) = core.poll_output() {
+        while let Some(output) = core.poll_effect() {
             match output {
-                Output::Send { to, frames } => self.events.push_back(send(place, &to, frames)),
-                Output::Reply {
+                Effect::Send { to, frames } => self.events.push_back(send(place, &to, frames)),
+                Effect::Reply {
                     link: STRANGER,
                     frames,
                 } => self.replies.extend(frames),
-                Output::Reply { link, frames } => self.events.push_back(Event::Answers {
+                Effect::Reply { link, frames } => self.events.push_back(Event::Answers {
                     to: dialler(link),
                     from: place.0,
                     frames,
                 }),
-                Output::Answers(answers) => answers.each(|ticket, answer| {
+                Effect::Answers(answers) => answers.each(|ticket, answer| {
                     assert!(self.open.remove(&ticket), "{ticket:?} is answered twice");
                     self.answers.insert(ticket, answer.into_owned());
                 }),
-                Output::Later(ticket) => drop(self.later.insert(ticket)),
-                Output::Admin { ticket, answer } => drop(self.admin.insert(ticket, answer)),
-                Output::Mail { to, parcel } => self.events.push_back(Event::Mail {
+                Effect::Later(ticket) => drop(self.later.insert(ticket)),
+                Effect::Admin { ticket, answer } => drop(self.admin.insert(ticket, answer)),
+                Effect::Mail { to, parcel } => self.events.push_back(Event::Mail {
                     from: place,
                     to,
                     parcel,
                 }),
-                Output::Disk(job) => self.events.push_back(Event::Disk { to: place, job }),
-                Output::Close { reason, .. } => self.closed.push(reason),
+                Effect::Disk(job) => self.events.push_back(Event::Disk { to: place, job }),
+                Effect::Close { reason, .. } => self.closed.push(reason),
                 // Its messages arrive at once or never.
-                Output::EndIfStuck { .. } | Output::Level(_) | Output::Push(_) => {}
+                Effect::EndIfStuck { .. } | Effect::Level(_) | Effect::Push(_) => {}
             }
         }
     }
@@ -384,14 +384,14 @@ impl TestNet {
                 Event::Mail { from, to, parcel } if self.are_mailboxes_full => {
                     let mut kept = None;
                     self.on(from, |core, now| {
-                        kept = core.handle_undelivered(parcel, now);
+                        kept = core.handle_returned_parcel(parcel, now);
                     });
                     if let Some(kept) = kept {
-                        self.on((from.0, to), |core, now| core.handle_mail(kept, now));
+                        self.on((from.0, to), |core, now| core.handle_parcel(kept, now));
                     }
                 }
                 Event::Mail { from, to, parcel } => {
-                    self.on((from.0, to), |core, now| core.handle_mail(parcel, now));
+                    self.on((from.0, to), |core, now| core.handle_parcel(parcel, now));
                 }
                 Event::Unreachable { to, name } => {
                     self.on(to, |core, now| core.handle_unreachable(&name, false, now));

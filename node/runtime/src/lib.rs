@@ -52,6 +52,7 @@ pub use node::aliases::nodes_behind;
 pub use node::reload::ReadConfig;
 use node::reload::Reloader;
 use node::stop;
+pub use node::worker::builder;
 
 /// Runs a node until SIGTERM, SIGINT or SIGQUIT. The error is one line for the operator and has the
 /// process's exit code. A reload reads the configuration again with `read_again`.

@@ -16,7 +16,6 @@ use std::sync::atomic::{AtomicBool, Ordering, fence};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use engine::mail::Parcel;
 use rtrb::{Consumer, Producer, PushError, RingBuffer};
 
 /// The mailboxes of a node.
@@ -24,7 +23,7 @@ pub struct Mailboxes;
 
 /// One core's access to all mailboxes. It belongs to the core's thread. Each item is the mail of
 /// one turn.
-pub struct MailPort<M = Parcel> {
+pub struct MailPort<M = engine::mail::Parcel> {
     core: u8,
     outboxes: RefCell<Vec<Outbox<M>>>,
     inboxes: RefCell<Inboxes<M>>,

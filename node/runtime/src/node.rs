@@ -52,7 +52,7 @@ pub(crate) mod roster;
 pub(crate) mod start;
 pub(crate) mod stop;
 mod store_watch;
-mod worker;
+pub(crate) mod worker;
 
 pub(crate) struct Node {
     /// The configuration and certificates in use.

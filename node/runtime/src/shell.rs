@@ -14,10 +14,10 @@ use std::time::Duration;
 use std::{iter, mem};
 
 use data::{manifest, set_aside};
+use engine::cluster::levels::Levels;
 use engine::core::Core;
-use engine::levels::Levels;
-use engine::mail::Parcel;
-use engine::output::Output;
+use engine::core::effect::Effect;
+use engine::core::mail::Parcel;
 use files::config::Config;
 use proto::message::level::Level;
 use proto::peer::NodeName;
@@ -49,7 +49,7 @@ pub(crate) struct Shell {
     clock: Clock,
     /// A copy of the core's correction of the wall clock, for callers that have borrowed the core.
     correction_ms: Cell<i64>,
-    mail: MailPort,
+    mail: MailPort<Parcel>,
     /// Notified to end the turn.
     pub(crate) turn: Notify,
     alarm: Alarm,
@@ -99,7 +99,7 @@ pub(crate) struct Shell {
 /// the shell as well.
 pub(crate) trait Transport {
     /// Sends an answer or a message, or closes a link.
-    fn carry_out(&self, output: Output);
+    fn carry_out(&self, output: Effect);
 
     /// Peers that a send found unreachable since the last call.
     fn take_unreachable(&self) -> Vec<NodeName>;
@@ -116,7 +116,7 @@ pub(crate) struct Ports {
     /// The key of the data folder.
     pub(crate) key: Option<MasterKey>,
     pub(crate) number: u8,
-    pub(crate) mail: MailPort,
+    pub(crate) mail: MailPort<Parcel>,
     pub(crate) claims: Claims,
     pub(crate) rate_limits: Arc<RateLimits>,
     /// The disk of the core's log; `None` without a log.
@@ -275,13 +275,13 @@ impl Shell {
 
     /// Carries out the core's outputs at once, without waiting for the end of the turn.
     pub(crate) fn settle(self: &Rc<Self>) {
-        self.carry_out_all(Core::poll_output);
+        self.carry_out_all(Core::poll_effect);
     }
 
     /// Carries out the core's outputs in the middle of a turn, except writes to the log: all
     /// records of a turn form one batch.
     pub(crate) fn settle_decided(self: &Rc<Self>) {
-        self.carry_out_all(Core::poll_decided);
+        self.carry_out_all(Core::poll_decided_effect);
     }
 
     /// Ends turns until the worker ends.
@@ -339,7 +339,7 @@ impl Shell {
             }
             for parcel in parcels.drain(..) {
                 self.renew_time();
-                self.input(|core, now| core.handle_mail(parcel, now));
+                self.input(|core, now| core.handle_parcel(parcel, now));
             }
             self.turned.notified().await;
         }
@@ -476,7 +476,7 @@ impl Shell {
         self.turned.notify();
     }
 
-    fn carry_out_all(self: &Rc<Self>, poll: fn(&mut Core) -> Option<Output>) {
+    fn carry_out_all(self: &Rc<Self>, poll: fn(&mut Core) -> Option<Effect>) {
         loop {
             let output = poll(&mut self.core.borrow_mut());
             match output {
@@ -487,19 +487,19 @@ impl Shell {
         self.take_correction(&self.core.borrow());
     }
 
-    fn carry_out(self: &Rc<Self>, output: Output) {
+    fn carry_out(self: &Rc<Self>, output: Effect) {
         match output {
-            Output::Mail { to, parcel } => self.post(to, parcel),
-            Output::Disk(job) => self.begin_job(job),
-            Output::Level(level) => self.store_level(level),
-            Output::Send { .. }
-            | Output::EndIfStuck { .. }
-            | Output::Reply { .. }
-            | Output::Close { .. }
-            | Output::Answers(_)
-            | Output::Later(_)
-            | Output::Push(_)
-            | Output::Admin { .. } => {
+            Effect::Mail { to, parcel } => self.post(to, parcel),
+            Effect::Disk(job) => self.begin_job(job),
+            Effect::Level(level) => self.store_level(level),
+            Effect::Send { .. }
+            | Effect::EndIfStuck { .. }
+            | Effect::Reply { .. }
+            | Effect::Close { .. }
+            | Effect::Answers(_)
+            | Effect::Later(_)
+            | Effect::Push(_)
+            | Effect::Admin { .. } => {
                 if let Some(transport) = self.transport() {
                     transport.carry_out(output);
                 }
@@ -624,7 +624,7 @@ impl Shell {
         let Err(Undelivered(parcel)) = self.mail.send(to, parcel) else {
             return;
         };
-        if let Some(kept) = self.input(|core, now| core.handle_undelivered(parcel, now)) {
+        if let Some(kept) = self.input(|core, now| core.handle_returned_parcel(parcel, now)) {
             self.mail.insist(to, kept);
         }
         self.warn("mailbox", |left_out| {

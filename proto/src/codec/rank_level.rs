@@ -18,7 +18,7 @@ pub fn encode_rank_level(request: RequestId, level: Level) -> Vec<u8> {
     encode_level(kind::RANK_LEVEL, request, level)
 }
 
-/// The same for the kind `RankLevel` or `DeltaLevel`.
+/// The whole frame of the kind `Level`, `RankLevel` or `DeltaLevel` that tells a level, without hosts.
 #[must_use]
 pub fn encode_level(kind: u8, request: RequestId, level: Level) -> Vec<u8> {
     let header = Header {

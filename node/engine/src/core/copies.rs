@@ -1,6 +1,6 @@
 //! Carries the messages about copies between frames and the owner, with their ranks.
 
-use proto::codec::{self, kind};
+use proto::codec;
 use proto::message::copies::{Ask, Reply};
 use proto::message::group::{GroupAsk, GroupReply};
 use proto::message::health::ClockState;
@@ -10,56 +10,12 @@ use proto::rank::Rank;
 use proto::slot::Slot;
 use replication::{Effect, NO_ROUND, ReplicaOutput};
 
-use super::exchange::for_ring;
-use super::frames::{BrokenRule, Sender};
-use super::{Core, TAG_COPIES};
-use crate::mail::Mail;
+use super::Core;
+use super::frames::Sender;
+use super::mail::Mail;
+use crate::ids::TAG_COPIES;
 
 impl Core {
-    #[inline(never)]
-    pub(super) fn take_slot_answers(
-        &mut self,
-        from: &NodeName,
-        body: &[u8],
-    ) -> Result<(), BrokenRule> {
-        for (header, body) in codec::split_slots(body)? {
-            if header.kind == kind::RANKED_REPLY {
-                self.take_ranked_answer(header.request, from, body)?;
-                continue;
-            }
-            let message = codec::decode(&self.config.params, header.kind, body)?;
-            self.take_answer(header.request, from, for_ring(message, &self.levels))?;
-        }
-        Ok(())
-    }
-
-    #[inline(never)]
-    pub(super) fn take_ranked_answer(
-        &mut self,
-        request: RequestId,
-        from: &NodeName,
-        body: &[u8],
-    ) -> Result<(), BrokenRule> {
-        match codec::decode_ranked(&self.config.params, kind::RANKED_REPLY, body)? {
-            (rank, Message::CopiesReply(reply)) if request.tag() == TAG_COPIES => {
-                self.take_reply(request, from, (reply, Some(rank)));
-            }
-            _ => self.counters.stray_answers += 1,
-        }
-        Ok(())
-    }
-
-    #[inline(never)]
-    pub(super) fn take_confirmed(
-        &mut self,
-        from: &NodeName,
-        body: &[u8],
-    ) -> Result<(), BrokenRule> {
-        self.owner
-            .handle_confirmed(from, &codec::decode_confirmed(body)?, self.now);
-        Ok(())
-    }
-
     /// Handles an answer about the copies of a slot.
     pub(super) fn take_reply(
         &mut self,
@@ -75,29 +31,6 @@ impl Core {
         }
         self.owner
             .handle_ranked_reply(from, request, reply, self.now);
-    }
-
-    /// Handles a request that only a ring with ranks has.
-    #[inline(never)]
-    pub(super) fn take_ranked(
-        &mut self,
-        sender: &Sender<'_>,
-        kind: u8,
-        body: &[u8],
-    ) -> Result<(), BrokenRule> {
-        let reply = sender.reply;
-        if kind == kind::PROBES {
-            let confirmed = self
-                .owner
-                .handle_probes(reply, &codec::decode_probes(body)?);
-            self.outbox
-                .reply_frame(reply, codec::encode_confirmed(reply.request, &confirmed));
-        } else if let (rank, Message::CopiesAsk(ask)) =
-            codec::decode_ranked(&self.config.params, kind, body)?
-        {
-            self.admit_ask(sender, (ask, Some(rank)), body.len());
-        }
-        Ok(())
     }
 
     /// Handles a request about copies with so many `bytes`, as soon as the time is known.
@@ -144,9 +77,7 @@ impl Core {
         let is_refused = is_claim && self.replica().detour(slot, self.now.mono).is_some();
         if (is_ward || is_refused) && !self.owner.is_heir(from, slot) {
             self.owner.add_ward(from.clone());
-            for to in (0..self.config.cores).filter(|it| *it != self.config.core) {
-                self.outbox.mail(to, Mail::Ward(from.clone()));
-            }
+            self.mail_others(|| Mail::Forwarder(from.clone()));
         }
     }
 
@@ -160,7 +91,7 @@ impl Core {
                 round,
                 ask,
             } => {
-                let ask = for_ring(Message::CopiesAsk(ask), &self.levels);
+                let ask = self.capabilities.fit(Message::CopiesAsk(ask));
                 self.outbox.note_slot();
                 let id = id(slot.number(), round);
                 match rank {
@@ -172,7 +103,7 @@ impl Core {
             }
             ReplicaOutput::Reply { to, reply } => {
                 self.outbox.note_slot();
-                let reply = for_ring(Message::CopiesReply(reply), &self.levels);
+                let reply = self.capabilities.fit(Message::CopiesReply(reply));
                 match rank {
                     Some(rank) => self
                         .outbox

@@ -1,243 +1,29 @@
-//! Passes mail of other cores to a core's machines, and the outputs of these machines to each other
-//! and to the outbox.
+//! Passes the outputs of a core's machines to each other and to the outbox.
 
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use proto::chord::{ChordOutput, Ring, RouterOutput};
-use proto::codec::{self, kind};
-use proto::frame::Frame;
-use proto::message::copies::Reply;
+use proto::codec;
 use proto::message::health::ClockState;
 use proto::message::scan::{Page, Scan};
-use proto::message::{
-    Action, Answer, FailureCode, GetNeighbours, LookupMode, Message, ReplyTo, Request, RequestId,
-    Role,
-};
+use proto::message::{Answer, FailureCode, GetNeighbours, LookupMode, Message, Request, RequestId};
 use proto::peer::{NodeName, Peer};
-use proto::time::Now;
 use replication::SharedView;
 
-use super::frames::Sender;
-use super::{Core, NO_LINK, TAG_COPIES, TAG_HEALTH, TAG_ROSTER, TAG_SCAN, fences};
-use crate::clock::RingClock;
-use crate::dispatch::{self, Detour};
+use super::Core;
+use super::effect::Effect;
+use super::mail::Mail;
+use crate::cluster::roster::RosterOutput;
+use crate::dispatch::Detour;
 use crate::gateway::{GatewayOutput, Wanted};
-use crate::levels::Levels;
-use crate::mail::{Mail, Parcel};
+use crate::ids::{Seeker, TAG_COPIES, TAG_ROSTER};
 use crate::operators::{AdminAnswer, OperatorsOutput};
-use crate::output::Output;
-use crate::owner::{Located, handle_call};
+use crate::owner::handle_call;
 use crate::request::{Asker, Taker, Terms, failure};
-use crate::roster::RosterOutput;
 use crate::scan::{ScanError, ScanOutput};
-use crate::values::Values;
 
 impl Core {
-    /// Handles the mail of another core's turn.
-    pub fn handle_mail(&mut self, mut parcel: Parcel, now: Now) {
-        self.now = now;
-        let mut requests = Vec::new();
-        for mail in parcel.mail {
-            if let Mail::Request { terms, request } = mail {
-                requests.push((terms, request.map_all(|span| parcel.values.get(span))));
-            } else {
-                self.serve_all_mailed(&mut requests);
-                self.take_mail(mail, &parcel.values);
-            }
-        }
-        self.serve_all_mailed(&mut requests);
-        let Ok(()) = self.locate_and_serve(
-            &mut parcel.reads,
-            |owner, (_, key, slot)| owner.locate_in(Some(*slot), key),
-            |core, &mut (ticket, key, _), located| {
-                let asker = Asker::Front {
-                    core: parcel.from,
-                    ticket,
-                };
-                core.serve_mailed(&core.terms(asker), &mut Request::get(key), located)
-            },
-        );
-        let [ended, _] = parcel.answers.lengths();
-        if ended > 0 {
-            self.handed_over.0 -= ended;
-            self.handed_over.1 -= ended;
-            self.outbox.push(Output::Answers(parcel.answers));
-        }
-    }
-
-    /// Sends a request to the core that has its key.
-    #[inline(always)]
-    pub(super) fn mail_to_core(
-        &mut self,
-        core: u8,
-        terms: Terms,
-        mut request: Request<&[u8]>,
-    ) -> Taker {
-        if self.handed_over.1 >= self.config.operations_max {
-            return self.take_detour(Detour::Refuse(FailureCode::Overloaded), terms, request);
-        }
-        self.counters.mailbox_hops += 1;
-        if terms.asker.is_client() {
-            self.gateway.fences.note_mailed(request.slot());
-        }
-        self.handed_over.0 += usize::from(terms.asker.is_client());
-        // The answer to a request of a batch does not come back as an answer.
-        self.handed_over.1 += usize::from(!terms.asker.is_batched());
-        // A read that has waited already keeps its deadline, so its terms travel with it.
-        let is_new = terms.since == self.now.mono;
-        match (terms.asker, &request.action) {
-            (Asker::Front { ticket, .. }, Action::Get) if is_new => {
-                self.outbox
-                    .mail_read(core, ticket, request.key, request.slot());
-            }
-            _ => self.outbox.mail_request(core, terms, request),
-        }
-        Taker::Core
-    }
-
-    fn serve_all_mailed(&mut self, requests: &mut Vec<(Terms, Request<&[u8]>)>) {
-        let Ok(()) = self.locate_and_serve(
-            requests,
-            |owner, (_, it)| {
-                owner.locate_in(Some(it.slot.unwrap_or_else(|| it.key.slot())), &it.key)
-            },
-            |core, (terms, request), located| core.serve_mailed(terms, request, located),
-        );
-        requests.clear();
-    }
-
-    /// Serves a request of another core's client, after earlier ones that were taken back.
-    fn serve_mailed(
-        &mut self,
-        terms: &Terms,
-        request: &mut Request<&[u8]>,
-        located: &Located,
-    ) -> Result<(), Infallible> {
-        request.slot = located.slot;
-        if self.gateway.must_wait(terms, &request.key, self.now) {
-            self.turn_away(*terms, *request);
-        } else {
-            self.serve(terms, request, located.probe(), None);
-        }
-        Ok(())
-    }
-
-    fn take_mail(&mut self, mail: Mail, values: &Values) {
-        match mail {
-            Mail::Frame { reply, header, .. } if fences::is_fence(&reply, &header) => {
-                self.take_fence(header.request);
-            }
-            Mail::Frame {
-                reply,
-                from,
-                role,
-                header,
-                body,
-            } => {
-                let name = &from;
-                self.take_frame(&Sender { reply, name, role }, &header, &body);
-            }
-            Mail::Reply { link, frames } => {
-                let first = codec::frames(&frames).flatten().next();
-                if first.is_some_and(|it| {
-                    !matches!(it.header.kind, kind::ACK | kind::CONFIRMED | kind::BATCH)
-                }) {
-                    self.outbox.note_slot();
-                }
-                self.outbox.relay(link, &frames);
-            }
-            Mail::Request { .. } => unreachable!("requests are served in batches"),
-            Mail::Answer { asker, answer } => {
-                self.pass_answer(asker, answer.map(|span| values.get(span)));
-            }
-            Mail::Later(ticket) => drop(self.outbox.push(Output::Later(ticket))),
-            Mail::Push(push) => drop(self.outbox.push(Output::Push(push))),
-            Mail::Leaving(host) => self.owner.handle_leaving(&host, self.now),
-            Mail::Missed(to, span, slots) => self.owner.handle_missed(to, span, slots),
-            Mail::Ward(host) => self.owner.add_ward(host),
-            Mail::Level(level) => {
-                self.levels.raise(level);
-                self.drain_formats();
-                self.owner.handle_level(level, self.now);
-            }
-            Mail::Clock(verdict) => {
-                self.steer_clock(|clock, now| clock.handle_verdict(verdict, now));
-            }
-            Mail::Scan(id, scan) => self.take_own_scan(id, scan),
-            Mail::Page(id, page) => self
-                .scans
-                .handle_page(id, &self.config.name, page, self.now),
-            Mail::View(view) => self.take_view(&view),
-            Mail::Close { link, reason } => self.outbox.close(self.config.core, link, reason),
-        }
-    }
-
-    /// Handles mail that another core's mailbox had no room for. Refuses requests, and drops
-    /// frames, as a broken link would. Returns other mail, which must not be lost: a client
-    /// waits for an answer.
-    pub fn handle_undelivered(&mut self, mut parcel: Parcel, now: Now) -> Option<Parcel> {
-        self.now = now;
-        let Parcel { mail, reads, .. } = &mut parcel;
-        mail.retain_mut(|mail| match mail {
-            Mail::Request { terms, .. } => {
-                let answer = Answer::Failed(failure(FailureCode::Overloaded));
-                self.pass_answer(terms.asker, terms.settle(answer));
-                false
-            }
-            Mail::Frame {
-                reply,
-                header,
-                body,
-                ..
-            } => {
-                if header.kind == kind::BATCH {
-                    self.refuse_batch(*reply, body);
-                }
-                // The sender must not believe that this node has the record.
-                if kind::is_on_copies(header.kind) && header.kind != kind::PROBES {
-                    // The refusal of a stream keeps its place among the acknowledgements.
-                    if let Ok(Message::Append(append)) =
-                        codec::decode(&self.config.params, header.kind, body)
-                    {
-                        *mail = Mail::Missed(
-                            *reply,
-                            append.span,
-                            append.records().map(|it| it.slot).collect(),
-                        );
-                        return true;
-                    }
-                    let refused = Message::CopiesReply(Reply::Failed);
-                    self.outbox.reply(*reply, &refused);
-                }
-                matches!(
-                    header.kind,
-                    kind::LEVEL | kind::RANK_LEVEL | kind::DELTA_LEVEL | kind::PROBES
-                )
-            }
-            Mail::Reply { frames, .. } => codec::frames(frames)
-                .flatten()
-                .any(|it| matches!(it.header.kind, kind::ACK | kind::CONFIRMED | kind::BATCH)),
-            Mail::Scan(..) | Mail::Page(..) | Mail::Push(_) => false,
-            Mail::Answer { .. }
-            | Mail::Ward(_)
-            | Mail::Missed(..)
-            | Mail::Later(_)
-            | Mail::Leaving(_)
-            | Mail::Level(_)
-            | Mail::Clock(_)
-            | Mail::View(_)
-            | Mail::Close { .. } => true,
-        });
-        for (ticket, ..) in reads.drain(..) {
-            let answer = Answer::Failed(failure(FailureCode::Overloaded));
-            self.pass_answer(self.front(ticket), answer);
-        }
-        (!parcel.is_empty()).then_some(parcel)
-    }
-
     /// Passes the outputs of the state machines to each other until none of them has any left.
     pub(super) fn settle(&mut self) {
         let now = self.now;
@@ -252,7 +38,7 @@ impl Core {
                     self.outbox.send(&to, request, &message);
                 }
                 OperatorsOutput::Answer(ticket, answer) => {
-                    self.outbox.push(Output::Admin { ticket, answer });
+                    self.outbox.push(Effect::Admin { ticket, answer });
                 }
             }
         }
@@ -301,7 +87,7 @@ impl Core {
                     &Message::Push(&push),
                 );
             } else if core == self.config.core {
-                self.outbox.push(Output::Push(push));
+                self.outbox.push(Effect::Push(push));
             } else if core < self.config.cores {
                 self.outbox.mail(core, Mail::Push(push));
             }
@@ -347,8 +133,10 @@ impl Core {
     }
 
     /// Passes on a request that this core does not serve now.
-    fn turn_away(&mut self, terms: Terms, mut request: Request<&[u8]>) {
-        let detour = dispatch::unserved(&self.owner, terms.asker, &mut request, self.now);
+    pub(super) fn turn_away(&mut self, terms: Terms, mut request: Request<&[u8]>) {
+        let detour = self
+            .owner
+            .detour_unserved(terms.asker, &mut request, self.now);
         self.take_detour(detour, terms, request);
     }
 
@@ -436,9 +224,7 @@ impl Core {
             if view.own != self.view.own {
                 self.take_neighbours(&view);
             }
-            for core in 1..self.config.cores {
-                self.outbox.mail(core, Mail::View(Arc::clone(&view)));
-            }
+            self.mail_others(|| Mail::View(Arc::clone(&view)));
             self.take_view(&view);
         }
         has_moved
@@ -491,7 +277,7 @@ impl Core {
     }
 
     /// Takes over a new routing view, unless it is older than the present one.
-    fn take_view(&mut self, view: &SharedView) {
+    pub(super) fn take_view(&mut self, view: &SharedView) {
         if view.epoch >= self.view.epoch {
             self.router.set_view(Arc::clone(view));
             // The pointers to distant members change often, and no key moves with them.
@@ -523,7 +309,10 @@ impl Core {
                     message,
                 } => self.outbox.send(&to, request, &message),
                 RouterOutput::Tell { to, message } if to == self.config.name => {
-                    self.tell_home(&message);
+                    let home = lookup_of(&message).core();
+                    if home < self.config.cores {
+                        self.outbox.mail(home, Mail::LookupEnd(Box::new(message)));
+                    }
                 }
                 RouterOutput::Tell { to, message } => {
                     self.outbox.send(&to, lookup_of(&message), &message);
@@ -531,16 +320,17 @@ impl Core {
                 RouterOutput::Answer { reply, message } => self.outbox.reply(reply, &message),
                 RouterOutput::Done { ticket, result } => {
                     self.counters.count_lookup(&result);
-                    let number = RequestId(ticket & !OPERATION_TICKET);
-                    if self.operators.traces.has(ticket) {
-                        self.operators.traces.handle_found(ticket, result);
-                    } else if ticket & OPERATION_TICKET != 0 && number.tag() == TAG_SCAN {
-                        self.scans.handle_found(number, result, now);
-                    } else if ticket & OPERATION_TICKET != 0 {
-                        self.gateway
-                            .handle_found(number, result, &mut self.router, now);
-                    } else if let Some(ring) = &mut self.ring {
-                        ring.handle_lookup(ticket, result, now);
+                    match Seeker::of(ticket) {
+                        Seeker::Trace(number) => self.operators.traces.handle_found(number, result),
+                        Seeker::Scan(id) => self.scans.handle_found(id, result, now),
+                        Seeker::Gateway(id) => {
+                            self.gateway.handle_found(id, result, &mut self.router, now)
+                        }
+                        Seeker::Ring(ticket) => {
+                            if let Some(ring) = &mut self.ring {
+                                ring.handle_lookup(ticket, result, now);
+                            }
+                        }
                     }
                 }
             }
@@ -561,7 +351,7 @@ impl Core {
                         via,
                         deadline,
                     } = wanted;
-                    let ticket = number.0 | OPERATION_TICKET;
+                    let ticket = Seeker::Gateway(number).ticket();
                     self.counters.lookups_client += 1;
                     self.router
                         .lookup(ticket, target, mode, via, deadline, self.now);
@@ -573,7 +363,7 @@ impl Core {
                     is_relayed: true,
                 } => self
                     .outbox
-                    .send_relayed(&to, number, &for_ring(message, &self.levels)),
+                    .send_relayed(&to, number, &self.capabilities.fit(message)),
                 GatewayOutput::Ask {
                     to,
                     number,
@@ -581,23 +371,22 @@ impl Core {
                     is_relayed: false,
                 } => self
                     .outbox
-                    .send(&to, number, &for_ring(message, &self.levels)),
+                    .send(&to, number, &self.capabilities.fit(message)),
                 GatewayOutput::Batch { to, frame } => self.outbox.send_short(to, frame),
                 GatewayOutput::EndIfStuck { peer, silence } => {
-                    self.outbox.push(Output::EndIfStuck { peer, silence });
+                    self.outbox.push(Effect::EndIfStuck { peer, silence });
                 }
-                GatewayOutput::Fence(fence) => self.send_fence(fence),
+                GatewayOutput::Fence(fence) => {
+                    let to = fence.slot.core(self.config.cores);
+                    self.outbox.mail(to, Mail::Fence(self.config.core, fence));
+                }
                 GatewayOutput::Begin(number) => {
                     self.gateway.begin(number, &mut self.router, self.now);
                 }
                 GatewayOutput::Serve(number) => {
                     let can_serve = |request: &mut Request<Vec<u8>>| {
-                        dispatch::check_hand_over(
-                            &mut self.owner,
-                            self.config.core,
-                            request,
-                            self.now,
-                        )
+                        self.owner
+                            .check_hand_over(self.config.core, request, self.now)
                     };
                     let router = &mut self.router;
                     let taken = self.gateway.hand_over(number, can_serve, router, self.now);
@@ -613,73 +402,6 @@ impl Core {
         has_moved
     }
 
-    /// Takes a reading of the host's clocks. `uptime` is monotonic, the same for all cores, and
-    /// counts while the host is suspended. Call this before any other input, and whenever the wall
-    /// clock is read; give all other inputs the time of [`RingClock::corrected`]. A core that never
-    /// gets a reading trusts the time of its inputs.
-    pub fn handle_clock(&mut self, host: Now, uptime: Duration) {
-        self.now = self.clock.corrected(host);
-        self.steer_clock(|clock, _| clock.handle_reading(host, uptime));
-    }
-
-    /// The clock. Any input or output may change its correction.
-    #[inline]
-    #[must_use]
-    pub const fn clock(&self) -> &RingClock {
-        &self.clock
-    }
-
-    /// Passes an input to the clock, and passes on its outputs.
-    pub(super) fn steer_clock(&mut self, input: impl FnOnce(&mut RingClock, Duration)) {
-        let (state, correction_ms, mono) = (
-            self.clock.state(),
-            self.clock.correction_ms(),
-            self.now.mono,
-        );
-        input(&mut self.clock, mono);
-        while let Some((peer, number)) = self.clock.poll_ask(mono) {
-            if self.levels.is_old(&peer) {
-                self.clock.handle_old(&peer, mono);
-            } else {
-                let id = RequestId::of(self.config.core, TAG_HEALTH, 0, number);
-                self.outbox.send(&peer, id, &Message::GetClock);
-            }
-        }
-        if let Some(verdict) = self.clock.poll_verdict() {
-            for core in 1..self.config.cores {
-                self.outbox.mail(core, Mail::Clock(verdict));
-            }
-        }
-        self.now = self.now.shifted(self.clock.correction_ms() - correction_ms);
-        if state == ClockState::Comparing && self.clock.state() != state {
-            self.begin_with_time();
-        }
-    }
-
-    /// The time is known: the owner may claim slots, and answer other hosts.
-    #[cold]
-    fn begin_with_time(&mut self) {
-        if !self.view.own.is_empty() {
-            self.owner.handle_view(&self.view, self.now);
-            self.gateway.handle_view(self.now);
-        }
-        for (from, reply, ask) in self.hold.release(self.now.mono) {
-            self.take_ask(&from, reply, ask);
-        }
-    }
-
-    /// Lets the shard remove expired records as soon as the time can be trusted.
-    pub(super) fn allow_expiry(&mut self) {
-        let mut hold = std::mem::take(&mut self.hold);
-        let awaits_hosts = || {
-            !self.is_member() || self.copies_report().unserved + self.doubt_report().in_doubt > 0
-        };
-        if hold.poll_expiry(self.clock.state(), awaits_hosts, self.now.mono) {
-            self.owner.keep_expired(false);
-        }
-        self.hold = hold;
-    }
-
     fn drain_scans(&mut self) -> bool {
         let Some(output) = self.scans.poll_output() else {
             return false;
@@ -687,7 +409,7 @@ impl Core {
         match output {
             ScanOutput::Lookup(id, target, mode, deadline) => {
                 self.router.lookup(
-                    id.0 | OPERATION_TICKET,
+                    Seeker::Scan(id).ticket(),
                     target,
                     mode,
                     None,
@@ -696,7 +418,7 @@ impl Core {
                 );
             }
             ScanOutput::Ask(id, to, scan) if to == self.config.name => self.take_own_scan(id, scan),
-            ScanOutput::Ask(id, to, _) if self.levels.is_old(&to) => {
+            ScanOutput::Ask(id, to, _) if self.levels().is_old(&to) => {
                 // If the host has restarted, a new link shows its version to the next scan.
                 self.outbox.send(&to, id, &Message::Ping);
                 self.scans.fail(id, ScanError::Old(to));
@@ -704,14 +426,14 @@ impl Core {
             ScanOutput::Ask(id, to, scan) => self.outbox.send(&to, id, &Message::Scan(scan)),
             ScanOutput::Done(ticket, result) => {
                 let answer = AdminAnswer::Keys(result);
-                self.outbox.push(Output::Admin { ticket, answer });
+                self.outbox.push(Effect::Admin { ticket, answer });
             }
         }
         true
     }
 
     /// Answers a scan of this node, here or on the core that has its first slot.
-    fn take_own_scan(&mut self, id: RequestId, scan: Scan) {
+    pub(super) fn take_own_scan(&mut self, id: RequestId, scan: Scan) {
         let home = scan.from.slot().core(self.config.cores);
         if home != self.config.core {
             return self.outbox.mail(home, Mail::Scan(id, scan));
@@ -730,35 +452,6 @@ impl Core {
         self.pager
             .page(scan, self.owner.shard().store(), serves, self.now)
     }
-
-    /// Sends the end of a lookup to the core of this node that began it.
-    fn tell_home(&mut self, message: &Message<'_>) {
-        let request = lookup_of(message);
-        let mut frame = Vec::new();
-        codec::encode(&mut frame, request, message);
-        if request.core() < self.config.cores {
-            self.mail_frame(request.core(), &frame);
-        }
-    }
-
-    /// Sends a frame of this node to one of its cores.
-    pub(super) fn mail_frame(&mut self, to: u8, frame: &[u8]) {
-        let Ok(Some(Frame { header, body, .. })) = Frame::split(frame) else {
-            return;
-        };
-        let mail = Mail::Frame {
-            reply: ReplyTo {
-                core: self.config.core,
-                link: NO_LINK,
-                request: header.request,
-            },
-            from: self.config.name.clone(),
-            role: Role::Node,
-            header,
-            body: body.to_vec(),
-        };
-        self.outbox.mail(to, mail);
-    }
 }
 
 /// The other hosts in the successor lists and predecessors of a view, with repetitions.
@@ -771,15 +464,6 @@ fn neighbours<'a>(
     near.map(Peer::name).filter(move |host| *host != own)
 }
 
-/// The message in a form that every node of the ring may get.
-#[inline(always)]
-pub(super) fn for_ring<'a>(mut message: Message<'a>, levels: &Levels) -> Message<'a> {
-    if !levels.own().refuses_old() {
-        message.remove_names();
-    }
-    message
-}
-
 /// The lookup that a message ends. It is also the request id of the frame, so that the receiving
 /// node reads from the header which core began the lookup.
 const fn lookup_of(message: &Message<'_>) -> RequestId {
@@ -789,6 +473,3 @@ const fn lookup_of(message: &Message<'_>) -> RequestId {
         _ => RequestId(0),
     }
 }
-
-/// Marks the lookups of the gateway and of scans. Tickets of the ring never have this bit.
-const OPERATION_TICKET: u64 = 1 << 63;

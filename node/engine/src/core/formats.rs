@@ -1,177 +1,161 @@
-//! Connects the levels of a ring to the peers, the other cores, the shell and the owner.
-//!
-//! Only a ring with an authority follows the later levels: in an open ring, a stranger could switch
-//! them. The rank level also needs `minority = refuse`. They are always told first, so a new host has ranks from the
-//! moment at which it keeps marks.
+//! Connects the formats of a ring to the peers, the other cores, the shell and the owner.
 
-use proto::codec::{self, kind};
+use proto::codec;
 use proto::message::level::{Level, LevelReport};
-use proto::message::{Message, RequestId};
+use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
 
-use super::frames::{BrokenRule, Sender};
-use super::{Core, NO_LINK, TAG_LEVEL};
-use crate::levels::{LevelOutput, Levels, TooOld};
-use crate::mail::Mail;
+use super::Core;
+use super::mail::Mail;
+use crate::cluster::formats::{Format, Formats, Support};
+use crate::cluster::levels::{LevelOutput, Levels};
+use crate::ids::TAG_LEVEL;
 
 impl Core {
-    /// This node is alone in a ring. That is a founding only if it has known no other ring.
-    pub(super) fn found_formats(&mut self) {
-        if self.levels.own() <= Level::Founding {
-            self.steer_formats(|levels| levels.raise(Level::Founding));
-        }
+    /// The newest format that the ring writes.
+    #[must_use]
+    pub fn format(&self) -> u8 {
+        let newest = match self.capabilities {
+            it if it.has_deltas => Format::Deltas,
+            it if it.has_ranks => Format::Ranks,
+            it if it.names == Support::On => Format::Names,
+            _ => return 2,
+        };
+        newest as u8
     }
 
-    /// A link to a node with these features is up.
-    pub(super) fn greet(
-        &mut self,
-        host: &NodeName,
-        features: u64,
-        is_dialled: bool,
-    ) -> Result<(), TooOld> {
-        let mut met = Ok(());
-        self.steer_formats(|levels| {
-            if met.is_ok() {
-                met = levels.handle_hello(host, features, is_dialled);
+    /// Whether the ring writes format 5: deltas, sets, flush marks and the databases from 16 on.
+    #[inline]
+    #[must_use]
+    pub const fn has_format_5(&self) -> bool {
+        self.capabilities.has_deltas
+    }
+
+    /// Whether copies have ranks: the ring writes format 4.
+    #[must_use]
+    pub const fn has_ranks(&self) -> bool {
+        self.capabilities.has_ranks
+    }
+
+    /// The levels of this node and its peers for format 3.
+    #[must_use]
+    pub const fn levels(&self) -> &Levels {
+        self.formats.names()
+    }
+
+    /// Their levels for format 4, if the settings of the ring allow ranks.
+    #[must_use]
+    pub fn rank_levels(&self) -> Option<&Levels> {
+        self.formats.levels(Format::Ranks)
+    }
+
+    /// The level of this node for format 4, if the settings of the ring allow ranks.
+    #[must_use]
+    pub fn rank_level(&self) -> Option<Level> {
+        self.rank_levels().map(Levels::own)
+    }
+
+    /// The levels of this node and its peers for format 5, unless the ring is open.
+    #[must_use]
+    pub fn delta_levels(&self) -> Option<&Levels> {
+        self.formats.levels(Format::Deltas)
+    }
+
+    /// Asks all peers for their levels, which then appear in [`Core::levels`] and
+    /// [`Core::rank_levels`].
+    pub fn ask_levels(&mut self) {
+        self.tell_levels(Levels::ask_all);
+    }
+
+    /// Switches the whole ring to the newest format that its settings allow. Check
+    /// [`Levels::obstacles`] of all levels first.
+    #[cold]
+    pub fn upgrade(&mut self) {
+        self.tell_levels(|levels| levels.raise(Level::Upgraded));
+    }
+
+    /// Makes the formats with which the ring was founded final. It switches no format on.
+    #[cold]
+    pub fn confirm_formats(&mut self) {
+        self.tell_levels(|levels| {
+            if levels.own() == Level::New {
+                levels.raise(Level::Upgraded);
             }
         });
-        met
     }
 
-    /// Passes an input to all levels, and passes on their outputs.
-    pub(super) fn steer_formats(&mut self, mut input: impl FnMut(&mut Levels)) {
-        for kind in LATER_KINDS {
-            self.later_mut(kind).into_iter().for_each(&mut input);
+    /// This node is alone in a ring. That is a founding only if it has known no other ring.
+    pub(super) fn found_formats(&mut self) {
+        if self.levels().own() <= Level::Founding {
+            self.tell_levels(|levels| levels.raise(Level::Founding));
         }
-        input(&mut self.levels);
+    }
+
+    /// Answers a peer that has told its level for format 4 or 5.
+    pub(super) fn answer_level(&mut self, reply: ReplyTo, format: Format, level: Level) {
+        self.steer_formats(|it| it.tell(format, |it| it.handle_level(level)));
+        if let Some(levels) = self.formats.levels(format) {
+            let frame = codec::encode_level(format.kind(), reply.request, levels.own());
+            self.outbox.reply_frame(reply, frame);
+        }
+    }
+
+    pub(super) fn take_level(&mut self, from: &NodeName, format: Format, report: LevelReport) {
+        self.steer_formats(|it| it.tell(format, |it| it.handle_answer(from, report)));
+    }
+
+    pub(super) fn tell_levels(&mut self, input: impl FnMut(&mut Levels)) {
+        self.steer_formats(|it| it.tell_all(input));
+    }
+
+    /// Passes an input to the formats, and passes on their outputs. All later outputs of the core may
+    /// depend on these.
+    pub(super) fn steer_formats<T>(&mut self, input: impl FnOnce(&mut Formats) -> T) -> T {
+        let result = input(&mut self.formats);
         self.drain_formats();
+        result
     }
 
-    /// The levels that the frames of this kind tell, if the ring follows them.
-    pub(super) fn later(&self, kind: u8) -> Option<&Levels> {
-        match kind {
-            kind::RANK_LEVEL => self.rank_levels(),
-            kind::DELTA_LEVEL => self.delta_levels(),
-            _ => None,
+    fn drain_formats(&mut self) {
+        let had_ranks = self.capabilities.has_ranks;
+        self.capabilities = self.formats.capabilities();
+        self.gateway.handle_capabilities(self.capabilities);
+        self.owner.has_format_5 = self.capabilities.has_deltas;
+        if self.capabilities.has_ranks != had_ranks {
+            self.owner.handle_ranks(!had_ranks, self.now);
         }
-    }
-
-    fn later_mut(&mut self, kind: u8) -> Option<&mut Levels> {
-        self.later(kind)?;
-        Some(match kind {
-            kind::RANK_LEVEL => &mut self.rank_levels,
-            _ => &mut self.delta_levels,
-        })
-    }
-
-    /// Handles the rank level or the delta level of a peer, or of another core.
-    pub(super) fn take_later_level(
-        &mut self,
-        sender: &Sender<'_>,
-        kind: u8,
-        body: &[u8],
-    ) -> Result<(), BrokenRule> {
-        let level = codec::decode_rank_level(body)?;
-        let Some(levels) = self.later_mut(kind) else {
-            return Ok(());
-        };
-        if sender.reply.link == NO_LINK {
-            levels.raise(level);
-            self.drain_formats();
-        } else {
-            levels.handle_level(level);
-            let frame = codec::encode_level(kind, sender.reply.request, levels.own());
-            self.drain_formats();
-            self.outbox.reply_frame(sender.reply, frame);
-        }
-        Ok(())
-    }
-
-    pub(super) fn take_later_answer(
-        &mut self,
-        from: &NodeName,
-        kind: u8,
-        body: &[u8],
-    ) -> Result<(), BrokenRule> {
-        let (level, lost) = (codec::decode_rank_level(body)?, Vec::new());
-        if let Some(levels) = self.later_mut(kind) {
-            levels.handle_answer(from, LevelReport { level, lost });
-            self.drain_formats();
-        }
-        Ok(())
-    }
-
-    /// Call this right after an input to the levels: all later outputs may depend on these.
-    pub(super) fn drain_formats(&mut self) {
-        let own = self.config.core;
-        let others = (0..self.config.cores).filter(|it| *it != own);
-        self.gateway.handle_level(self.levels.own());
-        self.switch_formats();
-        for kind in LATER_KINDS {
-            while let Some((output, level)) = self
-                .later_mut(kind)
-                .and_then(|it| Some((it.poll_output()?, it.own())))
-            {
-                let frame = codec::encode_level(kind, self.level_id(), level);
-                match output {
-                    LevelOutput::Risen(_) => {
-                        self.outbox.levels.push_back(self.levels.own());
-                        others.clone().for_each(|to| self.mail_frame(to, &frame));
-                    }
-                    LevelOutput::Ask(host) => self.outbox.send_frame(host, frame),
-                }
-            }
-        }
-        while let Some(output) = self.levels.poll_output() {
+        while let Some((format, output)) = self.formats.poll_output() {
             match output {
-                LevelOutput::Risen(level) => {
+                LevelOutput::Risen(level) if format == Format::Names => {
                     self.outbox.levels.push_back(level);
                     self.owner.handle_level(level, self.now);
-                    for to in others.clone() {
-                        self.outbox.mail(to, Mail::Level(level));
-                    }
+                    self.mail_others(|| Mail::Level(format, level));
                 }
-                LevelOutput::Ask(host) => {
-                    let (id, message) = (self.level_id(), self.level_request());
-                    self.outbox.send(&host, id, &message);
+                LevelOutput::Risen(level) => {
+                    self.outbox.levels.push_back(self.formats.names().own());
+                    self.mail_others(|| Mail::Level(format, level));
                 }
+                LevelOutput::Ask(host) if format == Format::Names => {
+                    self.outbox.send_short(&host, &self.level_frame(format));
+                }
+                LevelOutput::Ask(host) => self.outbox.send_frame(host, self.level_frame(format)),
             }
         }
     }
 
-    /// The frames that tell a peer the levels that it knows.
+    /// The frames that tell a peer the levels of the formats that it knows.
     pub(super) fn level_frames(&self, peer: &NodeName) -> Vec<u8> {
-        let mut frames = Vec::new();
-        for kind in LATER_KINDS {
-            if let Some(levels) = self.later(kind).filter(|it| !it.is_old(peer)) {
-                frames.extend(codec::encode_level(kind, self.level_id(), levels.own()));
-            }
-        }
-        codec::encode(&mut frames, self.level_id(), &self.level_request());
-        frames
+        let knows = |format: &Format| {
+            let levels = self.formats.levels(*format);
+            *format == Format::Names || levels.is_some_and(|it| !it.is_old(peer))
+        };
+        let known = Format::ALL.into_iter().filter(knows);
+        known.flat_map(|it| self.level_frame(it)).collect()
     }
 
-    /// Ranks are on while their level and the first one refuse old nodes. A founder has deltas at once.
-    pub(super) fn switch_formats(&mut self) {
-        self.owner.has_format_5 = self.has_format_5();
-        let is_on =
-            self.levels.own().refuses_old() && self.rank_level().is_some_and(Level::refuses_old);
-        if is_on != self.has_ranks {
-            self.has_ranks = is_on;
-            self.owner.handle_ranks(is_on, self.now);
-        }
-    }
-
-    fn level_id(&self) -> RequestId {
-        RequestId::of(self.config.core, TAG_LEVEL, 0, 0)
-    }
-
-    fn level_request(&self) -> Message<'static> {
-        Message::Level(LevelReport {
-            level: self.levels.own(),
-            lost: Vec::new(),
-        })
+    fn level_frame(&self, format: Format) -> Vec<u8> {
+        let level = self.formats.levels(format).map(Levels::own);
+        let id = RequestId::of(self.config.core, TAG_LEVEL, 0, 0);
+        codec::encode_level(format.kind(), id, level.unwrap_or_default())
     }
 }
-
-const LATER_KINDS: [u8; 2] = [kind::RANK_LEVEL, kind::DELTA_LEVEL];

@@ -7,9 +7,10 @@
 use std::convert::Infallible;
 
 use proto::chord::Misbehaviour;
-use proto::codec::{self, kind};
+use proto::codec::{self, DecodeError, kind};
 use proto::frame::{Frame, Header, RELAYED};
 use proto::message::health::{ClockState, Doubt};
+use proto::message::level::LevelReport;
 use proto::message::stream::{Ack, streams_of};
 use proto::message::{
     Answer, Failed, FailureCode, Message, ReplyTo, Request, RequestId, Role, Summary,
@@ -22,20 +23,20 @@ use storage::shard::Phase;
 use storage::store::Probe;
 use thiserror::Error;
 
-use super::exchange::for_ring;
-use super::{
-    Core, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_OPERATION, TAG_PEERS, TAG_RING,
-    TAG_ROSTER, TAG_ROUTER, TAG_SCAN,
-};
+use super::Core;
+use super::effect::Effect;
+use super::inbound::{self, Home, Inbound, Needs};
+use super::mail::Mail;
+use crate::cluster::formats::Format;
+use crate::cluster::levels::TooOld;
 use crate::dispatch;
-use crate::gateway::PASSED_TAGS;
-use crate::levels::TooOld;
-use crate::mail::Mail;
+use crate::ids::{
+    self, Origin, TAG_COPIES, TAG_CRAWL, TAG_HEALTH, TAG_LEVEL, TAG_PEERS, TAG_RING, TAG_ROSTER,
+    TAG_ROUTER, TAG_SCAN,
+};
 use crate::operators::AdminAnswer;
 use crate::operators::inquiries::Inquiry;
-use crate::output::Output;
-use crate::peers::tunnels::is_tunnel;
-use crate::request::{AHEAD_MAX, Asker, TAG_BATCHED, TAG_MEMBER, Taker, Ticket};
+use crate::request::{AHEAD_MAX, Asker, Taker, Ticket};
 
 /// A message that its sender may not send (the peer's fault).
 #[derive(Debug, Error)]
@@ -64,13 +65,6 @@ impl Sender<'_> {
 }
 
 impl Core {
-    /// Any host can be a peer. Call this after [`Core::restore_level`], and before
-    /// [`Core::set_doubt_rules`] and any input.
-    pub const fn set_open(&mut self, is_open: bool) {
-        self.levels.is_open = is_open;
-        self.peers.is_open = is_open;
-    }
-
     /// Tells the time ahead of [`Core::handle_hello`], which takes none.
     pub const fn note_time(&mut self, now: Now) {
         self.now = now;
@@ -83,7 +77,7 @@ impl Core {
         features: u64,
         is_dialled: bool,
     ) -> Result<(), TooOld> {
-        self.greet(name, features, is_dialled)?;
+        self.steer_formats(|it| it.handle_hello(name, features, is_dialled))?;
         if is_dialled {
             self.gateway.handle_features(name, features);
             self.owner.handle_streams(name, streams_of(features));
@@ -104,7 +98,7 @@ impl Core {
     /// except in an open ring, where a stranger could fill the others with copies.
     pub fn handle_replication(&mut self, host: &NodeName, replication: u8, now: Now) {
         self.now = now;
-        if self.levels.is_open {
+        if self.formats.is_open() {
             return;
         }
         let copies = usize::from(replication).min(usize::from(self.config.params.successors) + 1);
@@ -122,19 +116,17 @@ impl Core {
         let mut is_level_told = false;
         for frame in codec::frames(frames).map_while(Result::ok) {
             let kind = frame.header.kind;
-            // Streams and tunnels end with their links.
-            let is_over = matches!(
-                kind,
-                kind::APPEND | kind::RANKED_APPEND | kind::PROBES | kind::TUNNEL
-            );
-            let is_too_new = kind::needs_format_3(kind) && self.levels.is_old(peer)
-                || self.later(kind).is_some_and(|it| it.is_old(peer))
-                || matches!(kind, kind::RUMOUR | kind::SLOTS) && !self.peers.is_linked(peer);
-            if is_over || is_too_new {
+            let may_leave = match inbound::rules(kind).needs {
+                Needs::Nothing => true,
+                Needs::Format(format) => !self.formats.is_old(peer, format),
+                Needs::Peers => !self.levels().is_old(peer) && self.peers.is_linked(peer),
+                Needs::SameLink => false,
+            };
+            if !may_leave {
                 continue;
             }
             // A peer that has missed the upgrade would drop the names, and keep no ranks.
-            if !is_level_told && (kind::needs_upgrade(kind) || kind::needs_ranks(kind)) {
+            if !is_level_told && kind::needs_upgrade(kind) {
                 is_level_told = true;
                 kept.extend(self.level_frames(peer));
             }
@@ -161,7 +153,7 @@ impl Core {
         now: Now,
     ) -> usize {
         self.now = now;
-        if role == Role::Node && !is_tunnel(link) {
+        if role == Role::Node && !Origin::of(link).is_tunnel() {
             self.peers.handle_requests(from);
         }
         let core = self.config.core;
@@ -209,16 +201,6 @@ impl Core {
         if header.kind == kind::LEVEL {
             self.note_level(body);
         }
-        if header.kind == kind::SLOTS
-            && let Ok(messages) = codec::split_slots(body)
-        {
-            for (header, body) in messages {
-                let mut sender = *sender;
-                sender.reply.request = header.request;
-                self.route_frame(&sender, header, body);
-            }
-            return;
-        }
         let Some(home) = self.home(&header) else {
             return self.take_frame(sender, &header, body);
         };
@@ -236,8 +218,7 @@ impl Core {
     #[cold]
     fn note_level(&mut self, body: &[u8]) {
         if let Ok(Message::Level(report)) = codec::decode(&self.config.params, kind::LEVEL, body) {
-            self.levels.handle_level(report.level);
-            self.drain_formats();
+            self.steer_formats(|it| it.tell(Format::Names, |it| it.handle_level(report.level)));
         }
     }
 
@@ -266,33 +247,63 @@ impl Core {
         frame: &Frame<'_>,
         is_path: bool,
     ) -> Result<(), BrokenRule> {
-        let request = frame.header.request;
-        let taken = match codec::decode(&self.config.params, frame.header.kind, frame.body) {
-            Ok(message)
-                if matches!(request.tag(), TAG_OPERATION | TAG_MEMBER | TAG_BATCHED)
-                    || PASSED_TAGS.contains(&request.tag()) =>
-            {
-                self.take_gateway_answer(request, from, message);
-                return Ok(());
-            }
-            // The copies count on the order of the answers, which two paths do not keep.
-            Ok(_) if request.tag() == TAG_COPIES && !is_path => Ok(()),
-            Ok(message) => self.take_answer(request, from, for_ring(message, &self.levels)),
-            Err(error) => match frame.header.kind {
-                kind::SLOTS | kind::RANKED_REPLY if !is_path => Ok(()),
-                kind::RANKED_REPLY => self.take_ranked_answer(request, from, frame.body),
-                kind::BATCH => self.take_batch_of_answers(from, frame.body),
-                kind::CONFIRMED => self.take_confirmed(from, frame.body),
-                kind::SLOTS => self.take_slot_answers(from, frame.body),
-                kind::REPORT => self.take_report(from, frame.body),
-                kind @ (kind::RANK_LEVEL | kind::DELTA_LEVEL) => {
-                    self.take_later_answer(from, kind, frame.body)
-                }
-                kind::RUMOUR | kind::TUNNEL => self.take_peer_answer(from, frame),
-                _ => Err(error.into()),
-            },
-        };
+        let taken = self.take_inbound_answer(from, &frame.header, frame.body, is_path);
         taken.inspect_err(|_| self.counters.misbehaviours += 1)
+    }
+
+    #[inline(never)]
+    fn take_inbound_answer(
+        &mut self,
+        from: &NodeName,
+        header: &Header,
+        body: &[u8],
+        is_path: bool,
+    ) -> Result<(), BrokenRule> {
+        let (id, kind, now) = (header.request, header.kind, self.now);
+        match Inbound::decode(&self.config.params, kind, body)? {
+            Inbound::Batch(frames) => self.take_batch_of_answers(from, frames)?,
+            Inbound::Message(message) if ids::is_of_gateway(id) => {
+                self.take_gateway_answer(id, from, message)
+            }
+            // Replication counts on the order of the answers, which two paths do not keep.
+            Inbound::Message(_) if id.tag() == TAG_COPIES && !is_path => {}
+            Inbound::Ranked(..) | Inbound::Slots(_) if !is_path => {}
+            Inbound::Message(message) => {
+                self.take_answer(id, from, self.capabilities.fit(message))?
+            }
+            Inbound::Ranked(rank, Message::CopiesReply(reply)) if id.tag() == TAG_COPIES => {
+                self.take_reply(id, from, (reply, Some(rank)));
+            }
+            Inbound::Ranked(_, Message::CopiesReply(_)) => self.counters.stray_answers += 1,
+            Inbound::Slots(answers) => {
+                for (header, body) in answers {
+                    self.take_inbound_answer(from, &header, body, is_path)?;
+                }
+            }
+            Inbound::Confirmed(confirmed) => self.owner.handle_confirmed(from, &confirmed, now),
+            Inbound::Report(report) => {
+                if let Some(roster) = &mut self.roster {
+                    roster.handle_answer(from, report, now);
+                }
+            }
+            Inbound::Level(format, level) => self.take_level(
+                from,
+                format,
+                LevelReport {
+                    level,
+                    lost: Vec::new(),
+                },
+            ),
+            Inbound::Rumour(rumour) => {
+                self.peers.handle_testimony(from, &rumour, now.mono);
+                self.drain_peers();
+            }
+            Inbound::Tunnel(tunnel) => self.take_tunnel_answer(id, from, &tunnel),
+            Inbound::Ranked(..) | Inbound::Probes(_) => {
+                return Err(DecodeError::UnknownKind { kind }.into());
+            }
+        }
+        Ok(())
     }
 
     /// Handles an answer that is not for the gateway.
@@ -319,10 +330,7 @@ impl Core {
             TAG_PEERS => {}
             TAG_CRAWL => self.operators.handle_answer(request, from, message),
             TAG_LEVEL | TAG_SCAN => match message {
-                Message::Level(report) => {
-                    self.levels.handle_answer(from, report);
-                    self.drain_formats();
-                }
+                Message::Level(report) => self.take_level(from, Format::Names, report),
                 Message::Page(page) => self.scans.handle_page(request, from, page, now),
                 _ => self.counters.stray_answers += 1,
             },
@@ -333,7 +341,7 @@ impl Core {
                 Message::Doubt(doubt) => {
                     if let Some(ticket) = self.inquiries.end(request, from.clone()) {
                         let answer = AdminAnswer::Doubt(Some(doubt));
-                        self.outbox.push(Output::Admin { ticket, answer });
+                        self.outbox.push(Effect::Admin { ticket, answer });
                     }
                 }
                 _ => self.counters.stray_answers += 1,
@@ -351,28 +359,15 @@ impl Core {
         Ok(())
     }
 
-    /// The core that a frame concerns, if it is another one. Core 0 holds the ring. The end of a
-    /// lookup goes to the core that began the lookup, a request about copies to the core that has
-    /// the slot, and a batch or a request for a summary to the core that it names.
+    /// The core that handles a request, if it is another one.
     fn home(&self, header: &Header) -> Option<u8> {
-        let home = match header.kind {
-            kind::GET_NEIGHBOURS
-            | kind::NOTIFY
-            | kind::JOIN
-            | kind::LEAVE
-            | kind::LEVEL
-            | kind::REPORT => 0,
-            // One table hears all senders, so its answers are complete.
-            kind::FIND_NODE => 0,
-            kind::FOUND | kind::LOOKUP_FAILED => header.request.core(),
-
-            kind::GET_DOUBT | kind::ACCEPT_LOSS | kind::GET_SUMMARY | kind::PUSH | kind::BATCH => {
-                u8::try_from(header.request.instance()).unwrap_or(0)
-            }
-            kind if kind::is_on_copies(kind) || matches!(kind, kind::SCAN | kind::EVICT) => {
-                Slot::new(header.request.instance()).core(self.config.cores)
-            }
-            _ => return None,
+        let id = header.request;
+        let home = match inbound::rules(header.kind).home {
+            Home::Any => return None,
+            Home::Ring => 0,
+            Home::Seeker => id.core(),
+            Home::Named => u8::try_from(id.instance()).unwrap_or(0),
+            Home::Slot => Slot::new(id.instance()).core(self.config.cores),
         };
         (home != self.config.core && home < self.config.cores).then_some(home)
     }
@@ -380,26 +375,55 @@ impl Core {
     /// Handles a frame that concerns this core.
     #[inline(never)]
     pub(super) fn take_frame(&mut self, sender: &Sender<'_>, header: &Header, body: &[u8]) {
-        let taken = match codec::decode(&self.config.params, header.kind, body) {
-            Ok(message) => self.take_message(sender, header, for_ring(message, &self.levels)),
-            Err(_) if matches!(header.kind, kind::RANKED_ASK | kind::PROBES) => {
-                self.take_ranked(sender, header.kind, body)
-            }
-            Err(_) if header.kind == kind::BATCH => self.take_batch(sender, body),
-            Err(_) if header.kind == kind::REPORT => self.answer_report(sender, body),
-            Err(_) if matches!(header.kind, kind::RANK_LEVEL | kind::DELTA_LEVEL) => {
-                self.take_later_level(sender, header.kind, body)
-            }
-            Err(_) if matches!(header.kind, kind::RUMOUR | kind::TUNNEL) => {
-                self.take_peer_request(sender, header.kind, body)
-            }
-            Err(error) => Err(error.into()),
-        };
-        if let Err(broken) = taken {
+        if let Err(broken) = self.take_inbound(sender, header, body) {
             self.counters.misbehaviours += 1;
             let ReplyTo { core, link, .. } = sender.reply;
             self.outbox.close(core, link, broken.to_string());
         }
+    }
+
+    fn take_inbound(
+        &mut self,
+        sender: &Sender<'_>,
+        header: &Header,
+        body: &[u8],
+    ) -> Result<(), BrokenRule> {
+        let (reply, kind) = (sender.reply, header.kind);
+        match Inbound::decode(&self.config.params, kind, body)? {
+            Inbound::Message(message) => {
+                self.take_message(sender, header, self.capabilities.fit(message))?
+            }
+            Inbound::Ranked(rank, Message::CopiesAsk(ask)) => {
+                self.admit_ask(sender, (ask, Some(rank)), body.len())
+            }
+            Inbound::Batch(frames) => self.take_batch(sender, frames)?,
+            Inbound::Slots(requests) => {
+                for (header, body) in requests {
+                    let mut sender = *sender;
+                    sender.reply.request = header.request;
+                    self.route_frame(&sender, header, body);
+                }
+            }
+            Inbound::Probes(probes) => {
+                let confirmed = self.owner.handle_probes(reply, &probes);
+                self.outbox
+                    .reply_frame(reply, codec::encode_confirmed(reply.request, &confirmed));
+            }
+            Inbound::Report(report) => {
+                if let Some(roster) = &mut self.roster {
+                    roster.handle_request(sender.name, &report, self.now);
+                    self.outbox
+                        .reply_frame(reply, codec::encode_report(reply.request, &roster.report()));
+                }
+            }
+            Inbound::Level(format, level) => self.answer_level(reply, format, level),
+            Inbound::Rumour(rumour) => self.take_rumour(sender.name, Some(reply), rumour),
+            Inbound::Tunnel(tunnel) => self.take_tunnel(sender, tunnel),
+            Inbound::Ranked(..) | Inbound::Confirmed(_) => {
+                return Err(DecodeError::UnknownKind { kind }.into());
+            }
+        }
+        Ok(())
     }
 
     fn take_message(
@@ -463,13 +487,13 @@ impl Core {
             Message::Append(append) => self.owner.handle_append(from, reply, &append, now),
             Message::Level(_) => {
                 self.outbox
-                    .reply(reply, &Message::Level(self.levels.report()));
+                    .reply(reply, &Message::Level(self.levels().report()));
             }
             Message::Scan(scan) => {
                 let page = self.page(&scan);
                 self.outbox.reply(reply, &Message::Page(page));
             }
-            Message::Push(push) => drop(self.outbox.push(Output::Push(push.to_vec()))),
+            Message::Push(push) => drop(self.outbox.push(Effect::Push(push.to_vec()))),
             Message::Evict(evict) => {
                 self.owner
                     .handle_evict(from, reply.request.core(), evict, now);
@@ -482,7 +506,7 @@ impl Core {
                     .any(|it| it.is_upkeep(reply.request, &message))
                     && self.shuts_out(from) =>
             {
-                // Otherwise it would win back its place after each verdict, and nobody would serve its slots.
+                // Otherwise it would win back its place after each verdict, and no host would serve its slots.
                 if let Some(ring) = &mut self.ring {
                     ring.refuse(reply, &message);
                 }
@@ -518,26 +542,6 @@ impl Core {
         Ok(())
     }
 
-    #[cold]
-    fn answer_report(&mut self, sender: &Sender<'_>, body: &[u8]) -> Result<(), BrokenRule> {
-        let report = codec::decode_report(body)?;
-        if let Some(roster) = &mut self.roster {
-            roster.handle_request(sender.name, &report, self.now);
-            let frame = codec::encode_report(sender.reply.request, &roster.report());
-            self.outbox.reply_frame(sender.reply, frame);
-        }
-        Ok(())
-    }
-
-    #[cold]
-    fn take_report(&mut self, from: &NodeName, body: &[u8]) -> Result<(), BrokenRule> {
-        let report = codec::decode_report(body)?;
-        if let Some(roster) = &mut self.roster {
-            roster.handle_answer(from, report, self.now);
-        }
-        Ok(())
-    }
-
     /// The state and the load of this core: its part in the summary of the node.
     #[must_use]
     pub fn summary(&self) -> Summary {
@@ -564,13 +568,13 @@ impl Core {
         }
     }
 
-    /// Asks a core for its slots in doubt, and answers in `Output::Admin`. A question about this
+    /// Asks a core for its slots in doubt, and answers in `Effect::Admin`. A question about this
     /// node has to come to the core that it names.
     pub fn handle_inquiry(&mut self, ticket: Ticket, inquiry: &Inquiry, now: Now) {
         self.now = now;
         let doubt = if inquiry.host == self.config.name {
             self.doubt(inquiry.accepts_loss)
-        } else if self.levels.is_old(&inquiry.host) {
+        } else if self.levels().is_old(&inquiry.host) {
             Doubt::default()
         } else {
             let id = self.inquiries.begin(ticket, inquiry, now.mono);
@@ -582,7 +586,7 @@ impl Core {
             return self.outbox.send(&inquiry.host, id, &message);
         };
         let answer = AdminAnswer::Doubt(Some(doubt));
-        self.outbox.push(Output::Admin { ticket, answer });
+        self.outbox.push(Effect::Admin { ticket, answer });
     }
 
     fn doubt(&mut self, accepts_loss: bool) -> Doubt {
@@ -603,9 +607,7 @@ impl Core {
 
     /// Tells all cores that a host is about to leave the ring.
     fn take_leaving(&mut self, reply: ReplyTo, from: &NodeName) {
-        for core in (0..self.config.cores).filter(|core| *core != self.config.core) {
-            self.outbox.mail(core, Mail::Leaving(from.clone()));
-        }
+        self.mail_others(|| Mail::Leaving(from.clone()));
         self.owner.handle_leaving(from, self.now);
         self.outbox.reply(reply, &Message::Done);
     }
@@ -639,7 +641,7 @@ impl Core {
             return self.take_request(&self.terms(Asker::Gateway(reply)), request, probe, None);
         } else {
             self.counters.owner_requests += 1;
-            match dispatch::refusal(&self.owner, sender.name, request) {
+            match self.owner.refusal_for_peer(sender.name, request) {
                 Some(refusal) => refusal,
                 None => {
                     return self.serve(&self.terms(Asker::Gateway(reply)), request, probe, None);

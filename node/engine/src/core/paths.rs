@@ -2,49 +2,44 @@
 //! failure detector names, and its findings reach all machines from here.
 
 use proto::codec::{self, TUNNEL_BYTES_MAX, kind};
-use proto::frame::Frame;
 use proto::limits::VALUE_BYTES_MAX;
 use proto::message::peers::{Rumour, Tunnel};
 use proto::message::stream::streams_of;
 use proto::message::{Message, ReplyTo, RequestId, Role};
 use proto::peer::NodeName;
 
+use super::Core;
+use super::effect::Effect;
 use super::frames::{BrokenRule, Sender};
-use super::{Core, NO_LINK, TAG_CARRIED, TAG_COPIES, TAG_PEERS};
-use crate::gateway::OWN_LINK;
-use crate::output::Output;
-use crate::peers::tunnels::is_tunnel;
-use crate::peers::{Path, PeersOutput, Via};
+use super::mail::Mail;
+use crate::cluster::peers::{Path, PeersOutput, Via};
+use crate::ids::{Origin, TAG_CARRIED, TAG_COPIES, TAG_PEERS};
 
 impl Core {
     /// Puts an output on its path. Returns it unless it has gone into a tunnel or was dropped.
     #[inline]
-    pub(super) fn route_effect(&mut self, output: Output) -> Option<Output> {
+    pub(super) fn route_effect(&mut self, output: Effect) -> Option<Effect> {
         match output {
-            Output::Send { to, frames } => self.route_frames(to, frames),
-            Output::Reply {
-                link: OWN_LINK,
-                frames,
-            } => {
-                self.answer_gateway(&frames);
-                None
-            }
-            Output::Reply { link, frames } => self.route_reply(link, frames),
-            Output::Close { link, .. } if is_tunnel(link) => {
-                self.close_tunnel(self.tunnels.end_of(link));
-                None
-            }
+            Effect::Send { to, frames } => self.route_frames(to, frames),
+            Effect::Reply { link, frames } => self.route_reply(link, frames),
+            Effect::Close { link, .. } => match Origin::of(link) {
+                Origin::Tunnel(number) => {
+                    self.close_tunnel(self.tunnels.end_of(number));
+                    None
+                }
+                Origin::Link(_) | Origin::Gateway => Some(output),
+            },
             output => Some(output),
         }
     }
 
-    fn route_frames(&mut self, to: NodeName, mut frames: Vec<u8>) -> Option<Output> {
+    fn route_frames(&mut self, to: NodeName, mut frames: Vec<u8>) -> Option<Effect> {
         match self.peers.route(&to, self.now.mono) {
             Path::Direct => {
                 if self.outbox.has_slots() && self.peers.is_linked(&to) {
                     frames = codec::join_slots(&frames, TAG_COPIES);
                 }
-                return Some(Output::Send { to, frames });
+                return Some(Effect::Send { to, frames });
             }
             Path::Tunnel(via) => {
                 let mut wanted = Vec::with_capacity(frames.len());
@@ -66,19 +61,24 @@ impl Core {
         None
     }
 
-    fn route_reply(&mut self, link: u64, mut frames: Vec<u8>) -> Option<Output> {
-        if is_tunnel(link) {
-            let to = self.tunnels.end_of(link)?;
-            match wrap(to.request, &frames, self.config.params.value_max as usize) {
-                Some(frames) => self.outbox.reply_frame(to, frames),
-                None => self.close_tunnel(Some(to)),
+    fn route_reply(&mut self, link: u64, mut frames: Vec<u8>) -> Option<Effect> {
+        match Origin::of(link) {
+            Origin::Link(_) => {
+                if self.outbox.has_slots() {
+                    frames = codec::join_slots(&frames, TAG_COPIES);
+                }
+                return Some(Effect::Reply { link, frames });
             }
-            return None;
+            Origin::Tunnel(number) => {
+                let to = self.tunnels.end_of(number)?;
+                match wrap(to.request, &frames, self.config.params.value_max as usize) {
+                    Some(frames) => self.outbox.reply_frame(to, frames),
+                    None => self.close_tunnel(Some(to)),
+                }
+            }
+            Origin::Gateway => self.answer_gateway(&frames),
         }
-        if self.outbox.has_slots() {
-            frames = codec::join_slots(&frames, TAG_COPIES);
-        }
-        Some(Output::Reply { link, frames })
+        None
     }
 
     /// Passes the answers of this node's shards to the gateway, which has asked them like a peer.
@@ -91,26 +91,22 @@ impl Core {
         }
     }
 
-    /// Handles a request of the kind `Rumour` or `Tunnel`.
+    /// Handles the rumour of another host, which waits for an answer at `reply`, or of another core.
     #[cold]
-    pub(super) fn take_peer_request(
-        &mut self,
-        sender: &Sender<'_>,
-        kind: u8,
-        body: &[u8],
-    ) -> Result<(), BrokenRule> {
+    pub(super) fn take_rumour(&mut self, from: &NodeName, reply: Option<ReplyTo>, rumour: Rumour) {
+        self.peers.handle_rumour(from, reply, rumour, self.now.mono);
+        self.drain_peers();
+    }
+
+    /// Handles a request to the witness of a tunnel, or to its end.
+    #[cold]
+    pub(super) fn take_tunnel(&mut self, sender: &Sender<'_>, tunnel: Tunnel<'_>) {
         let (reply, now) = (sender.reply, self.now);
-        if kind == kind::RUMOUR {
-            let reply = (reply.link != NO_LINK).then_some(reply);
-            let rumour = codec::decode_rumour(body)?;
-            self.peers
-                .handle_rumour(sender.name, reply, rumour, now.mono);
-            self.drain_peers();
-            return Ok(());
-        }
-        match codec::decode_tunnel(body)? {
+        match tunnel {
             // A stranger must not speak for another host.
-            _ if self.peers.is_open || is_tunnel(reply.link) => self.close_tunnel(Some(reply)),
+            _ if self.peers.is_open || Origin::of(reply.link).is_tunnel() => {
+                self.close_tunnel(Some(reply))
+            }
             Tunnel::Open(target) if self.peers.is_linked(&target) => {
                 let displaced = self.tunnels.open(sender.name, reply, target);
                 self.close_tunnel(displaced);
@@ -125,7 +121,8 @@ impl Core {
                 None => self.close_tunnel(Some(reply)),
             },
             Tunnel::From(origin, frames) if !self.peers.is_refused(&origin) => {
-                let ((link, is_new), frames) = (self.tunnels.link(reply), codec::frames(frames));
+                let (number, is_new) = self.tunnels.accept(reply);
+                let (link, frames) = (Origin::Tunnel(number).link(), codec::frames(frames));
                 if is_new {
                     self.peers.handle_tunnel(&origin, now.mono);
                     self.drain_peers();
@@ -134,30 +131,22 @@ impl Core {
             }
             _ => self.close_tunnel(Some(reply)),
         }
-        Ok(())
     }
 
-    /// Handles an answer of the kind `Rumour` or `Tunnel`.
+    /// Handles an answer from the end of a tunnel, or from its witness.
     #[cold]
-    pub(super) fn take_peer_answer(
+    pub(super) fn take_tunnel_answer(
         &mut self,
+        id: RequestId,
         from: &NodeName,
-        frame: &Frame<'_>,
-    ) -> Result<(), BrokenRule> {
-        let (id, now) = (frame.header.request, self.now.mono);
-        if frame.header.kind == kind::RUMOUR {
-            let rumour = codec::decode_rumour(frame.body)?;
-            self.peers.handle_testimony(from, &rumour, now);
-            self.drain_peers();
-            return Ok(());
-        }
-        let tunnel = codec::decode_tunnel(frame.body)?;
+        tunnel: &Tunnel<'_>,
+    ) {
         if id.tag() == TAG_CARRIED {
             if let Some(origin) = self.tunnels.back(id.sequence(), from) {
-                let frame = codec::encode_tunnel(origin.request, &tunnel);
+                let frame = codec::encode_tunnel(origin.request, tunnel);
                 self.outbox.reply_frame(origin, frame);
             }
-            return Ok(());
+            return;
         }
         let via = Via {
             witness: from.clone(),
@@ -168,10 +157,9 @@ impl Core {
             _ => false,
         };
         if !is_intact {
-            self.peers.handle_closed(&via, now);
+            self.peers.handle_closed(&via, self.now.mono);
         }
         self.drain_peers();
-        Ok(())
     }
 
     fn take_relayed(&mut self, via: &Via, frames: &[u8]) -> Result<(), BrokenRule> {
@@ -219,26 +207,26 @@ impl Core {
             PeersOutput::Ping(to) => {
                 let mut frames = Vec::new();
                 codec::encode(&mut frames, id, &Message::Ping);
-                self.outbox.direct.push_back(Output::Send { to, frames });
+                self.outbox.direct.push_back(Effect::Send { to, frames });
             }
             PeersOutput::PingVia(to) => self.outbox.send(&to, id, &Message::Ping),
             PeersOutput::Tell(to, rumour) => {
                 let frames = codec::encode_rumour(id, &rumour);
-                self.outbox.direct.push_back(Output::Send { to, frames });
+                self.outbox.direct.push_back(Effect::Send { to, frames });
             }
             PeersOutput::Answer(to, rumour) => {
                 let frame = codec::encode_rumour(to.request, &rumour);
                 self.outbox.reply_frame(to, frame);
             }
-            PeersOutput::TellCores(rumour) => self.tell_cores(id, &rumour),
+            PeersOutput::TellCores(rumour) => self.mail_others(|| Mail::Rumour(rumour.clone())),
             PeersOutput::Open(host, via) => {
                 let frames = codec::encode_tunnel(self.tunnel_id(&via), &Tunnel::Open(host));
                 let to = via.witness;
                 self.router.retry_lookups(true, now);
-                self.outbox.direct.push_back(Output::Send { to, frames });
+                self.outbox.direct.push_back(Effect::Send { to, frames });
             }
             PeersOutput::Unstick(peer, silence) => {
-                let output = Output::EndIfStuck { peer, silence };
+                let output = Effect::EndIfStuck { peer, silence };
                 self.outbox.direct.push_back(output);
             }
             PeersOutput::Lost { host, was_up } => {
@@ -272,9 +260,9 @@ impl Core {
             } => {
                 if self.peers.is_relayed(&host) {
                     // A witness names only hosts that are not too old.
-                    let _ = self.greet(&host, features, true);
+                    let _ = self.steer_formats(|it| it.handle_hello(&host, features, true));
                 } else {
-                    self.steer_formats(|levels| levels.handle_up(&host));
+                    self.tell_levels(|levels| levels.handle_up(&host));
                 }
                 self.gateway.handle_features(&host, features);
                 self.owner.handle_streams(&host, streams_of(features));
@@ -315,7 +303,7 @@ impl Core {
             self.close_tunnel(Some(origin));
         }
         self.operators.handle_unreachable(host);
-        self.steer_formats(|levels| levels.handle_unreachable(host));
+        self.tell_levels(|levels| levels.handle_unreachable(host));
         if let Some(roster) = &mut self.roster {
             roster.handle_unreachable(host);
         }
@@ -328,15 +316,6 @@ impl Core {
         if let Some(origin) = origin {
             let frame = codec::encode_tunnel(origin.request, &Tunnel::Closed);
             self.outbox.reply_frame(origin, frame);
-        }
-    }
-
-    fn tell_cores(&mut self, id: RequestId, rumour: &Rumour) {
-        let frame = codec::encode_rumour(id, rumour);
-        for other in 0..self.config.cores {
-            if other != self.config.core {
-                self.mail_frame(other, &frame);
-            }
         }
     }
 

@@ -17,7 +17,8 @@ use proto::slot::Slot;
 use proto::time::Now;
 
 use super::order::Line;
-use crate::request::{Asker, TAG_MEMBER};
+use crate::ids::TAG_MEMBER;
+use crate::request::Asker;
 
 pub(super) struct Batches {
     core: u8,

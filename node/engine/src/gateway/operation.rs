@@ -2,7 +2,6 @@
 //! id contains the number, so that an answer finds its operation without a map.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use proto::chord::Router;
@@ -16,6 +15,7 @@ use proto::version::WriteId;
 use super::order::Line;
 use super::outcome::LostWrite;
 use super::output::Step;
+use crate::ids::PASSED_TAGS;
 use crate::request::{Asker, Terms};
 
 /// The request of an operation, owned for as long as the operation lasts.
@@ -575,9 +575,6 @@ const HOLD_MAX: Duration = Duration::from_millis(100);
 
 /// The most slots that are kept when no operation is in progress.
 const SLOTS_KEPT: usize = 4096;
-
-/// The tags of requests that were passed on once, twice and so on. No other machine has these tags.
-pub(crate) const PASSED_TAGS: RangeInclusive<u8> = 16..=19;
 
 /// The most operations in progress on a core: a request id has 16 bits for the slot.
 pub const OPERATIONS_MAX: usize = 1 << 16;

@@ -69,7 +69,3 @@ impl LostWrite {
         }
     }
 }
-
-/// Stands for the link on which the shards of this node answer its gateway. Neither the shell nor a
-/// tunnel uses this number.
-pub(crate) const OWN_LINK: u64 = 0xffff_fffd << u32::BITS;

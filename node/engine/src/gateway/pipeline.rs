@@ -20,7 +20,8 @@ use super::batches::Batch;
 use super::operation::{Operation, READ_PATIENCE_MIN, Stage, Task, WRITE_PATIENCE_MIN, limited};
 use super::order::{Access, Line};
 use super::output::Step;
-use crate::request::{Asker, TAG_BATCHED, TAG_MEMBER};
+use crate::ids::{TAG_BATCHED, TAG_MEMBER};
+use crate::request::Asker;
 
 impl Gateway {
     /// Makes a new request a member of a batch. Returns false if it needs an operation.

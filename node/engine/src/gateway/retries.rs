@@ -11,8 +11,9 @@ use proto::time::Now;
 
 use super::Gateway;
 use super::operation::{Operation, Stage, Task};
-use super::outcome::{LostWrite, OWN_LINK};
+use super::outcome::LostWrite;
 use super::output::Step;
+use crate::ids::Origin;
 use crate::request::{Asker, Terms, failure};
 
 impl Gateway {
@@ -288,7 +289,7 @@ impl Gateway {
         let terms = Terms {
             asker: Asker::Gateway(ReplyTo {
                 core: request.core(),
-                link: OWN_LINK,
+                link: Origin::Gateway.link(),
                 request,
             }),
             since: now.mono,

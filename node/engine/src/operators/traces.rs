@@ -9,6 +9,7 @@ use proto::kademlia::{Converged, Goal};
 use proto::message::{LookupFailure, LookupMode};
 use proto::time::Now;
 
+use crate::ids::Seeker;
 use crate::request::Ticket;
 
 /// The way of a lookup.
@@ -40,7 +41,8 @@ impl Traces {
         router: &mut Router,
         now: Now,
     ) {
-        let number = self.0.last_key_value().map_or(FIRST, |(last, _)| last + 1);
+        let first = Seeker::Trace(0).ticket();
+        let number = self.0.last_key_value().map_or(first, |(last, _)| last + 1);
         let mut open = Open {
             goal,
             ticket,
@@ -70,10 +72,6 @@ impl Traces {
             open.result = Some(Err(LookupFailure::NotMember));
         }
         self.0.insert(number, open);
-    }
-
-    pub(crate) fn has(&self, number: u64) -> bool {
-        self.0.contains_key(&(number & !CLOSEST))
     }
 
     pub(crate) fn handle_converged(&mut self, number: u64, converged: Converged) {
@@ -106,8 +104,6 @@ impl Traces {
     }
 }
 
-/// The ring's tickets are lower, and those of requests higher.
-const FIRST: u64 = 1 << 62;
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Marks the lookup of the closest nodes, which runs beside that of the owner.
 const CLOSEST: u64 = 1 << 61;

@@ -27,8 +27,8 @@ use std::net::TcpStream;
 use std::rc::Rc;
 use std::time::Duration;
 
+use engine::cluster::levels::Levels;
 use engine::core::Core;
-use engine::levels::Levels;
 use engine::owner::{LocalRead, Located, Prepared, whole_number};
 use engine::request::{AtOnce, Taker, Ticket};
 use proto::key::Key;

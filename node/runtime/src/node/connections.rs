@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use engine::output::Output;
+use engine::core::effect::Effect;
 use files::trust::Identity;
 use proto::peer::NodeName;
 use proto::server_tls::ServerTls;
@@ -75,13 +75,13 @@ fn client_tls(identity: &Identity) -> Option<ServerTls> {
 }
 
 impl Transport for Connections {
-    fn carry_out(&self, output: Output) {
+    fn carry_out(&self, output: Effect) {
         match output {
-            Output::Send { to, frames } => self.links.send(to, frames),
-            Output::EndIfStuck { peer, silence } => self.links.end_if_stuck(&peer, silence),
-            Output::Reply { link, frames } => self.links.reply(link, frames),
-            Output::Close { link, reason } => self.links.refuse(link, &reason),
-            Output::Answers(answers) => {
+            Effect::Send { to, frames } => self.links.send(to, frames),
+            Effect::EndIfStuck { peer, silence } => self.links.end_if_stuck(&peer, silence),
+            Effect::Reply { link, frames } => self.links.reply(link, frames),
+            Effect::Close { link, reason } => self.links.refuse(link, &reason),
+            Effect::Answers(answers) => {
                 let mut answered = Answered::default();
                 answers.each(
                     #[inline(always)]
@@ -92,14 +92,14 @@ impl Transport for Connections {
                 );
                 self.api.end_answers(&mut answered);
             }
-            Output::Push(push) => self.api.subscribers.deliver(&self.shell, &push),
-            Output::Later(ticket) => {
+            Effect::Push(push) => self.api.subscribers.deliver(&self.shell, &push),
+            Effect::Later(ticket) => {
                 if let Front::Api(number) = Front::of(ticket) {
                     self.api.wait(number);
                 }
             }
-            Output::Admin { ticket, answer } => self.pending.answer_admin(ticket, answer),
-            Output::Mail { .. } | Output::Disk(_) | Output::Level(_) => {
+            Effect::Admin { ticket, answer } => self.pending.answer_admin(ticket, answer),
+            Effect::Mail { .. } | Effect::Disk(_) | Effect::Level(_) => {
                 unreachable!("the shell carries out what stays inside of the node")
             }
         }

@@ -7,13 +7,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::cluster::levels::Levels;
+use engine::cluster::peers::PeerState;
 use engine::core::Core;
 use engine::counters::Counters;
-use engine::levels::Levels;
 use engine::operators::inquiries::Inquiry;
 use engine::operators::member::advise_on_doubt;
 use engine::operators::{AdminAnswer, AdminRequest};
-use engine::peers::PeerState;
 use engine::scan::ScanRequest;
 use monoio::time;
 use proto::chord::Ring;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::peers::{PeerState, Peers};
+use engine::cluster::peers::{PeerState, Peers};
 use proto::chord::{Ring, RoutingView, Waiting};
 use proto::peer::NodeName;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use std::{io, mem, thread};
 
 use data::peers;
-use engine::roster::Roster;
+use engine::cluster::roster::Roster;
 use files::utc;
 use proto::message::report::Report;
 use proto::peer::NodeName;

@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use core_affinity::CoreId;
 use data::segments::{Access, Listing, is_in_user_space};
-use engine::core::{Core, CoreConfig};
+use engine::core::mail::Parcel;
+use engine::core::{Builder, Core, CoreConfig, StoredLevels};
 use files::config::{Config, Routing};
 use monoio::{FusionRuntime, time};
 use proto::message::level::Level;
@@ -55,7 +56,7 @@ pub(crate) struct Worker {
     pub(crate) connections_max: ConnectionsMax,
     pub(crate) current: Arc<Current>,
     /// Its port to the other cores.
-    pub(crate) mail: MailPort,
+    pub(crate) mail: MailPort<Parcel>,
     pub(crate) claims: Claims,
     pub(crate) rate_limits: Arc<RateLimits>,
     /// The map of the ring for clients of Redis Cluster.
@@ -157,17 +158,18 @@ impl Worker {
                 return true;
             }
         };
-        let mut core = Core::new(self.core);
-        core.restore_level(self.level);
-        core.restore_rank_level(rank_level);
-        core.restore_delta_level(delta_level);
-        if is_founder {
-            core.restore_founder();
+        let stored = StoredLevels {
+            names: self.level,
+            ranks: rank_level,
+            deltas: delta_level,
+            is_founder,
+        };
+        let core = Builder {
+            stored,
+            is_distrusted,
+            ..builder(self.core, &self.current.config)
         }
-        configure(&mut core, &self.current.config);
-        if is_distrusted {
-            core.distrust_copies();
-        }
+        .build();
         let ports = Ports {
             key: encryption.as_ref().map(|it| it.key),
             number,
@@ -225,30 +227,21 @@ impl Listeners {
     }
 }
 
-/// Gives a core the settings that are no part of its `CoreConfig`.
-fn configure(core: &mut Core, config: &Config) {
-    if config.routing == Routing::Kademlia {
-        core.use_kademlia(config.kademlia);
-    }
-    if config.has_proximity() {
-        core.use_proximity();
-    }
-    core.set_eviction(config.eviction);
-    core.set_stopwatch(crate::clock::thread_time);
-    core.set_open(config.work().is_some());
-    core.set_doubt_rules(config.doubt_rules());
-    core.set_local_reads(config.has_local_reads());
-    let is_blank = core.levels().own() == Level::Joining;
-    if let Some(ring) = core.ring_mut() {
-        if is_blank {
-            ring.set_founding_rule(config.founding_rule());
-        } else {
-            ring.expect_bootstrappers(None);
-        }
-        // The other holders, and two hosts to replace them. The next zone may be further away.
-        if config.zone.is_blank() {
-            ring.want_hosts(usize::from(config.replication) + 1);
-        }
+/// The settings of a core that has stored nothing yet.
+pub fn builder(core: CoreConfig, config: &Config) -> Builder {
+    // The other replicas, and two hosts to replace them. The next zone may be further away.
+    let hosts = usize::from(config.replication) + 1;
+    Builder {
+        kademlia: (config.routing == Routing::Kademlia).then_some(config.kademlia),
+        has_proximity: config.has_proximity(),
+        eviction: config.eviction,
+        stopwatch: Some(crate::clock::thread_time),
+        is_open: config.work().is_some(),
+        doubt_rules: config.doubt_rules(),
+        has_local_reads: config.has_local_reads(),
+        founding_rule: Some(config.founding_rule()),
+        hosts_wanted: config.zone.is_blank().then_some(hosts),
+        ..Builder::new(core)
     }
 }
 

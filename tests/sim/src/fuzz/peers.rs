@@ -6,9 +6,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use engine::core::effect::Effect;
 use engine::core::{Core, CoreConfig};
 use engine::operators::AdminRequest;
-use engine::output::Output;
 use engine::request::Ticket;
 use engine::scan::ScanRequest;
 use proto::chord::{ChordConfig, Pace, RouterConfig};
@@ -169,11 +169,11 @@ impl Net {
     fn on(&mut self, node: usize, input: impl FnOnce(&mut Core, Now)) {
         let core = &mut self.cores[node];
         input(core, Now::at_ms(self.now_ms));
-        while let Some(output) = core.poll_output() {
+        while let Some(output) = core.poll_effect() {
             let (to, is_answer, frames) = match output {
-                Output::Send { to, frames } => (to, false, frames),
-                Output::Reply { link, frames } => (name(link as usize), true, frames),
-                Output::Answers(answers) => {
+                Effect::Send { to, frames } => (to, false, frames),
+                Effect::Reply { link, frames } => (name(link as usize), true, frames),
+                Effect::Answers(answers) => {
                     answers.each(|_, answer| {
                         self.stored += usize::from(matches!(answer, Answer::Stored(_)));
                     });

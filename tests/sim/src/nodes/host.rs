@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use engine::core::Core;
-use engine::mail::Parcel;
+use engine::core::mail::Parcel;
 use engine::operators::AdminRequest;
 use engine::request::Ticket;
 use engine::scan::ScanRequest;

@@ -4,7 +4,7 @@
 use std::mem;
 use std::time::Duration;
 
-use engine::core::Core;
+use engine::core::{Builder, Core, StoredLevels};
 use engine::operators::{AdminAnswer, AdminRequest};
 use engine::request::Ticket;
 use proto::message::level::Level;
@@ -41,24 +41,22 @@ impl World {
             let name = &self.names[node];
             let mut config = self.setup.core(name, core, names.clone(), seed);
             config.copies.compare_interval = self.compare_interval;
-            let mut core = Core::new(config);
-            if let Some(ring) = core.ring_mut().filter(|_| self.work.is_charged) {
-                ring.want_hosts(self.setup.copies + 1);
-            }
-            core.restore_level(self.hosts[node].level);
-            core.restore_rank_level(self.hosts[node].rank_level);
-            core.restore_delta_level(self.hosts[node].delta_level);
-            if let Some(config) = self.setup.kademlia {
-                core.use_kademlia(config);
-            }
-            if !self.setup.seed.is_multiple_of(4) {
-                core.use_proximity();
-            }
-            core.set_eviction(self.setup.eviction);
-            core.set_doubt_rules(self.setup.doubt);
-            if self.hosts[node].is_founder {
-                core.restore_founder();
-            }
+            let host = &self.hosts[node];
+            let builder = Builder {
+                stored: StoredLevels {
+                    names: host.level,
+                    ranks: host.rank_level,
+                    deltas: host.delta_level,
+                    is_founder: host.is_founder,
+                },
+                kademlia: self.setup.kademlia,
+                has_proximity: !self.setup.seed.is_multiple_of(4),
+                eviction: self.setup.eviction,
+                doubt_rules: self.setup.doubt,
+                hosts_wanted: self.work.is_charged.then_some(self.setup.copies + 1),
+                ..Builder::new(config)
+            };
+            let core = builder.build();
             let roster = self
                 .last_core(node, 0)
                 .and_then(Core::roster)

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use engine::cluster::peers::PeerState;
 use engine::core::Core;
-use engine::output::Output;
-use engine::peers::PeerState;
+use engine::core::effect::Effect;
 use proto::slot::Slot;
 use storage::wal::disk::{DiskDone, DiskOp};
 
@@ -98,20 +98,20 @@ impl World {
         }
     }
 
-    pub(super) fn observe_output(&mut self, from: Place, output: &Output) {
+    pub(super) fn observe_output(&mut self, from: Place, output: &Effect) {
         if !self.is_observed() {
             return;
         }
         match output {
-            Output::Send { to, frames } => {
+            Effect::Send { to, frames } => {
                 self.take(from, LINK, to.as_str().as_bytes());
                 self.take(from, SEND, frames);
             }
-            Output::Reply { link, frames } => {
+            Effect::Reply { link, frames } => {
                 self.take(from, LINK, &link.to_le_bytes());
                 self.take(from, REPLY, frames);
             }
-            Output::Disk(job) => {
+            Effect::Disk(job) => {
                 self.take(from, JOB, describe(&job.op).as_bytes());
                 if let DiskOp::Write { buffer, .. } = &job.op {
                     self.take(from, JOB, buffer.as_bytes());
@@ -122,8 +122,8 @@ impl World {
         // `answer_client` reports the answers to clients.
         let is_answer = matches!(
             output,
-            Output::Answers(_)
-                | Output::Reply {
+            Effect::Answers(_)
+                | Effect::Reply {
                     link: CLIENT_LINKS..,
                     ..
                 }
@@ -170,16 +170,16 @@ impl World {
         }
     }
 
-    fn tell_output(&self, output: &Output) -> String {
+    fn tell_output(&self, output: &Effect) -> String {
         match output {
-            Output::Send { to, frames } => {
+            Effect::Send { to, frames } => {
                 format!("-> {to}: {}", Spoken(&self.setup.params, frames))
             }
-            Output::Reply { link, frames } => {
+            Effect::Reply { link, frames } => {
                 let to = self.net.link(LinkId::of_core(*link)).node(Side::Dialler);
                 format!("=> {to}: {}", Spoken(&self.setup.params, frames))
             }
-            Output::Disk(job) => format!("disk begins {}: {}", job.id.0, describe(&job.op)),
+            Effect::Disk(job) => format!("disk begins {}: {}", job.id.0, describe(&job.op)),
             other => shown(&plain(other)).to_owned(),
         }
     }

@@ -5,9 +5,9 @@
 use std::mem;
 use std::time::Duration;
 
+use engine::core::effect::Effect;
+use engine::core::mail::Parcel;
 use engine::core::{Core, CoreRenewal};
-use engine::mail::Parcel;
-use engine::output::Output;
 use proto::codec::batch::FEATURE_BATCHES;
 use proto::codec::frames;
 use proto::message::Role;
@@ -140,7 +140,7 @@ impl World {
             self.observe_input(to, &input);
             self.hand(to, input, now);
         }
-        self.settle(to, Core::poll_output);
+        self.settle(to, Core::poll_effect);
         self.note_doubt(to);
         let Some(seat) = self.seat(to) else { return };
         if seat.inbox.is_empty() {
@@ -156,37 +156,37 @@ impl World {
     }
 
     /// Carries out the outputs of a core.
-    fn settle(&mut self, to: Place, poll: fn(&mut Core) -> Option<Output>) {
+    fn settle(&mut self, to: Place, poll: fn(&mut Core) -> Option<Effect>) {
         while let Some(output) = self.seat(to).and_then(|seat| poll(&mut seat.core)) {
             self.observe_output(to, &output);
             self.carry_out(to, output);
         }
     }
 
-    fn carry_out(&mut self, from: Place, output: Output) {
+    fn carry_out(&mut self, from: Place, output: Effect) {
         match output {
-            Output::Send { to, frames } => self.send(from, &to, frames),
-            Output::EndIfStuck { peer, .. } => self.end_if_stuck(from, &peer),
-            Output::Reply { link, frames } if link >= CLIENT_LINKS => {
+            Effect::Send { to, frames } => self.send(from, &to, frames),
+            Effect::EndIfStuck { peer, .. } => self.end_if_stuck(from, &peer),
+            Effect::Reply { link, frames } if link >= CLIENT_LINKS => {
                 self.reply_to_client(from, link, &frames);
             }
-            Output::Reply { link, frames } => self.reply(from, LinkId::of_core(link), frames),
-            Output::Close { link, reason } => {
+            Effect::Reply { link, frames } => self.reply(from, LinkId::of_core(link), frames),
+            Effect::Close { link, reason } => {
                 self.refuse(LinkId::of_core(link), Side::Acceptor, reason);
             }
-            Output::Answers(answers) => answers.each(|ticket, answer| {
+            Effect::Answers(answers) => answers.each(|ticket, answer| {
                 self.answer_client(from, ticket, answer.into_owned());
             }),
             // Only the connections of a real front have an order to keep.
-            Output::Later(_) => {}
-            Output::Push(push) => self.pushes.push_back((from.node.into(), push)),
-            Output::Admin { ticket, answer } => self.operated(from, ticket, answer),
-            Output::Mail { to, parcel } => self.post(from, to, parcel),
-            Output::Disk(job) => {
+            Effect::Later(_) => {}
+            Effect::Push(push) => self.pushes.push_back((from.node.into(), push)),
+            Effect::Admin { ticket, answer } => self.operated(from, ticket, answer),
+            Effect::Mail { to, parcel } => self.post(from, to, parcel),
+            Effect::Disk(job) => {
                 self.set_aside(from);
                 self.begin_job(from, job);
             }
-            Output::Level(level) => {
+            Effect::Level(level) => {
                 let rank_level = self.seat(from).and_then(|it| it.core.rank_level());
                 let delta_level = self
                     .seat(from)
@@ -263,7 +263,7 @@ impl World {
             Input::AcceptLoss => {
                 core.accept_loss(now);
             }
-            Input::Mail(parcel) => core.handle_mail(parcel, now),
+            Input::Mail(parcel) => core.handle_parcel(parcel, now),
             Input::Disk(done) => core.handle_disk(done, now),
             Input::RefuseClients => core.refuse_clients(),
             Input::Retire { is_for_good } => core.retire(is_for_good, now),
@@ -290,7 +290,7 @@ impl World {
         for (index, frame) in frames(bytes).enumerate() {
             let frame = frame.expect("cores send complete frames");
             if index > 0 && index % batch == 0 {
-                self.settle(to, Core::poll_decided);
+                self.settle(to, Core::poll_decided_effect);
             }
             let Some(seat) = self.seat(to) else { return };
             match sender {

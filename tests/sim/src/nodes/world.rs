@@ -10,7 +10,7 @@ use std::fmt;
 use std::time::Duration;
 
 use engine::core::Core;
-use engine::mail::Parcel;
+use engine::core::mail::Parcel;
 use engine::operators::AdminRequest;
 use engine::request::Ticket;
 use harness::random::Dice;

@@ -8,7 +8,8 @@ use proto::message::{
 use proto::version::WriteId;
 
 use super::{GATEWAY, OWNER, is_unknown, outcome, ring, value};
-use crate::request::{TAG_BATCHED, Ticket};
+use crate::ids::TAG_BATCHED;
+use crate::request::Ticket;
 use crate::testnet::{TestNet, name, params};
 
 fn append(key: Key, text: &[u8]) -> Request<&[u8]> {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use engine::cluster::peers::PeerState;
 use engine::core::Core;
-use engine::peers::PeerState;
 use proto::key::Key;
 use proto::message::{Answer, Request};
 use proto::slot::Slot;

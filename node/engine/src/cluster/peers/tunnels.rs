@@ -10,8 +10,8 @@ use proto::peer::NodeName;
 #[derive(Debug, Default)]
 pub(crate) struct Tunnels {
     carried: BTreeMap<u32, Carried>,
-    /// The tunnels that end here, by the numbers that stand for their links.
-    ends: BTreeMap<u64, ReplyTo>,
+    /// The tunnels that end here.
+    ends: BTreeMap<u32, ReplyTo>,
     opened: u32,
 }
 
@@ -66,31 +66,24 @@ impl Tunnels {
         origins
     }
 
-    /// The number that stands for the link of a tunnel that ends here, and whether the tunnel is new.
-    pub(crate) fn link(&mut self, reply: ReplyTo) -> (u64, bool) {
-        if let Some((link, _)) = self.ends.iter().find(|(_, it)| **it == reply) {
-            return (*link, false);
+    /// The number of a tunnel that ends here, and whether the tunnel is new.
+    pub(crate) fn accept(&mut self, reply: ReplyTo) -> (u32, bool) {
+        if let Some((number, _)) = self.ends.iter().find(|(_, it)| **it == reply) {
+            return (*number, false);
         }
         if self.ends.len() >= TUNNELS_MAX {
             self.ends.pop_first();
         }
         self.opened = self.opened.wrapping_add(1);
-        let link = FIRST_LINK | u64::from(self.opened);
-        self.ends.insert(link, reply);
-        (link, true)
+        self.ends.insert(self.opened, reply);
+        (self.opened, true)
     }
 
-    /// The way to the witness for the answers on such a link.
-    pub(crate) fn end_of(&self, link: u64) -> Option<ReplyTo> {
-        self.ends.get(&link).copied()
+    /// The way to the witness for the answers in such a tunnel.
+    pub(crate) fn end_of(&self, number: u32) -> Option<ReplyTo> {
+        self.ends.get(&number).copied()
     }
 }
 
-/// Whether a number stands for a tunnel. The shell gives no link such a number.
-pub(crate) const fn is_tunnel(link: u64) -> bool {
-    link >> u32::BITS == FIRST_LINK >> u32::BITS
-}
-
-const FIRST_LINK: u64 = 0xffff_fffe << u32::BITS;
 /// The most tunnels that a core carries, and the most that end at it.
 const TUNNELS_MAX: usize = 1_024;

@@ -10,12 +10,12 @@ use proto::version::WriteId;
 use storage::wal::disk::DiskErrorKind;
 use storage::wal::settings::SyncPolicy;
 
-use super::core::Core;
-use super::operators::member::HostStatus;
-use super::operators::{AdminAnswer, AdminRequest};
-use super::output::Output;
-use super::request::Ticket;
-use super::testnet::{TestNet, config, name, params};
+use super::Core;
+use super::effect::Effect;
+use crate::operators::member::HostStatus;
+use crate::operators::{AdminAnswer, AdminRequest};
+use crate::request::Ticket;
+use crate::testnet::{TestNet, config, name, params};
 
 fn key(i: usize) -> Key {
     Key::from_name(format!("key {i}"))
@@ -75,8 +75,8 @@ fn two_starts_of_a_node_number_their_lookups_differently() {
         config.seed = seed;
         let mut core = Core::new(config);
         core.start(Now::at_ms(1));
-        let output = core.poll_output();
-        let Some(Output::Send { frames, .. }) = output else {
+        let output = core.poll_effect();
+        let Some(Effect::Send { frames, .. }) = output else {
             panic!("a joiner asks whom it knows: {output:?}");
         };
         let frame = codec::frames(&frames).flatten().next().expect("a frame");
@@ -141,9 +141,9 @@ fn a_write_that_was_given_up_is_not_sent_when_the_link_is_up_at_last() {
     net.ask((0, 0), Request::get(key), 1_000);
     net.on((0, 0), |core, now| {
         core.handle_request(Ticket(1 << 40), Request::put(key, 0, &b"value"[..]), now);
-        let mut outputs = std::iter::from_fn(|| core.poll_output());
+        let mut outputs = std::iter::from_fn(|| core.poll_effect());
         let sent = outputs.find_map(|output| match output {
-            Output::Send { to, frames } => Some((to, frames)),
+            Effect::Send { to, frames } => Some((to, frames)),
             _ => None,
         });
         let (owner, mut frames) = sent.expect("the owner is asked");

@@ -4,31 +4,34 @@
 use proto::frame::Header;
 use proto::key::Key;
 use proto::message::level::Level;
+use proto::message::peers::Rumour;
 use proto::message::scan::{Page, Scan};
-use proto::message::{Answer, ReplyTo, Request, RequestId, Role};
+use proto::message::{Answer, Message, ReplyTo, Request, RequestId, Role};
 use proto::peer::NodeName;
 use proto::slot::Slot;
-pub use replication::SharedView;
+use replication::SharedView;
 use storage::store::prefetch_start;
 
-use super::clock::Verdict;
-use super::request::{Asker, Terms, Ticket};
-use super::values::{Answers, Span, Values};
+use crate::cluster::clock::Verdict;
+use crate::cluster::formats::Format;
+use crate::gateway::fences::Fence;
+use crate::request::{Asker, Terms, Ticket};
+use crate::values::{Answers, Span, Values};
 
 /// All that a core has for another one at the end of a turn.
 #[derive(Debug, Default)]
 pub struct Parcel {
     /// The sending core.
-    pub from: u8,
+    pub(super) from: u8,
     /// Mail of all kinds, in its order.
-    pub mail: Vec<Mail>,
+    pub(super) mail: Vec<Mail>,
     /// The values in `mail`.
-    pub values: Values,
+    pub(super) values: Values,
     /// GETs of the sending core's own servers, which come after the mail. They need less room here
-    /// than as a [`Mail::Request`]: with many cores, most GETs travel this way.
-    pub reads: Vec<(Ticket, Key, Slot)>,
+    /// than as a `Mail::Request`: with many cores, most GETs travel this way.
+    pub(super) reads: Vec<(Ticket, Key, Slot)>,
     /// Answers to requests of the receiving core's own servers.
-    pub answers: Answers,
+    pub(super) answers: Answers,
 }
 
 impl Parcel {
@@ -53,41 +56,31 @@ impl Parcel {
 
 /// Mail from one core to another.
 #[derive(Debug)]
-pub enum Mail {
+pub(super) enum Mail {
     /// A frame that arrived on a link of the sending core but concerns the receiving one.
     Frame {
-        /// Where answers to it go.
         reply: ReplyTo,
         /// The name in the sender's certificate.
         from: NodeName,
         /// The role in the sender's certificate.
         role: Role,
-        /// The frame's header.
         header: Header,
-        /// The frame's body.
         body: Vec<u8>,
     },
     /// Frames for a link that the receiving core holds.
     Reply {
         /// The link on the receiving core.
         link: u64,
-        /// One or more encoded frames.
         frames: Vec<u8>,
     },
     /// A request on a key of the receiving core.
     Request {
         /// Where the answer goes, and until when.
         terms: Terms,
-        /// The request.
         request: Request<Span>,
     },
     /// The answer to a `Request` that came over a link, which the receiving core sends on.
-    Answer {
-        /// Where it goes.
-        asker: Asker,
-        /// The answer.
-        answer: Answer<Span>,
-    },
+    Answer { asker: Asker, answer: Answer<Span> },
     /// The answer to a `Request` comes later, because it has to wait for the disk.
     Later(Ticket),
     /// A message of a broker for the subscribers on the receiving core.
@@ -95,11 +88,17 @@ pub enum Mail {
     /// The mailbox had no room for records of a stream, which belong to these slots.
     Missed(ReplyTo, proto::message::stream::Span, Vec<Slot>),
     /// A host that catches up passes its requests on to this node.
-    Ward(NodeName),
+    Forwarder(NodeName),
     /// A host is about to leave the ring.
     Leaving(NodeName),
-    /// The level of the ring has risen.
-    Level(Level),
+    /// The level of a format has risen.
+    Level(Format, Level),
+    /// The fence of the core with this number, on its way to the core of its slot or back.
+    Fence(u8, Fence),
+    /// A finding of another core's failure detector.
+    Rumour(Rumour),
+    /// `Found` or `LookupFailed`, for a lookup that the receiving core has begun.
+    LookupEnd(Box<Message<'static>>),
     /// The time of the node, as core 0 has decided it.
     Clock(Verdict),
     /// The core in the id wants a page of the receiving core's keys.

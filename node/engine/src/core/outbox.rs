@@ -15,20 +15,20 @@ use proto::slot::Slot;
 use redis_commands::outcome::invalid;
 use redis_commands::reply::WRONG_TYPE;
 
+use super::effect::Effect;
 use super::mail::{Mail, Parcel};
-use super::output::Output;
-use super::request::{Asker, Terms, Ticket};
-use super::values::{Answers, Usual};
+use crate::request::{Asker, Terms, Ticket};
+use crate::values::{Answers, Usual};
 
 /// The outputs of one turn in the order in which their destinations were first named.
 #[derive(Debug)]
-pub(super) struct Outbox {
+pub(crate) struct Outbox {
     core: u8,
-    queue: VecDeque<Output>,
+    queue: VecDeque<Effect>,
     /// Levels to store. They overtake the queue, whose outputs may still grow.
-    pub(super) levels: VecDeque<Level>,
+    pub(crate) levels: VecDeque<Level>,
     /// The outputs of the failure detector. They overtake the queue, and take no other path.
-    pub(super) direct: VecDeque<Output>,
+    pub(crate) direct: VecDeque<Effect>,
     /// The number of messages about single slots since the queue was last empty.
     slot_messages: usize,
     /// The number of outputs taken out so far. The indices in the maps below count these as well.
@@ -57,7 +57,7 @@ struct UsualLengths {
 
 impl Outbox {
     /// An empty outbox of core `core`.
-    pub(super) fn new(core: u8) -> Self {
+    pub(crate) fn new(core: u8) -> Self {
         Self {
             core,
             queue: VecDeque::new(),
@@ -75,20 +75,20 @@ impl Outbox {
     }
 
     /// Sends a message to a peer over this core's own link.
-    pub(super) fn send(&mut self, to: &NodeName, request: RequestId, message: &Message<'_>) {
+    pub(crate) fn send(&mut self, to: &NodeName, request: RequestId, message: &Message<'_>) {
         let index = self.peer_index(to);
         codec::encode(self.frames(index), request, message);
     }
 
     /// The same for a frame that is encoded already. It joins the other messages of the turn for that peer.
-    pub(super) fn send_short(&mut self, to: &NodeName, frame: &[u8]) {
+    pub(crate) fn send_short(&mut self, to: &NodeName, frame: &[u8]) {
         let index = self.peer_index(to);
         self.frames(index).extend_from_slice(frame);
     }
 
     /// The same for whole frames, which are not copied.
-    pub(super) fn send_frame(&mut self, to: NodeName, frames: Vec<u8>) {
-        let index = self.push(Output::Send {
+    pub(crate) fn send_frame(&mut self, to: NodeName, frames: Vec<u8>) {
+        let index = self.push(Effect::Send {
             to: to.clone(),
             frames,
         });
@@ -96,7 +96,7 @@ impl Outbox {
     }
 
     /// Sends a request to a third node, because this node cannot reach the owner.
-    pub(super) fn send_relayed(
+    pub(crate) fn send_relayed(
         &mut self,
         to: &NodeName,
         request: RequestId,
@@ -109,7 +109,7 @@ impl Outbox {
     /// Answers a client or another node's gateway. If the request came to another core, the answer
     /// goes through that core's mailbox.
     #[inline(always)]
-    pub(super) fn answer(&mut self, asker: Asker, answer: Answer<&[u8]>) {
+    pub(crate) fn answer(&mut self, asker: Asker, answer: Answer<&[u8]>) {
         match asker {
             Asker::Front { core, ticket } => self.answers_for(core).add(ticket, answer),
             Asker::Client(reply) | Asker::Gateway(reply) => self.answer_link(asker, reply, answer),
@@ -158,14 +158,14 @@ impl Outbox {
             } else if self.links.contains_key(&link) {
                 self.relay(link, &frames);
             } else {
-                let index = self.push(Output::Reply { link, frames });
+                let index = self.push(Effect::Reply { link, frames });
                 self.links.insert(link, index);
             }
         }
     }
 
     /// Answers a peer, on this core's link or through the mailbox of the core that holds it.
-    pub(super) fn reply(&mut self, reply: ReplyTo, message: &Message<'_>) {
+    pub(crate) fn reply(&mut self, reply: ReplyTo, message: &Message<'_>) {
         if reply.core != self.core {
             let mut frames = Vec::new();
             codec::encode(&mut frames, reply.request, message);
@@ -176,7 +176,7 @@ impl Outbox {
     }
 
     /// The same for a whole frame.
-    pub(super) fn reply_frame(&mut self, ReplyTo { core, link, .. }: ReplyTo, frames: Vec<u8>) {
+    pub(crate) fn reply_frame(&mut self, ReplyTo { core, link, .. }: ReplyTo, frames: Vec<u8>) {
         if core == self.core {
             self.relay(link, &frames);
         } else {
@@ -185,27 +185,27 @@ impl Outbox {
     }
 
     /// Passes on frames that another core encoded for one of this core's links.
-    pub(super) fn relay(&mut self, link: u64, frames: &[u8]) {
+    pub(crate) fn relay(&mut self, link: u64, frames: &[u8]) {
         let index = self.reply_index(link);
         self.frames(index).extend_from_slice(frames);
     }
 
     /// Closes the link from which a request came.
-    pub(super) fn close(&mut self, core: u8, link: u64, reason: String) {
+    pub(crate) fn close(&mut self, core: u8, link: u64, reason: String) {
         if core == self.core {
-            self.push(Output::Close { link, reason });
+            self.push(Effect::Close { link, reason });
         } else {
             self.mail(core, Mail::Close { link, reason });
         }
     }
 
     /// Sends mail to another core.
-    pub(super) fn mail(&mut self, to: u8, mail: Mail) {
+    pub(crate) fn mail(&mut self, to: u8, mail: Mail) {
         self.parcel(to).mail.push(mail);
     }
 
     /// Sends a request to the core that has its key.
-    pub(super) fn mail_request(&mut self, to: u8, terms: Terms, request: Request<&[u8]>) {
+    pub(crate) fn mail_request(&mut self, to: u8, terms: Terms, request: Request<&[u8]>) {
         let parcel = self.parcel_for_mail(to);
         let request = request.map_all(|value| parcel.values.add(value));
         parcel.mail.push(Mail::Request { terms, request });
@@ -213,7 +213,7 @@ impl Outbox {
 
     /// Sends a GET of one of this core's own servers to the core that has its key.
     #[inline]
-    pub(super) fn mail_read(&mut self, to: u8, ticket: Ticket, key: Key, slot: Slot) {
+    pub(crate) fn mail_read(&mut self, to: u8, ticket: Ticket, key: Key, slot: Slot) {
         let usual = self.usual.reads;
         let reads = &mut self.parcel(to).reads;
         usual.give_room(reads);
@@ -222,7 +222,7 @@ impl Outbox {
 
     /// The answers of this turn for the servers of a core.
     #[inline(always)]
-    pub(super) fn answers_for(&mut self, core: u8) -> &mut Answers {
+    pub(crate) fn answers_for(&mut self, core: u8) -> &mut Answers {
         if core == self.core {
             return self.answers();
         }
@@ -233,13 +233,13 @@ impl Outbox {
     }
 
     /// Adds an output and returns its index.
-    pub(super) fn push(&mut self, output: Output) -> usize {
+    pub(crate) fn push(&mut self, output: Effect) -> usize {
         self.queue.push_back(output);
         self.popped + self.queue.len() - 1
     }
 
     /// Whether there is no output.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.batches.is_empty()
             && self.queue.is_empty()
             && self.levels.is_empty()
@@ -247,23 +247,23 @@ impl Outbox {
     }
 
     /// Counts a message about a slot.
-    pub(super) const fn note_slot(&mut self) {
+    pub(crate) const fn note_slot(&mut self) {
         self.slot_messages += 1;
     }
 
     /// Whether the outputs may have messages about slots that can share a frame.
-    pub(super) const fn has_slots(&self) -> bool {
+    pub(crate) const fn has_slots(&self) -> bool {
         self.slot_messages > 1
     }
 
     /// Takes out the next of the outputs that overtake the queue.
-    pub(super) fn pop_first(&mut self) -> Option<Output> {
-        let level = self.levels.pop_front().map(Output::Level);
+    pub(crate) fn pop_first(&mut self) -> Option<Effect> {
+        let level = self.levels.pop_front().map(Effect::Level);
         level.or_else(|| self.direct.pop_front())
     }
 
     /// Takes out the next output of the queue.
-    pub(super) fn pop(&mut self) -> Option<Output> {
+    pub(crate) fn pop(&mut self) -> Option<Effect> {
         self.close_batches();
         let Some(output) = self.queue.pop_front() else {
             self.slot_messages = 0;
@@ -271,19 +271,19 @@ impl Outbox {
         };
         self.popped += 1;
         match &output {
-            Output::Send { to, frames } => {
+            Effect::Send { to, frames } => {
                 self.peers.remove(to);
                 self.usual.learn_frames(frames);
             }
-            Output::Reply { link, frames } => {
+            Effect::Reply { link, frames } => {
                 self.links.remove(link);
                 self.usual.learn_frames(frames);
             }
-            Output::Mail { to, parcel } => {
+            Effect::Mail { to, parcel } => {
                 self.mails[usize::from(*to)] = None;
                 self.usual.learn_parcel(parcel);
             }
-            Output::Answers(answers) => {
+            Effect::Answers(answers) => {
                 self.answers = None;
                 learn(&mut self.usual.answers, answers.lengths());
             }
@@ -296,7 +296,7 @@ impl Outbox {
         if let Some(index) = self.peers.get(to) {
             return *index;
         }
-        let index = self.push(Output::Send {
+        let index = self.push(Effect::Send {
             to: to.clone(),
             frames: self.usual.new_frames(),
         });
@@ -308,7 +308,7 @@ impl Outbox {
         if let Some(index) = self.links.get(&link) {
             return *index;
         }
-        let index = self.push(Output::Reply {
+        let index = self.push(Effect::Reply {
             link,
             frames: self.usual.new_frames(),
         });
@@ -329,7 +329,7 @@ impl Outbox {
     fn parcel(&mut self, to: u8) -> &mut Parcel {
         let index = self.mails[usize::from(to)].unwrap_or_else(|| self.begin_parcel(to));
         match &mut self.queue[index - self.popped] {
-            Output::Mail { parcel, .. } => parcel,
+            Effect::Mail { parcel, .. } => parcel,
             other => unreachable!("an output with mail was expected, not {other:?}"),
         }
     }
@@ -340,7 +340,7 @@ impl Outbox {
             from: self.core,
             ..Parcel::default()
         };
-        let index = self.push(Output::Mail { to, parcel });
+        let index = self.push(Effect::Mail { to, parcel });
         self.mails[usize::from(to)] = Some(index);
         index
     }
@@ -349,7 +349,7 @@ impl Outbox {
     fn answers(&mut self) -> &mut Answers {
         let index = self.answers.unwrap_or_else(|| self.begin_answers());
         match &mut self.queue[index - self.popped] {
-            Output::Answers(answers) => answers,
+            Effect::Answers(answers) => answers,
             other => unreachable!("an output with answers was expected, not {other:?}"),
         }
     }
@@ -358,13 +358,13 @@ impl Outbox {
     fn begin_answers(&mut self) -> usize {
         let mut answers = Answers::default();
         answers.give_room(self.usual.answers);
-        let index = self.push(Output::Answers(answers));
+        let index = self.push(Effect::Answers(answers));
         *self.answers.insert(index)
     }
 
     fn frames(&mut self, index: usize) -> &mut Vec<u8> {
         match &mut self.queue[index - self.popped] {
-            Output::Send { frames, .. } | Output::Reply { frames, .. } => frames,
+            Effect::Send { frames, .. } | Effect::Reply { frames, .. } => frames,
             other => unreachable!("an output with frames was expected, not {other:?}"),
         }
     }
@@ -426,15 +426,15 @@ mod tests {
         outbox.send(&peer, RequestId(1), &Message::Ping);
         outbox.reply(reply, &Message::Pong);
         outbox.send(&peer, RequestId(2), &Message::Ping);
-        let Some(Output::Send { frames, .. }) = outbox.pop() else {
+        let Some(Effect::Send { frames, .. }) = outbox.pop() else {
             panic!("a send is due")
         };
         let mut one = Vec::new();
         codec::encode(&mut one, RequestId(1), &Message::Ping);
         assert_eq!(frames.len(), 2 * one.len());
         outbox.send(&peer, RequestId(3), &Message::Ping);
-        assert!(matches!(outbox.pop(), Some(Output::Reply { link: 7, .. })));
-        assert!(matches!(outbox.pop(), Some(Output::Send { .. })));
+        assert!(matches!(outbox.pop(), Some(Effect::Reply { link: 7, .. })));
+        assert!(matches!(outbox.pop(), Some(Effect::Send { .. })));
         assert!(outbox.pop().is_none());
     }
 
@@ -454,7 +454,7 @@ mod tests {
 
     fn mail_to_core_1(outbox: &mut Outbox) -> Vec<Mail> {
         match outbox.pop() {
-            Some(Output::Mail { to: 1, parcel }) => parcel.mail,
+            Some(Effect::Mail { to: 1, parcel }) => parcel.mail,
             other => panic!("mail to core 1 is due: {other:?}"),
         }
     }
@@ -468,12 +468,12 @@ mod tests {
         };
         let mut outbox = Outbox::new(0);
         outbox.answer(front(1), answer());
-        let Some(Output::Mail { to: 1, parcel }) = outbox.pop() else {
+        let Some(Effect::Mail { to: 1, parcel }) = outbox.pop() else {
             panic!("core 1 was asked")
         };
         assert_eq!(tickets(&parcel.answers), [Ticket(5)]);
         outbox.answer(front(0), answer());
-        let Some(Output::Answers(own)) = outbox.pop() else {
+        let Some(Effect::Answers(own)) = outbox.pop() else {
             panic!("core 0 was asked")
         };
         assert_eq!(tickets(&own), [Ticket(5)]);
@@ -490,7 +490,7 @@ mod tests {
             panic!("both are for core 1")
         };
         outbox.mail(1, Mail::Later(Ticket(4)));
-        assert!(matches!(outbox.pop(), Some(Output::Mail { to: 2, .. })));
+        assert!(matches!(outbox.pop(), Some(Effect::Mail { to: 2, .. })));
         assert_eq!(mail_to_core_1(&mut outbox).len(), 1);
         assert!(outbox.pop().is_none());
     }

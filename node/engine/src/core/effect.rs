@@ -8,13 +8,13 @@ use proto::peer::NodeName;
 use storage::wal::disk::DiskJob;
 
 use super::mail::Parcel;
-use super::operators::AdminAnswer;
-use super::request::Ticket;
-use super::values::Answers;
+use crate::operators::AdminAnswer;
+use crate::request::Ticket;
+use crate::values::Answers;
 
 /// One effect. The shell matches every variant; it decides nothing.
 #[derive(Debug)]
-pub enum Output {
+pub enum Effect {
     /// Send whole frames to a peer over this core's own link, which the shell dials if there is
     /// none. If the link cannot be made or breaks, the shell calls `Core::handle_unreachable`.
     Send {
@@ -52,7 +52,7 @@ pub enum Output {
         answer: AdminAnswer,
     },
     /// Put all mail of a turn into the mailbox of another core. If there is no room, the shell
-    /// returns the mail with `Core::handle_undelivered`.
+    /// returns the mail with `Core::handle_returned_parcel`.
     Mail {
         /// The receiving core.
         to: u8,
@@ -62,10 +62,8 @@ pub enum Output {
     /// Carry out a job on the disk, in the folder of this core's shard, and report its end to
     /// `Core::handle_disk`.
     Disk(DiskJob),
-    /// Make this level durable before any later output is carried out, and give it to
-    /// `Core::restore_level` after a restart. If that fails, call `Core::handle_lost_log`.
-    /// Store `Core::rank_level` with it, for `Core::restore_rank_level`: the output also comes when
-    /// only that one has risen.
+    /// Make the levels durable before any later effect is carried out: this one for format 3, and
+    /// `Core::rank_level` and `Core::delta_levels`. If that fails, call `Core::handle_lost_log`.
     Level(Level),
     /// Close an accepted link whose peer broke the rules, after a `Refuse` message with this
     /// reason.

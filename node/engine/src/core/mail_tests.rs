@@ -7,11 +7,11 @@ use proto::message::{Answer, FailureCode, Message, Request, RequestId, Role};
 use storage::wal::disk::DiskOp;
 use storage::wal::settings::SyncPolicy;
 
-use super::core::Core;
+use super::Core;
+use super::effect::Effect;
 use super::mail::Mail;
-use super::output::Output;
-use super::request::{AtOnce, Taker, Ticket};
-use super::testnet::{TestNet, config, name};
+use crate::request::{AtOnce, Taker, Ticket};
+use crate::testnet::{TestNet, config, name};
 
 fn net_with_logs(cores: u8) -> TestNet {
     let mut net = TestNet::with_logs(1, cores, Some(SyncPolicy::Always));
@@ -123,15 +123,15 @@ fn a_doubtful_write_whose_mail_finds_no_room_has_an_unknown_end() {
     let key = keys_of(1, 2, 1)[0];
     net.on((0, 0), |core, now| {
         core.handle_request(Ticket(7), put(key), now);
-        let Some(Output::Mail { to: 1, mut parcel }) = core.poll_output() else {
+        let Some(Effect::Mail { to: 1, mut parcel }) = core.poll_effect() else {
             panic!("the key lies on core 1")
         };
         let Some(Mail::Request { terms, .. }) = parcel.mail.first_mut() else {
             panic!("the request is mailed")
         };
         terms.is_doubtful = true;
-        assert!(core.handle_undelivered(parcel, now).is_none());
-        let Some(Output::Answers(answers)) = core.poll_output() else {
+        assert!(core.handle_returned_parcel(parcel, now).is_none());
+        let Some(Effect::Answers(answers)) = core.poll_effect() else {
             panic!("the client is answered")
         };
         answers.each(|_, answer| {
@@ -220,8 +220,8 @@ fn a_disk_that_is_stuck_costs_a_request_its_deadline_and_says_so() {
 #[test]
 fn a_turn_is_one_batch_and_its_middle_closes_none() {
     let mut net = net_with_logs(1);
-    let is_write = |output: &Output| match output {
-        Output::Disk(job) => matches!(job.op, DiskOp::Write { .. }),
+    let is_write = |output: &Effect| match output {
+        Effect::Disk(job) => matches!(job.op, DiskOp::Write { .. }),
         _ => false,
     };
     let mut writes = 0;
@@ -229,9 +229,9 @@ fn a_turn_is_one_batch_and_its_middle_closes_none() {
         for i in 0..50 {
             let taker = core.handle_request(Ticket(1_000), put(key(i)), now);
             assert_eq!(taker, Taker::Shard);
-            assert!(core.poll_decided().is_none());
+            assert!(core.poll_decided_effect().is_none());
         }
-        let outputs: Vec<_> = std::iter::from_fn(|| core.poll_output()).collect();
+        let outputs: Vec<_> = std::iter::from_fn(|| core.poll_effect()).collect();
         writes = outputs.iter().filter(|output| is_write(output)).count();
     });
     assert_eq!(writes, 1);
@@ -250,7 +250,7 @@ fn an_answer_that_is_known_at_once_does_not_pass_the_outputs() {
         };
         let taker = core.handle_or_answer(Ticket(1), &mut put(key(1)), now, at_once);
         assert_eq!((taker, answers), (Taker::Answered, vec![false]));
-        assert!(core.poll_output().is_none());
+        assert!(core.poll_effect().is_none());
     });
 }
 
@@ -264,7 +264,7 @@ fn the_taker_of_a_request_is_named() {
             core.handle_request(Ticket(1), request, now)
         });
         assert_eq!(takers, [Taker::Shard, Taker::Core]);
-        while core.poll_output().is_some() {}
+        while core.poll_effect().is_some() {}
     });
     let mut joiner = Core::new(config(1, 0, 1, &[name(0)]));
     let taker = joiner.handle_request(Ticket(1), put(key(1)), net.now());

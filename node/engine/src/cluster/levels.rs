@@ -1,7 +1,7 @@
-//! The level of the ring as one core knows it, and what it has heard of its peers' levels.
+//! The level of one format as a core knows it, and the levels of its peers.
 //!
 //! A core tells its level on each link that it has dialled, and to all peers and cores when the
-//! level rises. Further instances hold the rank level for format 4, and the delta level for format 5.
+//! level rises.
 //!
 //! After any call that takes `&mut self`, call `Levels::poll_output` until it returns
 //! `None`, before any other output of the core.
@@ -9,11 +9,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use proto::limits::PEERS_IN_MESSAGE_MAX;
-use proto::message::level::{
-    FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level, LevelReport,
-};
+use proto::message::level::{Level, LevelReport};
 use proto::peer::NodeName;
 use thiserror::Error;
+
+use super::formats::Format;
 
 /// The levels of a node and its peers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -21,18 +21,9 @@ pub struct Levels {
     format: Format,
     own: Level,
     /// In an open ring, no peer may switch the format.
-    pub(crate) is_open: bool,
+    pub(super) is_open: bool,
     peers: BTreeMap<NodeName, PeerLevel>,
     outputs: VecDeque<LevelOutput>,
-}
-
-/// The format that a level switches on.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-enum Format {
-    #[default]
-    Names = 3,
-    Ranks = 4,
-    Deltas = 5,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -114,26 +105,11 @@ impl Levels {
         found
     }
 
-    pub(crate) fn stored(own: Level) -> Self {
+    pub(super) fn stored(format: Format, own: Level) -> Self {
         Self {
+            format,
             own,
             ..Self::default()
-        }
-    }
-
-    /// The same for the rank level.
-    pub(crate) fn stored_for_ranks(own: Level) -> Self {
-        Self {
-            format: Format::Ranks,
-            ..Self::stored(own)
-        }
-    }
-
-    /// The same for the delta level.
-    pub(crate) fn stored_for_deltas(own: Level) -> Self {
-        Self {
-            format: Format::Deltas,
-            ..Self::stored(own)
         }
     }
 
@@ -161,12 +137,7 @@ impl Levels {
         features: u64,
         is_dialled: bool,
     ) -> Result<(), TooOld> {
-        let feature = match self.format {
-            Format::Names => FEATURE_FORMAT_3,
-            Format::Ranks => FEATURE_FORMAT_4,
-            Format::Deltas => FEATURE_FORMAT_5,
-        };
-        let is_old = features & feature == 0;
+        let is_old = features & self.format.feature() == 0;
         if is_old && (self.own.refuses_old() || self.is_open) {
             return Err(TooOld(host.clone(), self.format as u8));
         }
@@ -249,6 +220,8 @@ const PEERS_MAX: usize = 4_096;
 
 #[cfg(test)]
 mod tests {
+    use proto::message::level::FEATURE_FORMAT_3;
+
     use super::*;
     use Level::{Compatible, Founding, Joining, New, Upgraded};
 
@@ -281,11 +254,11 @@ mod tests {
         ] {
             assert_eq!((one.meet(other), other.meet(one)), (both, both));
         }
-        let mut founder = Levels::stored(Founding);
+        let mut founder = Levels::stored(Format::Names, Founding);
         assert_eq!(founder.handle_hello(&host(1), 0, true), Ok(()));
         assert_eq!(founder.outputs, [LevelOutput::Risen(Compatible)]);
         assert!(
-            Levels::stored(Upgraded)
+            Levels::stored(Format::Names, Upgraded)
                 .handle_hello(&host(1), 0, false)
                 .is_err()
         );
@@ -294,12 +267,12 @@ mod tests {
     #[test]
     fn a_node_of_format_3_is_old_only_for_the_rank_level() {
         let meet = |levels: &mut Levels| levels.handle_hello(&host(1), FEATURE_FORMAT_3, true);
-        assert_eq!(meet(&mut Levels::stored(New)), Ok(()));
-        let mut founder = Levels::stored_for_ranks(Founding);
+        assert_eq!(meet(&mut Levels::stored(Format::Names, New)), Ok(()));
+        let mut founder = Levels::stored(Format::Ranks, Founding);
         assert_eq!(meet(&mut founder), Ok(()));
         assert_eq!(founder.outputs, [LevelOutput::Risen(Compatible)]);
         assert_eq!(
-            meet(&mut Levels::stored_for_ranks(New)).map_err(|it| it.to_string()),
+            meet(&mut Levels::stored(Format::Ranks, New)).map_err(|it| it.to_string()),
             Err(
                 "the ring is upgraded to format 4, and host:1 runs an older version: install the \
                  new one there"
@@ -310,7 +283,7 @@ mod tests {
 
     #[test]
     fn a_peer_that_comes_back_on_the_same_link_is_asked_again() {
-        let mut levels = Levels::stored(Joining);
+        let mut levels = Levels::stored(Format::Names, Joining);
         levels.handle_unreachable(&host(1));
         levels.handle_up(&host(1));
         assert_eq!(levels.outputs, [LevelOutput::Ask(host(1))]);
@@ -319,7 +292,7 @@ mod tests {
 
     #[test]
     fn old_silent_and_absent_hosts_prevent_an_upgrade() {
-        let mut levels = Levels::stored(Compatible);
+        let mut levels = Levels::stored(Format::Names, Compatible);
         for (port, features) in [(1, 0), (2, FEATURE_FORMAT_3), (3, FEATURE_FORMAT_3)] {
             levels.handle_hello(&host(port), features, true).unwrap();
         }

@@ -1,0 +1,200 @@
+//! The formats that all nodes of the ring can read, and the capabilities that follow from them.
+//!
+//! Each format from 3 on has a [level](Levels) of its own. Only a ring with an authority follows those
+//! of formats 4 and 5, because a stranger could raise them in an open ring. Format 4 also needs
+//! `minority = refuse`. The later levels are always told first, so that a new host has ranks from the
+//! moment at which it keeps marks.
+//!
+//! After any call that takes `&mut self`, read [`Formats::capabilities`], and call
+//! [`Formats::poll_output`] until it returns `None`, before any other output of the core.
+
+use proto::codec::kind;
+use proto::message::Message;
+use proto::message::level::{FEATURE_FORMAT_3, FEATURE_FORMAT_4, FEATURE_FORMAT_5, Level};
+use proto::peer::NodeName;
+
+use super::levels::{LevelOutput, Levels, TooOld};
+
+#[derive(Debug)]
+pub(crate) struct Formats {
+    names: Levels,
+    ranks: Levels,
+    deltas: Levels,
+    /// Whether the settings allow format 4.
+    pub(crate) may_rank: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Format {
+    /// Names of keys, marks, and databases.
+    #[default]
+    Names = 3,
+    Ranks = 4,
+    /// Deltas, sets, flush marks, and the databases from 16 on.
+    Deltas = 5,
+}
+
+/// The things that this node may write and send now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Capabilities {
+    pub(crate) names: Support,
+    pub(crate) deltas: Support,
+    /// Whether messages may have names. A founder only stores them, because it may meet an old node.
+    pub(crate) sends_names: bool,
+    pub(crate) has_ranks: bool,
+    pub(crate) has_deltas: bool,
+}
+
+/// Whether the ring takes the requests that need a format.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Support {
+    /// This node has not met its ring yet.
+    Unknown,
+    Off,
+    On,
+}
+
+impl Formats {
+    pub(crate) fn new() -> Self {
+        let new = |format| Levels::stored(format, Level::Joining);
+        Self {
+            names: new(Format::Names),
+            ranks: new(Format::Ranks),
+            deltas: new(Format::Deltas),
+            may_rank: false,
+        }
+    }
+
+    /// Sets the level that an earlier process has stored.
+    pub(crate) fn restore(&mut self, format: Format, level: Level) {
+        *self.stored_mut(format) = Levels::stored(format, level);
+    }
+
+    pub(crate) const fn set_open(&mut self, is_open: bool) {
+        self.names.is_open = is_open;
+    }
+
+    pub(crate) const fn is_open(&self) -> bool {
+        self.names.is_open
+    }
+
+    /// The levels of format 3, which every ring follows.
+    pub(crate) const fn names(&self) -> &Levels {
+        &self.names
+    }
+
+    /// The levels of a format, if the ring follows them.
+    pub(crate) fn levels(&self, format: Format) -> Option<&Levels> {
+        match format {
+            Format::Names => Some(&self.names),
+            Format::Ranks => (self.may_rank && !self.is_open()).then_some(&self.ranks),
+            Format::Deltas => (!self.is_open()).then_some(&self.deltas),
+        }
+    }
+
+    /// Whether a peer must not get the messages of a format.
+    pub(crate) fn is_old(&self, host: &NodeName, format: Format) -> bool {
+        self.names.is_old(host) || self.levels(format).is_some_and(|it| it.is_old(host))
+    }
+
+    pub(crate) fn capabilities(&self) -> Capabilities {
+        let own = |format| self.levels(format).map(Levels::own);
+        let (names, sends_names) = (
+            Support::of(own(Format::Names)),
+            self.names.own().refuses_old(),
+        );
+        Capabilities {
+            names,
+            deltas: Support::of(own(Format::Deltas)),
+            sends_names,
+            has_ranks: sends_names && own(Format::Ranks).is_some_and(Level::refuses_old),
+            has_deltas: names == Support::On && Support::of(Some(self.deltas.own())) == Support::On,
+        }
+    }
+
+    /// Passes an input to the levels of one format, if the ring follows them.
+    pub(crate) fn tell(&mut self, format: Format, input: impl FnOnce(&mut Levels)) {
+        if self.levels(format).is_some() {
+            input(self.stored_mut(format));
+        }
+    }
+
+    pub(crate) fn tell_all(&mut self, mut input: impl FnMut(&mut Levels)) {
+        for format in Format::ALL {
+            self.tell(format, &mut input);
+        }
+    }
+
+    /// A link to a node with these features is up.
+    pub(crate) fn handle_hello(
+        &mut self,
+        host: &NodeName,
+        features: u64,
+        is_dialled: bool,
+    ) -> Result<(), TooOld> {
+        let mut met = Ok(());
+        self.tell_all(|levels| {
+            if met.is_ok() {
+                met = levels.handle_hello(host, features, is_dialled);
+            }
+        });
+        met
+    }
+
+    pub(crate) fn poll_output(&mut self) -> Option<(Format, LevelOutput)> {
+        let poll = |format| Some((format, self.stored_mut(format).poll_output()?));
+        Format::ALL.into_iter().find_map(poll)
+    }
+
+    const fn stored_mut(&mut self, format: Format) -> &mut Levels {
+        match format {
+            Format::Names => &mut self.names,
+            Format::Ranks => &mut self.ranks,
+            Format::Deltas => &mut self.deltas,
+        }
+    }
+}
+
+impl Format {
+    /// The order in which their levels are told.
+    pub(crate) const ALL: [Self; 3] = [Self::Ranks, Self::Deltas, Self::Names];
+
+    /// The bit in the Hello of a node that knows the format.
+    pub(super) const fn feature(self) -> u64 {
+        match self {
+            Self::Names => FEATURE_FORMAT_3,
+            Self::Ranks => FEATURE_FORMAT_4,
+            Self::Deltas => FEATURE_FORMAT_5,
+        }
+    }
+
+    /// The kind of the frames that tell its level.
+    pub(crate) const fn kind(self) -> u8 {
+        match self {
+            Self::Names => kind::LEVEL,
+            Self::Ranks => kind::RANK_LEVEL,
+            Self::Deltas => kind::DELTA_LEVEL,
+        }
+    }
+}
+
+impl Capabilities {
+    /// The message in a form that every node of the ring may get.
+    #[inline(always)]
+    pub(crate) fn fit(self, mut message: Message<'_>) -> Message<'_> {
+        if !self.sends_names {
+            message.remove_names();
+        }
+        message
+    }
+}
+
+impl Support {
+    const fn of(level: Option<Level>) -> Self {
+        match level {
+            Some(Level::Joining) => Self::Unknown,
+            None | Some(Level::Compatible) => Self::Off,
+            Some(Level::Founding | Level::New | Level::Upgraded) => Self::On,
+        }
+    }
+}

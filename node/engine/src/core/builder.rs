@@ -1,0 +1,139 @@
+//! Makes a core with all its settings, for the node, the simulator and the benchmarks.
+
+use proto::chord::FoundingRule;
+use proto::doubt::DoubtRules;
+use proto::kademlia::KademliaConfig;
+use proto::message::level::Level;
+use redis_commands::lua::Stopwatch;
+use storage::store::Eviction;
+
+use super::{Core, CoreConfig};
+use crate::cluster::formats::Format;
+
+/// The settings of a core. Name those that differ from [`Builder::new`], and call [`Builder::build`].
+pub struct Builder {
+    /// The settings that have no default.
+    pub config: CoreConfig,
+    /// The levels in the data folder.
+    pub stored: StoredLevels,
+    /// Routes by buckets instead of fingers.
+    pub kademlia: Option<KademliaConfig>,
+    /// Chooses fingers or contacts by their round trips.
+    pub has_proximity: bool,
+    /// Makes the core a cache.
+    pub eviction: Eviction,
+    /// Limits programs by their processor time instead of by their steps.
+    pub stopwatch: Option<Stopwatch>,
+    /// Whether any host can be a peer.
+    pub is_open: bool,
+    /// The rules for slots in doubt.
+    pub doubt_rules: DoubtRules,
+    /// Lets commands that can only read skip the confirmation by a majority.
+    pub has_local_reads: bool,
+    /// The log may lack writes that this host has acknowledged, so its copies count for no majority
+    /// until they are mirrored. Set this at each start until [`Core::has_distrusted`] is true.
+    pub is_distrusted: bool,
+    /// The rule by which the node may found a ring, if it has never met one.
+    pub founding_rule: Option<FoundingRule>,
+    /// The number of other hosts that the successor lists should have.
+    pub hosts_wanted: Option<usize>,
+}
+
+/// The levels that an earlier process has stored.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StoredLevels {
+    /// The level for format 3.
+    pub names: Level,
+    /// The level for format 4.
+    pub ranks: Level,
+    /// The level for format 5.
+    pub deltas: Level,
+    /// Whether `names` has ever been `Level::Founding`.
+    pub is_founder: bool,
+}
+
+impl Builder {
+    /// The settings of a new core in a ring with an authority and `minority = serve`.
+    #[must_use]
+    pub fn new(config: CoreConfig) -> Self {
+        Self {
+            stored: StoredLevels::default(),
+            kademlia: None,
+            has_proximity: false,
+            eviction: Eviction::default(),
+            stopwatch: None,
+            is_open: false,
+            doubt_rules: DoubtRules::standard(config.log.is_some()),
+            has_local_reads: false,
+            is_distrusted: false,
+            founding_rule: None,
+            hosts_wanted: None,
+            config,
+        }
+    }
+
+    /// Makes a core that has not started yet.
+    #[must_use]
+    pub fn build(self) -> Core {
+        let (mut core, stored) = (Core::new(self.config), self.stored);
+        core.restore(Format::Names, stored.names);
+        core.restore(Format::Ranks, stored.ranks);
+        core.restore(Format::Deltas, stored.deltas);
+        if stored.is_founder {
+            core.owner.handle_level(Level::Founding, core.now);
+        }
+        core.choose_routing(self.kademlia, self.has_proximity);
+        core.choose_open(self.is_open);
+        core.choose_doubt_rules(self.doubt_rules);
+        core.owner.set_eviction(self.eviction);
+        core.owner.programs.stopwatch = self.stopwatch;
+        core.owner.set_local_reads(self.has_local_reads);
+        if self.is_distrusted {
+            core.owner.distrust_copies();
+        }
+        if let Some(ring) = &mut core.ring {
+            match self.founding_rule {
+                Some(rule) if stored.names == Level::Joining => drop(ring.set_founding_rule(rule)),
+                Some(_) => ring.expect_bootstrappers(None),
+                None => {}
+            }
+            if let Some(hosts) = self.hosts_wanted {
+                ring.want_hosts(hosts);
+            }
+        }
+        core
+    }
+}
+
+/// The steps that the released setters share with the builder.
+impl Core {
+    pub(super) fn restore(&mut self, format: Format, level: Level) {
+        self.steer_formats(|it| it.restore(format, level));
+        if format == Format::Names {
+            self.owner.handle_level(level, self.now);
+        }
+    }
+
+    pub(super) fn choose_routing(&mut self, kademlia: Option<KademliaConfig>, has_proximity: bool) {
+        if let Some(config) = kademlia {
+            let seed = !self.config.seed ^ u64::from(self.config.core);
+            self.router.use_kademlia(config, seed);
+            self.ring.iter_mut().for_each(|it| it.drop_fingers());
+        }
+        if has_proximity {
+            self.router.use_proximity();
+            self.ring.iter_mut().for_each(|it| it.use_proximity());
+        }
+    }
+
+    pub(super) const fn choose_open(&mut self, is_open: bool) {
+        self.formats.set_open(is_open);
+        self.peers.is_open = is_open;
+    }
+
+    pub(super) fn choose_doubt_rules(&mut self, rules: DoubtRules) {
+        self.gateway.set_sends_once(rules.needs_majority);
+        self.owner.set_doubt_rules(rules);
+        self.steer_formats(|it| it.may_rank = rules.needs_majority);
+    }
+}

@@ -1,0 +1,282 @@
+//! The released entry points of a core: its setters, and its effects and mail in their released form.
+
+use proto::codec;
+use proto::doubt::DoubtRules;
+use proto::frame::{Frame, Header};
+use proto::kademlia::KademliaConfig;
+use proto::message::level::Level;
+use proto::message::{Message, ReplyTo, RequestId, Role};
+use proto::slot::Slot;
+use proto::time::Now;
+use redis_commands::lua::Stopwatch;
+use storage::store::Eviction;
+
+use super::Core;
+use super::effect::Effect;
+use super::inbound::Inbound;
+use super::mail::{Mail, Parcel};
+use crate::cluster::formats::Format;
+use crate::compat::mail as released;
+use crate::compat::output::Output;
+use crate::gateway::fences::Fence;
+
+impl Core {
+    /// Routes by buckets instead of fingers. Call this before any input.
+    pub fn use_kademlia(&mut self, config: KademliaConfig) {
+        self.choose_routing(Some(config), false);
+    }
+
+    /// Chooses fingers or contacts by their round trips. Call this before any input, and after
+    /// [`Core::use_kademlia`].
+    pub fn use_proximity(&mut self) {
+        self.choose_routing(None, true);
+    }
+
+    /// Makes the core a cache. Call this before any input.
+    pub fn set_eviction(&mut self, policy: Eviction) {
+        self.owner.set_eviction(policy);
+    }
+
+    /// Limits programs by their processor time instead of by their steps.
+    pub fn set_stopwatch(&mut self, stopwatch: Stopwatch) {
+        self.owner.programs.stopwatch = Some(stopwatch);
+    }
+
+    /// Sets the level for format 3 that an earlier process has stored. Call this before any input.
+    pub fn restore_level(&mut self, level: Level) {
+        self.restore(Format::Names, level);
+    }
+
+    /// Sets the stored level for format 4. Call this before any input.
+    pub fn restore_rank_level(&mut self, level: Level) {
+        self.restore(Format::Ranks, level);
+    }
+
+    /// Sets the stored level for format 5. Call this before any input.
+    pub fn restore_delta_level(&mut self, level: Level) {
+        self.restore(Format::Deltas, level);
+    }
+
+    /// An earlier process has stored `Level::Founding`, whichever level came later. Call this
+    /// before any input.
+    pub fn restore_founder(&mut self) {
+        self.owner.handle_level(Level::Founding, self.now);
+    }
+
+    /// Any host can be a peer. Call this after [`Core::restore_level`], and before
+    /// [`Core::set_doubt_rules`] and any input.
+    pub const fn set_open(&mut self, is_open: bool) {
+        self.choose_open(is_open);
+    }
+
+    /// Replaces [`DoubtRules::standard`]. Call this before any input.
+    pub fn set_doubt_rules(&mut self, rules: DoubtRules) {
+        self.choose_doubt_rules(rules);
+    }
+
+    /// Lets commands that can only read skip the confirmation by a majority.
+    pub fn set_local_reads(&mut self, is_local: bool) {
+        self.owner.set_local_reads(is_local);
+    }
+
+    /// The log may lack writes that this host has acknowledged, so its copies count for no majority
+    /// until they are mirrored. Call this before any input, at each start until
+    /// [`Core::has_distrusted`] is true.
+    pub fn distrust_copies(&mut self) {
+        self.owner.distrust_copies();
+    }
+
+    /// The next effect. Call this until it returns `None` at the end of a turn: the records that
+    /// the turn has appended to the log then become one batch.
+    pub fn poll_output(&mut self) -> Option<Output> {
+        self.poll_effect().map(|it| self.to_output(it))
+    }
+
+    /// The next effect in the middle of a turn: like [`Core::poll_output`], but the log's batch
+    /// stays open.
+    pub fn poll_decided(&mut self) -> Option<Output> {
+        self.poll_decided_effect().map(|it| self.to_output(it))
+    }
+
+    /// Handles the mail of another core's turn.
+    pub fn handle_mail(&mut self, parcel: released::Parcel, now: Now) {
+        self.handle_parcel(self.to_parcel(parcel), now);
+    }
+
+    /// Handles mail that another core's mailbox had no room for. Refuses requests, and drops
+    /// frames, as a broken link would. Returns other mail, which must not be lost: a client
+    /// waits for an answer.
+    pub fn handle_undelivered(
+        &mut self,
+        parcel: released::Parcel,
+        now: Now,
+    ) -> Option<released::Parcel> {
+        let kept = self.handle_returned_parcel(self.to_parcel(parcel), now)?;
+        Some(self.to_released_parcel(kept))
+    }
+
+    fn to_output(&self, effect: Effect) -> Output {
+        match effect {
+            Effect::Send { to, frames } => Output::Send { to, frames },
+            Effect::EndIfStuck { peer, silence } => Output::EndIfStuck { peer, silence },
+            Effect::Reply { link, frames } => Output::Reply { link, frames },
+            Effect::Answers(answers) => Output::Answers(answers),
+            Effect::Later(ticket) => Output::Later(ticket),
+            Effect::Push(push) => Output::Push(push),
+            Effect::Admin { ticket, answer } => Output::Admin { ticket, answer },
+            Effect::Mail { to, parcel } => Output::Mail {
+                to,
+                parcel: self.to_released_parcel(parcel),
+            },
+            Effect::Disk(job) => Output::Disk(job),
+            Effect::Level(level) => Output::Level(level),
+            Effect::Close { link, reason } => Output::Close { link, reason },
+        }
+    }
+
+    fn to_released_parcel(&self, parcel: Parcel) -> released::Parcel {
+        released::Parcel {
+            from: parcel.from,
+            mail: parcel
+                .mail
+                .into_iter()
+                .map(|it| self.to_released_mail(it))
+                .collect(),
+            values: parcel.values,
+            reads: parcel.reads,
+            answers: parcel.answers,
+        }
+    }
+
+    fn to_parcel(&self, parcel: released::Parcel) -> Parcel {
+        Parcel {
+            from: parcel.from,
+            mail: parcel
+                .mail
+                .into_iter()
+                .filter_map(|it| self.to_mail(it))
+                .collect(),
+            values: parcel.values,
+            reads: parcel.reads,
+            answers: parcel.answers,
+        }
+    }
+
+    #[rustfmt::skip]
+    fn to_released_mail(&self, mail: Mail) -> released::Mail {
+        use released::Mail as Old;
+        let (mut frame, id) = (Vec::new(), RequestId::default());
+        match mail {
+            Mail::Frame { reply, from, role, header, body } => return Old::Frame { reply, from, role, header, body },
+            Mail::Reply { link, frames } => return Old::Reply { link, frames },
+            Mail::Request { terms, request } => return Old::Request { terms, request },
+            Mail::Answer { asker, answer } => return Old::Answer { asker, answer },
+            Mail::Later(ticket) => return Old::Later(ticket),
+            Mail::Push(push) => return Old::Push(push),
+            Mail::Missed(to, span, slots) => return Old::Missed(to, span, slots),
+            Mail::Forwarder(host) => return Old::Ward(host),
+            Mail::Leaving(host) => return Old::Leaving(host),
+            Mail::Level(Format::Names, level) => return Old::Level(level),
+            Mail::Clock(verdict) => return Old::Clock(verdict),
+            Mail::Scan(id, scan) => return Old::Scan(id, scan),
+            Mail::Page(id, page) => return Old::Page(id, page),
+            Mail::View(view) => return Old::View(view),
+            Mail::Close { link, reason } => return Old::Close { link, reason },
+            Mail::Level(format, level) => frame = codec::encode_level(format.kind(), id, level),
+            Mail::Rumour(rumour) => frame = codec::encode_rumour(id, &rumour),
+            Mail::LookupEnd(message) => codec::encode(&mut frame, id, &message),
+            Mail::Fence(core, fence) => {
+                let request = RequestId::of(core, 0, fence.slot.number(), fence.number);
+                Header { kind: FENCE, flags: 0, request, body_len: 0 }.write(&mut frame);
+            }
+        }
+        let Ok(Some(Frame { header, body, .. })) = Frame::split(&frame) else {
+            unreachable!("this core has encoded a frame");
+        };
+        let reply = ReplyTo { core: self.config.core, link: NO_LINK, request: header.request };
+        Old::Frame { reply, from: self.config.name.clone(), role: Role::Node, header, body: body.to_vec() }
+    }
+
+    #[rustfmt::skip]
+    fn to_mail(&self, mail: released::Mail) -> Option<Mail> {
+        use released::Mail as Old;
+        Some(match mail {
+            Old::Frame { reply, header, body, .. } if reply.link == NO_LINK => self.own_frame(&header, &body)?,
+            Old::Frame { reply, from, role, header, body } => Mail::Frame { reply, from, role, header, body },
+            Old::Reply { link, frames } => Mail::Reply { link, frames },
+            Old::Request { terms, request } => Mail::Request { terms, request },
+            Old::Answer { asker, answer } => Mail::Answer { asker, answer },
+            Old::Later(ticket) => Mail::Later(ticket),
+            Old::Push(push) => Mail::Push(push),
+            Old::Missed(to, span, slots) => Mail::Missed(to, span, slots),
+            Old::Ward(host) => Mail::Forwarder(host),
+            Old::Leaving(host) => Mail::Leaving(host),
+            Old::Level(level) => Mail::Level(Format::Names, level),
+            Old::Clock(verdict) => Mail::Clock(verdict),
+            Old::Scan(id, scan) => Mail::Scan(id, scan),
+            Old::Page(id, page) => Mail::Page(id, page),
+            Old::View(view) => Mail::View(view),
+            Old::Close { link, reason } => Mail::Close { link, reason },
+        })
+    }
+
+    /// The mail in a frame that this node has sent to itself.
+    fn own_frame(&self, header: &Header, body: &[u8]) -> Option<Mail> {
+        if header.kind == FENCE {
+            let id = header.request;
+            let (slot, number) = (Slot::new(id.instance()), id.sequence());
+            return Some(Mail::Fence(id.core(), Fence { slot, number }));
+        }
+        let end = match Inbound::decode(&self.config.params, header.kind, body).ok()? {
+            Inbound::Level(format, level) => return Some(Mail::Level(format, level)),
+            Inbound::Rumour(rumour) => return Some(Mail::Rumour(rumour)),
+            Inbound::Message(Message::Found(found)) => Message::Found(found),
+            Inbound::Message(Message::LookupFailed(failed)) => Message::LookupFailed(failed),
+            _ => return None,
+        };
+        Some(Mail::LookupEnd(Box::new(end)))
+    }
+}
+
+/// Mail without a released variant travels as a frame with this link. A fence has this kind.
+const NO_LINK: u64 = u64::MAX;
+const FENCE: u8 = u8::MAX;
+
+#[cfg(test)]
+mod tests {
+    use proto::message::peers::{Finding, Rumour};
+    use proto::message::{LookupFailed, LookupFailure};
+
+    use super::*;
+    use crate::testnet::{config, name};
+
+    #[test]
+    fn mail_without_a_released_variant_survives_the_released_form() {
+        let core = Core::new(config(0, 0, 2, &[]));
+        let (lookup, reason) = (RequestId(7), LookupFailure::HopLimit);
+        for mail in [
+            Mail::Level(Format::Names, Level::New),
+            Mail::Level(Format::Ranks, Level::Upgraded),
+            Mail::Level(Format::Deltas, Level::Compatible),
+            Mail::Rumour(Rumour {
+                host: name(1),
+                finding: Finding::Down,
+            }),
+            Mail::Fence(
+                1,
+                Fence {
+                    slot: Slot::new(300),
+                    number: 9,
+                },
+            ),
+            Mail::LookupEnd(Box::new(Message::LookupFailed(LookupFailed {
+                lookup,
+                reason,
+            }))),
+        ] {
+            let before = format!("{:?}", Some(&mail));
+            let after = core.to_mail(core.to_released_mail(mail));
+            assert_eq!(format!("{after:?}"), before);
+        }
+    }
+}
