@@ -16,7 +16,7 @@ fmt:
 test:
     cargo test --workspace
 
-# The long tier: papers, tuned build, planted bugs, browser, instruction counts, long runs (needs root)
+# The long tier, or parts of it; `--list` names them (needs root)
 test-long *parts:
     .ci/long {{parts}}
 
