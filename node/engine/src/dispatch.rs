@@ -48,8 +48,9 @@ impl Owner {
     fn is_ready(&mut self, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
         let waits_for_log = request.is_write() && self.shard().is_backed_up(request.held_bytes());
         // A confirmed read waits in the owner, and the front of another core cannot see that it is full.
-        let waits_for_room =
-            self.replica().needs_majority() && !request.is_write() && !self.has_room(0);
+        let waits_for_room = self.replica().protocol().reserves_room_for_reads()
+            && !request.is_write()
+            && !self.has_room(0);
         !waits_for_log && !waits_for_room && self.can_run(request, probe, now)
     }
 

@@ -456,7 +456,7 @@ impl Owner {
     #[inline(always)]
     pub(super) fn can_run(&mut self, request: &Request<&[u8]>, probe: Probe, now: Now) -> bool {
         let key = &request.key;
-        if self.replica.needs_majority()
+        if self.replica.protocol().bounds_stamps()
             && request.is_write()
             && self
                 .replica
@@ -770,7 +770,7 @@ impl Owner {
 
     /// Whether the lack of a record means that the key is absent.
     fn is_known(&self, key: &Key) -> bool {
-        !self.replica.keeps_marks() || self.serves(|| key.slot())
+        !self.replica.protocol().may_doubt() || self.serves(|| key.slot())
     }
 }
 

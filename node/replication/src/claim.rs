@@ -19,7 +19,7 @@ use proto::planted::{self, Bug};
 use proto::rank::Rank;
 
 use self::catch_up::{CatchUp, next_source};
-use self::evidence::{Evidence, Patience, Verdict};
+use self::evidence::Evidence;
 use self::group::Group;
 use crate::host::Host;
 use crate::host::context::Context;
@@ -27,7 +27,9 @@ use crate::host::reach::{HAND_OVER_PAUSE, RETRY};
 use crate::host::scheduler::Work;
 use crate::repair::Repair;
 use crate::repair::records::take_head_start;
-use crate::rules::choice::Choice;
+use crate::rules::Protocol;
+use crate::rules::known::{Criteria, Verdict};
+use crate::rules::ranked::Choice;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Leadership {
@@ -36,8 +38,8 @@ pub(crate) struct Leadership {
     is_named: bool,
     /// The term of this host's last claim.
     term: Term,
-    /// Whether that claim went by ranks.
-    is_ranked: bool,
+    /// The protocol with which that claim began.
+    protocol: Protocol,
     /// The highest counter of a term that another host has named.
     seen: u64,
     /// The greatest version stamp of the hosts that have answered the claim.
@@ -134,8 +136,8 @@ impl Leadership {
         self.term
     }
 
-    pub(crate) const fn is_ranked(&self) -> bool {
-        self.is_ranked
+    pub(crate) const fn protocol(&self) -> Protocol {
+        self.protocol
     }
 
     pub(crate) const fn floor(&self) -> u64 {
@@ -181,7 +183,7 @@ impl Leadership {
 
     pub(crate) fn mandate(&self, clock: u64, host: &Host) -> Option<Mandate> {
         let origin = self.group().map(|group| group.mark().origin);
-        host.keeps_marks().then_some(Mandate {
+        host.protocol().checks_terms().then_some(Mandate {
             term: self.term,
             clock,
             origin,
@@ -369,8 +371,7 @@ impl Leadership {
         let host = &*cx.host;
         let mut hosts: BTreeSet<_> = cx.holders().iter().cloned().collect();
         if !planted::is(Bug::ClaimAsksFew) {
-            // Marks tell whether the nearest hosts are enough: see `advance_claim`.
-            let most = if host.keeps_marks() {
+            let most = if host.protocol().asks_nearest_first() {
                 host.placement.copies().max(ASKED_FIRST_MIN)
             } else {
                 usize::MAX
@@ -396,21 +397,17 @@ impl Leadership {
         if may_wait && !cx.admit(Work::Urgent, &hosts) {
             return false;
         }
-        // With marks the head start waits until the slot is known: a host that starts alone may have a wrong clock.
-        if !cx.host.keeps_marks() {
+        if cx.protocol().advances_clock_early() {
             take_head_start(cx.copies, cx.now);
         }
         let (host, mut evidence) = (&*cx.host, Box::<Evidence>::default());
-        if let Some(tie) = host.tie {
-            let counter = self
-                .seen
-                .max(self.term.counter)
-                .max(own.standing.term.counter);
-            self.term = Term {
-                counter: counter.saturating_add(1),
-                tie,
-            };
-            self.floor = if host.needs_majority() {
+        let counter = self
+            .seen
+            .max(self.term.counter)
+            .max(own.standing.term.counter);
+        if let Some(term) = host.rules.term(counter.saturating_add(1)) {
+            self.term = term;
+            self.floor = if host.protocol().bounds_stamps() {
                 cx.copies.stamp()
             } else {
                 0
@@ -420,8 +417,8 @@ impl Leadership {
             evidence.set_rank(host.name(), cx.rank());
         }
         (self.role, self.is_caught_up) = (Role::Claiming(evidence), true);
-        self.is_ranked = cx.host.keeps_ranks();
-        repair.begin_claim(self.is_ranked);
+        self.protocol = cx.protocol();
+        repair.begin_claim(self.protocol);
         hosts
             .iter()
             .for_each(|host| self.ask(host, false, repair, cx));
@@ -453,7 +450,7 @@ impl Leadership {
     ) {
         if let Role::Claiming(evidence) = &mut self.role {
             evidence.add(from, holding);
-            evidence.set_rank(from, rank.filter(|_| self.is_ranked));
+            evidence.set_rank(from, rank.filter(|_| self.protocol.ranks_copies()));
             self.floor = self.floor.max(clock);
         }
     }
@@ -469,10 +466,10 @@ impl Leadership {
     /// conclusive. Returns false if it cannot go on.
     #[must_use]
     pub(crate) fn advance_claim(&mut self, repair: &mut Repair, cx: &mut Context<'_>) -> bool {
-        let patience = self.patience(cx);
+        let criteria = self.criteria(cx);
         if let Some(evidence) = self.evidence().filter(|_| repair.is_between_sources()) {
             let mut hosts = evidence.unasked();
-            if hosts.is_empty() && cx.host.keeps_marks() && !evidence.is_conclusive() {
+            if hosts.is_empty() && cx.protocol().asks_nearest_first() && !evidence.is_conclusive() {
                 let after = cx.host.placement.hosts_after(cx.slot);
                 let others: BTreeSet<_> = after.chain(&cx.host.reach.reminding).collect();
                 hosts.extend(
@@ -490,29 +487,28 @@ impl Leadership {
             return true;
         };
         // The rank of the own copy is known when the disk has all its records.
-        let is_ready = !self.is_ranked || repair.has_committed(cx.copies.committed());
-        if repair.is_between_sources() && is_ready && !take_copies(evidence, patience, repair, cx) {
+        let is_ready = !self.protocol.ranks_copies() || repair.has_committed(cx.copies.committed());
+        if repair.is_between_sources() && is_ready && !take_copies(evidence, criteria, repair, cx) {
             return false;
         }
         let is_taken = repair.sessions().is_empty() && repair.has_committed(cx.copies.committed());
         if is_taken || planted::is(Bug::ServesAtOnce) {
             let evidence = std::mem::take(evidence);
-            self.decide(evidence, patience, cx);
+            self.decide(evidence, criteria, cx);
         }
         true
     }
 
-    fn decide(&mut self, evidence: Box<Evidence>, patience: Patience, cx: &mut Context<'_>) {
+    fn decide(&mut self, evidence: Box<Evidence>, criteria: Criteria, cx: &mut Context<'_>) {
         self.refused = 0;
-        if !cx.host.keeps_marks() {
+        if !cx.protocol().may_doubt() {
             take_head_start(cx.copies, cx.now);
             self.role = Role::Unmarked;
             return;
         }
-        let verdict = evidence.verdict(patience);
+        let verdict = evidence.verdict(criteria);
         if verdict == Verdict::InDoubt {
-            // A host that is cut off would come back with a higher term, and depose the serving one.
-            if !cx.host.needs_majority() || evidence.answers().len() > 1 {
+            if cx.protocol().logs_unanswered_terms() || evidence.answers().len() > 1 {
                 cx.log_term(self.term);
             }
             let since = cx.now.mono;
@@ -537,7 +533,7 @@ impl Leadership {
         take_head_start(cx.copies, cx.now);
         cx.host.presumed += u64::from(verdict == Verdict::Presumed);
         cx.host.given_up += u64::from(verdict == Verdict::GivenUp);
-        if self.is_ranked {
+        if self.protocol.ranks_copies() {
             cx.log_rank(Some(Rank::whole(self.term, self.floor)));
         }
         let group = Group::succeed(self.term, &evidence, verdict, cx);
@@ -550,20 +546,17 @@ impl Leadership {
     pub(crate) fn found(&mut self, origin: u64, cx: &mut Context<'_>) {
         let standing = cx.standing();
         let counter = standing.term.counter + u64::from(standing.term != Term::default());
-        self.term = Term {
-            counter,
-            tie: cx.host.tie.unwrap_or_default(),
-        };
+        self.term = cx.host.rules.term(counter).expect("the marks have begun");
         let group = Group::found(self.term, origin, cx);
         if self.role == Role::Unmarked {
-            self.is_ranked = false;
+            self.protocol = cx.protocol().without_claim();
             self.role = Role::Known(Box::new(group));
         }
     }
 
-    fn patience(&self, cx: &Context<'_>) -> Patience {
+    fn criteria(&self, cx: &Context<'_>) -> Criteria {
         let doubt = self.doubt.as_ref();
-        Patience {
+        Criteria {
             rules: cx.host.rules,
             waited_with_half: doubt
                 .and_then(|it| it.half_since)
@@ -581,14 +574,8 @@ impl Doubt {
 
     /// The next time at which fewer answers are enough.
     fn ends_at(&self, host: &Host) -> Option<Duration> {
-        let waits = [
-            self.half_since.zip(host.rules.doubt_wait),
-            Some(self.since).zip(host.rules.give_up_after),
-        ];
-        waits
-            .into_iter()
-            .flatten()
-            .map(|(since, time)| since.saturating_add(time))
+        host.rules
+            .doubt_deadlines(self.since, self.half_since)
             .filter(|at| *at > self.judged_at)
             .min()
     }
@@ -597,7 +584,7 @@ impl Doubt {
 /// Goes on with the next copy that the claim needs. Returns false if it has to begin anew.
 fn take_copies(
     evidence: &mut Evidence,
-    patience: Patience,
+    criteria: Criteria,
     repair: &mut Repair,
     cx: &mut Context<'_>,
 ) -> bool {
@@ -609,16 +596,16 @@ fn take_copies(
             Some(true) => repair.pass_over(|it| evidence.is_foreign(it), cx),
             is_done => return is_done.is_some(),
         },
-        Some(Choice::Wait) if evidence.verdict(patience) == Verdict::InDoubt => {
+        Some(Choice::Wait) if evidence.verdict(criteria) == Verdict::InDoubt => {
             repair.pass_over(|_| false, cx);
         }
         _ => {
-            if !skip_stale(evidence, patience, repair, cx) {
+            if !skip_stale(evidence, criteria, repair, cx) {
                 return false;
             }
         }
     }
-    let may_push = !cx.host.needs_majority() && !cx.standing().is_stale;
+    let may_push = cx.protocol().shares_during_claim() && !cx.standing().is_stale;
     let left = cx.host.reach.left.clone();
     repair.choose_source(
         |it| may_push && evidence.is_keeper(it) && !left.contains(it),
@@ -631,12 +618,12 @@ fn take_copies(
 /// its own one aside.
 fn skip_stale(
     evidence: &mut Evidence,
-    patience: Patience,
+    criteria: Criteria,
     repair: &mut Repair,
     cx: &mut Context<'_>,
 ) -> bool {
-    let is_in_doubt = || evidence.verdict(patience) == Verdict::InDoubt;
-    let unwanted = evidence.unwanted(patience);
+    let is_in_doubt = || evidence.verdict(criteria) == Verdict::InDoubt;
+    let unwanted = evidence.unwanted(criteria);
     if unwanted.contains(cx.host.name()) && !is_in_doubt() {
         if !cx.set_aside() {
             return false;

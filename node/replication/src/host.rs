@@ -12,7 +12,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::doubt::DoubtRules;
 use proto::message::copies::Ask;
 use proto::peer::NodeName;
 use proto::rank::Rank;
@@ -25,6 +24,7 @@ use self::room::Room;
 use self::scheduler::Scheduler;
 use crate::config::ReplicaConfig;
 use crate::output::ReplicaOutput;
+use crate::rules::{Protocol, Rules};
 use crate::stream::outbox::Outbox;
 use crate::unhashed::Unhashed;
 
@@ -32,11 +32,7 @@ use crate::unhashed::Unhashed;
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Host {
     pub(crate) config: ReplicaConfig,
-    pub(crate) rules: DoubtRules,
-    /// The tie of this process's terms, if the ring keeps marks.
-    pub(crate) tie: Option<u64>,
-    /// Whether all hosts of the ring know ranks.
-    pub(crate) may_rank: bool,
+    pub(crate) rules: Rules,
     pub(crate) placement: Placement,
     pub(crate) reach: Reach,
     pub(crate) floors: Unhashed<Floors>,
@@ -66,9 +62,7 @@ impl Host {
     pub(crate) fn new(config: ReplicaConfig, placement: Placement, scheduler: Scheduler) -> Self {
         Self {
             config,
-            rules: DoubtRules::standard(true),
-            tie: None,
-            may_rank: false,
+            rules: Rules::new(),
             placement,
             reach: Reach::default(),
             floors: Unhashed::default(),
@@ -91,17 +85,9 @@ impl Host {
         &self.placement.name
     }
 
-    pub(crate) const fn keeps_marks(&self) -> bool {
-        self.tie.is_some()
-    }
-
-    pub(crate) const fn needs_majority(&self) -> bool {
-        self.keeps_marks() && self.rules.needs_majority
-    }
-
-    /// Whether claims choose a copy by its rank.
-    pub(crate) const fn keeps_ranks(&self) -> bool {
-        self.may_rank && self.needs_majority()
+    #[inline]
+    pub(crate) const fn protocol(&self) -> Protocol {
+        self.rules.protocol()
     }
 
     /// The time that a host has for an answer for which no client waits.

@@ -4,6 +4,7 @@
 #![warn(missing_docs)]
 
 mod claim;
+mod compat;
 mod config;
 mod copies;
 mod host;
@@ -23,6 +24,8 @@ pub use self::host::placement::{Placement, choose_hosts};
 pub use self::output::{Effect, ReplicaOutput};
 pub use self::replica::Replica;
 pub use self::report::{CopiesReport, DoubtReport};
+pub use self::rules::Protocol;
+pub use self::rules::ranked::{Choice, choose, rank_of};
 pub use self::slot::SlotState;
 pub use self::wire::{NO_ROUND, PUSHED};
 

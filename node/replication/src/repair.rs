@@ -21,6 +21,7 @@ use self::session::{Sending, Stage, SyncSession, Way};
 use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::scheduler::Work;
+use crate::rules::Protocol;
 use crate::unhashed::Unhashed;
 use crate::wire::in_term;
 
@@ -31,8 +32,8 @@ pub(crate) struct Repair {
     begun: Unhashed<u32>,
     /// Whether the sessions belong to a claim.
     is_claim: bool,
-    /// Whether the slot has ranks, and the host whose copy the claim mirrors.
-    is_ranked: bool,
+    /// The protocol of the claim, and the host whose copy it mirrors.
+    protocol: Protocol,
     source: Option<NodeName>,
     /// Hosts whose copies are equal to this one, apart from the writes in progress, in order.
     in_sync: Vec<NodeName>,
@@ -66,9 +67,9 @@ impl Repair {
     }
 
     /// The same at the start of a claim.
-    pub(crate) fn begin_claim(&mut self, is_ranked: bool) {
+    pub(crate) fn begin_claim(&mut self, protocol: Protocol) {
         self.reset();
-        (self.is_claim, self.is_ranked) = (true, is_ranked);
+        (self.is_claim, self.protocol) = (true, protocol);
     }
 
     pub(crate) fn sessions(&self) -> &[SyncSession] {
@@ -135,13 +136,16 @@ impl Repair {
             clock: cx.copies.stamp(),
             at_ms,
         };
-        let (round, rank) = (session.round.0, self.is_ranked.then(Rank::default));
+        let (round, rank) = (
+            session.round.0,
+            self.protocol.ranks_copies().then(Rank::default),
+        );
         cx.ask_ranked(host, round, in_term(mandate, ask), rank);
     }
 
     pub(crate) fn note_floor(&mut self, host: &NodeName, round: u32, floor: u64) {
         // Since the merge, that copy has had only deletes of this host.
-        if !self.is_claim && (self.is_ranked || self.has_merged(host, None)) {
+        if !self.is_claim && (self.protocol.mirrors() || self.has_merged(host, None)) {
             return;
         }
         for session in self
@@ -398,7 +402,7 @@ impl Repair {
         if records.is_empty() {
             return Ok(());
         }
-        if self.is_ranked {
+        if self.protocol.ranks_copies() {
             mirror::begin_change(0, cx)?;
         }
         if way != Way::Merge {
@@ -515,7 +519,7 @@ impl Repair {
         self.abort(host);
         self.begun.0 = self.begun.0.wrapping_add(2);
         let place = self.sessions.partition_point(|it| it.host < *host);
-        let way = if self.is_ranked && !self.is_claim {
+        let way = if self.protocol.mirrors() && !self.is_claim {
             Way::Push
         } else {
             Way::Merge

@@ -113,13 +113,13 @@ impl Replica {
 
     /// Replaces the rules of a node with a data folder. Call this before any input.
     pub const fn set_doubt_rules(&mut self, rules: DoubtRules) {
-        self.host.rules = rules;
+        self.host.rules.set_doubt(rules);
     }
 
     /// Keeps marks from now on. `tie` is a random number of this process. The slots that this host
     /// serves get their first marks, and all slots if it `founds` the ring.
     pub fn begin_marks(&mut self, tie: u64, founds: bool, copies: &mut impl Copies, now: Now) {
-        self.host.tie = Some(tie);
+        self.host.rules.set_marks(Some(tie));
         self.host.outbox.prober.seed(tie);
         let floor = copies.stamp();
         self.tell_each(self.slots.all(), copies, now, |state, cx| {
@@ -129,16 +129,16 @@ impl Replica {
 
     /// Sets whether all hosts know ranks. With `minority = refuse`, the slots that this host serves are
     /// then claimed again. Without ranks, the copies lose those that they have.
-    pub fn set_ranks(&mut self, may_rank: bool, copies: &mut impl Copies, now: Now) {
-        let is_ranked = may_rank && self.host.rules.needs_majority;
+    pub fn set_ranks(&mut self, are_known: bool, copies: &mut impl Copies, now: Now) {
+        let is_new = self.host.rules.set_ranks(are_known);
+        let allows_ranks = self.host.rules.allows_ranks();
         self.host.outbox.flush();
-        self.host.outbox.senders.is_ranked = is_ranked;
-        let is_new = std::mem::replace(&mut self.host.may_rank, is_ranked) != is_ranked;
+        self.host.outbox.senders.sends_ranks = allows_ranks;
         let outdated = self
             .slots
             .all()
             .into_iter()
-            .filter(|it| !is_ranked && copies.rank(*it).is_some());
+            .filter(|it| !allows_ranks && copies.rank(*it).is_some());
         self.step_each(outdated.collect(), copies, now, |state, cx| {
             state.follower.tip.lose();
             cx.log_rank(None);
@@ -152,7 +152,7 @@ impl Replica {
     /// Call this before any message.
     pub fn distrust(&mut self, copies: &mut impl Copies, now: Now) {
         self.step_each(self.slots.all(), copies, now, |_, cx| {
-            if cx.host.keeps_ranks()
+            if cx.protocol().ranks_copies()
                 && (cx.standing().mark.is_some() || cx.copies.has_records(cx.slot))
             {
                 cx.log_rank(Some(Rank::default()));
@@ -162,7 +162,7 @@ impl Replica {
 
     /// Keeps no marks any more, because the ring has given way to one with old nodes.
     pub fn end_marks(&mut self, copies: &mut impl Copies, now: Now) {
-        self.host.tie = None;
+        self.host.rules.set_marks(None);
         self.step_each(self.slots.all(), copies, now, SlotState::end_marks);
     }
 
@@ -424,7 +424,7 @@ impl Replica {
     /// all if this host was alone. Returns whether there are any: they wait for [`Replica::end_merge`].
     #[doc(hidden)]
     pub fn begin_merge(&mut self, copies: &mut impl Copies, now: Now) -> bool {
-        let was_alone = self.lacks_hosts() && self.keeps_marks();
+        let was_alone = self.lacks_hosts() && self.protocol().catches_up_first();
         let slots = self
             .slots
             .select(|it| !it.leadership.is_holder() && (was_alone || it.leadership.has_doubt()));
@@ -520,7 +520,10 @@ impl Replica {
             self.step(slot, copies, now, |_, _| {});
         }
         self.after_answers(copies, now);
-        if self.keeps_marks() && copies.is_full() && self.host.room.note_own(true, now.mono) {
+        if self.protocol().delegates_when_full()
+            && copies.is_full()
+            && self.host.room.note_own(true, now.mono)
+        {
             self.probe_at = Some(now.mono);
             self.probe(copies, now);
             self.expect(self.probe_at);
@@ -529,7 +532,10 @@ impl Replica {
 
     /// The version stamp of the next write of a slot, if the clock must not give it.
     pub fn next_stamp(&mut self, slot: Slot, copies: &mut impl Copies, now: Now) -> Option<u64> {
-        if !self.needs_majority() || !self.is_serving(slot) || planted::is(Bug::StampsUnbounded) {
+        if !self.protocol().bounds_stamps()
+            || !self.is_serving(slot)
+            || planted::is(Bug::StampsUnbounded)
+        {
             return None;
         }
         let stream = &mut self.slots.get_mut(slot).stream;

@@ -1,3 +1,201 @@
-//! The rules of replication.
+//! The four protocols of replication, and the decisions in which they differ. No other module can
+//! tell the protocols apart: it asks a [`Protocol`] what to do.
 
-pub(crate) mod choice;
+pub(crate) mod known;
+pub(crate) mod ranked;
+
+use proto::doubt::DoubtRules;
+use proto::mark::Term;
+
+/// The protocol that a ring runs. It changes when the ring is upgraded, and a claim keeps the one with
+/// which it began.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+pub struct Protocol(Variant);
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
+enum Variant {
+    /// Format 2: no terms and no marks. A claim merges all copies that it can reach.
+    #[default]
+    Unmarked,
+    /// `minority = serve` from format 3 on: marks tell whether a claim has merged a complete copy.
+    Merging,
+    /// `minority = refuse` at format 3 and in open rings: writes and claims need a majority.
+    MajorityMerging,
+    /// `minority = refuse` from format 4 on: a claim chooses one copy, and the others mirror it.
+    Ranked,
+}
+
+/// Turns each row into a method that returns true for the protocols of that row.
+macro_rules! decisions {
+    ($($(#[$doc:meta])* $name:ident: $($variant:ident)|+;)*) => {
+        impl Protocol {$(
+            $(#[$doc])*
+            #[inline]
+            #[must_use]
+            pub const fn $name(self) -> bool {
+                matches!(self.0, $(Variant::$variant)|+)
+            }
+        )*}
+    };
+}
+
+decisions! {
+    // Whom to ask.
+
+    /// A claim asks the nearest successors first, and the others only if the answers are inconclusive.
+    asks_nearest_first: Merging | MajorityMerging | Ranked;
+    /// A host fetches the records from the owner, and lets it finish its writes, before it claims.
+    catches_up_first: Merging | MajorityMerging | Ranked;
+    /// A host with a full disk asks another host to serve its slots.
+    delegates_when_full: Merging | MajorityMerging | Ranked;
+    /// The hosts of a slot's group count even if the ring does not list them.
+    remembers_groups: Merging | MajorityMerging | Ranked;
+    /// The owner fetches the records of a host that leaves, and does not wait for its offer.
+    fetches_from_leavers: Unmarked;
+
+    // Whether a slot is known. The module `known` has the verdict.
+
+    /// Requests carry the term of their sender, and a host refuses lower terms.
+    checks_terms: Merging | MajorityMerging | Ranked;
+    /// Each host logs the terms and marks of its slots, and shows them in answers and offers.
+    logs_marks: Merging | MajorityMerging | Ranked;
+    /// A claim that reaches no complete copy leaves the slot in doubt.
+    may_doubt: Merging | MajorityMerging | Ranked;
+    /// A slot in doubt still shows the values that it has, and stores plain writes.
+    serves_in_doubt: Unmarked | Merging;
+    /// A claimant logs its term even if no other host has answered. With majorities, a partitioned host
+    /// would return with a higher term and depose the owner.
+    logs_unanswered_terms: Unmarked | Merging;
+
+    // Which copy counts.
+
+    /// Each copy has a rank, by which a claim chooses one copy.
+    ranks_copies: Ranked;
+    /// A distrusted copy keeps that state until it is merged, because an upgrade may still rank it.
+    defers_distrust: MajorityMerging;
+    /// A host whose log is stuck goes on with the marks in its memory. A majority cannot rest on those.
+    trusts_unlogged_marks: Unmarked | Merging;
+
+    // Which quorum holds.
+
+    /// A write needs a majority of its slot's group.
+    writes_need_majority: MajorityMerging | Ranked;
+    /// A group changes by one host at a time, and each change needs a majority.
+    changes_need_majority: MajorityMerging | Ranked;
+    /// An answer that has written nothing waits until a majority has confirmed the owner.
+    confirms_reads: Ranked;
+    /// A read waits in the gateway while the owner has no room to hold its answer.
+    reserves_room_for_reads: MajorityMerging | Ranked;
+
+    // Whether to accept a write.
+
+    /// The owner assigns stamps only up to a bound that a majority has logged.
+    bounds_stamps: MajorityMerging | Ranked;
+    /// A claimant sets its clock ahead when it begins to claim. With marks it waits until the slot is
+    /// known, because a host that starts alone may have a wrong clock.
+    advances_clock_early: Unmarked;
+    /// Each write and mark names the position that precedes it, so that a replica notices a gap.
+    checks_gaps: Ranked;
+    /// A host that leaves still stores writes, because a majority may need it until the group changes.
+    stores_while_leaving: MajorityMerging | Ranked;
+    /// A gateway may resend a write that has perhaps been applied.
+    resends_writes: Unmarked | Merging;
+
+    // Which way repair goes.
+
+    /// A comparison makes the replica equal to the owner, and takes no records from it.
+    mirrors: Ranked;
+    /// A claimant gives the records that only it has to another host of the group before it serves.
+    shares_during_claim: Unmarked | Merging;
+    /// A comparison of a large slot skips the ranges of keys whose digests are equal.
+    skips_equal_ranges: Merging | MajorityMerging | Ranked;
+    /// An owner takes the records of a comparison even above its memory cap. Otherwise a full ring
+    /// could not even delete values.
+    repairs_beyond_cap: Merging | MajorityMerging | Ranked;
+}
+
+impl Protocol {
+    /// The protocol of a ring with these settings, once its format has marks or ranks.
+    #[must_use]
+    pub const fn of(doubt: DoubtRules, has_marks: bool, has_ranks: bool) -> Self {
+        Self(match (has_marks, doubt.needs_majority, has_ranks) {
+            (false, ..) => Variant::Unmarked,
+            (true, false, _) => Variant::Merging,
+            (true, true, false) => Variant::MajorityMerging,
+            (true, true, true) => Variant::Ranked,
+        })
+    }
+
+    /// Whether a claim that began with the protocol `claimed` still holds. Marks begin and end without
+    /// a new claim, but only a claim gives a copy its first rank.
+    pub(crate) const fn continues(self, claimed: Self) -> bool {
+        self.ranks_copies() == claimed.ranks_copies()
+    }
+
+    /// The protocol of an owner that gets its first mark without a claim, and so without a rank.
+    pub(crate) const fn without_claim(self) -> Self {
+        match self.0 {
+            Variant::Ranked => Self(Variant::MajorityMerging),
+            _ => self,
+        }
+    }
+}
+
+/// The settings and the format of the ring, from which its protocol follows.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub(crate) struct Rules {
+    doubt: DoubtRules,
+    /// The tie of this process's terms, if the ring keeps marks.
+    tie: Option<u64>,
+    /// Whether all hosts know ranks, and the settings allow them. The marks may begin later.
+    allows_ranks: bool,
+    protocol: Protocol,
+}
+
+impl Rules {
+    pub(crate) fn new() -> Self {
+        Self {
+            doubt: DoubtRules::standard(true),
+            tie: None,
+            allows_ranks: false,
+            protocol: Protocol::default(),
+        }
+    }
+
+    #[inline]
+    pub(crate) const fn protocol(&self) -> Protocol {
+        self.protocol
+    }
+
+    /// This process's term with a counter, if the protocol has terms.
+    pub(crate) fn term(&self, counter: u64) -> Option<Term> {
+        self.tie.map(|tie| Term { counter, tie })
+    }
+
+    pub(crate) const fn set_doubt(&mut self, doubt: DoubtRules) {
+        self.doubt = doubt;
+        self.update();
+    }
+
+    /// Begins the marks with the tie of this process, or ends them.
+    pub(crate) const fn set_marks(&mut self, tie: Option<u64>) {
+        self.tie = tie;
+        self.update();
+    }
+
+    pub(crate) const fn allows_ranks(&self) -> bool {
+        self.allows_ranks
+    }
+
+    /// Sets whether all hosts know ranks. Returns whether [`Rules::allows_ranks`] has changed.
+    pub(crate) const fn set_ranks(&mut self, are_known: bool) -> bool {
+        let before = self.allows_ranks;
+        self.allows_ranks = are_known && self.doubt.needs_majority;
+        self.update();
+        self.allows_ranks != before
+    }
+
+    const fn update(&mut self) {
+        self.protocol = Protocol::of(self.doubt, self.tie.is_some(), self.allows_ranks);
+    }
+}

@@ -6,7 +6,6 @@ pub(crate) mod follower;
 mod replies;
 mod routing;
 pub(crate) mod table;
-mod tip;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -212,7 +211,7 @@ impl SlotState {
         self.learners.expire(cx.now.mono);
         self.repair_at.take_if(|at| *at <= cx.now.mono);
         self.follower.flush(cx);
-        if !self.leadership.is_holder() && self.leadership.is_ranked() != cx.host.keeps_ranks() {
+        if !self.leadership.is_holder() && !cx.protocol().continues(self.leadership.protocol()) {
             self.claim_again(cx);
         }
         if self.stream.is_drained(cx.now.mono) {
@@ -296,7 +295,8 @@ impl SlotState {
         };
         let able = Vec::from_iter(host.placement.hosts_after(cx.slot).filter(|it| is_able(it)));
         let is_enough = able.len() >= host.config.write_quorum_min
-            && (!host.needs_majority() || able.len() * 2 > group.mark().group.len());
+            && (!host.protocol().writes_need_majority()
+                || able.len() * 2 > group.mark().group.len());
         let Some(deputy) = able.first().filter(|_| is_enough).copied().cloned() else {
             return;
         };
@@ -317,7 +317,10 @@ impl SlotState {
     }
 
     pub(crate) fn lacks_majority(&self, host: &Host) -> bool {
-        let group = self.leadership.group().filter(|_| host.needs_majority());
+        let group = self
+            .leadership
+            .group()
+            .filter(|_| host.protocol().writes_need_majority());
         group.is_some_and(|it| !it.is_majority(host.name(), |it| !host.reach.is_lost(it)))
     }
 
@@ -340,7 +343,7 @@ impl SlotState {
         }
         // Even a host with all records lets the serving one finish its writes.
         let has_rival = !self.is_live() || self.followed().is_some() || self.leadership.has_rival();
-        let may_lag = cx.host.keeps_marks() && has_rival && !self.learners.has_full();
+        let may_lag = cx.protocol().catches_up_first() && has_rival && !self.learners.has_full();
         let is_behind = may_lag || self.leadership.catch_up().is_some();
         if !is_behind || !self.leadership.must_catch_up(self.follower.followed(), cx) {
             self.claim(cx);
@@ -353,7 +356,7 @@ impl SlotState {
             .claim(self.follower.holding(0, cx), &mut self.repair, cx)
         {
             self.follower.unfollow();
-            self.follower.set_led(cx.host.keeps_marks());
+            self.follower.set_led(cx.protocol().logs_marks());
             self.follower.tip.lose();
             // A host without room is nearer to the slot, and may have its only mark.
             for host in self.learners.hosts() {
@@ -361,7 +364,7 @@ impl SlotState {
                     self.leadership.ask(host, false, &mut self.repair, cx);
                 }
             }
-            if cx.host.keeps_marks() {
+            if cx.protocol().logs_marks() {
                 self.repair.wait_for_disk(cx);
             }
         }
@@ -402,7 +405,7 @@ impl SlotState {
     }
 
     fn open_stream(&mut self, floor: u64, cx: &mut Context<'_>) {
-        if cx.host.needs_majority() {
+        if cx.protocol().bounds_stamps() {
             self.stream.open(floor);
             cx.copies.observe(self.stream.bound());
         }
@@ -418,7 +421,10 @@ impl SlotState {
             let learners = &self.learners;
             let stamps = (
                 self.stream.bound(),
-                self.leadership.is_ranked().then(|| self.stream.position()),
+                self.leadership
+                    .protocol()
+                    .checks_gaps()
+                    .then(|| self.stream.position()),
             );
             if let Some(group) = self.leadership.group_mut() {
                 group.advance(&self.repair, stamps, |it| learners.contains(it), cx);
@@ -528,7 +534,7 @@ impl SlotState {
         self.resign(host, now);
         self.leadership.set_named(false, now);
         self.follower.unfollow();
-        let is_member = host.keeps_marks() && copies.standing(slot).is_member();
+        let is_member = host.protocol().logs_marks() && copies.standing(slot).is_member();
         let is_needed =
             copies.committed() < copies.appended() || copies.has_records(slot) || is_member;
         self.follower.owe(was_leading && is_needed, is_needed, now);
@@ -543,7 +549,7 @@ impl SlotState {
         self.leadership.hear_source(host, |_| false);
         if self.leadership.is_claiming() && self.repair.session(host).is_none() {
             self.leadership.ask(host, false, &mut self.repair, cx);
-        } else if self.leadership.is_complete() && !cx.host.keeps_marks() {
+        } else if self.leadership.is_complete() && cx.protocol().fetches_from_leavers() {
             self.repair.distrust(host);
             self.repair.abort(host);
             self.repair.compare(host, false, cx);
@@ -596,7 +602,7 @@ impl SlotState {
         let has_lost_writes = self.stream.handle_dropped(kept);
         // The holders may have the lost writes, and the next ones would get the same ranks.
         let has_forked = has_lost_writes
-            && self.leadership.is_ranked()
+            && self.leadership.protocol().ranks_copies()
             && !planted::takes(Shortcut::GoesOnAfterDrop);
         if self.repair.handle_dropped(kept, has_lost_writes) || has_forked {
             // This host lacks the records of others again, so it has to ask for them again.
@@ -657,7 +663,7 @@ impl SlotState {
         if !self.stream.is_empty()
             && let Some(since) = now.checked_sub(host.urgent_patience())
         {
-            stalled = if host.needs_majority() {
+            stalled = if host.protocol().writes_need_majority() {
                 self.targets(cx.slot, host)
             } else {
                 cx.holders()

@@ -171,7 +171,7 @@ impl Stream {
             now.mono,
             &mut outbox.outputs,
         );
-        if record.version.stamp <= self.stamps.confirmed || route.relied_on.is_some() {
+        if record.version.stamp <= self.stamps.confirmed || route.checks_gaps() {
             self.stamps.last = self.stamps.last.max(record.version.stamp);
         }
         if self.unanswered.capacity() == 0 {

@@ -264,9 +264,9 @@ impl Owner {
     }
 
     /// All hosts of the ring know ranks, or no longer.
-    pub(crate) fn handle_ranks(&mut self, may_rank: bool, now: Now) {
+    pub(crate) fn handle_ranks(&mut self, knows_ranks: bool, now: Now) {
         self.marking
-            .handle_ranks(may_rank, &mut self.replica, &mut self.shard, now);
+            .handle_ranks(knows_ranks, &mut self.replica, &mut self.shard, now);
         self.look_around();
     }
 
@@ -381,7 +381,7 @@ impl Owner {
 
     /// The same in any ring.
     pub(crate) fn poll_effect(&mut self, now: Now) -> Option<Effect> {
-        let is_stuck = self.replica.keeps_marks() && self.shard.is_stuck();
+        let is_stuck = self.replica.protocol().logs_marks() && self.shard.is_stuck();
         let committed = (
             self.shard.committed(),
             self.shard.standings_synced(),

@@ -29,7 +29,8 @@ pub(super) fn refusal(
         Action::Change(change) => change.edit == Edit::Query || is_plain_write(change, now),
     };
     // A stale copy may have deleted values, and may be set aside with all that is written to it.
-    let is_allowed = is_plain && !replica.needs_majority() && !shard.standing(slot).is_stale;
+    let is_allowed =
+        is_plain && replica.protocol().serves_in_doubt() && !shard.standing(slot).is_stale;
     (!is_allowed).then(|| in_doubt(replica, slot))
 }
 

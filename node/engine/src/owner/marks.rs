@@ -16,7 +16,7 @@ pub(super) struct Marking {
     level: Level,
     /// The level that the replica follows. There is none before the log is read.
     applied: Option<Level>,
-    may_rank: bool,
+    knows_ranks: bool,
     /// Whether the log may lack acknowledged writes, and the ticket of the ranks that say so.
     pub(super) distrusts: bool,
     distrust_ticket: u64,
@@ -58,13 +58,15 @@ impl Marking {
 
     pub(super) fn handle_ranks(
         &mut self,
-        may_rank: bool,
+        knows_ranks: bool,
         replica: &mut Replica,
         shard: &mut Shard,
         now: Now,
     ) {
-        if std::mem::replace(&mut self.may_rank, may_rank) != may_rank && self.applied.is_some() {
-            replica.set_ranks(may_rank, shard, now);
+        if std::mem::replace(&mut self.knows_ranks, knows_ranks) != knows_ranks
+            && self.applied.is_some()
+        {
+            replica.set_ranks(knows_ranks, shard, now);
             self.distrust(replica, shard, now);
         }
     }
@@ -77,7 +79,7 @@ impl Marking {
 
     /// A folder from before the upgrade has no ranks yet, and gets them when the host hears of the upgrade.
     fn distrust(&mut self, replica: &mut Replica, shard: &mut Shard, now: Now) {
-        if self.distrusts && (replica.confirms() || !replica.needs_majority()) {
+        if self.distrusts && !replica.protocol().defers_distrust() {
             replica.distrust(shard, now);
             (self.distrusts, self.distrust_ticket) = (false, replica.ticket());
         }
@@ -107,25 +109,27 @@ impl Marking {
         let was_off = shard.stamp() < stamp_at(now.wall_ms.saturating_sub(self.tombstone_age_ms));
         // A log with terms and without marks is not the one with which the host has founded.
         self.is_founder &= Slot::all().all(|slot| *shard.standing(slot) == Standing::BLANK);
-        replica.set_ranks(self.may_rank, shard, now);
+        replica.set_ranks(self.knows_ranks, shard, now);
         self.apply(replica, shard, now);
         self.distrust(replica, shard, now);
-        if was_off && replica.keeps_marks() {
+        if was_off && replica.protocol().logs_marks() {
             replica.handle_absence(shard, now);
         }
     }
 
     fn apply(&mut self, replica: &mut Replica, shard: &mut Shard, now: Now) {
         let before = self.applied.replace(self.level);
-        let keeps_marks = self.level.refuses_old();
+        let has_marks = self.level.refuses_old();
         // A founder that has joined an older ring vouches for nothing at its upgrade, and neither
         // does a host that knew no level.
         let is_own_ring = self.level == Level::New || before == Some(Level::Founding);
         let founds = self.is_founder && is_own_ring && !shard.has_marks();
-        if keeps_marks && before == Some(Level::Joining) || !keeps_marks && replica.keeps_marks() {
+        if has_marks && before == Some(Level::Joining)
+            || !has_marks && replica.protocol().logs_marks()
+        {
             replica.end_marks(shard, now);
         }
-        if keeps_marks && before == Some(Level::Compatible) {
+        if has_marks && before == Some(Level::Compatible) {
             // Marks from before the ring gave way to an older one say nothing about its copies now.
             for slot in Slot::all() {
                 if *shard.standing(slot) != Standing::BLANK {
@@ -133,11 +137,11 @@ impl Marking {
                 }
             }
         }
-        if keeps_marks && (founds || !replica.keeps_marks()) {
+        if has_marks && (founds || !replica.protocol().logs_marks()) {
             replica.begin_marks(self.tie, founds, shard, now);
         }
         self.heartbeat_at =
-            (keeps_marks && shard.has_log()).then(|| now.mono + self.heartbeat_pause());
+            (has_marks && shard.has_log()).then(|| now.mono + self.heartbeat_pause());
     }
 
     /// `slot` is any slot of the shard.

@@ -1,17 +1,14 @@
-//! The answers to a claim, and the rules by which they make a slot known
-//! (docs/design/replication.md#known-slots).
+//! The answers to a claim, on which the rules decide whether the slot is known and which copy counts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use proto::doubt::DoubtRules;
 use proto::mark::Mark;
 use proto::message::group::Holding;
 use proto::peer::NodeName;
-use proto::planted::{self, Bug};
 use proto::rank::{Rank, RankState};
 
-use crate::rules::choice::{Choice, choose};
+use crate::rules::known::{Criteria, Verdict, Votes};
+use crate::rules::ranked::{self, Choice};
 
 /// The answers to one claim, the claimant's own among them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -25,27 +22,6 @@ pub(crate) struct Evidence {
     newest: Option<Mark>,
     /// The rank in each answer, if the slot has ranks.
     ranks: BTreeMap<NodeName, Rank>,
-}
-
-/// The rule by which a slot is known.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict {
-    /// A live host, the whole group, or a majority has answered.
-    Known,
-    /// Half of the group has answered, and `doubt_wait` is over.
-    Presumed,
-    /// The loss of the other copies is accepted.
-    GivenUp,
-    InDoubt,
-}
-
-/// The settings, and how long the slot has been in doubt.
-#[derive(Clone, Copy)]
-pub(crate) struct Patience {
-    pub(crate) rules: DoubtRules,
-    pub(crate) waited: Duration,
-    pub(crate) waited_with_half: Duration,
-    pub(crate) accepts_loss: bool,
 }
 
 impl Evidence {
@@ -70,8 +46,9 @@ impl Evidence {
     }
 
     /// The copy that the claimant `me` has to take, if the slot has ranks.
-    pub(crate) fn choice(&self, me: &NodeName) -> Option<Choice<'_>> {
-        self.choose(Some(me), |host, _| !self.is_skipped(host))
+    pub(crate) fn choice(&self, me: &NodeName) -> Option<Choice<&NodeName>> {
+        let me = self.answers.keys().find(|it| *it == me);
+        self.choose(me, |host, _| !self.is_skipped(host))
     }
 
     /// Whether a host's copy does not stem from the founding that the group goes back to.
@@ -87,19 +64,18 @@ impl Evidence {
                 .is_some_and(|it| it.state == RankState::Foreign)
     }
 
-    fn choose(
-        &self,
-        me: Option<&NodeName>,
+    fn choose<'a>(
+        &'a self,
+        me: Option<&'a NodeName>,
         counts: impl Fn(&NodeName, &Holding) -> bool,
-    ) -> Option<Choice<'_>> {
+    ) -> Option<Choice<&'a NodeName>> {
         let answers = self.answers.iter().filter(|(host, it)| counts(host, it));
         let ranks = answers.map(|(host, holding)| {
             let rank = self.ranks.get(host).filter(|_| self.is_marked(holding));
             (host, rank.copied().unwrap_or_default())
         });
-        let group = self.newest.as_ref().map_or(&[][..], |it| &it.group);
         self.has_ranks()
-            .then(|| choose(&Vec::from_iter(ranks), group, me))
+            .then(|| ranked::choose(&Vec::from_iter(ranks), &Vec::from_iter(self.group()), me))
     }
 
     pub(crate) fn remove(&mut self, host: &NodeName) {
@@ -183,13 +159,13 @@ impl Evidence {
     }
 
     /// The verdict on the copies that the claimant has taken.
-    pub(crate) fn verdict(&self, patience: Patience) -> Verdict {
-        self.judge(patience, |host, _| !self.is_skipped(host))
+    pub(crate) fn verdict(&self, criteria: Criteria) -> Verdict {
+        self.judge(criteria, |host, _| !self.is_skipped(host))
     }
 
     /// The hosts with stale copies that the claimant must not take: the slot is known without them,
     /// or is in doubt even with them. A copy of another origin may be the only one of its values.
-    pub(crate) fn unwanted(&self, patience: Patience) -> Vec<NodeName> {
+    pub(crate) fn unwanted(&self, criteria: Criteria) -> Vec<NodeName> {
         let stale = self
             .answers
             .iter()
@@ -197,8 +173,8 @@ impl Evidence {
         let unwanted = stale.filter(|(host, holding)| {
             let mut marks = holding.standing.mark.iter();
             let is_related = marks.all(|mark| Some(mark.origin) == self.origin());
-            let without = self.judge(patience, |_, it| !it.standing.is_stale);
-            match self.verdict(patience) {
+            let without = self.judge(criteria, |_, it| !it.standing.is_stale);
+            match self.verdict(criteria) {
                 Verdict::InDoubt => true,
                 Verdict::GivenUp => false,
                 Verdict::Known | Verdict::Presumed => {
@@ -209,43 +185,16 @@ impl Evidence {
         unwanted.map(|(host, _)| host.clone()).collect()
     }
 
-    fn judge(&self, patience: Patience, counts: impl Fn(&NodeName, &Holding) -> bool) -> Verdict {
-        let (mut hosts, mut answered, mut marked, mut has_live) = (0, 0, 0, false);
+    fn judge(&self, criteria: Criteria, counts: impl Fn(&NodeName, &Holding) -> bool) -> Verdict {
+        let mut votes = Votes::default();
         for host in self.group() {
-            hosts += 1;
+            votes.hosts += 1;
             if let Some(holding) = self.answers.get(host).filter(|it| counts(host, it)) {
-                answered += 1;
-                marked += usize::from(self.is_marked(holding));
-                has_live |= holding.is_live && self.is_marked(holding);
+                votes.answered += 1;
+                votes.marked += usize::from(self.is_marked(holding));
+                votes.has_live |= holding.is_live && self.is_marked(holding);
             }
         }
-        let Patience {
-            rules,
-            waited,
-            waited_with_half,
-            accepts_loss,
-        } = patience;
-        let is_over = |time: Option<Duration>, waited| time.is_some_and(|time| time <= waited);
-        let is_enough = if rules.needs_majority {
-            marked * 2 > hosts
-        } else {
-            has_live
-        };
-        let is_half = marked > 0 && marked * 2 >= hosts && !rules.needs_majority;
-        let is_known = is_enough || answered == hosts && marked > 0;
-        if is_known && self.choose(None, counts) != Some(Choice::Wait)
-            || is_half && planted::is(Bug::HalfAtOnce)
-        {
-            Verdict::Known
-        } else if is_half
-            && is_over(rules.doubt_wait, waited_with_half)
-            && !planted::is(Bug::HalfNever)
-        {
-            Verdict::Presumed
-        } else if accepts_loss || is_over(rules.give_up_after, waited) {
-            Verdict::GivenUp
-        } else {
-            Verdict::InDoubt
-        }
+        criteria.verdict(votes, self.choose(None, counts) != Some(Choice::Wait))
     }
 }

@@ -12,10 +12,11 @@ use proto::peer::NodeName;
 use proto::planted::{self, Bug, Shortcut};
 use proto::rank::Rank;
 
-use super::evidence::{Evidence, Verdict};
+use super::evidence::Evidence;
 use crate::host::Host;
 use crate::host::context::Context;
 use crate::repair::{Repair, floors};
+use crate::rules::known::Verdict;
 use crate::wire::NO_ROUND;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
@@ -78,7 +79,7 @@ impl Group {
             hosts.retain(|host| evidence.answers().contains_key(host));
             hosts.truncate(GROUP_HOSTS_MAX - 1);
         }
-        if hosts.is_empty() || !cx.host.needs_majority() {
+        if hosts.is_empty() || !cx.protocol().changes_need_majority() {
             hosts.push(me.clone());
         }
         // After a long stop of all hosts, the absent ones must not set their newer records aside.
@@ -100,7 +101,7 @@ impl Group {
             }
         }
         for host in evidence.missing() {
-            if group.mark.names(host) && !cx.host.needs_majority() {
+            if group.mark.names(host) && !cx.protocol().changes_need_majority() {
                 group.member(host).tenure = Tenure::Unreachable;
             }
         }
@@ -271,7 +272,7 @@ impl Group {
             {
                 return;
             }
-            let needs_majority = cx.host.needs_majority();
+            let needs_majority = cx.protocol().changes_need_majority();
             for host in repair.in_sync() {
                 let is_candidate = needs_majority && holders.contains(host);
                 if is_candidate || self.groups().any(|group| group.contains(host)) {
@@ -331,7 +332,7 @@ impl Group {
     fn is_confirmed(&self, host: &Host) -> bool {
         let has_majority = || self.is_majority(host.name(), |it| self.counts(it));
         let is_confirmed = self.members.iter().all(|it| it.sent == it.confirmed)
-            && (!host.needs_majority() || has_majority());
+            && (!host.protocol().changes_need_majority() || has_majority());
         is_confirmed || planted::is(Bug::ChangeUnconfirmed)
     }
 

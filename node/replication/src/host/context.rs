@@ -18,6 +18,7 @@ use super::Host;
 use super::scheduler::Work;
 use crate::copies::Copies;
 use crate::output::ReplicaOutput;
+use crate::rules::{Protocol, ranked};
 use crate::stream::outbox::intern;
 use crate::wire::{self, NO_ROUND};
 
@@ -30,6 +31,10 @@ pub(crate) struct Context<'a> {
 }
 
 impl Context<'_> {
+    pub(crate) const fn protocol(&self) -> Protocol {
+        self.host.protocol()
+    }
+
     pub(crate) fn ask(&mut self, to: &NodeName, round: u32, ask: Ask) {
         self.ask_ranked(to, round, ask, None);
     }
@@ -92,7 +97,7 @@ impl Context<'_> {
 
     pub(crate) fn standing(&self) -> &Standing {
         let standing = self.copies.standing(self.slot);
-        if self.host.keeps_marks() {
+        if self.protocol().logs_marks() {
             standing
         } else {
             &Standing::BLANK
@@ -103,7 +108,7 @@ impl Context<'_> {
     pub(crate) fn log(&mut self, change: impl FnOnce(&mut Standing)) {
         let mut standing = self.standing().clone();
         change(&mut standing);
-        if self.host.keeps_marks() && standing != *self.standing() {
+        if self.protocol().logs_marks() && standing != *self.standing() {
             assert!(standing.term >= self.standing().term, "terms ascend");
             self.host.ticket = self.copies.set_standing(self.slot, standing);
         }
@@ -138,21 +143,9 @@ impl Context<'_> {
                 .walk(self.slot, &mut |it| stamp = it.version.stamp.max(stamp));
             return Some(Rank::whole(Term::default(), stamp));
         }
-        let unranked = || match &standing.mark {
-            Some(mark) => Rank {
-                term: mark.term,
-                position: 0,
-                state: RankState::Unranked,
-            },
-            None if self.copies.has_records(self.slot) => Rank {
-                state: RankState::Foreign,
-                ..Rank::default()
-            },
-            None => Rank::default(),
-        };
-        self.host.keeps_ranks().then(|| match standing.is_void {
-            true => Rank::default(),
-            false => self.copies.rank(self.slot).unwrap_or_else(unranked),
+        self.protocol().ranks_copies().then(|| {
+            let has_records = || self.copies.has_records(self.slot);
+            ranked::rank_of(standing, self.copies.rank(self.slot), has_records)
         })
     }
 
@@ -165,12 +158,10 @@ impl Context<'_> {
         }
     }
 
-    /// Whether a standing is on the disk. A host whose log takes nothing must still hand over its
-    /// records and show them, so it goes on with the standing in memory. A majority cannot rest on
-    /// that.
+    /// Whether a standing is on the disk. A host whose log is stuck must still hand over its records.
     pub(crate) fn is_logged(&self, ticket: u64) -> bool {
         ticket <= self.copies.standings_synced()
-            || !self.host.needs_majority() && self.copies.is_stuck()
+            || self.protocol().trusts_unlogged_marks() && self.copies.is_stuck()
     }
 
     /// Removes a stale copy before it can bring back deleted values. Returns false if the log does

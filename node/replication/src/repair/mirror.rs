@@ -4,9 +4,7 @@
 //! mirror forgets them, although their versions are higher. The copy is *partial* meanwhile.
 
 use proto::key::Key;
-use proto::message::copies::{Copied, Entry};
-use proto::planted::{self, Shortcut};
-use proto::rank::{Rank, RankState};
+use proto::message::copies::Copied;
 use storage::shard::WriteError;
 use storage::store::Eviction;
 use storage::store::copied::{copy_of, record_of};
@@ -15,42 +13,19 @@ use storage::wal::log::AppendError;
 
 use crate::host::context::Context;
 use crate::output::ReplicaOutput;
+use crate::rules::ranked;
 
 /// Call this before any change other than the slot's next write. The copy has acknowledged no write
 /// above `position`, which may still be on its way to the disk.
 pub(crate) fn begin_change(position: u64, cx: &mut Context<'_>) -> Result<(), WriteError> {
-    let Some(mut rank) = cx.rank() else {
+    let Some(rank) = cx.rank() else {
         return Ok(());
     };
-    if planted::takes(Shortcut::PartialHasNoRank) {
-        rank = Rank::expected(Default::default(), 0, false);
-    }
-    if rank.is_whole() && !planted::takes(Shortcut::NoPartialBit) {
-        rank = Rank {
-            position: rank.position.max(position),
-            state: RankState::Partial,
-            ..rank
-        };
-    }
-    cx.log_rank(Some(rank));
+    cx.log_rank(Some(ranked::partial(rank, position)));
     match cx.copies.flush_standings() {
         true => Ok(()),
         false => Err(AppendError::Busy.into()),
     }
-}
-
-/// The keys whose records differ between two lists, in ascending order.
-pub(crate) fn differing(one: &[Entry], other: &[Entry]) -> Vec<Key> {
-    let lacks = |list: &[Entry], entry: &Entry| {
-        let found = list.binary_search_by_key(&entry.key, |it| it.key);
-        found.map_or(true, |at| list[at] != *entry)
-    };
-    let only_one = one.iter().filter(|it| lacks(other, it));
-    let only_other = other.iter().filter(|it| lacks(one, it));
-    let mut keys = Vec::from_iter(only_one.chain(only_other).map(|it| it.key));
-    keys.sort_unstable();
-    keys.dedup();
-    keys
 }
 
 /// The order to forget the record of a key.
@@ -70,8 +45,7 @@ pub(crate) fn changes_value(copied: &Copied, cx: &Context<'_>) -> bool {
     own != shown(&record_of(copied))
 }
 
-/// Makes these the records of their keys. The operator gets the values that no later write has
-/// replaced, because a rolled-back disk elsewhere looks just like writes that were never answered.
+/// Makes these the records of their keys, and sets diverged values aside for the operator.
 pub(crate) fn replace<'a>(
     records: impl IntoIterator<Item = &'a Copied>,
     is_bound: bool,
@@ -87,9 +61,9 @@ pub(crate) fn replace<'a>(
         }
         let mut diverged = None;
         cx.copies.find(cx.slot, &record.key, &mut |own| {
-            let lives = own.value.is_some() && !is_expired(own.expiry_ms, cx.now.wall_ms);
-            let is_newer = own.version > record.version && !cx.copies.is_flushed(own);
-            diverged = (lives && is_newer && !is_cache).then(|| copy_of(own));
+            let is_diverged =
+                ranked::is_set_aside(own, &record, cx.now.wall_ms) && !cx.copies.is_flushed(own);
+            diverged = (is_diverged && !is_cache).then(|| copy_of(own));
         });
         cx.copies.observe(record.version.stamp);
         match cx.copies.replace(&record, cx.slot, is_bound, cx.now) {

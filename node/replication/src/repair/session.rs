@@ -18,6 +18,7 @@ use storage::wal::names::Lsn;
 use super::{floors, mirror, records};
 use crate::host::Host;
 use crate::host::context::Context;
+use crate::rules::ranked;
 use crate::unhashed::Unhashed;
 use crate::wire::{PUSHED, in_term};
 
@@ -275,7 +276,7 @@ impl SyncSession {
     /// Compares the next range, or lists the next page if that is all that this host has left.
     fn skip(&mut self, cx: &mut Context<'_>) {
         self.range.1 = cx.copies.bound(cx.slot, self.range.0, self.span);
-        if !cx.host.keeps_marks() || self.range.1.is_none() && self.span == 1 {
+        if !cx.protocol().skips_equal_ranges() || self.range.1.is_none() && self.span == 1 {
             return self.list(cx);
         }
         let (range, at_ms) = (self.range, self.at_ms);
@@ -310,10 +311,10 @@ impl SyncSession {
         self.range.1 = last;
         match self.way {
             Way::Merge => self.plan_merge(listed, &own, cx),
-            Way::Push => self.owed = mirror::differing(listed, &own),
+            Way::Push => self.owed = ranked::differing(listed, &own),
             Way::Pull(_) => {
                 let is_listed = |key: &Key| listed.binary_search_by_key(key, |it| it.key).is_ok();
-                let (wanted, surplus) = mirror::differing(listed, &own)
+                let (wanted, surplus) = ranked::differing(listed, &own)
                     .into_iter()
                     .partition::<Vec<_>, _>(is_listed);
                 (self.wanted, self.to_store) =

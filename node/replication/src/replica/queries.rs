@@ -13,6 +13,7 @@ use crate::claim::catch_up::CatchUp;
 use crate::copies::Copies;
 use crate::host::placement::Placement;
 use crate::report::{CopiesReport, DoubtReport};
+use crate::rules::Protocol;
 use crate::slot::SlotState;
 
 impl Replica {
@@ -57,17 +58,11 @@ impl Replica {
         self.host.placement.copies()
     }
 
-    /// Whether the ring keeps marks.
-    #[must_use]
-    pub const fn keeps_marks(&self) -> bool {
-        self.host.keeps_marks()
-    }
-
-    /// Whether a write needs a majority of its slot's group.
+    /// The protocol that the ring runs now.
     #[inline]
-    #[must_use]
-    pub const fn needs_majority(&self) -> bool {
-        self.host.needs_majority()
+    #[doc(hidden)]
+    pub const fn protocol(&self) -> Protocol {
+        self.host.protocol()
     }
 
     /// This host's part in a slot, unless the slot belongs to another core.
@@ -111,21 +106,22 @@ impl Replica {
         self.is_whole()
             && self.slots.doubtful.is_empty()
             && self.slots.shared.is_empty()
-            && !self.needs_majority()
-            && !(self.host.is_leaving && self.keeps_marks())
+            && !self.protocol().writes_need_majority()
+            && !(self.host.is_leaving && self.protocol().remembers_groups())
     }
 
     /// Whether other hosts may go on without this one. They need not be in its view of the ring.
     #[must_use]
     pub fn has_partners(&self) -> bool {
         self.places().has_others()
-            || self.keeps_marks() && !(self.is_whole() && self.slots.shared.is_empty())
+            || self.protocol().remembers_groups()
+                && !(self.is_whole() && self.slots.shared.is_empty())
     }
 
     /// Whether a write of a slot concerns no other host now.
     #[must_use]
     pub fn is_single(&self, slot: Slot) -> bool {
-        let is_shared = self.slots.shared.contains(slot) || self.needs_majority();
+        let is_shared = self.slots.shared.contains(slot) || self.protocol().writes_need_majority();
         !is_shared && (self.host.placement.copies() < 2 || self.places().holders(slot).is_empty())
     }
 
@@ -161,7 +157,8 @@ impl Replica {
     #[must_use]
     #[inline(always)]
     pub fn may_write(&self, slot: impl FnOnce() -> Slot) -> bool {
-        self.host.config.write_quorum_min <= 1 && !self.needs_majority() || self.has_hosts(slot())
+        self.host.config.write_quorum_min <= 1 && !self.protocol().writes_need_majority()
+            || self.has_hosts(slot())
     }
 
     #[inline]
@@ -180,7 +177,7 @@ impl Replica {
     fn count_hosts(&self, slot: Slot) -> bool {
         let is_there = |host: &NodeName| !self.host.reach.is_away(slot, host);
         let group = self.slots.get(slot).and_then(|it| it.leadership.group());
-        let has_majority = !self.needs_majority()
+        let has_majority = !self.protocol().writes_need_majority()
             || group.is_some_and(|it| it.is_majority(self.host.name(), is_there));
         let hosts = 1 + self
             .places()

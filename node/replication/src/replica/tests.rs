@@ -321,7 +321,7 @@ fn a_refusal_does_not_outlast_the_next_claim() {
 #[test]
 fn a_copy_that_is_set_aside_points_to_the_host_that_replaces_it() {
     let mut holder = Holder::new();
-    holder.replica.host.tie = Some(1);
+    holder.replica.host.rules.set_marks(Some(1));
     let (me, term) = (holder.me.name().clone(), |counter| Term { counter, tie: 1 });
     let mark = Mark {
         term: term(4),

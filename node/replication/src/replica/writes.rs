@@ -350,7 +350,7 @@ impl Replica {
         let streamed = &group[0];
         let (slot, mandate) = (
             streamed.slot,
-            streamed.mandate.filter(|_| self.keeps_marks()),
+            streamed.mandate.filter(|_| self.protocol().checks_terms()),
         );
         let sender = Some((peer, mandate.map(|it| it.term).unwrap_or_default()));
         let Some(is_admitted) = self.slots.admitted(slot).map(|it| *it == sender) else {
@@ -399,13 +399,6 @@ impl Replica {
 
 /// The way of a probe.
 impl Replica {
-    /// Whether the answers of a slot that this host serves have to be confirmed.
-    #[inline]
-    #[must_use]
-    pub const fn confirms(&self) -> bool {
-        self.host.keeps_ranks()
-    }
-
     /// Lets a request on a slot that this host serves wait for a majority. It ends with the same
     /// `ticket` in [`Replica::poll_verdict`].
     #[inline]

@@ -26,7 +26,7 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) {
         let (mandate, ask) = match ask {
-            Ask::InTerm(mandate, ask) => (cx.host.keeps_marks().then_some(mandate), *ask),
+            Ask::InTerm(mandate, ask) => (cx.protocol().checks_terms().then_some(mandate), *ask),
             ask => (None, ask),
         };
         let (from, to) = asker;
@@ -66,7 +66,7 @@ impl SlotState {
                     cx.log(|standing| standing.is_stale = false);
                 }
                 // A host that cannot log its mark counts for no majority, however equal its copy is.
-                let is_useless = cx.host.needs_majority() && cx.copies.is_stuck();
+                let is_useless = !cx.protocol().trusts_unlogged_marks() && cx.copies.is_stuck();
                 let origin = cx.standing().mark.as_ref().map(|it| it.origin);
                 let is_foreign = origin.is_some() && origin != mandate.and_then(|it| it.origin);
                 // A mirror brings back no deleted value, so a stale copy may stay.
@@ -125,7 +125,9 @@ impl SlotState {
                 );
                 cx.host.outbox.reply(to, reply);
             }
-            Ask::Group(ask) if cx.host.keeps_marks() => self.take_group_ask(asker, ask, rank, cx),
+            Ask::Group(ask) if cx.protocol().logs_marks() => {
+                self.take_group_ask(asker, ask, rank, cx)
+            }
             Ask::Group(_) | Ask::InTerm(..) => cx.host.outbox.reply(to, Reply::Failed),
         }
     }
@@ -209,7 +211,7 @@ impl SlotState {
             Some(it) if planted::is(Bug::TermNotLogged) && it.term >= cx.standing().term => {}
             Some(it) if !accept_term(it.term, to, cx) => return,
             // The claimant hears of the upgrade soon.
-            None if cx.host.keeps_marks() => return refuse(to, cx),
+            None if cx.protocol().checks_terms() => return refuse(to, cx),
             _ => {}
         }
         cx.host.reach.left.remove(from);
@@ -322,7 +324,7 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) {
         let is_stored = match expected {
-            Some(expected) if number == PUSHED => self.follower.tip.mirror(records, expected, cx),
+            Some(expected) if number == PUSHED => self.follower.mirror(records, expected, cx),
             _ => {
                 self.is_willing(asker.0, mandate, expected, cx) && self.follower.store(records, cx)
             }
@@ -360,8 +362,7 @@ impl SlotState {
         is_willing
     }
 
-    /// Whether this host stores a write now. A majority may need one that leaves, until the group has
-    /// changed.
+    /// Whether this host stores a write now.
     fn is_willing(
         &mut self,
         from: &NodeName,
@@ -370,9 +371,11 @@ impl SlotState {
         cx: &mut Context<'_>,
     ) -> bool {
         match expected {
-            Some(expected) => cx.host.keeps_ranks() && self.follower.tip.admit_write(expected, cx),
+            Some(expected) => {
+                cx.protocol().checks_gaps() && self.follower.admit_write(expected, cx)
+            }
             None => {
-                (!cx.host.is_leaving || cx.host.needs_majority())
+                (!cx.host.is_leaving || cx.protocol().stores_while_leaving())
                     && !has_rank(cx)
                     && freshen(from, mandate, cx)
             }
@@ -471,13 +474,13 @@ impl SlotState {
             self.claim_again(cx);
         }
         // Within one term a copy gets records only from this host.
-        let digest = (!cx.host.keeps_marks() || term != own).then_some(holding.digest);
+        let digest = (!cx.protocol().checks_terms() || term != own).then_some(holding.digest);
         let mut is_merged =
             self.repair.has_merged(from, digest) || holding.digest == cx.digest(at_ms);
         if let Some(group) = self
             .leadership
             .group()
-            .filter(|_| self.leadership.is_ranked())
+            .filter(|_| self.leadership.protocol().mirrors())
         {
             // Any other copy of this origin has only writes that this one has, or that never counted.
             let is_foreign = rank.is_some_and(|it| it.state == RankState::Foreign)
@@ -494,13 +497,13 @@ impl SlotState {
         if let Some(evidence) = self.leadership.evidence() {
             let has_answered = evidence.answers().contains_key(from);
             let is_news = holding.standing.mark.is_some() && !has_answered;
-            is_merged |= has_answered && self.leadership.is_ranked();
+            is_merged |= has_answered && self.leadership.protocol().mirrors();
             if (is_news || !is_merged) && self.repair.session(from).is_none() {
                 // The other host was out of reach when this one asked for its copy.
                 self.leadership.ask(from, true, &mut self.repair, cx);
             }
         }
-        if self.leadership.is_complete() && (is_merged || !self.leadership.is_ranked()) {
+        if self.leadership.is_complete() && (is_merged || !self.leadership.protocol().mirrors()) {
             return self.judge_offer(from, holding, is_merged, is_gone, cx);
         }
         let has_all = self.leadership.is_leading() && is_merged;
@@ -562,8 +565,8 @@ impl SlotState {
                     .is_lagging(it, host.outbox.number_at_change)
         };
         // A holder that has confirmed the present mark has the writes that were sent before it.
-        let is_drained =
-            self.stream.is_empty() || host.keeps_marks() && holding.standing.mark.is_some();
+        let is_drained = self.stream.is_empty()
+            || host.protocol().logs_marks() && holding.standing.mark.is_some();
         let are_level = is_surplus && has_all && is_drained && holders.iter().all(is_level);
         let is_early = planted::is(Bug::ReleaseTooEarly) && is_surplus && has_all;
         if (are_level || is_early) && holders.len() + 1 == host.placement.copies() {
@@ -597,7 +600,7 @@ fn check_rank(ask: &Ask, rank: Option<Rank>, to: ReplyTo, cx: &mut Context<'_>) 
     let Some(rank) = rank else {
         // The sender hears of the upgrade soon. Until its next claim, it may go on without ranks.
         let is_refused = match ask {
-            Ask::Claim { .. } => cx.host.keeps_ranks(),
+            Ask::Claim { .. } => cx.protocol().ranks_copies(),
             Ask::Store { .. } | Ask::Compare { .. } | Ask::Group(GroupAsk::Mark { .. }) => {
                 has_rank(cx)
             }
@@ -613,7 +616,7 @@ fn check_rank(ask: &Ask, rank: Option<Rank>, to: ReplyTo, cx: &mut Context<'_>) 
         Ask::List { .. } | Ask::Fetch { .. } | Ask::Group(GroupAsk::CompareRange { .. }) => {
             cx.rank() == Some(rank) && !cx.copies.is_storing(cx.slot)
         }
-        _ => cx.host.keeps_ranks(),
+        _ => cx.protocol().ranks_copies(),
     };
     if !is_valid {
         cx.host.outbox.reply(to, Reply::Failed);
@@ -623,7 +626,7 @@ fn check_rank(ask: &Ask, rank: Option<Rank>, to: ReplyTo, cx: &mut Context<'_>) 
 
 /// Whether an owner with ranks has had a part in the copy.
 fn has_rank(cx: &Context<'_>) -> bool {
-    cx.host.keeps_ranks() && cx.copies.rank(cx.slot).is_some()
+    cx.protocol().ranks_copies() && cx.copies.rank(cx.slot).is_some()
 }
 
 /// Sets a stale copy aside if the sender's slot is known without it. Returns whether the copy may
@@ -648,7 +651,7 @@ fn freshen(from: &NodeName, mandate: Option<Mandate>, cx: &mut Context<'_>) -> b
 /// may never reach its disk, and a newest mark whose hosts have no copy leaves the slot in doubt.
 fn point_to(owner: &NodeName, cx: &mut Context<'_>) {
     let standing = cx.standing();
-    let is_needed = standing.is_member() && !cx.host.needs_majority();
+    let is_needed = standing.is_member() && !cx.protocol().changes_need_majority();
     let mark = standing
         .mark
         .clone()

@@ -16,13 +16,13 @@ use proto::rank::{Rank, RankState};
 use storage::store::copied::record_of;
 use storage::wal::names::Lsn;
 
-use super::tip::Tip;
 use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::reach::{HAND_OVER_PAUSE, RETRY};
 use crate::host::scheduler::Work;
 use crate::output::ReplicaOutput;
-use crate::repair::floors;
+use crate::repair::{floors, mirror};
+use crate::rules::ranked::{self, Tip};
 use crate::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -259,6 +259,48 @@ impl Follower {
         is_stored
     }
 
+    /// Whether the copy may take a write of an owner that expects this rank.
+    pub(crate) fn admit_write(&mut self, expected: Rank, cx: &mut Context<'_>) -> bool {
+        if self.tip.is_at(expected) {
+            return true;
+        }
+        let is_admitted = self.admit_repair(expected, cx);
+        if is_admitted {
+            self.tip.note_partial_write(expected);
+        }
+        is_admitted
+    }
+
+    /// Takes records that an owner pushes to make this copy equal to its own. Returns false if it cannot.
+    pub(crate) fn mirror(
+        &mut self,
+        records: &[Copied],
+        expected: Rank,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        // Copies of one rank differ in the tombstones that they have dropped, and a list may be out of date.
+        let is_in_sync = self.tip.is_at(expected);
+        let is_new = |it: &&Copied| {
+            !is_in_sync
+                || !cx.copies.is_writing(&it.entry.key)
+                || planted::takes(Shortcut::ForgetsNewWrites)
+        };
+        let records = Vec::from_iter(records.iter().filter(is_new));
+        let stays_whole = is_in_sync && !records.iter().any(|it| mirror::changes_value(it, cx));
+        (stays_whole || self.admit_repair(expected, cx))
+            && mirror::replace(records, false, cx).is_ok()
+    }
+
+    /// Makes the copy partial, unless the owner relies on it and so has to hear of the change first.
+    fn admit_repair(&mut self, expected: Rank, cx: &mut Context<'_>) -> bool {
+        let is_admitted =
+            ranked::may_change(expected) && mirror::begin_change(self.tip.position(), cx).is_ok();
+        if is_admitted {
+            self.tip.begin_repair();
+        }
+        is_admitted
+    }
+
     /// Logs a mark. A host gets its first one only when it has all records.
     pub(crate) fn take_mark(
         &mut self,
@@ -306,7 +348,7 @@ impl Follower {
             .filter(|_| is_in_sync)
             .map(|it| Rank::whole(it.term, it.position));
         if let Some(rank) = rank {
-            self.tip.set(rank, cx.copies.appended());
+            self.tip.make_whole(rank, cx.copies.appended());
         }
         // The log may still drop records that are on their way, and would keep the rank behind them.
         if let Some(rank) = rank.take_if(|_| !cx.copies.is_storing(cx.slot)) {
@@ -402,7 +444,7 @@ impl Follower {
             Answer::Stored { .. } | Answer::Marked(..) => None,
         };
         let reply = match answer {
-            Answer::Held { at_ms } if cx.host.keeps_marks() => {
+            Answer::Held { at_ms } if cx.protocol().logs_marks() => {
                 floors::tell(to, cx);
                 let holding = Box::new(self.holding(cx.digest(at_ms), cx));
                 Reply::Group(GroupReply::Held { holding, clock })
@@ -556,7 +598,7 @@ impl Follower {
             .is_storing(cx.slot)
             .then(|| cx.copies.appended().0);
         let digest = cx.digest(at_ms).wrapping_add(unseen.unwrap_or(0));
-        let ask = match cx.host.keeps_marks() {
+        let ask = match cx.protocol().logs_marks() {
             true => Ask::Group(GroupAsk::Offer {
                 holding: Box::new(self.holding(digest, cx)),
                 at_ms,

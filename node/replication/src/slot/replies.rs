@@ -82,7 +82,7 @@ impl SlotState {
             }
             Reply::Elsewhere { host } => {
                 // A host that has logged the term takes no records of earlier ones.
-                let has_answered = cx.host.keeps_marks()
+                let has_answered = cx.protocol().checks_terms()
                     && self
                         .leadership
                         .evidence()
@@ -123,7 +123,7 @@ impl SlotState {
     /// Whether a copy must not be mirrored before a claim has asked for it: it has records of another
     /// origin, stamps that the next write would not exceed, or a vote that it may have forgotten.
     fn was_missed(&self, host: &NodeName, rank: Option<Rank>, is_same: bool) -> bool {
-        rank.filter(|_| self.leadership.is_ranked())
+        rank.filter(|_| self.leadership.protocol().mirrors())
             .is_some_and(|rank| {
                 rank.position > self.stream.position()
                     || rank.state == RankState::Lost && self.may_have_voted(host)
@@ -190,13 +190,13 @@ impl SlotState {
             self.repair.note_digest(from, holding.digest);
             return self.leadership.handle_held(from, holding, rank, clock);
         }
-        if has_answered && cx.host.keeps_marks() {
+        if has_answered && cx.protocol().checks_terms() {
             return;
         }
         // The answer comes too late, and the host may have newer records.
         if self.leadership.is_complete() {
             // With ranks, a foreign copy is taken when its host offers it.
-            if !self.leadership.is_ranked() {
+            if !self.leadership.protocol().mirrors() {
                 self.repair.compare(from, false, cx);
             }
             if let Some(group) = self.leadership.group_mut().filter(|_| holding.is_live) {
@@ -237,11 +237,10 @@ impl SlotState {
     }
 
     fn continue_session(&mut self, from: &NodeName, reply: &Reply, cx: &mut Context<'_>) {
-        // A host of the group lacks few records. If it refused them, a full ring could not even
-        // delete values.
+        // A host of the group lacks few records, so it takes them even above its memory cap.
         let is_bound = match self.leadership.evidence() {
             Some(evidence) => evidence.is_keeper(cx.host.name()) || self.learners.has_full(),
-            None => cx.host.keeps_marks(),
+            None => cx.protocol().repairs_beyond_cap(),
         };
         match self
             .repair
@@ -264,7 +263,7 @@ impl SlotState {
         let deputy = self
             .leadership
             .evidence()
-            .filter(|_| cx.host.keeps_marks())
+            .filter(|_| cx.protocol().delegates_when_full())
             .map(|evidence| {
                 let mut hosts = cx.host.placement.hosts_after(cx.slot);
                 let keeper =

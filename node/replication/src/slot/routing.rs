@@ -32,7 +32,8 @@ impl SlotState {
 
     fn find_route(&self, slot: Slot, host: &mut Host) -> Route {
         let (targets, holders) = (self.targets(slot, host), host.placement.holders(slot));
-        let (group, needs_majority) = (self.leadership.group(), host.needs_majority());
+        let group = self.leadership.group();
+        let needs_majority = host.protocol().writes_need_majority();
         let mandate = self.leadership.mandate(0, host);
         let Host {
             outbox,
@@ -60,9 +61,9 @@ impl SlotState {
                 majorities.push((ids(hosts, &|it| group.counts(it)), needed));
             }
         }
-        let is_ranked = self.leadership.is_ranked();
+        let checks_gaps = self.leadership.protocol().checks_gaps();
         let relied_on =
-            is_ranked.then(|| ids(&targets, &|host| group.is_some_and(|it| it.relies_on(host))));
+            checks_gaps.then(|| ids(&targets, &|host| group.is_some_and(|it| it.relies_on(host))));
         let reached = ids(&holders, &is_there);
         let has_majority =
             !needs_majority || group.is_some_and(|it| it.is_majority(&placement.name, is_there));
@@ -74,7 +75,7 @@ impl SlotState {
                 is_there(it)
                     || self.repair.session(it).is_some()
                     || may_be_live(it)
-                    || is_ranked && self.repair.is_in_sync(it)
+                    || checks_gaps && self.repair.is_in_sync(it)
             }),
             quorum: config.write_quorum.min(1 + reached.len()),
             has_hosts: has_majority && 1 + reached.len() >= config.write_quorum_min,

@@ -59,6 +59,12 @@ impl Route {
         majorities.all(|(peers, needed)| peers.iter().filter(|it| has(it)).count() >= *needed)
     }
 
+    /// Whether each write names the position that precedes it.
+    #[inline]
+    pub(crate) const fn checks_gaps(&self) -> bool {
+        self.relied_on.is_some()
+    }
+
     /// The rank that a peer's copy should have when the slot is at this position.
     #[inline]
     pub(crate) fn expected(&self, peer: PeerId, position: u64) -> Option<Rank> {

@@ -29,7 +29,7 @@ pub(crate) struct Senders {
     /// Whether the next write is followed by another one of its transaction.
     pub(crate) is_continued: bool,
     /// Whether new frames have room for ranks.
-    pub(crate) is_ranked: bool,
+    pub(crate) sends_ranks: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -159,7 +159,7 @@ impl Senders {
                         .next_power_of_two()
                         .min(FRAME_BYTES * 2),
                 )
-                .ranked(self.is_ranked)
+                .ranked(self.sends_ranks)
             });
             frame.push_after(before, &self.head, value);
             sender.sent.push_back(sent);
