@@ -3,6 +3,7 @@
 
 pub mod mail;
 pub mod output;
+mod owner;
 
 pub use crate::cluster::{clock, levels, peers, roster};
 pub use redis_commands::glob;

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use proto::chord::LookupResult;
-use proto::message::copies::{Ask, Reply};
 use proto::time::Now;
-use replication::{PUSHED, ReplicaOutput};
+use replication::Output;
+use replication::message::{Request, Response};
 
 use super::latency::Latencies;
 use super::request::Terms;
@@ -82,18 +82,18 @@ impl Counters {
     }
 
     /// Counts the records in a message that makes copies equal.
-    pub(super) fn count_copies(&mut self, message: &ReplicaOutput) {
+    pub(super) fn count_copies(&mut self, message: &Output) {
         let records = match message {
-            ReplicaOutput::Ask { ask, .. } => match ask.bare() {
-                Ask::Store {
-                    number: PUSHED,
+            Output::Request { request, .. } => match &**request {
+                Request::Store {
+                    write: None,
                     records,
                     ..
                 } => records,
                 _ => return,
             },
-            ReplicaOutput::Reply {
-                reply: Reply::Fetched { records },
+            Output::Response {
+                response: Response::Fetched { records },
                 ..
             } => records,
             _ => return,

@@ -103,7 +103,9 @@ impl Owner {
                 let failed = failure(FailureCode::NotMember);
                 Some(Message::Answer(Answer::Failed(failed)))
             }
-            Serving::Elsewhere if !self.is_heir(from, request.slot()) => Some(Message::NotOwner),
+            Serving::Elsewhere if !self.may_forward(from, request.slot()) => {
+                Some(Message::NotOwner)
+            }
             Serving::Here | Serving::Elsewhere => None,
         }
     }

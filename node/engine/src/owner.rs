@@ -128,7 +128,7 @@ pub struct Owner {
     /// Records that were set aside, until the shell saves them.
     set_aside: Vec<Copied>,
     /// Hosts that pass their requests on to this one, and that its view does not name.
-    wards: BTreeSet<NodeName>,
+    forwarders: BTreeSet<NodeName>,
     sweep: Sweep,
     /// The number of the core's requests at its last timeout.
     requests_seen: u64,
@@ -223,7 +223,7 @@ impl Owner {
             committed: (Lsn(0), 0, [false; 2]),
             marking: Marking::new(tie, config.shard.tombstone_age_ms),
             set_aside: Vec::new(),
-            wards: BTreeSet::new(),
+            forwarders: BTreeSet::new(),
             sweep: Sweep::default(),
             requests_seen: 0,
             margin: margin(config.request_deadline),
@@ -349,9 +349,9 @@ impl Owner {
 
     /// Whether the ring names this host for a slot. Until it has claimed the slot, it passes
     /// requests on.
-    pub(super) fn is_heir(&self, host: &NodeName, slot: Slot) -> bool {
+    pub(super) fn may_forward(&self, host: &NodeName, slot: Slot) -> bool {
         let named = self.view.closest_following(&slot.position(), |_| true);
-        named.is_some_and(|named| named.name() == host) || self.wards.contains(host)
+        named.is_some_and(|named| named.name() == host) || self.forwarders.contains(host)
     }
 
     /// The host that gets the requests of a slot which this one does not serve: the next one on a

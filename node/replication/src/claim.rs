@@ -25,6 +25,7 @@ use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::reach::{HAND_OVER_PAUSE, RETRY};
 use crate::host::scheduler::Work;
+use crate::message::CopyInfo;
 use crate::repair::Repair;
 use crate::repair::records::take_head_start;
 use crate::rules::Protocol;
@@ -441,16 +442,10 @@ impl Leadership {
         }
     }
 
-    pub(crate) fn handle_held(
-        &mut self,
-        from: &NodeName,
-        holding: Holding,
-        rank: Option<Rank>,
-        clock: u64,
-    ) {
+    pub(crate) fn handle_held(&mut self, from: &NodeName, copy: CopyInfo, clock: u64) {
         if let Role::Claiming(evidence) = &mut self.role {
-            evidence.add(from, holding);
-            evidence.set_rank(from, rank.filter(|_| self.protocol.ranks_copies()));
+            evidence.add(from, *copy.holding);
+            evidence.set_rank(from, copy.rank.filter(|_| self.protocol.ranks_copies()));
             self.floor = self.floor.max(clock);
         }
     }

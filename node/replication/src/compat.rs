@@ -1,9 +1,100 @@
 //! The entry points of earlier releases, as wrappers of the present ones. No other module imports this
 //! one.
 
+use proto::codec::AppendFrame;
+use proto::message::ReplyTo;
+use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::stream::{Ack, Span, Streamed};
+use proto::peer::NodeName;
+use proto::rank::Rank;
+use proto::slot::Slot;
+use proto::time::Now;
+use storage::wal::names::Lsn;
+
+use crate::copies::Copies;
+use crate::message::{Request, Response};
+use crate::output::Output;
 use crate::replica::Replica;
+use crate::wire::{WireRequest, WireResponse};
 
 impl Replica {
+    /// Handles a request of another host about a slot.
+    pub fn handle_ask(
+        &mut self,
+        from: &NodeName,
+        to: ReplyTo,
+        slot: Slot,
+        ask: Ask,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        self.handle_ranked_ask(from, to, slot, (ask, None), copies, now);
+    }
+
+    /// The same with the rank of its [`Effect`].
+    pub fn handle_ranked_ask(
+        &mut self,
+        from: &NodeName,
+        to: ReplyTo,
+        slot: Slot,
+        (ask, rank): (Ask, Option<Rank>),
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        let request = Request::from_wire(to.request.sequence(), ask, rank);
+        self.handle_request(from, to, slot, request, copies, now);
+    }
+
+    /// Handles the answer of a host. `round` is that of the request.
+    pub fn handle_reply(
+        &mut self,
+        from: &NodeName,
+        slot: Slot,
+        round: u32,
+        reply: Reply,
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        self.handle_ranked_reply(from, slot, round, (reply, None), copies, now);
+    }
+
+    /// The same with the rank of its [`Effect`].
+    pub fn handle_ranked_reply(
+        &mut self,
+        from: &NodeName,
+        slot: Slot,
+        round: u32,
+        (reply, rank): (Reply, Option<Rank>),
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        let (round, response) = Response::from_wire(round, reply, rank);
+        self.handle_response(from, slot, round, response, copies, now);
+    }
+
+    /// Stores records of a stream. `span` has the position of the first one.
+    pub fn handle_append(
+        &mut self,
+        asker: (&NodeName, ReplyTo),
+        span: Span,
+        records: &[Streamed<'_>],
+        copies: &mut impl Copies,
+        now: Now,
+    ) {
+        self.handle_ranked_append(asker, span, (records, &[]), copies, now);
+    }
+
+    /// The next effect in a ring without ranks.
+    pub fn poll_output(&mut self) -> Option<ReplicaOutput> {
+        self.poll_effect().map(|it| it.output)
+    }
+
+    /// The next effect. A ring with ranks also has [`Replica::poll_probes`] and [`Replica::poll_verdict`].
+    #[inline]
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        self.pop_output().map(Effect::of)
+    }
+
     /// Whether the ring keeps marks.
     #[must_use]
     pub const fn keeps_marks(&self) -> bool {
@@ -22,5 +113,131 @@ impl Replica {
     #[must_use]
     pub const fn confirms(&self) -> bool {
         self.protocol().confirms_reads()
+    }
+}
+
+/// An effect of the machine.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub enum ReplicaOutput {
+    /// Send a request to a host. Pass its answer, with the same slot and round, to
+    /// [`crate::Replica::handle_reply`].
+    Ask {
+        /// The host.
+        to: NodeName,
+        /// The slot.
+        slot: Slot,
+        /// The number of the exchange that the request belongs to.
+        round: u32,
+        /// The request.
+        ask: Ask,
+    },
+    /// Answer a request.
+    Reply {
+        /// The request.
+        to: ReplyTo,
+        /// The answer.
+        reply: Reply,
+    },
+    /// Send writes to a core of a host, which passes them to [`crate::Replica::handle_append`]. Only a
+    /// host named in [`crate::Replica::handle_streams`] gets them in this form.
+    Append {
+        /// The host.
+        to: NodeName,
+        /// Its core.
+        core: u8,
+        /// The writes.
+        frame: AppendFrame,
+    },
+    /// Answer such writes. Their sender passes it to [`crate::Replica::handle_ack`].
+    Ack {
+        /// The request.
+        to: ReplyTo,
+        /// The answer.
+        ack: Ack,
+    },
+    /// Tell a host that this one leaves the ring. That host passes it to
+    /// [`crate::Replica::handle_leaving`].
+    Leaving {
+        /// The host.
+        to: NodeName,
+    },
+    /// A write may be answered: this many hosts have it on their disks.
+    Stored {
+        /// The write.
+        lsn: Lsn,
+        /// The number of hosts, this one included.
+        hosts: usize,
+    },
+    /// These records were removed, because this host was off for longer than `tombstone_age`, or because
+    /// the slot has gone on without them. Save them for the operator.
+    SetAside {
+        /// The records.
+        records: Vec<Copied>,
+    },
+    /// Remove records of a slot: enough other hosts have them. It comes again while any are left.
+    Drop {
+        /// The slot.
+        slot: Slot,
+    },
+    /// This host stopped to serve before enough hosts had the write: its outcome is unknown.
+    Unknown {
+        /// The write.
+        lsn: Lsn,
+    },
+}
+
+/// An output with the rank that its message carries, if the ring keeps ranks.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[non_exhaustive]
+pub struct Effect {
+    /// The output.
+    pub output: ReplicaOutput,
+    /// The receiver passes it to [`crate::Replica::handle_ranked_ask`] or
+    /// [`crate::Replica::handle_ranked_reply`].
+    pub rank: Option<Rank>,
+}
+
+impl From<ReplicaOutput> for Effect {
+    #[inline]
+    fn from(output: ReplicaOutput) -> Self {
+        Self { output, rank: None }
+    }
+}
+
+impl Effect {
+    /// The released form of an output.
+    #[doc(hidden)]
+    pub fn of(output: Output) -> Self {
+        let (output, rank) = match output {
+            Output::Request {
+                to,
+                slot,
+                round,
+                request,
+            } => {
+                let WireRequest { round, ask, rank } = request.into_wire(round);
+                (
+                    ReplicaOutput::Ask {
+                        to,
+                        slot,
+                        round,
+                        ask,
+                    },
+                    rank,
+                )
+            }
+            Output::Response { to, response } => {
+                let WireResponse { reply, rank } = response.into_wire();
+                (ReplicaOutput::Reply { to, reply }, rank)
+            }
+            Output::Append { to, core, frame } => (ReplicaOutput::Append { to, core, frame }, None),
+            Output::Ack { to, ack } => (ReplicaOutput::Ack { to, ack }, None),
+            Output::Leaving { to } => (ReplicaOutput::Leaving { to }, None),
+            Output::Stored { lsn, hosts } => (ReplicaOutput::Stored { lsn, hosts }, None),
+            Output::Unknown { lsn } => (ReplicaOutput::Unknown { lsn }, None),
+            Output::SetAside { records } => (ReplicaOutput::SetAside { records }, None),
+            Output::Drop { slot } => (ReplicaOutput::Drop { slot }, None),
+        };
+        Self { output, rank }
     }
 }

@@ -12,9 +12,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::message::copies::Ask;
 use proto::peer::NodeName;
-use proto::rank::Rank;
 use proto::slot::Slot;
 
 use self::floor_table::Floors;
@@ -23,7 +21,8 @@ use self::reach::Reach;
 use self::room::Room;
 use self::scheduler::Scheduler;
 use crate::config::ReplicaConfig;
-use crate::output::ReplicaOutput;
+use crate::message::{Request, Round};
+use crate::output::Output;
 use crate::rules::{Protocol, Rules};
 use crate::stream::outbox::Outbox;
 use crate::unhashed::Unhashed;
@@ -101,24 +100,15 @@ impl Host {
         self.patience() / 2
     }
 
-    pub(crate) fn ask(
-        &mut self,
-        to: &NodeName,
-        slot: Slot,
-        round: u32,
-        (ask, rank): (Ask, Option<Rank>),
-    ) {
+    pub(crate) fn ask(&mut self, to: &NodeName, slot: Slot, round: Round, request: Request) {
         self.reach.note_ask(to, slot);
-        let to = to.clone();
-        self.outbox.send(
-            ReplicaOutput::Ask {
-                to,
-                slot,
-                round,
-                ask,
-            },
-            rank,
-        );
+        let (to, request) = (to.clone(), Box::new(request));
+        self.outbox.send(Output::Request {
+            to,
+            slot,
+            round,
+            request,
+        });
     }
 }
 

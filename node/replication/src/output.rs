@@ -2,97 +2,43 @@
 
 use proto::codec::AppendFrame;
 use proto::message::ReplyTo;
-use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::copies::Copied;
 use proto::message::stream::Ack;
 use proto::peer::NodeName;
-use proto::rank::Rank;
 use proto::slot::Slot;
 use storage::wal::names::Lsn;
 
-/// An effect of the machine.
+use crate::message::{Request, Response, Round};
+
+/// An effect. Each message names the method of [`crate::Replica`] that takes it on the other host.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub enum ReplicaOutput {
-    /// Send a request to a host. Pass its answer, with the same slot and round, to
-    /// [`crate::Replica::handle_reply`].
-    Ask {
-        /// The host.
+#[expect(missing_docs, reason = "the variants explain their fields")]
+pub enum Output {
+    /// Send a request, for `handle_request`. The box keeps the frequent outputs small.
+    Request {
         to: NodeName,
-        /// The slot.
         slot: Slot,
-        /// The number of the exchange that the request belongs to.
-        round: u32,
-        /// The request.
-        ask: Ask,
+        round: Round,
+        request: Box<Request>,
     },
-    /// Answer a request.
-    Reply {
-        /// The request.
-        to: ReplyTo,
-        /// The answer.
-        reply: Reply,
-    },
-    /// Send writes to a core of a host, which passes them to [`crate::Replica::handle_append`]. Only a
-    /// host named in [`crate::Replica::handle_streams`] gets them in this form.
+    /// Answer a request, for `handle_response`.
+    Response { to: ReplyTo, response: Response },
+    /// Send writes to a core of a host that has streams, for `handle_ranked_append`.
     Append {
-        /// The host.
         to: NodeName,
-        /// Its core.
         core: u8,
-        /// The writes.
         frame: AppendFrame,
     },
-    /// Answer such writes. Their sender passes it to [`crate::Replica::handle_ack`].
-    Ack {
-        /// The request.
-        to: ReplyTo,
-        /// The answer.
-        ack: Ack,
-    },
-    /// Tell a host that this one leaves the ring. That host passes it to
-    /// [`crate::Replica::handle_leaving`].
-    Leaving {
-        /// The host.
-        to: NodeName,
-    },
-    /// A write may be answered: this many hosts have it on their disks.
-    Stored {
-        /// The write.
-        lsn: Lsn,
-        /// The number of hosts, this one included.
-        hosts: usize,
-    },
-    /// These records were removed, because this host was off for longer than `tombstone_age`, or because
-    /// the slot has gone on without them. Save them for the operator.
-    SetAside {
-        /// The records.
-        records: Vec<Copied>,
-    },
-    /// Remove records of a slot: enough other hosts have them. It comes again while any are left.
-    Drop {
-        /// The slot.
-        slot: Slot,
-    },
-    /// This host stopped to serve before enough hosts had the write: its outcome is unknown.
-    Unknown {
-        /// The write.
-        lsn: Lsn,
-    },
-}
-
-/// An output with the rank that its message carries, if the ring keeps ranks.
-#[derive(Clone, PartialEq, Eq, Hash, Debug)]
-#[non_exhaustive]
-pub struct Effect {
-    /// The output.
-    pub output: ReplicaOutput,
-    /// The receiver passes it to [`crate::Replica::handle_ranked_ask`] or
-    /// [`crate::Replica::handle_ranked_reply`].
-    pub rank: Option<Rank>,
-}
-
-impl From<ReplicaOutput> for Effect {
-    #[inline]
-    fn from(output: ReplicaOutput) -> Self {
-        Self { output, rank: None }
-    }
+    /// Answer such writes, for `handle_ack`.
+    Ack { to: ReplyTo, ack: Ack },
+    /// Tell a host that this one leaves the ring, for `handle_leaving`.
+    Leaving { to: NodeName },
+    /// Acknowledge a write, which so many hosts have on their disks.
+    Stored { lsn: Lsn, hosts: usize },
+    /// Report the outcome of a write as unknown, because this host has stopped serving its slot.
+    Unknown { lsn: Lsn },
+    /// Save these records for the operator. The slot has gone on without them.
+    SetAside { records: Vec<Copied> },
+    /// Remove records of a slot, because enough other hosts have them. It recurs while any are left.
+    Drop { slot: Slot },
 }

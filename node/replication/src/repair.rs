@@ -8,7 +8,7 @@ pub(crate) mod session;
 
 use std::time::Duration;
 
-use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::copies::Copied;
 use proto::message::group::Mandate;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug};
@@ -21,9 +21,9 @@ use self::session::{Sending, Stage, SyncSession, Way};
 use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::scheduler::Work;
+use crate::message::{Request, Response, Round};
 use crate::rules::Protocol;
 use crate::unhashed::Unhashed;
-use crate::wire::in_term;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Repair {
@@ -131,19 +131,18 @@ impl Repair {
             is_patient: cx.host.is_new,
         };
         (session.at_ms, session.is_repeated) = (at_ms, is_repeated);
-        let ask = Ask::Claim {
-            member: cx.member(),
+        let round = Some(session.round.0);
+        let request = Request::Claim {
+            vnode: cx.member(),
+            mandate,
             clock: cx.copies.stamp(),
             at_ms,
+            wants_rank: self.protocol.ranks_copies(),
         };
-        let (round, rank) = (
-            session.round.0,
-            self.protocol.ranks_copies().then(Rank::default),
-        );
-        cx.ask_ranked(host, round, in_term(mandate, ask), rank);
+        cx.ask(host, round, request);
     }
 
-    pub(crate) fn note_floor(&mut self, host: &NodeName, round: u32, floor: u64) {
+    pub(crate) fn note_floor(&mut self, host: &NodeName, round: Round, floor: u64) {
         // Since the merge, that copy has had only deletes of this host.
         if !self.is_claim && (self.protocol.mirrors() || self.has_merged(host, None)) {
             return;
@@ -151,7 +150,7 @@ impl Repair {
         for session in self
             .sessions
             .iter_mut()
-            .filter(|it| it.host == *host && it.round.0 == round)
+            .filter(|it| it.host == *host && Some(it.round.0) == round)
         {
             session.floor = floor;
         }
@@ -350,10 +349,10 @@ impl Repair {
 
     /// Continues the session with a host after its answer. The error says why this host cannot
     /// take the records in it. `is_bound` says that it takes them even above its memory cap.
-    pub(crate) fn handle_reply(
+    pub(crate) fn handle_response(
         &mut self,
         from: &NodeName,
-        reply: &Reply,
+        response: &Response,
         sending: Sending,
         is_bound: bool,
         cx: &mut Context<'_>,
@@ -362,16 +361,16 @@ impl Repair {
             return Ok(());
         };
         let way = self.sessions[place].way;
-        match (self.sessions[place].stage, reply) {
-            (Stage::Comparing, Reply::Compared { is_same: true }) => self.unlike = 0,
-            (Stage::Comparing, Reply::Compared { is_same: false }) => {
+        match (self.sessions[place].stage, response) {
+            (Stage::Comparing, Response::Compared { is_same: true, .. }) => self.unlike = 0,
+            (Stage::Comparing, Response::Compared { is_same: false, .. }) => {
                 self.in_sync.retain(|host| host != from);
                 // Copies that never become equal, for example in a full memory, must not be
                 // compared all the time.
                 self.rest(cx.now.mono + UNLIKE_PAUSE * ((1 << self.unlike) - 1));
                 self.unlike = UNLIKE_MAX.min(self.unlike + 1);
             }
-            (Stage::Fetching, Reply::Fetched { records }) if !records.is_empty() => {
+            (Stage::Fetching, Response::Fetched { records }) if !records.is_empty() => {
                 let (forgotten, new): (Vec<_>, _) = records
                     .iter()
                     .partition(|it| way == Way::Merge && floors::has_forgotten(&record_of(it), cx));
@@ -387,7 +386,7 @@ impl Repair {
             }
             _ => {}
         }
-        self.sessions[place].handle_reply(reply, sending, cx);
+        self.sessions[place].handle_response(response, sending, cx);
         let tombstones = std::mem::take(&mut self.sessions[place].to_store);
         self.take((from, way), &Vec::from_iter(&tombstones), is_bound, cx)
     }

@@ -18,7 +18,7 @@
 //! This file passes each input to the slots that it concerns. The slots
 //! share `reach` (the other hosts), `scheduler` (the pace of their work) and `outbox`.
 //!
-//! After any call that takes `&mut self`, call [`Replica::poll_output`] until it returns `None`,
+//! After any call that takes `&mut self`, call [`Replica::pop_output`] until it returns `None`,
 //! then [`Replica::poll_timeout`]. Call [`Replica::handle_committed`] when the disk has more.
 
 mod leaving;
@@ -32,8 +32,6 @@ use std::time::Duration;
 use proto::copy_rules::Zone;
 use proto::doubt::DoubtRules;
 use proto::message::ReplyTo;
-use proto::message::copies::{Ask, Reply};
-use proto::message::group::{GroupAsk, GroupReply};
 use proto::peer::{NodeName, RingParams};
 use proto::planted::{self, Bug};
 use proto::rank::Rank;
@@ -49,12 +47,12 @@ use crate::host::context::Context;
 use crate::host::placement::Placement;
 use crate::host::reach::{LOOK_PAUSE, PROBE_PAUSE};
 use crate::host::scheduler::Scheduler;
-use crate::output::Effect;
+use crate::message::{Request, Response, Round};
+use crate::output::Output;
 use crate::slot::table::Slots;
 use crate::slot::{Loss, SlotState};
 use crate::stream::receipts::Receipts;
 use crate::unhashed::Unhashed;
-use crate::wire::{HAS_ROOM, NO_ROUND, PROBE_ROUND, PUSHED, ROOM_ROUND};
 
 pub use crate::{ReplicaConfig, ReplicaOutput, choose_hosts};
 
@@ -256,36 +254,20 @@ impl Replica {
     }
 
     /// Handles a request of another host about a slot.
-    pub fn handle_ask(
+    #[doc(hidden)]
+    pub fn handle_request(
         &mut self,
         from: &NodeName,
         to: ReplyTo,
         slot: Slot,
-        ask: Ask,
-        copies: &mut impl Copies,
-        now: Now,
-    ) {
-        self.handle_ranked_ask(from, to, slot, (ask, None), copies, now);
-    }
-
-    /// The same with the rank of its [`Effect`].
-    pub fn handle_ranked_ask(
-        &mut self,
-        from: &NodeName,
-        to: ReplyTo,
-        slot: Slot,
-        (ask, rank): (Ask, Option<Rank>),
+        request: Request,
         copies: &mut impl Copies,
         now: Now,
     ) {
         if self.slots.get(slot).is_none() {
             return;
         }
-        let is_gone = matches!(
-            ask,
-            Ask::Spare { is_gone: true, .. } | Ask::Group(GroupAsk::Offer { is_gone: true, .. })
-        );
-        if is_gone
+        if matches!(request, Request::Offer { is_gone: true, .. })
             && self
                 .host
                 .placement
@@ -294,7 +276,7 @@ impl Replica {
             self.advance_all(copies, now);
         }
         // After many joins at once, the serving host is not among the successors of its other slots either.
-        if ask == Ask::Remind
+        if request == Request::Remind
             && !self.slots.doubtful.is_empty()
             && self.host.reach.reminding.insert(from.clone())
         {
@@ -310,33 +292,21 @@ impl Replica {
         }
         let is_back = self.host.reach.hear(from);
         self.step(slot, copies, now, |state, cx| {
-            state.handle_ask((from, to), (ask, rank), cx);
+            state.handle_request((from, to), request, cx);
         });
         if is_back {
             self.advance_all(copies, now);
         }
     }
 
-    /// Handles the answer of a host. `round` is that of the request.
-    pub fn handle_reply(
+    /// Handles the answer of a host to a request of this round.
+    #[doc(hidden)]
+    pub fn handle_response(
         &mut self,
         from: &NodeName,
         slot: Slot,
-        round: u32,
-        reply: Reply,
-        copies: &mut impl Copies,
-        now: Now,
-    ) {
-        self.handle_ranked_reply(from, slot, round, (reply, None), copies, now);
-    }
-
-    /// The same with the rank of its [`Effect`].
-    pub fn handle_ranked_reply(
-        &mut self,
-        from: &NodeName,
-        slot: Slot,
-        round: u32,
-        (reply, rank): (Reply, Option<Rank>),
+        round: Round,
+        response: Response,
         copies: &mut impl Copies,
         now: Now,
     ) {
@@ -344,27 +314,29 @@ impl Replica {
             return;
         };
         self.host.reach.note_answer(from, now.mono);
-        if round == ROOM_ROUND {
-            if self.host.room.note_other(from, reply == HAS_ROOM) {
+        if let Response::Room(has_room) = response {
+            if self.host.room.note_other(from, has_room) {
                 // Writes fail here until their slots step aside, so they cannot wait for a sweep.
                 self.step_all(SlotState::is_of_interest, copies, now, |_, _| {});
             }
             return;
         }
-        let is_refusal = reply == Reply::Failed && state.leadership.is_leading();
+        let is_refusal = response == Response::Failed && state.leadership.is_leading();
         if is_refusal {
             self.host.reach.refuse(slot, from, now.mono);
             self.expect(self.host.reach.retry_at());
         }
         let is_back = self.host.reach.hear(from);
-        match reply {
-            Reply::Stored { number } if number != PUSHED => {
+        match response {
+            Response::Stored {
+                write: Some(number),
+            } => {
                 let peer = self.host.outbox.senders.id(from);
                 self.host.outbox.senders.end_single(peer, number);
                 self.confirm(slot, peer, number, copies.committed());
                 self.after_answers(copies, now);
             }
-            Reply::Fetched { .. } if round == PROBE_ROUND => {
+            Response::Pong => {
                 let misses = |evidence: &Evidence| evidence.missing().any(|it| it == from);
                 self.step_all(
                     |it| it.leadership.doubtful().is_some_and(misses),
@@ -373,18 +345,16 @@ impl Replica {
                     SlotState::reclaim,
                 );
             }
-            reply => self.step(slot, copies, now, |state, cx| {
+            response => self.step(slot, copies, now, |state, cx| {
                 if is_refusal {
                     state.lose(from, Loss::Refusal, cx);
                 }
-                let may_refuse_write = round == NO_ROUND
+                let may_refuse_write = round.is_none()
                     && matches!(
-                        reply,
-                        Reply::Failed
-                            | Reply::Follows { .. }
-                            | Reply::Group(GroupReply::Outdated(_))
+                        response,
+                        Response::Failed | Response::Follows { .. } | Response::Outdated(_)
                     );
-                state.handle_reply(from, round, (reply, rank), cx);
+                state.handle_response(from, round, response, cx);
                 if may_refuse_write {
                     let upto = if is_refusal {
                         u64::MAX
@@ -576,22 +546,17 @@ impl Replica {
         }
     }
 
-    /// The next effect in a ring without ranks.
-    pub fn poll_output(&mut self) -> Option<ReplicaOutput> {
-        self.poll_effect().map(|it| it.output)
-    }
-
     /// The next effect. A ring with ranks also has [`Replica::poll_probes`] and [`Replica::poll_verdict`].
     #[inline]
-    pub fn poll_effect(&mut self) -> Option<Effect> {
+    #[doc(hidden)]
+    pub fn pop_output(&mut self) -> Option<Output> {
         self.host.outbox.flush();
         loop {
-            let effect = self.host.outbox.outputs.pop_front()?;
-            match effect.output {
+            let output = self.host.outbox.outputs.pop_front()?;
+            match output {
                 // A later request of the same turn counts on the records.
-                ReplicaOutput::Drop { slot }
-                    if !self.slots.get_mut(slot).follower.is_dropping() => {}
-                _ => return Some(effect),
+                Output::Drop { slot } if !self.slots.get_mut(slot).follower.is_dropping() => {}
+                _ => return Some(output),
             }
         }
     }

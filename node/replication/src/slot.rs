@@ -1,9 +1,9 @@
 //! The machines of one slot, and the order in which they take their steps. Each machine owns its
-//! state. `asks` and `replies` pass the messages of other hosts to them.
+//! state. `requests` and `responses` pass the messages of other hosts to them.
 
-mod asks;
 pub(crate) mod follower;
-mod replies;
+mod requests;
+mod responses;
 mod routing;
 pub(crate) mod table;
 
@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::message::ReplyTo;
-use proto::message::copies::Ask;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug, Shortcut};
 use proto::slot::Slot;
@@ -26,10 +25,10 @@ use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::reach::RETRY;
 use crate::host::scheduler::Work;
+use crate::message::Request;
 use crate::repair::Repair;
 use crate::repair::session::Sending;
 use crate::stream::Stream;
-use crate::wire::NO_ROUND;
 
 /// This host's part in one slot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -716,7 +715,7 @@ impl SlotState {
             && !is_claiming(cx)
             && let Some(host) = self.follower.nearest(cx)
         {
-            cx.ask(&host, NO_ROUND, Ask::Remind);
+            cx.ask(&host, None, Request::Remind);
         }
         self.follower
             .handle_timeout(self.is_meant() || !self.leadership.is_holder(), cx);

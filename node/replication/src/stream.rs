@@ -30,7 +30,7 @@ use self::priming::Priming;
 use self::reads::Reads;
 use self::route::{PeerId, Peers, Route, Write};
 use crate::config::ReplicaConfig;
-use crate::output::ReplicaOutput;
+use crate::output::Output;
 use crate::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
@@ -220,8 +220,8 @@ impl Stream {
                 return;
             }
             outbox.push(match hosts < least {
-                true => ReplicaOutput::Unknown { lsn },
-                false => ReplicaOutput::Stored { lsn, hosts },
+                true => Output::Unknown { lsn },
+                false => Output::Stored { lsn, hosts },
             });
             self.stamps.confirmed = self.stamps.confirmed.max(write.bound);
             self.unanswered.pop_front();
@@ -281,7 +281,7 @@ impl Stream {
             unanswered, reads, ..
         } = mem::take(self);
         for Write { lsn, .. } in unanswered {
-            outbox.push(ReplicaOutput::Unknown { lsn });
+            outbox.push(Output::Unknown { lsn });
         }
         reads.close(outbox);
         self.closed_at.0 = outbox.number;

@@ -1,12 +1,352 @@
-//! Turns records into the form in which they travel between hosts, and back. Also has the numbers
-//! in messages that have a special meaning.
+//! Translates the messages of replication into those of `proto`, and back.
+//!
+//! Released messages cannot grow, so later requests travel as older ones with reserved numbers, and
+//! ranks travel beside them. No other module knows these numbers.
 
 use proto::key::KEY_BYTES;
-use proto::message::copies::{Ask, Entry, Reply};
-use proto::message::group::Mandate;
+use proto::message::copies::{Ask, Reply};
+use proto::message::group::{GroupAsk, GroupReply, Holding, Mandate};
 use proto::message::stream::Streamed;
-use storage::store::Newest;
+use proto::message::{ReplyTo, RequestId};
+use proto::rank::Rank;
+use proto::slot::Slot;
 use storage::store::record::Record;
+
+use crate::message::{Authority, CopyInfo, Request, Response, Round};
+
+/// A request as it is encoded. The round goes into the request id.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names are those of the codec")]
+pub struct WireRequest {
+    pub round: u32,
+    pub ask: Ask,
+    pub rank: Option<Rank>,
+}
+
+/// The same for an answer, whose request id already has the round.
+#[derive(Clone, Debug)]
+#[expect(missing_docs, reason = "the names are those of the codec")]
+pub struct WireResponse {
+    pub reply: Reply,
+    pub rank: Option<Rank>,
+}
+
+impl Request {
+    /// Reads a request whose id has this round.
+    #[must_use]
+    pub fn from_wire(round: u32, mut ask: Ask, rank: Option<Rank>) -> Self {
+        let mut mandate = None;
+        while let Ask::InTerm(outer, inner) = ask {
+            (mandate, ask) = (Some(outer), *inner);
+        }
+        let (source, expected) = (rank, rank);
+        let authority = |vnode| Authority {
+            vnode,
+            mandate,
+            expected,
+        };
+        match ask {
+            Ask::Claim {
+                member,
+                clock,
+                at_ms,
+            } => Self::Claim {
+                vnode: member,
+                mandate,
+                clock,
+                at_ms,
+                wants_rank: rank.is_some(),
+            },
+            Ask::Store {
+                member,
+                number,
+                records,
+            } => Self::Store {
+                authority: authority(member),
+                write: write_of(number),
+                records,
+            },
+            Ask::Compare {
+                member,
+                digest,
+                at_ms,
+            } => Self::Compare {
+                authority: authority(member),
+                digest,
+                at_ms,
+            },
+            Ask::List { after, at_ms } => Self::List {
+                after,
+                at_ms,
+                source,
+            },
+            Ask::Fetch { .. } if round == ROOM_ROUND => Self::HasRoom,
+            Ask::Fetch { .. } if round == PING_ROUND => Self::Ping,
+            Ask::Fetch { keys } => Self::Fetch { keys, source },
+            Ask::Remind => Self::Remind,
+            Ask::Spare {
+                digest,
+                at_ms,
+                is_gone,
+            } => Self::Offer {
+                copy: CopyInfo::of_digest(digest),
+                at_ms,
+                is_gone,
+            },
+            Ask::Group(GroupAsk::Offer {
+                holding,
+                at_ms,
+                is_gone,
+            }) => Self::Offer {
+                copy: with_standing(holding, rank),
+                at_ms,
+                is_gone,
+            },
+            Ask::Group(GroupAsk::Mark { mark, clock, copy }) => Self::Mark {
+                mark,
+                clock,
+                copy,
+                expected,
+            },
+            Ask::Group(GroupAsk::CatchUp {
+                member,
+                digest,
+                at_ms,
+                is_full,
+            }) => Self::CatchUp {
+                vnode: member,
+                digest: (digest != NO_ROOM).then_some(digest),
+                at_ms,
+                is_full,
+            },
+            Ask::Group(GroupAsk::CompareRange {
+                range,
+                digest,
+                at_ms,
+            }) => Self::CompareRange {
+                range,
+                digest,
+                at_ms,
+                source,
+            },
+            Ask::Group(GroupAsk::Dismiss(term)) => Self::Dismiss(term),
+            Ask::Group(GroupAsk::Floor(floor)) => Self::Floor(floor),
+            Ask::InTerm(..) => unreachable!("the loop has removed all terms"),
+        }
+    }
+
+    /// The form in which this request of a round travels.
+    #[must_use]
+    pub fn into_wire(self, round: Round) -> WireRequest {
+        let round = match self {
+            Self::Ping => PING_ROUND,
+            Self::HasRoom => ROOM_ROUND,
+            _ => round.unwrap_or(NO_ROUND),
+        };
+        let (ask, rank) = match self {
+            Self::Claim {
+                vnode: member,
+                mandate,
+                clock,
+                at_ms,
+                wants_rank,
+            } => {
+                let ask = Ask::Claim {
+                    member,
+                    clock,
+                    at_ms,
+                };
+                (in_term(mandate, ask), wants_rank.then(Rank::default))
+            }
+            Self::Store {
+                authority,
+                write,
+                records,
+            } => {
+                let (member, number) = (authority.vnode, write.unwrap_or(PUSHED));
+                let ask = Ask::Store {
+                    member,
+                    number,
+                    records,
+                };
+                (in_term(authority.mandate, ask), authority.expected)
+            }
+            Self::Compare {
+                authority,
+                digest,
+                at_ms,
+            } => {
+                let ask = Ask::Compare {
+                    member: authority.vnode,
+                    digest,
+                    at_ms,
+                };
+                (in_term(authority.mandate, ask), authority.expected)
+            }
+            Self::CompareRange {
+                range,
+                digest,
+                at_ms,
+                source,
+            } => (
+                Ask::Group(GroupAsk::CompareRange {
+                    range,
+                    digest,
+                    at_ms,
+                }),
+                source,
+            ),
+            Self::List {
+                after,
+                at_ms,
+                source,
+            } => (Ask::List { after, at_ms }, source),
+            Self::Fetch { keys, source } => (Ask::Fetch { keys }, source),
+            Self::Ping | Self::HasRoom => (Ask::Fetch { keys: Vec::new() }, None),
+            Self::Remind => (Ask::Remind, None),
+            Self::Offer {
+                copy,
+                at_ms,
+                is_gone,
+            } => {
+                let (digest, holding) = (copy.holding.digest, copy.holding);
+                let ask = match copy.has_standing {
+                    true => Ask::Group(GroupAsk::Offer {
+                        holding,
+                        at_ms,
+                        is_gone,
+                    }),
+                    false => Ask::Spare {
+                        digest,
+                        at_ms,
+                        is_gone,
+                    },
+                };
+                (ask, copy.rank)
+            }
+            Self::Mark {
+                mark,
+                clock,
+                copy,
+                expected,
+            } => (Ask::Group(GroupAsk::Mark { mark, clock, copy }), expected),
+            Self::CatchUp {
+                vnode: member,
+                digest,
+                at_ms,
+                is_full,
+            } => {
+                let ask = GroupAsk::CatchUp {
+                    member,
+                    digest: digest.unwrap_or(NO_ROOM),
+                    at_ms,
+                    is_full,
+                };
+                (Ask::Group(ask), None)
+            }
+            Self::Dismiss(term) => (Ask::Group(GroupAsk::Dismiss(term)), None),
+            Self::Floor(floor) => (Ask::Group(GroupAsk::Floor(floor)), None),
+        };
+        WireRequest { round, ask, rank }
+    }
+}
+
+impl Response {
+    /// Reads an answer whose request id has this round.
+    #[must_use]
+    pub fn from_wire(round: u32, reply: Reply, rank: Option<Rank>) -> (Round, Self) {
+        let response = match reply {
+            _ if round == ROOM_ROUND => Self::Room(reply == HAS_ROOM),
+            Reply::Fetched { .. } if round == PING_ROUND => Self::Pong,
+            Reply::Fetched { records } => Self::Fetched { records },
+            Reply::Held { digest, clock } => Self::Held {
+                copy: CopyInfo::of_digest(digest),
+                clock,
+            },
+            Reply::Group(GroupReply::Held { holding, clock }) => Self::Held {
+                copy: with_standing(holding, rank),
+                clock,
+            },
+            Reply::Follows { host } => Self::Follows { host },
+            Reply::Elsewhere { host } => Self::Elsewhere { host },
+            Reply::Failed => Self::Failed,
+            Reply::Stored { number } => Self::Stored {
+                write: write_of(number),
+            },
+            Reply::Compared { is_same } => Self::Compared { is_same, rank },
+            Reply::Listed { entries, is_last } => Self::Listed { entries, is_last },
+            Reply::Release => Self::Release,
+            Reply::Keep {
+                is_serving,
+                has_all,
+                are_level,
+            } => Self::Keep {
+                is_serving,
+                has_all,
+                are_in_sync: are_level,
+            },
+            Reply::Group(GroupReply::Outdated(term)) => Self::Outdated(term),
+            Reply::Group(GroupReply::Marked(term, step, copy)) => Self::Marked(term, step, copy),
+            Reply::Group(GroupReply::Dismissed(term)) => Self::Dismissed(term),
+            Reply::Group(GroupReply::Progress(term, progress)) => Self::Progress(term, progress),
+            Reply::Group(GroupReply::Floor(floor)) => Self::Floor(floor),
+        };
+        ((round != NO_ROUND).then_some(round), response)
+    }
+
+    /// The form in which this answer travels.
+    #[must_use]
+    pub fn into_wire(self) -> WireResponse {
+        let rank = match &self {
+            Self::Held { copy, .. } => copy.rank,
+            Self::Compared { rank, .. } => *rank,
+            _ => None,
+        };
+        let reply = match self {
+            Self::Held { copy, clock } if copy.has_standing => {
+                let holding = copy.holding;
+                Reply::Group(GroupReply::Held { holding, clock })
+            }
+            Self::Held { copy, clock } => Reply::Held {
+                digest: copy.holding.digest,
+                clock,
+            },
+            Self::Follows { host } => Reply::Follows { host },
+            Self::Elsewhere { host } => Reply::Elsewhere { host },
+            Self::Failed | Self::Room(false) => Reply::Failed,
+            Self::Room(true) => HAS_ROOM,
+            Self::Pong => Reply::Fetched { records: vec![] },
+            Self::Fetched { records } => Reply::Fetched { records },
+            Self::Stored { write } => Reply::Stored {
+                number: write.unwrap_or(PUSHED),
+            },
+            Self::Compared { is_same, .. } => Reply::Compared { is_same },
+            Self::Listed { entries, is_last } => Reply::Listed { entries, is_last },
+            Self::Release => Reply::Release,
+            Self::Keep {
+                is_serving,
+                has_all,
+                are_in_sync,
+            } => Reply::Keep {
+                is_serving,
+                has_all,
+                are_level: are_in_sync,
+            },
+            Self::Outdated(term) => Reply::Group(GroupReply::Outdated(term)),
+            Self::Marked(term, step, copy) => Reply::Group(GroupReply::Marked(term, step, copy)),
+            Self::Dismissed(term) => Reply::Group(GroupReply::Dismissed(term)),
+            Self::Progress(term, progress) => Reply::Group(GroupReply::Progress(term, progress)),
+            Self::Floor(floor) => Reply::Group(GroupReply::Floor(floor)),
+        };
+        WireResponse { reply, rank }
+    }
+}
+
+/// The address at which the sender of a frame with many slots takes an answer about one of them.
+pub(crate) fn about_slot(to: ReplyTo, slot: Slot) -> ReplyTo {
+    let request = RequestId::of(to.request.core(), to.request.tag(), slot.number(), NO_ROUND);
+    ReplyTo { request, ..to }
+}
 
 /// The record that came in a stream.
 pub(crate) const fn unstreamed<'a>(record: &Streamed<'a>) -> Record<'a> {
@@ -21,42 +361,39 @@ pub(crate) const fn unstreamed<'a>(record: &Streamed<'a>) -> Record<'a> {
     }
 }
 
-/// The version and the end, which decide whether a record is newer than another one of its key.
-pub(crate) const fn newest_of(entry: &Entry) -> Newest {
-    Newest {
-        version: entry.version,
-        end_ms: entry.end_ms,
-    }
+/// The bytes of a record in a message.
+pub(crate) fn size(record: &Record<'_>) -> usize {
+    record.content_bytes() + RECORD_BYTES
 }
 
-/// The request with the sender's term, if the ring keeps marks.
-pub(crate) fn in_term(mandate: Option<Mandate>, ask: Ask) -> Ask {
+fn in_term(mandate: Option<Mandate>, ask: Ask) -> Ask {
     match mandate {
         Some(mandate) => Ask::InTerm(mandate, Box::new(ask)),
         None => ask,
     }
 }
 
-/// The round of a request whose answer says by itself what it belongs to. Other even rounds are
-/// those of offers, and odd ones those of sessions.
-#[doc(hidden)]
-pub const NO_ROUND: u32 = u32::MAX - 1;
-/// The round of a request that only finds out whether a host is in reach.
-pub(crate) const PROBE_ROUND: u32 = u32::MAX - 3;
-/// The round of one that finds out whether a host has room on its disk.
-pub(crate) const ROOM_ROUND: u32 = u32::MAX - 5;
-/// The answer of a host that has room. Earlier releases cannot serve in place of a full host, and
-/// answer with `Fetched`.
-pub(crate) const HAS_ROOM: Reply = Reply::Compared { is_same: true };
-
-/// The number of a `Store` that makes copies equal and is not a client's write.
-#[doc(hidden)]
-pub const PUSHED: u64 = 0;
-
-/// The bytes of a record in a message.
-pub(crate) fn size(record: &Record<'_>) -> usize {
-    record.content_bytes() + RECORD_BYTES
+fn write_of(number: u64) -> Option<u64> {
+    (number != PUSHED).then_some(number)
 }
 
+const fn with_standing(holding: Box<Holding>, rank: Option<Rank>) -> CopyInfo {
+    CopyInfo {
+        holding,
+        has_standing: true,
+        rank,
+    }
+}
+
+/// The round of a message that has none. Offers have lower even rounds, and sessions odd ones.
+pub const NO_ROUND: u32 = u32::MAX - 1;
+const PING_ROUND: u32 = u32::MAX - 3;
+const ROOM_ROUND: u32 = u32::MAX - 5;
+/// Earlier releases cannot serve in place of a full host. They answer `Fetched`, which means no.
+const HAS_ROOM: Reply = Reply::Compared { is_same: true };
+/// The number of a `Store` with the records of a repair.
+const PUSHED: u64 = 0;
+/// The digest of a host whose disk is full.
+const NO_ROOM: u64 = u64::MAX;
 /// Bytes of a record in a message besides its value.
 const RECORD_BYTES: usize = KEY_BYTES + 40;

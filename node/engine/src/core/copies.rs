@@ -1,14 +1,15 @@
-//! Carries the messages about copies between frames and the owner, with their ranks.
+//! Carries the messages of replication between frames and the owner.
 
 use proto::codec;
 use proto::message::copies::{Ask, Reply};
-use proto::message::group::{GroupAsk, GroupReply};
 use proto::message::health::ClockState;
 use proto::message::{Message, ReplyTo, RequestId};
 use proto::peer::NodeName;
 use proto::rank::Rank;
 use proto::slot::Slot;
-use replication::{Effect, NO_ROUND, ReplicaOutput};
+use replication::Output;
+use replication::message::{Request, Response};
+use replication::wire::{NO_ROUND, WireRequest, WireResponse};
 
 use super::Core;
 use super::frames::Sender;
@@ -19,78 +20,79 @@ impl Core {
     /// Handles an answer about the copies of a slot.
     pub(super) fn take_reply(
         &mut self,
-        request: RequestId,
+        id: RequestId,
         from: &NodeName,
-        reply: (Reply, Option<Rank>),
+        reply: Reply,
+        rank: Option<Rank>,
     ) {
-        if matches!(
-            reply.0,
-            Reply::Held { .. } | Reply::Group(GroupReply::Held { .. })
-        ) {
-            self.pager.forget_slot(Slot::new(request.instance()));
+        let (round, response) = Response::from_wire(id.sequence(), reply, rank);
+        let slot = Slot::new(id.instance());
+        if matches!(response, Response::Held { .. }) {
+            self.pager.forget_slot(slot);
         }
         self.owner
-            .handle_ranked_reply(from, request, reply, self.now);
+            .handle_copy_response(from, slot, round, response, self.now);
     }
 
     /// Handles a request about copies with so many `bytes`, as soon as the time is known.
     pub(super) fn admit_ask(
         &mut self,
         sender: &Sender<'_>,
-        ask: (Ask, Option<Rank>),
+        ask: Ask,
+        rank: Option<Rank>,
         bytes: usize,
     ) {
+        let request = Request::from_wire(sender.reply.request.sequence(), ask, rank);
         let refusal = if self.shuts_out(sender.name) {
             // These answers let the sender go on without this host, whereas `Follows` would stop it.
-            match ask.0.bare() {
-                Ask::Spare { .. } | Ask::Group(GroupAsk::Offer { .. }) => Reply::Keep {
+            match request {
+                Request::Offer { .. } => Response::Keep {
                     is_serving: false,
                     has_all: false,
-                    are_level: false,
+                    are_in_sync: false,
                 },
-                _ => Reply::Failed,
+                _ => Response::Failed,
             }
         } else if self.clock.state() != ClockState::Comparing {
-            return self.take_ask(sender.name, sender.reply, ask);
-        } else if self.hold.push(sender.name, sender.reply, ask, bytes) {
+            return self.take_ask(sender.name, sender.reply, request);
+        } else if self.hold.push(sender.name, sender.reply, request, bytes) {
             return;
         } else {
-            Reply::Failed
+            Response::Failed
         };
-        self.outbox
-            .reply(sender.reply, &Message::CopiesReply(refusal));
+        let refusal = Message::CopiesReply(refusal.into_wire().reply);
+        self.outbox.reply(sender.reply, &refusal);
     }
 
-    /// Handles a request of another host. One that catches up, or whose claim is refused, passes its
-    /// clients' requests on, and these may arrive on any core.
-    pub(super) fn take_ask(
-        &mut self,
-        from: &NodeName,
-        reply: ReplyTo,
-        (ask, rank): (Ask, Option<Rank>),
-    ) {
+    /// Handles a request of another host. A host that catches up, or whose claim is refused, forwards its
+    /// clients' requests, and these may arrive on any core.
+    pub(super) fn take_ask(&mut self, from: &NodeName, reply: ReplyTo, request: Request) {
         let slot = Slot::new(reply.request.instance());
-        let is_ward = matches!(ask, Ask::Group(GroupAsk::CatchUp { is_full, .. }) if is_full || self.replica().is_serving(slot));
-        let is_claim = matches!(ask.bare(), Ask::Claim { .. });
+        let is_catching_up = match request {
+            Request::CatchUp { is_full, .. } => is_full || self.replica().is_serving(slot),
+            _ => false,
+        };
+        let is_claim = matches!(request, Request::Claim { .. });
         self.owner
-            .handle_ranked_ask(from, reply, (ask, rank), self.now);
+            .handle_copy_request(from, reply, request, self.now);
         let is_refused = is_claim && self.replica().detour(slot, self.now.mono).is_some();
-        if (is_ward || is_refused) && !self.owner.is_heir(from, slot) {
-            self.owner.add_ward(from.clone());
+        if (is_catching_up || is_refused) && !self.owner.may_forward(from, slot) {
+            self.owner.add_forwarder(from.clone());
             self.mail_others(|| Mail::Forwarder(from.clone()));
         }
     }
 
     /// Sends a message about the copies of a slot.
-    pub(super) fn send_about_copies(&mut self, Effect { output, rank, .. }: Effect) {
+    pub(super) fn send_about_copies(&mut self, output: Output) {
         let id = |slot: u16, round| RequestId::of(self.config.core, TAG_COPIES, slot, round);
         match output {
-            ReplicaOutput::Ask {
+            Output::Request {
                 to,
                 slot,
                 round,
-                ask,
+                request,
             } => {
+                let WireRequest { round, ask, rank } = request.into_wire(round);
                 let ask = self.capabilities.fit(Message::CopiesAsk(ask));
                 self.outbox.note_slot();
                 let id = id(slot.number(), round);
@@ -101,7 +103,8 @@ impl Core {
                     None => self.outbox.send(&to, id, &ask),
                 }
             }
-            ReplicaOutput::Reply { to, reply } => {
+            Output::Response { to, response } => {
+                let WireResponse { reply, rank } = response.into_wire();
                 self.outbox.note_slot();
                 let reply = self.capabilities.fit(Message::CopiesReply(reply));
                 match rank {
@@ -112,21 +115,15 @@ impl Core {
                 }
             }
             // The slot with the number of a core is on that core.
-            ReplicaOutput::Append {
-                to,
-                core: theirs,
-                frame,
-            } => self
+            Output::Append { to, core, frame } => self
                 .outbox
-                .send_frame(to, frame.finish(id(theirs.into(), NO_ROUND))),
-            ReplicaOutput::Ack { to, ack } => self.outbox.reply(to, &Message::Ack(ack)),
-            ReplicaOutput::Leaving { to } => {
-                self.outbox.send(&to, id(0, 0), &Message::Leaving);
-            }
-            ReplicaOutput::Stored { .. }
-            | ReplicaOutput::Unknown { .. }
-            | ReplicaOutput::SetAside { .. }
-            | ReplicaOutput::Drop { .. } => unreachable!("the owner keeps these to itself"),
+                .send_frame(to, frame.finish(id(core.into(), NO_ROUND))),
+            Output::Ack { to, ack } => self.outbox.reply(to, &Message::Ack(ack)),
+            Output::Leaving { to } => self.outbox.send(&to, id(0, 0), &Message::Leaving),
+            Output::Stored { .. }
+            | Output::Unknown { .. }
+            | Output::SetAside { .. }
+            | Output::Drop { .. } => unreachable!("the owner keeps these to itself"),
         }
     }
 

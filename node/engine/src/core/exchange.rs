@@ -47,8 +47,8 @@ impl Core {
     /// Passes on the owner's messages and answers.
     pub(super) fn drain_owner(&mut self) {
         let now = self.now;
-        while let Some(effect) = self.owner.poll_effect(now) {
-            self.send_about_copies(effect);
+        while let Some(output) = self.owner.poll_copy_output(now) {
+            self.send_about_copies(output);
         }
 
         while let Some((to, slot, evict)) = self.owner.poll_demand() {

@@ -272,7 +272,7 @@ impl Core {
                 self.take_answer(id, from, self.capabilities.fit(message))?
             }
             Inbound::Ranked(rank, Message::CopiesReply(reply)) if id.tag() == TAG_COPIES => {
-                self.take_reply(id, from, (reply, Some(rank)));
+                self.take_reply(id, from, reply, Some(rank));
             }
             Inbound::Ranked(_, Message::CopiesReply(_)) => self.counters.stray_answers += 1,
             Inbound::Slots(answers) => {
@@ -348,7 +348,7 @@ impl Core {
             },
             TAG_COPIES => match message {
                 Message::CopiesReply(reply) => {
-                    self.take_reply(request, from, (reply, None));
+                    self.take_reply(request, from, reply, None);
                 }
                 Message::Done => self.owner.handle_told(from),
                 Message::Ack(ack) => self.owner.handle_ack(from, &ack, now),
@@ -394,7 +394,7 @@ impl Core {
                 self.take_message(sender, header, self.capabilities.fit(message))?
             }
             Inbound::Ranked(rank, Message::CopiesAsk(ask)) => {
-                self.admit_ask(sender, (ask, Some(rank)), body.len())
+                self.admit_ask(sender, ask, Some(rank), body.len())
             }
             Inbound::Batch(frames) => self.take_batch(sender, frames)?,
             Inbound::Slots(requests) => {
@@ -473,7 +473,7 @@ impl Core {
                 self.outbox.reply(reply, &Message::Doubt(doubt));
             }
             Message::CopiesAsk(ask) => {
-                self.admit_ask(sender, (ask, None), header.body_len as usize);
+                self.admit_ask(sender, ask, None, header.body_len as usize);
             }
             Message::Append(append) if self.clock.state() == ClockState::Comparing => {
                 self.outbox.reply(

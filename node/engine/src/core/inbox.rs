@@ -156,7 +156,7 @@ impl Core {
             Mail::Push(push) => drop(self.outbox.push(Effect::Push(push))),
             Mail::Leaving(host) => self.owner.handle_leaving(&host, self.now),
             Mail::Missed(to, span, slots) => self.owner.handle_missed(to, span, slots),
-            Mail::Forwarder(host) => self.owner.add_ward(host),
+            Mail::Forwarder(host) => self.owner.add_forwarder(host),
             Mail::Level(format, level) => {
                 self.steer_formats(|it| it.tell(format, |it| it.raise(level)));
                 if format == Format::Names {

@@ -8,16 +8,16 @@ use std::time::Duration;
 use proto::copy_rules::Zone;
 use proto::doubt::DoubtRules;
 use proto::key::Key;
-use proto::message::copies::{Ask, Copied, Reply};
+use proto::message::ReplyTo;
+use proto::message::copies::Copied;
 use proto::message::level::Level;
 use proto::message::probe::{Confirmed, Probes};
 use proto::message::stream::{Ack, Append, Evict, Span};
-use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
-use proto::rank::Rank;
 use proto::slot::Slot;
 use proto::time::Now;
-use replication::{CopiesReport, Effect, PUSHED, Replica, ReplicaOutput, SharedView};
+use replication::message::{Request, Response, Round};
+use replication::{CopiesReport, Output, Replica, SharedView};
 use smallvec::SmallVec;
 use storage::ShortValue;
 use storage::store::Probe;
@@ -108,60 +108,44 @@ impl Owner {
     }
 
     /// Handles a request of another host about the copies of a slot.
-    pub fn handle_ask(&mut self, from: &NodeName, to: ReplyTo, ask: Ask, now: Now) {
-        self.handle_ranked_ask(from, to, (ask, None), now);
-    }
-
-    /// The same with the rank that it carries.
-    pub(crate) fn handle_ranked_ask(
+    pub(crate) fn handle_copy_request(
         &mut self,
         from: &NodeName,
         to: ReplyTo,
-        (ask, rank): (Ask, Option<Rank>),
+        request: Request,
         now: Now,
     ) {
         self.marking.begin(&mut self.replica, &mut self.shard, now);
-        if let Some(at_ms) = ask.at_ms() {
+        if let Some(at_ms) = request.at_ms() {
             self.peer_clocks.note(from, at_ms, now);
         }
-        let (slot, shard) = (slot_of(to.request), &mut self.shard);
-        if let Ask::Store {
-            number: PUSHED,
-            records,
-            ..
-        } = ask.bare()
+        let slot = Slot::new(to.request.instance());
+        if let Request::Store { write, records, .. } = &request
+            && write.is_none()
             && self.replica.deputy(slot).is_some()
         {
             self.counters.claimed_records += records.len() as u64;
         }
-
         self.replica
-            .handle_ranked_ask(from, to, slot, (ask, rank), shard, now);
+            .handle_request(from, to, slot, request, &mut self.shard, now);
         self.look_around();
     }
 
-    /// Handles the answer of another host.
-    pub fn handle_reply(&mut self, from: &NodeName, request: RequestId, reply: Reply, now: Now) {
-        self.handle_ranked_reply(from, request, (reply, None), now);
-    }
-
-    /// The same with the rank that it carries.
-    pub(crate) fn handle_ranked_reply(
+    pub(crate) fn handle_copy_response(
         &mut self,
         from: &NodeName,
-        request: RequestId,
-        (reply, rank): (Reply, Option<Rank>),
+        slot: Slot,
+        round: Round,
+        response: Response,
         now: Now,
     ) {
-        let (slot, round) = (slot_of(request), request.sequence());
-        if let Reply::Fetched { records } = &reply
+        if let Response::Fetched { records } = &response
             && !self.replica.is_serving(slot)
         {
             self.counters.claimed_records += records.len() as u64;
         }
-        let shard = &mut self.shard;
         self.replica
-            .handle_ranked_reply(from, slot, round, (reply, rank), shard, now);
+            .handle_response(from, slot, round, response, &mut self.shard, now);
         self.look_around();
     }
 
@@ -281,8 +265,8 @@ impl Owner {
     }
 
     /// Takes the requests that a host passes on.
-    pub(crate) fn add_ward(&mut self, host: NodeName) {
-        self.wards.insert(host);
+    pub(crate) fn add_forwarder(&mut self, host: NodeName) {
+        self.forwarders.insert(host);
     }
 
     pub(crate) const fn set_doubt_rules(&mut self, rules: DoubtRules) {
@@ -374,13 +358,8 @@ impl Owner {
         self.displaced.pop()
     }
 
-    /// The next message to another host about copies, in a ring without ranks.
-    pub fn poll_message(&mut self, now: Now) -> Option<ReplicaOutput> {
-        self.poll_effect(now).map(|it| it.output)
-    }
-
-    /// The same in any ring.
-    pub(crate) fn poll_effect(&mut self, now: Now) -> Option<Effect> {
+    /// The next message to another host about copies.
+    pub(crate) fn poll_copy_output(&mut self, now: Now) -> Option<Output> {
         let is_stuck = self.replica.protocol().logs_marks() && self.shard.is_stuck();
         let committed = (
             self.shard.committed(),
@@ -393,22 +372,22 @@ impl Owner {
         }
 
         loop {
-            let effect = self.replica.poll_effect()?;
-            match effect.output {
-                ReplicaOutput::Stored { lsn, hosts } => {
+            let output = self.replica.pop_output()?;
+            match output {
+                Output::Stored { lsn, hosts } => {
                     let hosts = u8::try_from(hosts).unwrap_or(u8::MAX);
                     self.replies.confirm(lsn, hosts);
                 }
-                ReplicaOutput::Unknown { lsn } => {
+                Output::Unknown { lsn } => {
                     while let Some(place) = self.replies.pop_unconfirmed(lsn) {
                         self.displace(place);
                     }
                 }
-                ReplicaOutput::Drop { slot } => self.shard.drop_step(slot),
-                ReplicaOutput::SetAside { records } => self.set_aside.extend(records),
+                Output::Drop { slot } => self.shard.drop_step(slot),
+                Output::SetAside { records } => self.set_aside.extend(records),
                 _ => {
-                    self.counters.count_copies(&effect.output);
-                    return Some(effect);
+                    self.counters.count_copies(&output);
+                    return Some(output);
                 }
             }
         }
@@ -503,9 +482,4 @@ impl Owner {
         let bytes = found.map_or(0, |it| it.value.len());
         self.wait(until, &terms, || Wanted::Seen(*key, answer), bytes);
     }
-}
-
-/// The slot that a request id names.
-fn slot_of(request: RequestId) -> Slot {
-    Slot::new(request.instance())
 }

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use proto::mark::Term;
 use proto::message::ReplyTo;
-use proto::message::copies::Reply;
-use proto::message::group::{GroupAsk, GroupReply, Progress};
+use proto::message::group::Progress;
 use proto::peer::NodeName;
 
 use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::reach::RETRY;
+use crate::message::{Request, Response};
 use crate::unhashed::Unhashed;
 
 /// The side of the named host.
@@ -113,13 +113,13 @@ impl CatchUp {
         let has_room = !cx.host.room.is_lacking() && !cx.copies.is_full();
         self.is_full |= !has_room;
         let (at_ms, is_full) = (cx.now.wall_ms, self.is_full);
-        let ask = GroupAsk::CatchUp {
-            member: cx.member(),
-            digest: if has_room { cx.digest(at_ms) } else { NO_ROOM },
+        let request = Request::CatchUp {
+            vnode: cx.member(),
+            digest: has_room.then(|| cx.digest(at_ms)),
             at_ms,
             is_full,
         };
-        cx.ask_group(&self.source, ask);
+        cx.ask(&self.source, None, request);
     }
 }
 
@@ -226,7 +226,7 @@ impl Learners {
         for Unhashed(to) in self.0.drain(..).filter_map(|it| it.to) {
             host.outbox.reply(
                 to,
-                Reply::Elsewhere {
+                Response::Elsewhere {
                     host: other.clone(),
                 },
             );
@@ -245,10 +245,8 @@ impl Learners {
         for learner in self.0.iter_mut().filter(|it| it.is_ready(&has_records)) {
             if let Some(Unhashed(to)) = learner.to.take() {
                 (learner.until, learner.is_full) = (now + RETRY, false);
-                host.outbox.reply(
-                    to,
-                    Reply::Group(GroupReply::Progress(term, Progress::Ready)),
-                );
+                host.outbox
+                    .reply(to, Response::Progress(term, Progress::Ready));
             }
         }
     }
@@ -265,7 +263,5 @@ impl Learner {
     }
 }
 
-/// A host whose disk is full names this digest instead of its own.
-pub(crate) const NO_ROOM: u64 = u64::MAX;
 /// The time between two requests of a host that waits.
 const REPEAT_PAUSE: Duration = Duration::from_secs(2);

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::mark::{GROUP_HOSTS_MAX, Mark, Term};
-use proto::message::copies::Ask;
-use proto::message::group::{CopyState, GroupAsk};
+use proto::message::group::CopyState;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug, Shortcut};
 use proto::rank::Rank;
@@ -15,9 +14,9 @@ use proto::rank::Rank;
 use super::evidence::Evidence;
 use crate::host::Host;
 use crate::host::context::Context;
+use crate::message::Request;
 use crate::repair::{Repair, floors};
 use crate::rules::known::Verdict;
-use crate::wire::NO_ROUND;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Group {
@@ -312,18 +311,19 @@ impl Group {
             if member.sent < wanted
                 && !matches!(member.tenure, Tenure::Unreachable | Tenure::Dismissing)
             {
-                let rank =
+                let expected =
                     position.map(|it| Rank::expected(self.mark.term, it, member.is_relied_on()));
                 (member.sent, member.since) = (wanted, cx.now.mono);
                 let (mark, copy) = (self.mark.clone(), member.copy);
-                cx.ask_ranked(
-                    &member.host,
-                    NO_ROUND,
-                    Ask::Group(GroupAsk::Mark { mark, clock, copy }),
-                    rank,
-                );
+                let request = Request::Mark {
+                    mark,
+                    clock,
+                    copy,
+                    expected,
+                };
+                cx.ask(&member.host, None, request);
                 if let Some(floor) = floors::own(cx).filter(|_| copy == CopyState::InSync) {
-                    cx.ask_group(&member.host, GroupAsk::Floor(floor));
+                    cx.ask(&member.host, None, Request::Floor(floor));
                 }
             }
         }
@@ -398,7 +398,7 @@ impl Group {
                 continue;
             }
             (member.tenure, member.since) = (Tenure::Dismissing, cx.now.mono);
-            cx.ask_group(host, GroupAsk::Dismiss(term));
+            cx.ask(host, None, Request::Dismiss(term));
         }
         self.members
             .iter()

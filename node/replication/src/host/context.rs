@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use proto::mark::{Mark, Standing, Term};
 use proto::message::ReplyTo;
-use proto::message::copies::{Ask, Copied, Reply};
-use proto::message::group::{GroupAsk, GroupReply};
+use proto::message::copies::Copied;
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::rank::{Rank, RankState};
@@ -17,10 +16,11 @@ use storage::store::copied::{copy_of, record_of};
 use super::Host;
 use super::scheduler::Work;
 use crate::copies::Copies;
-use crate::output::ReplicaOutput;
+use crate::message::{Request, Response, Round};
+use crate::output::Output;
 use crate::rules::{Protocol, ranked};
 use crate::stream::outbox::intern;
-use crate::wire::{self, NO_ROUND};
+use crate::wire;
 
 /// All that a step of one slot may read and change besides the slot's own state.
 pub(crate) struct Context<'a> {
@@ -35,20 +35,12 @@ impl Context<'_> {
         self.host.protocol()
     }
 
-    pub(crate) fn ask(&mut self, to: &NodeName, round: u32, ask: Ask) {
-        self.ask_ranked(to, round, ask, None);
+    pub(crate) fn ask(&mut self, to: &NodeName, round: Round, request: Request) {
+        self.host.ask(to, self.slot, round, request);
     }
 
-    pub(crate) fn ask_ranked(&mut self, to: &NodeName, round: u32, ask: Ask, rank: Option<Rank>) {
-        self.host.ask(to, self.slot, round, (ask, rank));
-    }
-
-    pub(crate) fn ask_group(&mut self, to: &NodeName, ask: GroupAsk) {
-        self.ask(to, NO_ROUND, Ask::Group(ask));
-    }
-
-    pub(crate) fn reply_group(&mut self, to: ReplyTo, reply: GroupReply) {
-        self.host.outbox.reply(to, Reply::Group(reply));
+    pub(crate) fn reply(&mut self, to: ReplyTo, response: Response) {
+        self.host.outbox.reply(to, response);
     }
 
     pub(crate) fn holders(&self) -> Arc<[NodeName]> {
@@ -183,7 +175,7 @@ impl Context<'_> {
         } else {
             self.host.setting_aside.insert(self.slot);
         }
-        self.host.outbox.push(ReplicaOutput::SetAside { records });
+        self.host.outbox.push(Output::SetAside { records });
         is_done
     }
 

@@ -6,18 +6,18 @@
 
 use proto::message::ReplyTo;
 use proto::message::copies::{Copied, Entry};
-use proto::message::group::GroupReply;
 use proto::version::Version;
 use storage::store::Eviction;
 use storage::store::copied::copy_of;
 use storage::store::record::Record;
 
 use crate::host::context::Context;
+use crate::message::Response;
 
 /// Sends the floor of this host's copy ahead of an answer.
 pub(crate) fn tell(to: ReplyTo, cx: &mut Context<'_>) {
     if let Some(floor) = own(cx) {
-        cx.reply_group(to, GroupReply::Floor(floor));
+        cx.reply(to, Response::Floor(floor));
     }
 }
 

@@ -12,7 +12,7 @@ use storage::store::record::{Record, is_expired};
 use storage::wal::log::AppendError;
 
 use crate::host::context::Context;
-use crate::output::ReplicaOutput;
+use crate::output::Output;
 use crate::rules::ranked;
 
 /// Call this before any change other than the slot's next write. The copy has acknowledged no write
@@ -72,9 +72,7 @@ pub(crate) fn replace<'a>(
         }
     }
     if !removed.is_empty() {
-        cx.host
-            .outbox
-            .push(ReplicaOutput::SetAside { records: removed });
+        cx.host.outbox.push(Output::SetAside { records: removed });
     }
     result
 }

@@ -7,12 +7,12 @@ use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::stamp_at;
-use storage::store::KeyRange;
 use storage::store::copied::{copy_of, entry_of, record_of};
 use storage::store::record::is_expired;
+use storage::store::{KeyRange, Newest};
 
 use crate::copies::Copies;
-use crate::wire::{self, newest_of};
+use crate::wire;
 
 /// The first records of a range in the order of their keys, and the bound up to which these are
 /// all. Before the end of the range, that bound is the key of the last one.
@@ -95,6 +95,14 @@ pub(crate) fn newer(one: &[Entry], other: &[Entry]) -> Vec<Key> {
         })
     });
     newer.map(|entry| entry.key).collect()
+}
+
+/// The version and the end, which decide whether a record is newer than another one of its key.
+const fn newest_of(entry: &Entry) -> Newest {
+    Newest {
+        version: entry.version,
+        end_ms: entry.end_ms,
+    }
 }
 
 /// Sets the clock for versions ahead, so that the last writes of the host that has served before do

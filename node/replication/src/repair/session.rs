@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proto::key::Key;
-use proto::message::copies::{Ask, Copied, Entry, Reply};
-use proto::message::group::{GroupAsk, Mandate};
+use proto::message::copies::{Copied, Entry};
+use proto::message::group::Mandate;
 use proto::peer::NodeName;
 use proto::planted::{self, Shortcut};
 use proto::rank::Rank;
@@ -18,9 +18,9 @@ use storage::wal::names::Lsn;
 use super::{floors, mirror, records};
 use crate::host::Host;
 use crate::host::context::Context;
+use crate::message::{Authority, Request, Response};
 use crate::rules::ranked;
 use crate::unhashed::Unhashed;
-use crate::wire::{PUSHED, in_term};
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct SyncSession {
@@ -161,50 +161,48 @@ impl SyncSession {
         if is_claim {
             return self.skip(cx);
         }
-        let (member, at_ms) = (cx.member(), cx.now.wall_ms);
-        self.at_ms = at_ms;
-        let ask = Ask::Compare {
-            member,
-            digest: cx.digest(at_ms),
-            at_ms,
-        };
+        self.at_ms = cx.now.wall_ms;
         let position = self.position.unwrap_or(sending.position);
-        self.ask_in_term(
-            Stage::Comparing,
-            ask,
-            Sending {
-                position,
-                ..sending
-            },
-            cx,
-        );
+        let request = Request::Compare {
+            authority: self.authority(sending.mandate, position, cx),
+            digest: cx.digest(self.at_ms),
+            at_ms: self.at_ms,
+        };
+        self.ask(Stage::Comparing, request, cx);
     }
 
     /// Goes on after an answer. The caller has applied the records in it.
-    pub(crate) fn handle_reply(&mut self, reply: &Reply, sending: Sending, cx: &mut Context<'_>) {
-        match (self.stage, reply) {
+    pub(crate) fn handle_response(
+        &mut self,
+        response: &Response,
+        sending: Sending,
+        cx: &mut Context<'_>,
+    ) {
+        match (self.stage, response) {
             // Such a copy has nothing that this host wants.
             _ if self.way == Way::Push && !self.pushes => self.stage = Stage::Done,
-            (Stage::Comparing, Reply::Compared { is_same: true }) => self.stage = Stage::Done,
-            (Stage::Comparing, Reply::Compared { .. }) => self.skip(cx),
-            (Stage::Skipping, Reply::Compared { is_same: true }) => {
+            (Stage::Comparing, Response::Compared { is_same: true, .. }) => {
+                self.stage = Stage::Done
+            }
+            (Stage::Comparing, Response::Compared { .. }) => self.skip(cx),
+            (Stage::Skipping, Response::Compared { is_same: true, .. }) => {
                 self.span = self.span.saturating_mul(2);
                 self.turn_page(cx);
             }
-            (Stage::Skipping, Reply::Compared { .. }) if self.span > 1 => {
+            (Stage::Skipping, Response::Compared { .. }) if self.span > 1 => {
                 self.span = self.span.div_ceil(4);
                 self.skip(cx);
             }
-            (Stage::Skipping, Reply::Compared { .. }) => self.list(cx),
-            (Stage::Listing, Reply::Listed { entries, is_last }) => {
+            (Stage::Skipping, Response::Compared { .. }) => self.list(cx),
+            (Stage::Listing, Response::Listed { entries, is_last }) => {
                 self.take_page(entries, *is_last, cx);
                 self.transfer(sending, cx);
             }
-            (Stage::Fetching, Reply::Fetched { records }) => {
+            (Stage::Fetching, Response::Fetched { records }) => {
                 self.note_fetched(records);
                 self.transfer(sending, cx);
             }
-            (Stage::Pushing, Reply::Stored { number: PUSHED }) => self.transfer(sending, cx),
+            (Stage::Pushing, Response::Stored { write: None }) => self.transfer(sending, cx),
             _ => {}
         }
     }
@@ -213,7 +211,8 @@ impl SyncSession {
     pub(crate) fn transfer(&mut self, sending: Sending, cx: &mut Context<'_>) {
         if !self.wanted.is_empty() {
             let keys = self.wanted.iter().take(FETCH_KEYS_MAX).copied().collect();
-            return self.ask(Stage::Fetching, Ask::Fetch { keys }, cx);
+            let source = self.source();
+            return self.ask(Stage::Fetching, Request::Fetch { keys, source }, cx);
         }
         if !self.pushes {
             self.owed.clear();
@@ -249,12 +248,12 @@ impl SyncSession {
         if !sending.is_urgent {
             cx.pace(&records);
         }
-        let ask = Ask::Store {
-            member: cx.member(),
-            number: PUSHED,
+        let request = Request::Store {
+            authority: self.authority(sending.mandate, sending.position, cx),
+            write: None,
             records,
         };
-        self.ask_in_term(Stage::Pushing, ask, sending, cx);
+        self.ask(Stage::Pushing, request, cx);
     }
 
     /// Sends those of the tombstones whose keys are being fetched: the other host may have their values.
@@ -279,22 +278,22 @@ impl SyncSession {
         if !cx.protocol().skips_equal_ranges() || self.range.1.is_none() && self.span == 1 {
             return self.list(cx);
         }
-        let (range, at_ms) = (self.range, self.at_ms);
-        let digest = cx.copies.digest(cx.slot, range, at_ms);
-        self.ask(
-            Stage::Skipping,
-            Ask::Group(GroupAsk::CompareRange {
-                range,
-                digest,
-                at_ms,
-            }),
-            cx,
-        );
+        let request = Request::CompareRange {
+            range: self.range,
+            digest: cx.copies.digest(cx.slot, self.range, self.at_ms),
+            at_ms: self.at_ms,
+            source: self.source(),
+        };
+        self.ask(Stage::Skipping, request, cx);
     }
 
     fn list(&mut self, cx: &mut Context<'_>) {
-        let (after, at_ms) = (self.range.0, self.at_ms);
-        self.ask(Stage::Listing, Ask::List { after, at_ms }, cx);
+        let request = Request::List {
+            after: self.range.0,
+            at_ms: self.at_ms,
+            source: self.source(),
+        };
+        self.ask(Stage::Listing, request, cx);
     }
 
     /// Compares the other host's page with the own records, as far as both reach.
@@ -345,25 +344,26 @@ impl SyncSession {
         self.wanted.retain(|key| !got.contains(key));
     }
 
-    fn ask(&mut self, stage: Stage, ask: Ask, cx: &mut Context<'_>) {
+    fn ask(&mut self, stage: Stage, request: Request, cx: &mut Context<'_>) {
         (self.stage, self.since) = (stage, cx.now.mono);
-        let rank = match self.way {
-            Way::Pull(rank) => Some(rank),
-            Way::Merge | Way::Push => None,
-        };
-        cx.ask_ranked(&self.host, self.round.0, ask, rank);
+        cx.ask(&self.host, Some(self.round.0), request);
     }
 
-    fn ask_in_term(&mut self, stage: Stage, ask: Ask, sending: Sending, cx: &mut Context<'_>) {
-        (self.stage, self.since) = (stage, cx.now.mono);
-        let mandate = sending.mandate.filter(|_| self.way == Way::Push);
-        let rank = mandate.map(|it| Rank::expected(it.term, sending.position, self.is_relied_on));
-        cx.ask_ranked(
-            &self.host,
-            self.round.0,
-            in_term(sending.mandate, ask),
-            rank,
-        );
+    /// The rank of the other copy, if this one mirrors it.
+    const fn source(&self) -> Option<Rank> {
+        match self.way {
+            Way::Pull(rank) => Some(rank),
+            Way::Merge | Way::Push => None,
+        }
+    }
+
+    fn authority(&self, mandate: Option<Mandate>, position: u64, cx: &Context<'_>) -> Authority {
+        let pushing = mandate.filter(|_| self.way == Way::Push);
+        Authority {
+            vnode: cx.member(),
+            mandate,
+            expected: pushing.map(|it| Rank::expected(it.term, position, self.is_relied_on)),
+        }
     }
 }
 

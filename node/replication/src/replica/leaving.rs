@@ -4,7 +4,7 @@ use proto::time::Now;
 
 use super::Replica;
 use crate::copies::Copies;
-use crate::output::ReplicaOutput;
+use crate::output::Output;
 
 impl Replica {
     /// Finishes the writes in progress and stops serving, because this host is about to leave the
@@ -47,9 +47,7 @@ impl Replica {
         for to in self.host.placement.neighbours() {
             if self.told.insert(to.clone()) {
                 self.untold.insert(to.clone());
-                self.host
-                    .outbox
-                    .send(ReplicaOutput::Leaving { to: to.clone() }, None);
+                self.host.outbox.send(Output::Leaving { to: to.clone() });
             }
         }
     }

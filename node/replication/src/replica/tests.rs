@@ -8,6 +8,7 @@ use proto::chord::{OwnMember, RoutingView};
 use proto::key::Key;
 use proto::mark::{Mark, Standing, Term};
 use proto::message::RequestId;
+use proto::message::copies::{Ask, Reply};
 use proto::message::group::Mandate;
 use proto::peer::Peer;
 use proto::version::Version;
@@ -17,6 +18,7 @@ use storage::store::copied::copy_of;
 use storage::store::record::Record;
 
 use super::*;
+use crate::wire::NO_ROUND;
 
 /// A host with a copy of one slot.
 struct Holder {

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use proto::message::copies::Ask;
 use proto::slot::Slot;
 use proto::time::Now;
 
@@ -13,8 +12,8 @@ use crate::claim::evidence::Evidence;
 use crate::copies::Copies;
 use crate::host::context::Context;
 use crate::host::reach::{LOOK_PAUSE, PROBE_PAUSE};
+use crate::message::Request;
 use crate::slot::{Loss, SlotState};
-use crate::wire::{PROBE_ROUND, ROOM_ROUND};
 
 impl Replica {
     /// Does all that is due, and plans the next look.
@@ -114,7 +113,7 @@ impl Replica {
         let mut asked = Vec::from_iter(
             missing
                 .into_iter()
-                .map(|(host, slot)| (host.clone(), slot, PROBE_ROUND)),
+                .map(|(host, slot)| (host.clone(), slot, Request::Ping)),
         );
         if self.host.room.is_lacking() {
             self.host.room.note_own(copies.is_full(), now.mono);
@@ -126,12 +125,11 @@ impl Replica {
             asked.extend(
                 hosts
                     .into_iter()
-                    .filter_map(|it| Some((it.clone(), slot?, ROOM_ROUND))),
+                    .filter_map(|it| Some((it.clone(), slot?, Request::HasRoom))),
             );
         }
-        for (host, slot, round) in asked {
-            self.host
-                .ask(&host, slot, round, (Ask::Fetch { keys: Vec::new() }, None));
+        for (host, slot, request) in asked {
+            self.host.ask(&host, slot, None, request);
             self.probe_at = Some(now.mono + PROBE_PAUSE);
         }
     }

@@ -2,11 +2,9 @@
 //! nothing else happens to a slot, its machines take no step for that.
 
 use proto::key::Key;
-use proto::message::copies::Reply;
-use proto::message::group::GroupReply;
+use proto::message::ReplyTo;
 use proto::message::probe::{Confirmed, Probes};
 use proto::message::stream::{Ack, Span, Streamed};
-use proto::message::{ReplyTo, RequestId};
 use proto::peer::NodeName;
 use proto::rank::Rank;
 use proto::slot::Slot;
@@ -16,12 +14,13 @@ use storage::wal::names::Lsn;
 
 use super::Replica;
 use crate::copies::Copies;
+use crate::message::{Authority, Response};
 use crate::slot::Loss;
 use crate::slot::follower::Asker;
 use crate::stream::priming::Priming;
 use crate::stream::route::{PeerId, Peers};
 use crate::stream::senders::Sent;
-use crate::wire::{NO_ROUND, unstreamed};
+use crate::wire::{self, unstreamed};
 
 impl Replica {
     /// Whether all hosts that get the next write of a key should have its present value.
@@ -73,7 +72,7 @@ impl Replica {
     }
 
     /// Sends a write to the holders. This host serves the slot, and has appended the record with
-    /// this lsn. Ends in a [`crate::ReplicaOutput::Stored`] or [`crate::ReplicaOutput::Unknown`].
+    /// this lsn. Ends in a [`crate::Output::Stored`] or [`crate::Output::Unknown`].
     #[inline(always)]
     pub fn write(
         &mut self,
@@ -110,19 +109,8 @@ impl Replica {
         }
     }
 
-    /// Stores records of a stream. `span` has the position of the first one.
-    pub fn handle_append(
-        &mut self,
-        asker: (&NodeName, ReplyTo),
-        span: Span,
-        records: &[Streamed<'_>],
-        copies: &mut impl Copies,
-        now: Now,
-    ) {
-        self.handle_ranked_append(asker, span, (records, &[]), copies, now);
-    }
-
-    /// The same with the rank that the sender expects before each record, if the ring keeps ranks.
+    /// Stores records of a stream. `span` has the position of the first one. `ranks` has the rank that the
+    /// sender expects before each record, if the ring keeps ranks.
     pub fn handle_ranked_append(
         &mut self,
         (from, to): (&NodeName, ReplyTo),
@@ -376,10 +364,14 @@ impl Replica {
             return true;
         }
         // The reason for a refusal goes to the sender's slot.
-        let request = RequestId::of(to.request.core(), to.request.tag(), slot.number(), NO_ROUND);
-        let (asker, mut is_stored) = ((from, ReplyTo { request, ..to }), false);
+        let (asker, mut is_stored) = ((from, wire::about_slot(to, slot)), false);
+        let authority = Authority {
+            vnode: streamed.member,
+            mandate,
+            expected,
+        };
         self.step(slot, copies, now, |state, cx| {
-            if state.admit_stream(asker, streamed.member, (mandate, expected), cx) {
+            if state.admit_stream(asker, authority, cx) {
                 is_stored = !is_admitted && apply(cx.copies, &record, group, stamp, now);
                 match is_stored {
                     true => state.follower.tip.note_write(position()),
@@ -455,10 +447,8 @@ impl Replica {
             if own == term {
                 slots.push(slot);
             } else if own > term {
-                let request =
-                    RequestId::of(to.request.core(), to.request.tag(), slot.number(), NO_ROUND);
-                let refusal = Reply::Group(GroupReply::Outdated(own));
-                self.host.outbox.reply(ReplyTo { request, ..to }, refusal);
+                let to = wire::about_slot(to, slot);
+                self.host.outbox.reply(to, Response::Outdated(own));
             }
         }
         let round = probes.round;

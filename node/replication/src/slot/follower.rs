@@ -8,8 +8,8 @@ use std::time::Duration;
 use proto::id::Id;
 use proto::mark::{Mark, Term};
 use proto::message::ReplyTo;
-use proto::message::copies::{Ask, Copied, Reply};
-use proto::message::group::{CopyState, GroupAsk, GroupReply, Holding};
+use proto::message::copies::Copied;
+use proto::message::group::{CopyState, Holding};
 use proto::peer::{NodeName, Peer};
 use proto::planted::{self, Bug, Shortcut};
 use proto::rank::{Rank, RankState};
@@ -20,7 +20,8 @@ use crate::host::Host;
 use crate::host::context::Context;
 use crate::host::reach::{HAND_OVER_PAUSE, RETRY};
 use crate::host::scheduler::Work;
-use crate::output::ReplicaOutput;
+use crate::message::{CopyInfo, Request, Response};
+use crate::output::Output;
 use crate::repair::{floors, mirror};
 use crate::rules::ranked::{self, Tip};
 use crate::unhashed::Unhashed;
@@ -85,7 +86,7 @@ pub(crate) enum Answer {
         is_foreign: bool,
     },
     Stored {
-        number: u64,
+        write: Option<u64>,
     },
     Marked(Term, u32, CopyState),
 }
@@ -306,7 +307,8 @@ impl Follower {
         &mut self,
         asker: Asker<'_>,
         mut mark: Mark,
-        (mut copy, expected): (CopyState, Option<Rank>),
+        mut copy: CopyState,
+        expected: Option<Rank>,
         cx: &mut Context<'_>,
     ) {
         let has_gap = expected.is_some_and(|it| self.tip.has_gap(it, copy));
@@ -320,7 +322,7 @@ impl Follower {
         }
         if copy == CopyState::InSync && !has_shown {
             // The serving host means the copy before a restart, a pause or a refusal.
-            cx.host.outbox.reply(asker.1, Reply::Failed);
+            cx.reply(asker.1, Response::Failed);
             copy = CopyState::Merged;
         }
         let is_in_sync = copy == CopyState::InSync;
@@ -420,7 +422,7 @@ impl Follower {
     /// The log takes no standing. The sender goes on without this host, which counts for no majority.
     fn refuse(&mut self, to: ReplyTo, answer: Answer, cx: &mut Context<'_>) {
         self.lapse();
-        cx.host.outbox.reply(to, Reply::Failed);
+        cx.reply(to, Response::Failed);
         if let Answer::Marked(term, step, copy) = answer {
             let copy = copy.min(CopyState::Merged);
             self.send(to, Answer::Marked(term, step, copy), cx);
@@ -429,39 +431,43 @@ impl Follower {
 
     fn send(&self, to: ReplyTo, answer: Answer, cx: &mut Context<'_>) {
         let clock = cx.copies.stamp();
-        let rank = match answer {
-            Answer::Held { .. } => cx.rank(),
-            // The owner's next stamp has to be above all that this copy has had.
-            Answer::Compared { is_foreign, .. } => cx.rank().map(|it| Rank {
-                position: cx.copies.position(cx.slot),
-                state: if is_foreign {
-                    RankState::Foreign
-                } else {
-                    it.state
-                },
-                ..it
-            }),
-            Answer::Stored { .. } | Answer::Marked(..) => None,
-        };
-        let reply = match answer {
-            Answer::Held { at_ms } if cx.protocol().logs_marks() => {
-                floors::tell(to, cx);
-                let holding = Box::new(self.holding(cx.digest(at_ms), cx));
-                Reply::Group(GroupReply::Held { holding, clock })
+        let response = match answer {
+            Answer::Held { at_ms } => {
+                if cx.protocol().logs_marks() {
+                    floors::tell(to, cx);
+                }
+                let copy = self.describe(cx.digest(at_ms), cx);
+                Response::Held { copy, clock }
             }
-            Answer::Held { at_ms } => Reply::Held {
-                digest: cx.digest(at_ms),
-                clock,
-            },
-            Answer::Compared { digest, at_ms, .. } => Reply::Compared {
+            Answer::Compared {
+                digest,
+                at_ms,
+                is_foreign,
+            } => Response::Compared {
                 is_same: digest == cx.digest(at_ms),
+                // The owner's next stamp has to be above all that this copy has had.
+                rank: cx.rank().map(|it| Rank {
+                    position: cx.copies.position(cx.slot),
+                    state: if is_foreign {
+                        RankState::Foreign
+                    } else {
+                        it.state
+                    },
+                    ..it
+                }),
             },
-            Answer::Stored { number } => Reply::Stored { number },
-            Answer::Marked(term, step, copy) => Reply::Group(GroupReply::Marked(term, step, copy)),
+            Answer::Stored { write } => Response::Stored { write },
+            Answer::Marked(term, step, copy) => Response::Marked(term, step, copy),
         };
-        cx.host
-            .outbox
-            .send(ReplicaOutput::Reply { to, reply }, rank);
+        cx.reply(to, response);
+    }
+
+    fn describe(&self, digest: u64, cx: &Context<'_>) -> CopyInfo {
+        CopyInfo {
+            holding: Box::new(self.holding(digest, cx)),
+            has_standing: cx.protocol().logs_marks(),
+            rank: cx.rank(),
+        }
     }
 
     /// The log has dropped the records after `kept`.
@@ -470,7 +476,7 @@ impl Follower {
         self.deferred.retain_mut(|it| {
             let is_refused = it.lsn > kept && matches!(it.answer, Answer::Stored { .. });
             if is_refused {
-                host.outbox.reply(it.to.0, Reply::Failed);
+                host.outbox.reply(it.to.0, Response::Failed);
             }
             has_refused |= is_refused;
             it.lsn = it.lsn.min(kept);
@@ -490,7 +496,7 @@ impl Follower {
             if is_claim {
                 host.outbox.reply(
                     it.to.0,
-                    Reply::Follows {
+                    Response::Follows {
                         host: host.name().clone(),
                     },
                 );
@@ -598,32 +604,28 @@ impl Follower {
             .is_storing(cx.slot)
             .then(|| cx.copies.appended().0);
         let digest = cx.digest(at_ms).wrapping_add(unseen.unwrap_or(0));
-        let ask = match cx.protocol().logs_marks() {
-            true => Ask::Group(GroupAsk::Offer {
-                holding: Box::new(self.holding(digest, cx)),
-                at_ms,
-                is_gone,
-            }),
-            false => Ask::Spare {
-                digest,
-                at_ms,
-                is_gone,
-            },
+        let request = Request::Offer {
+            copy: self.describe(digest, cx),
+            at_ms,
+            is_gone,
         };
-        cx.ask_ranked(host, self.round.0, ask, cx.rank());
+        cx.ask(host, Some(self.round.0), request);
     }
 
     /// Takes the followed host's answer to an offer.
-    pub(crate) fn take_verdict(&mut self, reply: Reply, cx: &mut Context<'_>) {
+    pub(crate) fn take_verdict(&mut self, response: Response, cx: &mut Context<'_>) {
         (self.is_checked, self.is_offered) = (false, false);
-        self.has_led &= !matches!(reply, Reply::Release | Reply::Keep { has_all: true, .. });
-        match reply {
+        self.has_led &= !matches!(
+            response,
+            Response::Release | Response::Keep { has_all: true, .. }
+        );
+        match response {
             // The records of a host that leaves stay on its disk. It may come back.
-            Reply::Release if cx.host.is_leaving => {
+            Response::Release if cx.host.is_leaving => {
                 (self.is_owing, self.is_needed) = (false, false);
             }
-            Reply::Release if cx.standing().is_member() => {}
-            Reply::Release => {
+            Response::Release if cx.standing().is_member() => {}
+            Response::Release => {
                 self.lapse();
                 self.tip.lose();
                 cx.log_rank(cx.copies.rank(cx.slot).map(|_| Rank::default()));
@@ -635,13 +637,13 @@ impl Follower {
                 cx.host.floors.0.clear(cx.slot);
                 self.drop_records(cx);
             }
-            Reply::Keep {
+            Response::Keep {
                 is_serving,
                 has_all,
-                are_level,
+                are_in_sync,
             } => {
                 self.is_owing &= !has_all;
-                self.is_needed &= !are_level;
+                self.is_needed &= !are_in_sync;
                 if !is_serving {
                     self.unfollow();
                 } else if self.is_needed {
@@ -652,7 +654,7 @@ impl Follower {
                     self.offer_again(cx.now.mono);
                 }
             }
-            Reply::Elsewhere { host } => {
+            Response::Elsewhere { host } => {
                 self.unfollow();
                 (self.nearest, self.offer_at) = (Some(host), Some(cx.now.mono));
             }
@@ -663,7 +665,7 @@ impl Follower {
     fn drop_records(&mut self, cx: &mut Context<'_>) {
         (self.is_dropping, self.offer_at) = (true, Some(cx.now.mono));
         if cx.may_drop() {
-            cx.host.outbox.push(ReplicaOutput::Drop { slot: cx.slot });
+            cx.host.outbox.push(Output::Drop { slot: cx.slot });
         }
     }
 

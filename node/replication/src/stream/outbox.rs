@@ -4,19 +4,18 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto::message::ReplyTo;
-use proto::message::copies::Reply;
-use proto::rank::Rank;
 use proto::slot::Slot;
 
 use super::prober::Prober;
 use super::route::{Route, Write};
 use super::senders::Senders;
-use crate::output::{Effect, ReplicaOutput};
+use crate::message::Response;
+use crate::output::Output;
 use crate::unhashed::Unhashed;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Outbox {
-    pub(crate) outputs: VecDeque<Effect>,
+    pub(crate) outputs: VecDeque<Output>,
     pub(crate) senders: Senders,
     pub(crate) prober: Prober,
     /// The number of the last write that was sent to holders. The first one is 1.
@@ -31,20 +30,20 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    pub(crate) fn reply(&mut self, to: ReplyTo, reply: Reply) {
-        self.send(ReplicaOutput::Reply { to, reply }, None);
+    pub(crate) fn reply(&mut self, to: ReplyTo, response: Response) {
+        self.send(Output::Response { to, response });
     }
 
     /// Sends a message behind the writes so far.
-    pub(crate) fn send(&mut self, output: ReplicaOutput, rank: Option<Rank>) {
+    pub(crate) fn send(&mut self, output: Output) {
         self.flush();
-        self.outputs.push_back(Effect { output, rank });
+        self.outputs.push_back(output);
     }
 
     /// Adds an output that may overtake the writes so far.
     #[inline]
-    pub(crate) fn push(&mut self, output: ReplicaOutput) {
-        self.outputs.push_back(output.into());
+    pub(crate) fn push(&mut self, output: Output) {
+        self.outputs.push_back(output);
     }
 
     /// Ends the frames of the writes so far.

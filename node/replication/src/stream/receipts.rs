@@ -9,7 +9,7 @@ use proto::planted::{self, Bug};
 use proto::slot::Slot;
 use storage::wal::names::Lsn;
 
-use crate::output::{Effect, ReplicaOutput};
+use crate::output::Output;
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Receipts {
@@ -34,24 +34,21 @@ impl Receipts {
     }
 
     /// Sends one acknowledgement for the records of each stream that are committed now.
-    pub(crate) fn flush(&mut self, committed: Lsn, outputs: &mut VecDeque<Effect>) {
+    pub(crate) fn flush(&mut self, committed: Lsn, outputs: &mut VecDeque<Output>) {
         while let Some(&(lsn, to, ack)) = self.acks.front()
             && (lsn <= committed || planted::is(Bug::StoredBeforeDisk))
         {
             self.acks.pop_front();
             self.slots.drain(..ack.span.count as usize);
-            let mut recent = outputs
-                .iter_mut()
-                .rev()
-                .map_while(|it| match &mut it.output {
-                    ReplicaOutput::Ack { to, ack } => Some((to, ack)),
-                    _ => None,
-                });
+            let mut recent = outputs.iter_mut().rev().map_while(|it| match it {
+                Output::Ack { to, ack } => Some((to, ack)),
+                _ => None,
+            });
             if !recent
                 .find(|(other, _)| **other == to)
                 .is_some_and(|(_, last)| last.join(&ack))
             {
-                outputs.push_back(ReplicaOutput::Ack { to, ack }.into());
+                outputs.push_back(Output::Ack { to, ack });
             }
         }
     }

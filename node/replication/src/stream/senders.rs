@@ -6,7 +6,6 @@ use std::hash::{Hash, Hasher};
 use std::time::Duration;
 
 use proto::codec::AppendFrame;
-use proto::message::copies::Ask;
 use proto::message::stream::{Ack, Streamed};
 use proto::peer::NodeName;
 use proto::rank::Rank;
@@ -14,8 +13,9 @@ use proto::slot::Slot;
 use storage::store::copied::copy_of;
 
 use super::route::{PeerId, Route};
-use crate::output::{Effect, ReplicaOutput};
-use crate::wire::{NO_ROUND, in_term, unstreamed};
+use crate::message::{Authority, Request};
+use crate::output::Output;
+use crate::wire::unstreamed;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Senders {
@@ -60,7 +60,7 @@ pub(crate) struct Sent {
     at: Duration,
 }
 
-type Outputs = VecDeque<Effect>;
+type Outputs = VecDeque<Output>;
 
 impl Senders {
     pub(crate) fn id(&mut self, name: &NodeName) -> PeerId {
@@ -258,20 +258,9 @@ impl Peer {
         before: Option<Rank>,
         outputs: &mut Outputs,
     ) {
-        let ask = Ask::Store {
-            member: record.member,
-            number: sent.number,
-            records: vec![copy_of(&unstreamed(record))],
-        };
         self.singles.push_back(sent);
-        let output = ReplicaOutput::Ask {
-            to: self.name.clone(),
-            slot: sent.slot,
-            round: NO_ROUND,
-            ask: in_term(record.mandate, ask),
-        };
         // A part of a transaction must not leave a copy whole, so it follows no position.
-        let rank = before.map(|it| Rank {
+        let expected = before.map(|it| Rank {
             position: if record.is_continued {
                 u64::MAX
             } else {
@@ -279,21 +268,32 @@ impl Peer {
             },
             ..it
         });
-        outputs.push_back(Effect { output, rank });
+        let request = Box::new(Request::Store {
+            authority: Authority {
+                vnode: record.member,
+                mandate: record.mandate,
+                expected,
+            },
+            write: Some(sent.number),
+            records: vec![copy_of(&unstreamed(record))],
+        });
+        outputs.push_back(Output::Request {
+            to: self.name.clone(),
+            slot: sent.slot,
+            round: None,
+            request,
+        });
     }
 
     fn flush(&mut self, core: u8, outputs: &mut Outputs) {
         let sender = &mut self.streams[usize::from(core)];
         if let Some(frame) = sender.frame.take() {
             sender.usual_frame_bytes = frame.bytes().max(sender.usual_frame_bytes / 8 * 7);
-            outputs.push_back(
-                ReplicaOutput::Append {
-                    to: self.name.clone(),
-                    core,
-                    frame,
-                }
-                .into(),
-            );
+            outputs.push_back(Output::Append {
+                to: self.name.clone(),
+                core,
+                frame,
+            });
         }
     }
 

@@ -4,17 +4,14 @@ use std::mem;
 use std::time::Duration;
 
 use proto::message::ReplyTo;
-use proto::message::copies::Ask;
 use proto::message::health::ClockState;
 use proto::peer::NodeName;
-use proto::rank::Rank;
-
-type RankedAsk = (Ask, Option<Rank>);
+use replication::message::Request;
 
 /// Requests about copies, and the removal of expired records.
 #[derive(Debug, Default)]
 pub(crate) struct Hold {
-    asks: Vec<(NodeName, ReplyTo, RankedAsk)>,
+    asks: Vec<(NodeName, ReplyTo, Request)>,
     bytes: usize,
     /// While expired records are kept without a peer: the next check, and the latest end.
     keeping: Option<(Duration, Duration)>,
@@ -26,19 +23,19 @@ impl Hold {
         &mut self,
         from: &NodeName,
         reply: ReplyTo,
-        ask: RankedAsk,
+        ask: Request,
         bytes: usize,
     ) -> bool {
         let has_room = self.bytes < ASKS_BYTES_MAX;
         if has_room {
-            self.bytes += bytes + size_of::<(NodeName, ReplyTo, RankedAsk)>();
+            self.bytes += bytes + size_of::<(NodeName, ReplyTo, Request)>();
             self.asks.push((from.clone(), reply, ask));
         }
         has_room
     }
 
     /// The comparison has ended. Returns the requests in their order.
-    pub(crate) fn release(&mut self, now: Duration) -> Vec<(NodeName, ReplyTo, RankedAsk)> {
+    pub(crate) fn release(&mut self, now: Duration) -> Vec<(NodeName, ReplyTo, Request)> {
         self.keeping = Some((now, now + KEEPING_MAX));
         mem::take(&mut self.asks)
     }

@@ -1,7 +1,6 @@
 //! Passes the answer of another host to the machine that waits for it.
 
-use proto::message::copies::Reply;
-use proto::message::group::{GroupReply, Holding, Progress};
+use proto::message::group::Progress;
 use proto::peer::NodeName;
 use proto::planted::{self, Bug, Shortcut};
 use proto::rank::{Rank, RankState};
@@ -12,23 +11,24 @@ use super::SlotState;
 use crate::claim::group::Group;
 use crate::host::context::Context;
 use crate::host::reach::RETRY;
+use crate::message::{CopyInfo, Response, Round};
 
 impl SlotState {
-    pub(crate) fn handle_reply(
+    pub(crate) fn handle_response(
         &mut self,
         from: &NodeName,
-        round: u32,
-        (reply, rank): (Reply, Option<Rank>),
+        round: Round,
+        response: Response,
         cx: &mut Context<'_>,
     ) {
-        let is_current = self.is_awaited(from, round);
+        let is_current = round.is_some_and(|it| self.is_awaited(from, it));
         if self.leadership.is_holder() {
             if is_current
                 && self.leadership.is_named()
                 && matches!(
-                    reply,
-                    Reply::Release
-                        | Reply::Keep {
+                    response,
+                    Response::Release
+                        | Response::Keep {
                             is_serving: true,
                             ..
                         }
@@ -41,27 +41,27 @@ impl SlotState {
                 cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
             }
             return match is_current {
-                true => self.follower.take_verdict(reply, cx),
-                false => self.take_progress(from, &reply, cx),
+                true => self.follower.take_verdict(response, cx),
+                false => self.take_progress(from, &response, cx),
             };
         }
         let is_claiming = self.leadership.is_claiming();
-        match reply {
-            Reply::Follows { .. } if is_current && planted::is(Bug::RefusalIgnored) => {
+        match response {
+            Response::Follows { .. } if is_current && planted::is(Bug::RefusalIgnored) => {
                 self.abort_session(from, false, cx);
             }
             // The other holders may still store the writes in progress, as if this answer came later.
-            Reply::Follows { .. } if !self.stream.is_empty() => {
+            Response::Follows { .. } if !self.stream.is_empty() => {
                 self.drain(cx);
             }
             // It was told to claim, and a claim of this host would cross that one.
-            Reply::Follows { .. } if !is_claiming && self.learners.contains(from) => {
+            Response::Follows { .. } if !is_claiming && self.learners.contains(from) => {
                 self.retreat(cx);
             }
             // The host has followed another one since it answered the claim, or before.
-            Reply::Follows { .. } if !is_claiming => self.stop(cx.host),
+            Response::Follows { .. } if !is_claiming => self.stop(cx.host),
             // The host without room has to turn to that other one. At first the answer may be out of date.
-            Reply::Follows { host }
+            Response::Follows { host }
                 if is_current
                     && !self.leadership.is_named()
                     && !self.learners.contains(&host)
@@ -69,18 +69,18 @@ impl SlotState {
             {
                 self.resign(cx.host, cx.now.mono);
             }
-            Reply::Follows { .. } if is_current => {
+            Response::Follows { .. } if is_current => {
                 if self.leadership.is_rejected() {
                     cx.host.reach.detours.0.set(cx.slot, from, cx.now.mono);
                 }
                 self.retreat(cx);
             }
-            Reply::Elsewhere { host } if host == *cx.host.name() => {}
-            Reply::Elsewhere { host } if !is_claiming => {
+            Response::Elsewhere { host } if host == *cx.host.name() => {}
+            Response::Elsewhere { host } if !is_claiming => {
                 self.follower.note_nearest(host);
                 self.leadership.set_due(Some(cx.now.mono));
             }
-            Reply::Elsewhere { host } => {
+            Response::Elsewhere { host } => {
                 // A host that has logged the term takes no records of earlier ones.
                 let has_answered = cx.protocol().checks_terms()
                     && self
@@ -91,31 +91,19 @@ impl SlotState {
                     self.leadership.ask(&host, false, &mut self.repair, cx);
                 }
             }
-            Reply::Failed if is_current => self.abort_session(from, true, cx),
-            Reply::Held { digest, clock } => self.take_held(
-                from,
-                is_current,
-                (
-                    Holding {
-                        digest,
-                        ..Holding::default()
-                    },
-                    None,
-                ),
-                clock,
-                cx,
-            ),
-            Reply::Group(GroupReply::Held { holding, clock }) => {
-                self.take_held(from, is_current, (*holding, rank), clock, cx);
+            Response::Failed if is_current => self.abort_session(from, true, cx),
+            Response::Held { copy, clock } => self.take_held(from, is_current, copy, clock, cx),
+            Response::Floor(floor) => self.repair.note_floor(from, round, floor),
+            Response::Marked(..) | Response::Dismissed(_) | Response::Outdated(_) => {
+                self.take_group_response(from, &response, cx);
             }
-            Reply::Group(GroupReply::Floor(floor)) => self.repair.note_floor(from, round, floor),
-            Reply::Group(reply) => self.take_group_reply(from, &reply, cx),
-            Reply::Compared { is_same }
+            Response::Progress(..) => {}
+            Response::Compared { is_same, rank }
                 if is_current && !is_claiming && self.was_missed(from, rank, is_same) =>
             {
                 self.claim_with(from, cx);
             }
-            reply if is_current => self.continue_session(from, &reply, cx),
+            response if is_current => self.continue_session(from, &response, cx),
             _ => {}
         }
     }
@@ -142,40 +130,40 @@ impl SlotState {
             && !planted::takes(Shortcut::MirrorsLostDiskAtOnce)
     }
 
-    fn take_progress(&mut self, from: &NodeName, reply: &Reply, cx: &mut Context<'_>) {
-        if let Reply::Group(GroupReply::Progress(term, _) | GroupReply::Outdated(term)) = reply {
+    fn take_progress(&mut self, from: &NodeName, response: &Response, cx: &mut Context<'_>) {
+        if let Response::Progress(term, _) | Response::Outdated(term) = response {
             self.leadership.note_term(*term);
         }
-        if matches!(
-            reply,
-            Reply::Group(GroupReply::Progress(_, Progress::Ready))
-        ) && self.followed() == Some(from)
+        if matches!(response, Response::Progress(_, Progress::Ready))
+            && self.followed() == Some(from)
         {
             // That host serves no longer, so the claim must not wait for the end of a check.
             self.follower.end_check();
         }
-        self.leadership.hear_source(from, |catch_up| match reply {
-            Reply::Group(GroupReply::Progress(_, Progress::Ready)) | Reply::Failed => false,
-            Reply::Group(GroupReply::Progress(_, Progress::Wait)) => {
-                catch_up.wait(cx);
-                true
-            }
-            Reply::Group(GroupReply::Progress(_, Progress::Stranger)) => catch_up.move_on(None, cx),
-            Reply::Elsewhere { host } => catch_up.move_on(Some(host), cx),
-            _ => true,
-        });
+        self.leadership
+            .hear_source(from, |catch_up| match response {
+                Response::Progress(_, Progress::Ready) | Response::Failed => false,
+                Response::Progress(_, Progress::Wait) => {
+                    catch_up.wait(cx);
+                    true
+                }
+                Response::Progress(_, Progress::Stranger) => catch_up.move_on(None, cx),
+                Response::Elsewhere { host } => catch_up.move_on(Some(host), cx),
+                _ => true,
+            });
     }
 
     fn take_held(
         &mut self,
         from: &NodeName,
         is_current: bool,
-        (holding, rank): (Holding, Option<Rank>),
+        copy: CopyInfo,
         clock: u64,
         cx: &mut Context<'_>,
     ) {
         cx.host.reach.detours.0.end(cx.slot, from);
-        let is_lost = rank.is_some_and(|it| it.state == RankState::Lost);
+        let holding = &copy.holding;
+        let is_lost = copy.rank.is_some_and(|it| it.state == RankState::Lost);
         if is_lost && holding.standing.term == self.leadership.term() {
             self.repair.note_lost(from);
         }
@@ -188,7 +176,7 @@ impl SlotState {
             cx.host.reach.end_refusal(cx.slot, from);
             cx.copies.observe(clock);
             self.repair.note_digest(from, holding.digest);
-            return self.leadership.handle_held(from, holding, rank, clock);
+            return self.leadership.handle_held(from, copy, clock);
         }
         if has_answered && cx.protocol().checks_terms() {
             return;
@@ -210,13 +198,13 @@ impl SlotState {
         }
     }
 
-    fn take_group_reply(&mut self, from: &NodeName, reply: &GroupReply, cx: &mut Context<'_>) {
+    fn take_group_response(&mut self, from: &NodeName, response: &Response, cx: &mut Context<'_>) {
         let own = self.leadership.term();
-        match (reply, self.leadership.group_mut()) {
-            (&GroupReply::Marked(term, step, copy), Some(group)) if term == own => {
+        match (response, self.leadership.group_mut()) {
+            (&Response::Marked(term, step, copy), Some(group)) if term == own => {
                 group.handle_marked(from, step, copy);
             }
-            (&GroupReply::Dismissed(term), Some(group)) if term == own => {
+            (&Response::Dismissed(term), Some(group)) if term == own => {
                 group.handle_dismissed(from);
                 // The host has forgotten the comparisons so far, and may miss writes from now on.
                 self.repair.distrust(from);
@@ -224,7 +212,7 @@ impl SlotState {
                     self.repair.abort(from);
                 }
             }
-            (&GroupReply::Outdated(term), _) if term > own => {
+            (&Response::Outdated(term), _) if term > own => {
                 self.leadership.note_term(term);
                 if !self.stream.is_empty() {
                     return self.drain(cx);
@@ -236,7 +224,7 @@ impl SlotState {
         }
     }
 
-    fn continue_session(&mut self, from: &NodeName, reply: &Reply, cx: &mut Context<'_>) {
+    fn continue_session(&mut self, from: &NodeName, response: &Response, cx: &mut Context<'_>) {
         // A host of the group lacks few records, so it takes them even above its memory cap.
         let is_bound = match self.leadership.evidence() {
             Some(evidence) => evidence.is_keeper(cx.host.name()) || self.learners.has_full(),
@@ -244,7 +232,7 @@ impl SlotState {
         };
         match self
             .repair
-            .handle_reply(from, reply, self.sending(cx.host), is_bound, cx)
+            .handle_response(from, response, self.sending(cx.host), is_bound, cx)
         {
             Ok(()) => drop(self.end_sessions(cx)),
             // The slot is known without these records, and another claim would not make room.

@@ -4,191 +4,166 @@
 use proto::id::Id;
 use proto::mark::{GROUP_HOSTS_MAX, Term};
 use proto::message::ReplyTo;
-use proto::message::copies::{Ask, Copied, Reply};
-use proto::message::group::{GroupAsk, GroupReply, Holding, Mandate, Progress};
+use proto::message::copies::Copied;
+use proto::message::group::{Holding, Mandate, Progress};
 use proto::peer::{NodeName, Peer};
 use proto::planted::{self, Bug};
-use proto::rank::{Rank, RankState};
+use proto::rank::RankState;
 
 use super::SlotState;
 use super::follower::{Answer, Asker};
-use crate::claim::catch_up::{Lack, NO_ROOM};
+use crate::claim::catch_up::Lack;
 use crate::host::context::Context;
 use crate::host::reach::RETRY;
+use crate::message::{Authority, CopyInfo, Request, Response};
 use crate::repair::{floors, records};
-use crate::wire::{HAS_ROOM, PUSHED, ROOM_ROUND};
 
 impl SlotState {
-    pub(crate) fn handle_ask(
+    pub(crate) fn handle_request(
         &mut self,
         asker: Asker<'_>,
-        (ask, rank): (Ask, Option<Rank>),
+        mut request: Request,
         cx: &mut Context<'_>,
     ) {
-        let (mandate, ask) = match ask {
-            Ask::InTerm(mandate, ask) => (cx.protocol().checks_terms().then_some(mandate), *ask),
-            ask => (None, ask),
-        };
         let (from, to) = asker;
-        if !check_rank(&ask, rank, to, cx) {
-            return;
+        if !cx.protocol().checks_terms() {
+            request.remove_term();
         }
-        match ask {
-            Ask::Claim {
-                member,
+        if let Some(refusal) = protocol_refusal(&request, cx) {
+            return cx.reply(to, refusal);
+        }
+        match request {
+            Request::Claim {
+                vnode,
+                mandate,
                 clock,
                 at_ms,
+                ..
             } => {
-                if let Some(distance) = cx.host.placement.distance(cx.slot, from, member) {
+                if let Some(distance) = cx.host.placement.distance(cx.slot, from, vnode) {
                     cx.copies.observe(clock);
                     self.take_claim(asker, distance, mandate, at_ms, cx);
                 }
             }
-            Ask::Store {
-                member,
-                number,
+            Request::Store {
+                authority,
+                write,
                 records,
             } => {
-                if self.admit(asker, member, mandate, cx) {
-                    self.store(asker, (mandate, rank), number, &records, cx);
+                if self.admit(asker, authority, cx) {
+                    self.store(asker, authority, write, &records, cx);
                 }
             }
-            Ask::Compare {
-                member,
+            Request::Compare {
+                authority,
                 digest,
                 at_ms,
             } => {
-                if !self.admit(asker, member, mandate, cx) {
-                    return;
-                }
-                self.follower.tip.note_comparison(rank);
-                if cx.standing().is_stale && digest == cx.digest(at_ms) {
-                    cx.log(|standing| standing.is_stale = false);
-                }
-                // A host that cannot log its mark counts for no majority, however equal its copy is.
-                let is_useless = !cx.protocol().trusts_unlogged_marks() && cx.copies.is_stuck();
-                let origin = cx.standing().mark.as_ref().map(|it| it.origin);
-                let is_foreign = origin.is_some() && origin != mandate.and_then(|it| it.origin);
-                // A mirror brings back no deleted value, so a stale copy may stay.
-                match !is_useless && (rank.is_some() || freshen(from, mandate, cx)) {
-                    true => self.follower.defer(
-                        asker,
-                        Answer::Compared {
-                            digest,
-                            at_ms,
-                            is_foreign,
-                        },
-                        cx,
-                    ),
-                    false => cx.host.outbox.reply(to, Reply::Failed),
+                if self.admit(asker, authority, cx) {
+                    self.compare(asker, authority, digest, at_ms, cx);
                 }
             }
-            Ask::List { after, at_ms } => {
+            Request::CompareRange {
+                range,
+                digest,
+                at_ms,
+                ..
+            } => {
+                let (is_same, rank) = (digest == cx.copies.digest(cx.slot, range, at_ms), None);
+                cx.reply(to, Response::Compared { is_same, rank });
+            }
+            Request::List { after, at_ms, .. } => {
                 floors::tell(to, cx);
                 let (entries, last) = records::page(cx.slot, (after, None), at_ms, cx.copies);
-                cx.host.outbox.reply(
-                    to,
-                    Reply::Listed {
-                        entries,
-                        is_last: last.is_none(),
-                    },
-                );
+                let is_last = last.is_none();
+                cx.reply(to, Response::Listed { entries, is_last });
             }
-            Ask::Fetch { .. } if to.request.sequence() == ROOM_ROUND => {
-                let is_full = cx.copies.is_full();
-                cx.host
-                    .outbox
-                    .reply(to, if is_full { Reply::Failed } else { HAS_ROOM });
-            }
-            Ask::Fetch { keys } => {
+            Request::Fetch { keys, .. } => {
                 let (records, _) = records::fetch(cx.slot, &keys, |_| None, cx.copies);
-                cx.host.outbox.reply(to, Reply::Fetched { records });
+                cx.reply(to, Response::Fetched { records });
             }
-            Ask::Remind => self.take_reminder(asker, cx),
-            Ask::Spare {
-                digest,
+            Request::Remind => self.take_reminder(asker, cx),
+            Request::Offer {
+                copy,
                 at_ms,
                 is_gone,
             } => {
-                let reply = self.take_offer(
-                    from,
-                    (
-                        &Holding {
-                            digest,
-                            ..Holding::default()
-                        },
-                        None,
-                    ),
-                    at_ms,
-                    is_gone,
-                    cx,
-                );
-                cx.host.outbox.reply(to, reply);
+                let response = self.take_offer(from, &copy, at_ms, is_gone, cx);
+                cx.reply(to, response);
             }
-            Ask::Group(ask) if cx.protocol().logs_marks() => {
-                self.take_group_ask(asker, ask, rank, cx)
+            Request::Mark { .. } | Request::Dismiss(_) if !self.leadership.is_holder() => {
+                cx.reply(to, follows_itself(cx));
             }
-            Ask::Group(_) | Ask::InTerm(..) => cx.host.outbox.reply(to, Reply::Failed),
-        }
-    }
-
-    fn take_group_ask(
-        &mut self,
-        asker: Asker<'_>,
-        ask: GroupAsk,
-        rank: Option<Rank>,
-        cx: &mut Context<'_>,
-    ) {
-        let (from, to) = asker;
-        match ask {
-            GroupAsk::Mark { .. } | GroupAsk::Dismiss(_) if !self.leadership.is_holder() => {
-                refuse(to, cx);
-            }
-            GroupAsk::Mark { mark, clock, copy } => {
+            Request::Mark {
+                mark,
+                clock,
+                copy,
+                expected,
+            } => {
                 cx.copies.observe(clock);
                 if accept_term(mark.term, to, cx) {
-                    self.follower.take_mark(asker, mark, (copy, rank), cx);
+                    self.follower.take_mark(asker, mark, copy, expected, cx);
                 }
             }
-            GroupAsk::Floor(floor) => {
-                if self.follower.is_live() && self.followed() == Some(from) {
-                    floors::inherit(floor, cx);
-                }
-            }
-            GroupAsk::Dismiss(term) => {
+            Request::Dismiss(term) => {
                 if accept_term(term, to, cx) {
                     self.follower.lapse();
-                    cx.reply_group(to, GroupReply::Dismissed(term));
+                    cx.reply(to, Response::Dismissed(term));
                 }
             }
-            GroupAsk::CatchUp {
-                member,
+            Request::CatchUp {
+                vnode,
                 digest,
                 at_ms,
                 is_full,
             } => {
-                if let Some(reply) = self.take_learner(asker, member, (digest, at_ms), is_full, cx)
+                if let Some(response) =
+                    self.take_learner(asker, vnode, (digest, at_ms), is_full, cx)
                 {
-                    cx.host.outbox.reply(to, reply);
+                    cx.reply(to, response);
                 }
             }
-            GroupAsk::Offer {
-                holding,
-                at_ms,
-                is_gone,
-            } => {
-                let reply = self.take_offer(from, (&holding, rank), at_ms, is_gone, cx);
-                cx.host.outbox.reply(to, reply);
+            Request::Floor(floor) => {
+                if self.follower.is_live() && self.followed() == Some(from) {
+                    floors::inherit(floor, cx);
+                }
             }
-            GroupAsk::CompareRange {
-                range,
+            Request::Ping => cx.reply(to, Response::Pong),
+            Request::HasRoom => cx.reply(to, Response::Room(!cx.copies.is_full())),
+        }
+    }
+
+    fn compare(
+        &mut self,
+        asker: Asker<'_>,
+        Authority {
+            mandate, expected, ..
+        }: Authority,
+        digest: u64,
+        at_ms: u64,
+        cx: &mut Context<'_>,
+    ) {
+        self.follower.tip.note_comparison(expected);
+        if cx.standing().is_stale && digest == cx.digest(at_ms) {
+            cx.log(|standing| standing.is_stale = false);
+        }
+        // A host that cannot log its mark counts for no majority, however equal its copy is.
+        let is_useless = !cx.protocol().trusts_unlogged_marks() && cx.copies.is_stuck();
+        let origin = cx.standing().mark.as_ref().map(|it| it.origin);
+        let is_foreign = origin.is_some() && origin != mandate.and_then(|it| it.origin);
+        // A mirror brings back no deleted value, so a stale copy may stay.
+        if is_useless || expected.is_none() && !freshen(asker.0, mandate, cx) {
+            return cx.reply(asker.1, Response::Failed);
+        }
+        self.follower.defer(
+            asker,
+            Answer::Compared {
                 digest,
                 at_ms,
-            } => {
-                let is_same = digest == cx.copies.digest(cx.slot, range, at_ms);
-                cx.host.outbox.reply(to, Reply::Compared { is_same });
-            }
-        }
+                is_foreign,
+            },
+            cx,
+        );
     }
 
     /// Follows a host that wants to serve the slot, unless this one knows a nearer host.
@@ -205,13 +180,13 @@ impl SlotState {
             if self.followed() == Some(&host) {
                 cx.host.reach.detours.0.set(cx.slot, &host, cx.now.mono);
             }
-            return cx.host.outbox.reply(to, Reply::Follows { host });
+            return cx.reply(to, Response::Follows { host });
         }
         match mandate {
             Some(it) if planted::is(Bug::TermNotLogged) && it.term >= cx.standing().term => {}
             Some(it) if !accept_term(it.term, to, cx) => return,
             // The claimant hears of the upgrade soon.
-            None if cx.protocol().checks_terms() => return refuse(to, cx),
+            None if cx.protocol().checks_terms() => return cx.reply(to, follows_itself(cx)),
             _ => {}
         }
         cx.host.reach.left.remove(from);
@@ -225,7 +200,7 @@ impl SlotState {
             .cloned()
             .collect::<Vec<_>>()
         {
-            cx.host.outbox.reply(to, Reply::Elsewhere { host });
+            cx.reply(to, Response::Elsewhere { host });
         }
         if self.leadership.is_leading() {
             cx.host.reach.note_claim(from, cx.now.mono);
@@ -288,8 +263,7 @@ impl SlotState {
     fn admit(
         &mut self,
         (from, to): Asker<'_>,
-        member: u16,
-        mandate: Option<Mandate>,
+        Authority { vnode, mandate, .. }: Authority,
         cx: &mut Context<'_>,
     ) -> bool {
         // A claim need not reach the hosts outside the group. They hear of it from its first request.
@@ -304,7 +278,7 @@ impl SlotState {
         };
         if let Some(host) = other.cloned() {
             if !planted::is(Bug::StoresForAll) {
-                cx.host.outbox.reply(to, Reply::Follows { host });
+                cx.reply(to, Response::Follows { host });
             }
             return planted::is(Bug::StoresForAll);
         }
@@ -312,50 +286,47 @@ impl SlotState {
             cx.copies.observe(mandate.clock);
         }
         mandate.is_none_or(|it| accept_term(it.term, to, cx))
-            && (cx.host.is_leaving || self.follower.follow(from, member, cx))
+            && (cx.host.is_leaving || self.follower.follow(from, vnode, cx))
     }
 
     fn store(
         &mut self,
         asker: Asker<'_>,
-        (mandate, expected): (Option<Mandate>, Option<Rank>),
-        number: u64,
+        authority: Authority,
+        write: Option<u64>,
         records: &[Copied],
         cx: &mut Context<'_>,
     ) {
-        let is_stored = match expected {
-            Some(expected) if number == PUSHED => self.follower.mirror(records, expected, cx),
-            _ => {
-                self.is_willing(asker.0, mandate, expected, cx) && self.follower.store(records, cx)
-            }
+        let is_stored = match authority.expected {
+            Some(expected) if write.is_none() => self.follower.mirror(records, expected, cx),
+            _ => self.is_willing(asker.0, authority, cx) && self.follower.store(records, cx),
         };
-        if let Some(write) = records.last().filter(|_| is_stored && number != PUSHED) {
-            self.follower.tip.note_write(write.entry.version.stamp);
+        if let Some(last) = records.last().filter(|_| is_stored && write.is_some()) {
+            self.follower.tip.note_write(last.entry.version.stamp);
         }
         if !is_stored {
             self.note_full(asker.0);
         }
         // A claim shares its records if it can, and must not fail because of that.
-        let is_claim = number == PUSHED && mandate.is_some_and(|it| it.origin.is_none());
+        let is_claim = write.is_none() && authority.mandate.is_some_and(|it| it.origin.is_none());
         if is_stored || is_claim {
-            return self.follower.defer(asker, Answer::Stored { number }, cx);
+            return self.follower.defer(asker, Answer::Stored { write }, cx);
         }
         self.follower.lapse();
-        cx.host.outbox.reply(asker.1, Reply::Failed);
+        cx.reply(asker.1, Response::Failed);
     }
 
     /// Whether a record of a stream may be stored. If not, the sender is told why.
     pub(crate) fn admit_stream(
         &mut self,
         asker: Asker<'_>,
-        member: u16,
-        (mandate, expected): (Option<Mandate>, Option<Rank>),
+        authority: Authority,
         cx: &mut Context<'_>,
     ) -> bool {
-        if !self.admit(asker, member, mandate, cx) {
+        if !self.admit(asker, authority, cx) {
             return false;
         }
-        let is_willing = self.is_willing(asker.0, mandate, expected, cx);
+        let is_willing = self.is_willing(asker.0, authority, cx);
         if !is_willing {
             self.refuse_record(asker, cx);
         }
@@ -363,21 +334,15 @@ impl SlotState {
     }
 
     /// Whether this host stores a write now.
-    fn is_willing(
-        &mut self,
-        from: &NodeName,
-        mandate: Option<Mandate>,
-        expected: Option<Rank>,
-        cx: &mut Context<'_>,
-    ) -> bool {
-        match expected {
+    fn is_willing(&mut self, from: &NodeName, authority: Authority, cx: &mut Context<'_>) -> bool {
+        match authority.expected {
             Some(expected) => {
                 cx.protocol().checks_gaps() && self.follower.admit_write(expected, cx)
             }
             None => {
                 (!cx.host.is_leaving || cx.protocol().stores_while_leaving())
                     && !has_rank(cx)
-                    && freshen(from, mandate, cx)
+                    && freshen(from, authority.mandate, cx)
             }
         }
     }
@@ -386,7 +351,7 @@ impl SlotState {
     pub(crate) fn refuse_record(&mut self, (from, to): Asker<'_>, cx: &mut Context<'_>) {
         self.note_full(from);
         self.follower.lapse();
-        cx.host.outbox.reply(to, Reply::Failed);
+        cx.reply(to, Response::Failed);
     }
 
     fn note_full(&mut self, sender: &NodeName) {
@@ -404,7 +369,7 @@ impl SlotState {
         if self.leadership.is_leading() && self.is_meant() {
             self.drain(cx);
         } else if let Some(host) = self.redirect(from, cx) {
-            cx.host.outbox.reply(to, Reply::Elsewhere { host });
+            cx.reply(to, Response::Elsewhere { host });
         }
     }
 
@@ -413,23 +378,23 @@ impl SlotState {
         &mut self,
         (from, to): Asker<'_>,
         member: u16,
-        (digest, at_ms): (u64, u64),
+        (digest, at_ms): (Option<u64>, u64),
         is_full: bool,
         cx: &mut Context<'_>,
-    ) -> Option<Reply> {
+    ) -> Option<Response> {
         cx.host.reach.left.remove(from);
         if self.followed() == Some(from) {
             self.follower.unfollow();
         }
         if let Some(host) = self.followed().filter(|_| !cx.host.is_leaving).cloned() {
-            return Some(Reply::Elsewhere { host });
+            return Some(Response::Elsewhere { host });
         }
         let lacks = match self.leadership.is_complete() {
-            true if digest == NO_ROOM => Some(Lack::Room),
-            true if digest != cx.digest(at_ms) => Some(Lack::Records),
+            true if digest.is_none() => Some(Lack::Room),
+            true if digest != Some(cx.digest(at_ms)) => Some(Lack::Records),
             true => Some(Lack::Nothing),
             false if !is_full || cx.host.is_leaving || cx.copies.is_full() => None,
-            false if digest == NO_ROOM => Some(Lack::Room),
+            false if digest.is_none() => Some(Lack::Room),
             false => Some(Lack::Records),
         };
         let placement = &cx.host.placement;
@@ -448,20 +413,20 @@ impl SlotState {
             Progress::Ready
         };
         let term = cx.standing().term;
-        Some(Reply::Group(GroupReply::Progress(term, progress)))
+        Some(Response::Progress(term, progress))
     }
 
     /// Tells whether another host may drop its copy, and takes what is newer there.
     fn take_offer(
         &mut self,
         from: &NodeName,
-        (holding, rank): (&Holding, Option<Rank>),
+        CopyInfo { holding, rank, .. }: &CopyInfo,
         at_ms: u64,
         is_gone: bool,
         cx: &mut Context<'_>,
-    ) -> Reply {
+    ) -> Response {
         if let Some(host) = self.redirect(from, cx) {
-            return Reply::Elsewhere { host };
+            return Response::Elsewhere { host };
         }
         let (term, own) = (holding.standing.term, self.leadership.term());
         self.leadership.note_term(term);
@@ -510,10 +475,10 @@ impl SlotState {
         // A farther host that claimed between two attempts of this one would defeat each of them.
         let tries_again =
             self.is_meant() && self.leadership.was_refused() && !self.leadership.is_rejected();
-        Reply::Keep {
+        Response::Keep {
             is_serving: !self.leadership.is_holder() || tries_again,
             has_all,
-            are_level: false,
+            are_in_sync: false,
         }
     }
 
@@ -524,7 +489,7 @@ impl SlotState {
         is_merged: bool,
         is_gone: bool,
         cx: &Context<'_>,
-    ) -> Reply {
+    ) -> Response {
         let (holders, host) = (cx.holders(), &*cx.host);
         let has_all = is_merged
             && self.leadership.is_known()
@@ -567,15 +532,15 @@ impl SlotState {
         // A holder that has confirmed the present mark has the writes that were sent before it.
         let is_drained = self.stream.is_empty()
             || host.protocol().logs_marks() && holding.standing.mark.is_some();
-        let are_level = is_surplus && has_all && is_drained && holders.iter().all(is_level);
+        let are_in_sync = is_surplus && has_all && is_drained && holders.iter().all(is_level);
         let is_early = planted::is(Bug::ReleaseTooEarly) && is_surplus && has_all;
-        if (are_level || is_early) && holders.len() + 1 == host.placement.copies() {
-            return Reply::Release;
+        if (are_in_sync || is_early) && holders.len() + 1 == host.placement.copies() {
+            return Response::Release;
         }
-        Reply::Keep {
+        Response::Keep {
             is_serving: true,
             has_all,
-            are_level,
+            are_in_sync,
         }
     }
 }
@@ -584,44 +549,44 @@ impl SlotState {
 fn accept_term(term: Term, to: ReplyTo, cx: &mut Context<'_>) -> bool {
     let own = cx.standing().term;
     if term < own {
-        cx.reply_group(to, GroupReply::Outdated(own));
+        cx.reply(to, Response::Outdated(own));
     }
     cx.log_term(term);
     term >= own
 }
 
-fn refuse(to: ReplyTo, cx: &mut Context<'_>) {
+fn follows_itself(cx: &Context<'_>) -> Response {
     let host = cx.host.name().clone();
-    cx.host.outbox.reply(to, Reply::Follows { host });
+    Response::Follows { host }
 }
 
-/// Whether a request with this rank, or without one, suits the copy. If not, the sender is told.
-fn check_rank(ask: &Ask, rank: Option<Rank>, to: ReplyTo, cx: &mut Context<'_>) -> bool {
-    let Some(rank) = rank else {
+/// The refusal of a request that does not suit this host's protocol or the rank of its copy.
+fn protocol_refusal(request: &Request, cx: &Context<'_>) -> Option<Response> {
+    let has_ranks = cx.protocol().ranks_copies();
+    let expected = match request {
+        Request::Store { authority, .. } | Request::Compare { authority, .. } => {
+            Some(authority.expected)
+        }
+        Request::Mark { expected, .. } => Some(*expected),
+        _ => None,
+    };
+    let is_valid = match request {
         // The sender hears of the upgrade soon. Until its next claim, it may go on without ranks.
-        let is_refused = match ask {
-            Ask::Claim { .. } => cx.protocol().ranks_copies(),
-            Ask::Store { .. } | Ask::Compare { .. } | Ask::Group(GroupAsk::Mark { .. }) => {
-                has_rank(cx)
-            }
-            _ => false,
-        };
-        if is_refused {
-            refuse(to, cx);
+        Request::Claim { wants_rank, .. } if has_ranks && !wants_rank => {
+            return Some(follows_itself(cx));
         }
-        return !is_refused;
-    };
-    let is_valid = match ask {
+        _ if expected == Some(None) && has_rank(cx) => return Some(follows_itself(cx)),
+        Request::Claim { wants_rank, .. } => has_ranks || !wants_rank,
+        Request::Offer { copy, .. } => has_ranks || copy.rank.is_none(),
         // A later owner may have changed the copy that a claimant is mirroring.
-        Ask::List { .. } | Ask::Fetch { .. } | Ask::Group(GroupAsk::CompareRange { .. }) => {
-            cx.rank() == Some(rank) && !cx.copies.is_storing(cx.slot)
+        Request::List { source, .. }
+        | Request::Fetch { source, .. }
+        | Request::CompareRange { source, .. } => {
+            source.is_none() || cx.rank() == *source && !cx.copies.is_storing(cx.slot)
         }
-        _ => cx.protocol().ranks_copies(),
+        _ => has_ranks || expected.flatten().is_none(),
     };
-    if !is_valid {
-        cx.host.outbox.reply(to, Reply::Failed);
-    }
-    is_valid
+    (!is_valid || request.needs_marks() && !cx.protocol().logs_marks()).then_some(Response::Failed)
 }
 
 /// Whether an owner with ranks has had a part in the copy.

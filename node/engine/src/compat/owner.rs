@@ -1,0 +1,30 @@
+//! The released entry points of the owner for the messages of a ring without ranks.
+
+use proto::message::copies::{Ask, Reply};
+use proto::message::{ReplyTo, RequestId};
+use proto::peer::NodeName;
+use proto::slot::Slot;
+use proto::time::Now;
+use replication::message::{Request, Response};
+use replication::{Effect, ReplicaOutput};
+
+use crate::owner::Owner;
+
+impl Owner {
+    /// Handles a request of another host about the copies of a slot.
+    pub fn handle_ask(&mut self, from: &NodeName, to: ReplyTo, ask: Ask, now: Now) {
+        let request = Request::from_wire(to.request.sequence(), ask, None);
+        self.handle_copy_request(from, to, request, now);
+    }
+
+    /// Handles the answer of another host.
+    pub fn handle_reply(&mut self, from: &NodeName, request: RequestId, reply: Reply, now: Now) {
+        let (round, response) = Response::from_wire(request.sequence(), reply, None);
+        self.handle_copy_response(from, Slot::new(request.instance()), round, response, now);
+    }
+
+    /// The next message to another host about copies.
+    pub fn poll_message(&mut self, now: Now) -> Option<ReplicaOutput> {
+        self.poll_copy_output(now).map(|it| Effect::of(it).output)
+    }
+}

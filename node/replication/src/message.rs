@@ -1,0 +1,202 @@
+//! The messages that hosts send each other about one slot. The module `wire` translates them.
+
+use proto::key::Key;
+use proto::mark::{Mark, Term};
+use proto::message::copies::{Copied, Entry};
+use proto::message::group::{CopyState, Holding, Mandate, Progress};
+use proto::peer::NodeName;
+use proto::rank::Rank;
+use storage::store::KeyRange;
+
+/// A request. `vnode` is the sender's virtual node that is nearest to the slot. `at_ms` is its wall
+/// clock: records that have ended by then do not count. A claimant that mirrors the receiver's copy
+/// names its rank in `source`, and the request fails if the copy has changed since.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[expect(missing_docs, reason = "the enum explains the fields")]
+pub enum Request {
+    /// Follow the sender, which has seen stamps up to `clock`. Answered by `Held`.
+    Claim {
+        vnode: u16,
+        mandate: Option<Mandate>,
+        clock: u64,
+        at_ms: u64,
+        wants_rank: bool,
+    },
+    /// Store the client's write with this number, or else the records of a repair.
+    Store {
+        authority: Authority,
+        write: Option<u64>,
+        records: Vec<Copied>,
+    },
+    /// Compare the whole slot.
+    Compare {
+        authority: Authority,
+        digest: u64,
+        at_ms: u64,
+    },
+    /// Compare a part of a large slot.
+    CompareRange {
+        range: KeyRange,
+        digest: u64,
+        at_ms: u64,
+        source: Option<Rank>,
+    },
+    /// List the next page of records.
+    List {
+        after: Option<Key>,
+        at_ms: u64,
+        source: Option<Rank>,
+    },
+    /// Send these records.
+    Fetch {
+        keys: Vec<Key>,
+        source: Option<Rank>,
+    },
+    /// Claim the slot: the sender serves it, although the ring names the receiver.
+    Remind,
+    /// Say whether this copy is still needed. Its host `is_gone` if it has left the ring for good.
+    Offer {
+        copy: CopyInfo,
+        at_ms: u64,
+        is_gone: bool,
+    },
+    /// Log this mark. The sender takes the receiver's copy to be in this state and at this rank.
+    Mark {
+        mark: Mark,
+        clock: u64,
+        copy: CopyState,
+        expected: Option<Rank>,
+    },
+    /// Expect no more writes of this term.
+    Dismiss(Term),
+    /// Serve until the sender has the records. It has no digest while its disk has no room.
+    CatchUp {
+        vnode: u16,
+        digest: Option<u64>,
+        at_ms: u64,
+        is_full: bool,
+    },
+    /// Inherit the owner's floor. It gets no answer.
+    Floor(u64),
+    /// Answer, because a slot in doubt waits for the receiver.
+    Ping,
+    /// Say whether the disk has room, because that of the sender is full.
+    HasRoom,
+}
+
+/// The answer to a [`Request`].
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+#[expect(missing_docs, reason = "the variants explain their fields")]
+pub enum Response {
+    /// The host follows the claimant, has this copy, and has seen stamps up to `clock`.
+    Held { copy: CopyInfo, clock: u64 },
+    /// The host follows another one, and has done nothing.
+    Follows { host: NodeName },
+    /// Ask this host instead.
+    Elsewhere { host: NodeName },
+    /// The host has accepted this higher term, and has done nothing.
+    Outdated(Term),
+    /// The host cannot carry out the request.
+    Failed,
+    /// The records of a `Store` are on the disk.
+    Stored { write: Option<u64> },
+    /// The result of a comparison, with the rank of the whole copy.
+    Compared { is_same: bool, rank: Option<Rank> },
+    /// A page of records, in the order of their keys.
+    Listed { entries: Vec<Entry>, is_last: bool },
+    /// Those of the requested records that still exist.
+    Fetched { records: Vec<Copied> },
+    /// The offered copy is no longer needed.
+    Release,
+    /// The offered copy is still needed. The host may have all its records, and so may all replicas.
+    Keep {
+        is_serving: bool,
+        has_all: bool,
+        are_in_sync: bool,
+    },
+    /// The mark with this term and step is on the disk.
+    Marked(Term, u32, CopyState),
+    /// The host is no longer live.
+    Dismissed(Term),
+    /// The answer to `CatchUp`, with the highest term that the host knows.
+    Progress(Term, Progress),
+    /// The floor of the host's copy. It precedes `Held` and `Listed`.
+    Floor(u64),
+    /// The answer to `Ping`.
+    Pong,
+    /// The answer to `HasRoom`.
+    Room(bool),
+}
+
+/// The right of an owner or claimant to change or compare another host's copy.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Authority {
+    pub(crate) vnode: u16,
+    pub(crate) mandate: Option<Mandate>,
+    /// The rank that the copy should have, if the slot has ranks.
+    pub(crate) expected: Option<Rank>,
+}
+
+/// A host's account of its copy.
+#[derive(Clone, PartialEq, Eq, Hash, Debug)]
+pub struct CopyInfo {
+    pub(crate) holding: Box<Holding>,
+    /// Whether `holding` has more than the digest. A host without marks tells nothing else.
+    pub(crate) has_standing: bool,
+    pub(crate) rank: Option<Rank>,
+}
+
+/// The number of the session or offer that a request belongs to, which its answer repeats. Other
+/// requests have none, because their answers explain themselves.
+pub type Round = Option<u32>;
+
+impl Request {
+    /// The sender's wall clock, from the requests by which hosts measure the skew of their clocks.
+    #[must_use]
+    pub const fn at_ms(&self) -> Option<u64> {
+        match self {
+            Self::Claim { at_ms, .. } | Self::Compare { at_ms, .. } | Self::List { at_ms, .. } => {
+                Some(*at_ms)
+            }
+            Self::Offer { copy, at_ms, .. } if !copy.has_standing => Some(*at_ms),
+            _ => None,
+        }
+    }
+
+    /// Whether only a host with marks can answer.
+    pub(crate) const fn needs_marks(&self) -> bool {
+        match self {
+            Self::Offer { copy, .. } => copy.has_standing,
+            Self::CompareRange { .. }
+            | Self::Mark { .. }
+            | Self::Dismiss(_)
+            | Self::CatchUp { .. }
+            | Self::Floor(_) => true,
+            _ => false,
+        }
+    }
+
+    pub(crate) const fn remove_term(&mut self) {
+        match self {
+            Self::Claim { mandate, .. } => *mandate = None,
+            Self::Store { authority, .. } | Self::Compare { authority, .. } => {
+                authority.mandate = None
+            }
+            _ => {}
+        }
+    }
+}
+
+impl CopyInfo {
+    pub(crate) fn of_digest(digest: u64) -> Self {
+        let holding = Box::new(Holding {
+            digest,
+            ..Holding::default()
+        });
+        Self {
+            holding,
+            has_standing: false,
+            rank: None,
+        }
+    }
+}
