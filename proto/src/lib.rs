@@ -25,6 +25,8 @@ pub mod limits;
 pub mod link;
 pub mod mark;
 pub mod message;
+#[doc(hidden)]
+pub mod payload;
 pub mod peer;
 pub mod planted;
 pub mod proximity;

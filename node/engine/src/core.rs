@@ -35,7 +35,7 @@ use std::time::Duration;
 use proto::chord::{Ring, Router};
 use proto::copy_rules::Zone;
 use proto::id::Id;
-use proto::key::{ALL_DATABASES, Key, slot_of_database};
+use proto::key::{Key, slot_of_database};
 use proto::message::copies::Copied;
 use proto::message::health::ClockState;
 use proto::message::scan::Tally;
@@ -292,7 +292,7 @@ impl Core {
         } else {
             self.config.slots.iter().copied().collect()
         };
-        let slots = match slot_of_database(request.database % ALL_DATABASES) {
+        let slots = match slot_of_database(request.filter().database) {
             Some(slot) => slots.iter().filter(|it| *it == slot).collect(),
             None => slots,
         };

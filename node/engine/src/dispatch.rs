@@ -2,7 +2,9 @@
 //! back to its sender. The core carries out the result.
 
 use proto::key::DATABASES;
+use proto::label::Kind;
 use proto::message::{Action, Answer, Edit, Failed, FailureCode, Message, Request};
+use proto::payload::Payload;
 use proto::peer::NodeName;
 use proto::time::Now;
 use redis_commands::outcome::invalid;
@@ -132,7 +134,7 @@ impl Capabilities {
         let is_mark = request.key.flushed_database().is_some();
         let needs_deltas = is_mark
             || request.key.database() >= DATABASES
-            || matches!(request.action, Action::Change(it) if it.edit == Edit::PutHash && !it.operand.starts_with(b"$"));
+            || matches!(request.action, Action::Change(it) if it.edit == Edit::PutHash && Payload::of(Kind::Hash, it.operand).needs_format_5());
         if !needs_deltas {
             return Ok(());
         }

@@ -15,7 +15,7 @@ use std::time::Duration;
 use proto::chord::LookupResult;
 use proto::id::Id;
 use proto::key::Key;
-use proto::message::scan::{Listed, Page, Rank, Scan};
+use proto::message::scan::{Listed, Page, Rank, Scan, ScanFilter};
 use proto::message::{LookupMode, RequestId, RequestIds};
 use proto::peer::NodeName;
 use proto::slot::{Slot, SlotSet};
@@ -42,6 +42,12 @@ pub struct ScanRequest {
     pub kind: Option<proto::label::Kind>,
     /// Slots below this number are left out.
     pub first_slot: u16,
+}
+
+impl ScanRequest {
+    pub(crate) fn filter(&self) -> ScanFilter {
+        ScanFilter::decode(self.database, self.kind)
+    }
 }
 
 /// The result of a step.

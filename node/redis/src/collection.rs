@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use hashbrown::HashTable;
-use proto::label::Kind;
 use proto::version::Version;
 use storage::store::delta::Delta;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -232,7 +231,7 @@ impl Collection<'_> {
             .edits
             .iter()
             .map(|(at, it)| (*at as usize, &it[..]));
-        Delta::encode(base, (Kind::Hash, self.end), patches)
+        Delta::encode(base, (self.of().kind(), self.end), patches)
     }
 }
 
@@ -307,6 +306,7 @@ const PATCH_BYTES: usize = 8;
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use proto::label::Kind;
     use storage::store::record::Record;
 
     use super::*;

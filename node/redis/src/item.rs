@@ -7,6 +7,7 @@ use std::ptr;
 use proto::key::Key;
 use proto::label::{self, Kind};
 use proto::message::Failed;
+use proto::payload::Payload;
 use proto::version::Version;
 use storage::store::Probe;
 use storage::store::delta::{BASE_BYTES_MIN, Delta};
@@ -119,12 +120,11 @@ impl<'s> Item<'s> {
 
     /// `delta` is the result of [`Item::delta`], unless the value is to be written whole.
     pub(super) fn into_write(self, delta: Option<Vec<u8>>) -> Write {
+        let delta = delta.map(|it| (Payload::Delta.kind(), it));
         let (value, index) = match (self.data, delta) {
-            (Some(Data::Collection(mut it)), Some(delta)) => {
-                (Some((Kind::Hash, delta)), it.take_index())
-            }
-            (_, Some(delta)) => (Some((Kind::Hash, delta)), None),
-            (Some(Data::Collection(it)), None) => (Some((Kind::Hash, it.pack())), None),
+            (Some(Data::Collection(mut it)), Some(delta)) => (Some(delta), it.take_index()),
+            (_, Some(delta)) => (Some(delta), None),
+            (Some(Data::Collection(it)), None) => (Some((it.of().kind(), it.pack())), None),
             (Some(Data::String(value)), None) => (Some((Kind::String, value.into_owned())), None),
             (None, None) => (None, None),
         };
@@ -169,7 +169,7 @@ impl Target for Item<'_> {
         Ok(self.data.as_ref().map(|data| {
             let (kind, value) = match data {
                 Data::String(value) => (Kind::String, &value[..]),
-                Data::Collection(_) => (Kind::Hash, &[][..]),
+                Data::Collection(it) => (it.of().kind(), &[][..]),
             };
             RecordRef {
                 value,

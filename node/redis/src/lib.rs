@@ -13,6 +13,7 @@ pub mod bulks;
 mod call;
 pub mod change;
 pub(crate) mod collection;
+mod compat;
 pub mod glob;
 mod hashes;
 pub(crate) mod item;

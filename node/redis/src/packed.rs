@@ -1,5 +1,5 @@
-//! The bytes of hashes, sets, sorted sets and lists. All of them are values of [`Kind::Hash`]: a sign
-//! for the type, then one entry for each member.
+//! The bytes of hashes, sets, sorted sets and lists. Each has the prefix of its [`Payload`], its
+//! *sign*, and then one entry for each member.
 //!
 //! ```text
 //! type        sign  entry, as bulk strings of RESP
@@ -16,6 +16,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use proto::label::Kind;
+use proto::payload::Payload;
 
 use super::bulks;
 
@@ -39,25 +40,41 @@ pub enum Type {
 pub type Pair<'a> = [&'a [u8]; 2];
 
 impl Type {
-    const COLLECTIONS: [Self; 4] = [Self::Hash, Self::Set, Self::SortedSet, Self::List];
-
     /// The type of a stored value.
     #[must_use]
     pub fn of(kind: Kind, value: &[u8]) -> Self {
-        match (kind, value.first()) {
-            (Kind::String, _) => Self::String,
-            (Kind::Hash, Some(b'~')) => Self::Set,
-            (Kind::Hash, Some(b',')) => Self::SortedSet,
-            (Kind::Hash, Some(b'*')) => Self::List,
-            (Kind::Hash, _) => Self::Hash,
+        match Payload::of(kind, value) {
+            Payload::String => Self::String,
+            Payload::Hash | Payload::SparseHash | Payload::Delta => Self::Hash,
+            Payload::Set => Self::Set,
+            Payload::SortedSet => Self::SortedSet,
+            Payload::List => Self::List,
+        }
+    }
+
+    #[doc(hidden)]
+    pub const fn payload(self) -> Payload {
+        match self {
+            Self::String => Payload::String,
+            Self::Hash => Payload::Hash,
+            Self::Set => Payload::Set,
+            Self::SortedSet => Payload::SortedSet,
+            Self::List => Payload::List,
         }
     }
 
     /// The type with this name, in letters of any case.
     #[must_use]
     pub fn named(name: &[u8]) -> Option<Self> {
-        let mut all = Self::COLLECTIONS.into_iter().chain([Self::String]);
-        all.find(|it| name.eq_ignore_ascii_case(it.name().as_bytes()))
+        let all = [
+            Self::String,
+            Self::Hash,
+            Self::Set,
+            Self::SortedSet,
+            Self::List,
+        ];
+        all.into_iter()
+            .find(|it| name.eq_ignore_ascii_case(it.name().as_bytes()))
     }
 
     /// Its name in Redis.
@@ -75,28 +92,13 @@ impl Type {
     /// The kind of its records.
     #[must_use]
     pub const fn kind(self) -> Kind {
-        match self {
-            Self::String => Kind::String,
-            _ => Kind::Hash,
-        }
-    }
-
-    /// The bits that choose it in the `database` of a scan.
-    #[must_use]
-    pub fn scan_bits(self) -> u8 {
-        let index = Self::COLLECTIONS.iter().position(|it| *it == self);
-        index.map_or(0, |it| it as u8 * proto::key::ALL_DATABASES)
+        self.payload().kind()
     }
 
     /// The bytes before the first entry.
     #[must_use]
     pub const fn sign(self) -> &'static [u8] {
-        match self {
-            Self::String | Self::Hash => b"",
-            Self::Set => b"~",
-            Self::SortedSet => b",",
-            Self::List => b"*",
-        }
+        self.payload().prefix()
     }
 
     /// Appends the entry of a member.

@@ -3,6 +3,7 @@
 //! ```text
 //! program   watches | scripts: hash, source, … | commands: mode, words, …
 //! watches   key, token, …; a key with an empty token asks for one
+//! wait      `copies` | the number of a write, or nothing → that number, and a count of hosts
 //! outcome   status | for each command, its messages: name, channel, text, … | replies, or the new watches
 //! ```
 
@@ -11,7 +12,7 @@ use std::sync::Arc;
 
 use proto::key::Key;
 use proto::limits::program_bytes_max;
-use proto::message::{Answer, Edit, Request};
+use proto::message::{Answer, Change, Edit, Request};
 
 use super::bulks::{self, Bulks};
 pub use super::call::Mode;
@@ -91,9 +92,30 @@ pub fn ask_copies(key: Key, upto: Option<u64>) -> Request<Vec<u8>> {
     )
 }
 
-/// No list of watches has these bytes.
+/// The meaning of a request that [`Request::call`] has made.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[doc(hidden)]
-pub const COPIES: &[u8] = b"copies";
+pub enum Call<'a> {
+    /// Run this encoded [`Program`].
+    Program(&'a [u8]),
+    /// Count the replicas that have the writes up to this one, for WAIT: see [`ask_copies`].
+    Wait(Option<u64>),
+    /// Pass these words to the broker of messages.
+    Broker(&'a [u8]),
+}
+
+impl<'a> Call<'a> {
+    pub fn of(change: &Change<&'a [u8]>) -> Self {
+        if change.edit == Edit::Broker {
+            return Self::Broker(change.operand);
+        }
+        match Bulks(change.operand).array() {
+            [COPIES, []] => Self::Wait(None),
+            [COPIES, upto] => Self::Wait(Some(bulks::number(upto))),
+            _ => Self::Program(change.operand),
+        }
+    }
+}
 
 /// The result of a program.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -145,6 +167,19 @@ impl Outcome {
         key.try_into().ok().map(Key::from_bytes)
     }
 
+    /// Visits the text of each error in an encoded outcome, without copying its replies.
+    #[inline]
+    #[doc(hidden)]
+    pub fn visit_errors(bytes: &[u8], mut visit: impl FnMut(&[u8])) {
+        match Bulks(bytes).array() {
+            [b"failed", text, _] => visit(text),
+            [b"done", _, replies] => Bulks(replies)
+                .filter_map(|it| it.strip_prefix(b"-"))
+                .for_each(visit),
+            _ => {}
+        }
+    }
+
     #[doc(hidden)]
     pub fn encode_elsewhere(key: &Key) -> Vec<u8> {
         bulks::pack([b"failed", CROSS_SLOT.as_bytes(), key.as_bytes()])
@@ -179,4 +214,6 @@ impl Outcome {
     }
 }
 
+/// Marks a [`Call::Wait`]. No list of watches has these bytes.
+const COPIES: &[u8] = b"copies";
 const MALFORMED: &str = "TIMEOUT the answer of the owner is malformed";

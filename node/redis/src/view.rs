@@ -189,7 +189,7 @@ impl<'s> View<'s> {
         }
     }
 
-    /// All keys that the program has used, with its writes. A value is written whole if its holders
+    /// All keys that the program has used, with its writes. A value is written whole if its replicas
     /// may lack the base or half of it is dead, unless the program then writes too much.
     pub fn finish(self, mut takes_delta: impl FnMut(&Key) -> bool) -> Vec<Used> {
         let mut spare_bytes = self.written_max().saturating_sub(self.written_bytes);

@@ -1,8 +1,9 @@
 //! The messages with which a node lists or counts the keys that a core of another node serves.
 
 use crate::id::Id;
-use crate::key::Key;
+use crate::key::{ALL_DATABASES, Key};
 use crate::label::Kind;
+use crate::payload::Payload;
 use crate::slot::{SLOTS, Slot};
 
 /// A position in the order of a scan: the slot, then a hash of the key. It is the same on all hosts
@@ -56,6 +57,48 @@ pub struct Scan {
     pub kind: Option<Kind>,
 }
 
+/// The values that a scan lists. Its bytes are the fields `database` and `kind` of a [`Scan`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub struct ScanFilter {
+    pub database: u8,
+    /// The only type that is listed: its kind, and its number among the types of that kind.
+    only: Option<(Kind, u8)>,
+}
+
+impl ScanFilter {
+    pub fn new(database: u8, only: Option<Payload>) -> Self {
+        let only = only.map(Self::number);
+        Self { database, only }
+    }
+
+    pub fn decode(database: u8, kind: Option<Kind>) -> Self {
+        Self {
+            database: database % ALL_DATABASES,
+            only: kind.map(|kind| (kind, database / ALL_DATABASES)),
+        }
+    }
+
+    pub fn encode(self) -> (u8, Option<Kind>) {
+        let (kind, number) = self.only.unzip();
+        (self.database + number.unwrap_or(0) * ALL_DATABASES, kind)
+    }
+
+    pub fn admits(self, payload: Payload) -> bool {
+        self.only.is_none_or(|it| it == Self::number(payload))
+    }
+
+    const fn number(payload: Payload) -> (Kind, u8) {
+        let number = match payload {
+            Payload::String | Payload::Hash | Payload::SparseHash | Payload::Delta => 0,
+            Payload::Set => 1,
+            Payload::SortedSet => 2,
+            Payload::List => 3,
+        };
+        (payload.kind(), number)
+    }
+}
+
 /// The answer to a [`Scan`].
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Page {
@@ -107,3 +150,31 @@ impl std::iter::Sum for Tally {
 }
 
 const HASH_BITS: u32 = 28;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_keeps_its_released_bytes_and_admits_only_its_type() {
+        use Payload::{Hash, List, Set, SortedSet, String};
+        let bytes = [
+            (String, 31),
+            (Hash, 31),
+            (Set, 63),
+            (SortedSet, 95),
+            (List, 127),
+        ];
+        for (payload, byte) in bytes {
+            let (filter, kind) = (ScanFilter::new(31, Some(payload)), Some(payload.kind()));
+            assert_eq!(filter.encode(), (byte, kind));
+            assert_eq!(ScanFilter::decode(byte, kind), filter);
+            assert!(
+                bytes
+                    .iter()
+                    .all(|(it, _)| filter.admits(*it) == (*it == payload))
+            );
+            assert_eq!(filter.admits(Payload::SparseHash), payload == Hash);
+        }
+    }
+}

@@ -3,14 +3,13 @@
 
 use std::time::Duration;
 
-use proto::message::{Action, Answer, Changed, Edit, Failed, FailureCode, Request, Route};
+use proto::message::{Action, Answer, Changed, Failed, FailureCode, Request, Route};
 use proto::time::Now;
 use proto::version::Version;
 use redis_commands::abort::Abort;
 use redis_commands::budget::{Budget, Stopwatch};
 use redis_commands::bulks;
-use redis_commands::bulks::Bulks;
-use redis_commands::program::{COPIES, Outcome};
+use redis_commands::program::{Call, Outcome};
 use redis_commands::runner::{Absence, Runner};
 use redis_commands::view::{Indexes, Used, View};
 use storage::ShortValue;
@@ -56,30 +55,55 @@ impl Owner {
         is_ring_new: bool,
         now: Now,
     ) -> Result<Option<Answer<&[u8]>>, NotNow> {
-        let Action::Change(call) = request.action else {
+        let Action::Change(change) = &request.action else {
             unreachable!("a call is a change")
         };
-        let is_write = request.is_write();
-        let failed = if call.edit == Edit::Broker {
-            let is_ring_new = is_ring_new && !self.is_alone;
-            let broker = &mut self.broker;
-            match broker.handle_call(request.key, call.operand, is_ring_new, now.mono) {
-                Ok(bytes) => return Ok(Some(self.seen.insert(answer(bytes)).as_deref())),
-                Err(failed) => failed,
-            }
-        } else {
-            match self.run_program(request, call.operand, now) {
-                Ok((bytes, trace)) => {
-                    let reply = &mut answer(bytes);
-                    return Ok(self.conclude((terms, request, is_write), reply, trace, now));
+        let done = match Call::of(change) {
+            Call::Program(program) => self.run_program(request, program, now),
+            Call::Wait(upto) => self.count_replicas(request, upto, now),
+            Call::Broker(words) => {
+                let is_ring_new = is_ring_new && !self.is_alone;
+                match self
+                    .broker
+                    .handle_call(request.key, words, is_ring_new, now.mono)
+                {
+                    Ok(bytes) => return Ok(Some(self.seen.insert(answer(bytes)).as_deref())),
+                    Err(failed) => Err(failed),
                 }
-                Err(failed) => failed,
             }
         };
-        match failed.code {
-            FailureCode::Overloaded => Err(NotNow),
-            _ => Ok(Some(self.fail(terms, is_write, failed, now))),
+        let is_write = request.is_write();
+        match done {
+            Ok((bytes, trace)) => {
+                let reply = &mut answer(bytes);
+                Ok(self.conclude((terms, request, is_write), reply, trace, now))
+            }
+            Err(failed) if failed.code == FailureCode::Overloaded => Err(NotNow),
+            Err(failed) => Ok(Some(self.fail(terms, is_write, failed, now))),
         }
+    }
+
+    /// Checks that the slot takes the call, and that its answer has room to wait.
+    fn admit_call(&self, request: &Request<&[u8]>, now: Now) -> Result<(), Failed> {
+        match self.refusal(request, now) {
+            Some(failed) => Err(failed),
+            None if self.has_room(0) => Ok(()),
+            None => Err(failure(FailureCode::Overloaded)),
+        }
+    }
+
+    /// Counts the replicas that have the slot's writes up to `upto`, or else all its writes.
+    fn count_replicas(
+        &mut self,
+        request: &Request<&[u8]>,
+        upto: Option<u64>,
+        now: Now,
+    ) -> Result<(Vec<u8>, Trace), Failed> {
+        self.admit_call(request, now)?;
+        let upto = upto.unwrap_or_else(|| self.replica.last_sent());
+        let count = self.replica.count_caught_up(request.key.slot(), upto) as u64;
+        let bytes = bulks::pack([&upto.to_le_bytes()[..], &count.to_le_bytes()]);
+        Ok((bytes, Trace::default()))
     }
 
     /// Runs a program and commits its writes. Returns its encoded outcome.
@@ -89,26 +113,9 @@ impl Owner {
         program: &[u8],
         now: Now,
     ) -> Result<(Vec<u8>, Trace), Failed> {
-        if let Some(failed) = self.refusal(request, now) {
-            return Err(failed);
-        }
-        if !self.has_room(0) {
-            return Err(failure(FailureCode::Overloaded));
-        }
+        self.admit_call(request, now)?;
         let mut request = *request;
         let slot = request.slot();
-        if let [COPIES, upto] = Bulks(program).array() {
-            let upto = if upto.is_empty() {
-                self.replica.last_sent()
-            } else {
-                bulks::number(upto)
-            };
-            let count = self.replica.count_caught_up(slot, upto) as u64;
-            return Ok((
-                bulks::pack([&upto.to_le_bytes()[..], &count.to_le_bytes()]),
-                Trace::default(),
-            ));
-        }
         let programs = &mut self.programs;
         let budget = Budget::new(programs.stopwatch, programs.time_max);
         let value_max = self.config.value_max as usize;

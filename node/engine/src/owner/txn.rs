@@ -5,6 +5,7 @@
 use proto::key::Key;
 use proto::label::Kind;
 use proto::message::{Action, Failed, FailureCode, Request};
+use proto::payload::Payload;
 use proto::slot::Slot;
 use proto::time::Now;
 use proto::version::{Version, WriteId};
@@ -113,7 +114,7 @@ impl<'a> Txn<'a> {
         if is_delta {
             let patch = (!bytes.is_empty()).then_some((value.len(), bytes));
             let delta = Delta::encode(version, (kind, value.len() + bytes.len()), patch);
-            return self.put(Kind::Hash, &delta, expiry_ms);
+            return self.put(Payload::Delta.kind(), &delta, expiry_ms);
         }
         let whole = match bytes {
             [] => ShortValue::from_slice(value),

@@ -7,12 +7,11 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use proto::key::{ALL_DATABASES, Key};
+use proto::key::Key;
 use proto::limits::{FRAME_BODY_BYTES_MAX, NAME_BYTES_MAX};
-use proto::message::scan::{Listed, Page, Rank, Scan};
+use proto::message::scan::{Listed, Page, Rank, Scan, ScanFilter};
 use proto::slot::{SLOTS, Slot};
 use proto::time::Now;
-use redis_commands::packed::Type;
 use storage::store::Store;
 use storage::store::record::Record;
 
@@ -38,6 +37,7 @@ struct SortedSlot {
 /// A page that is being filled.
 struct Draft<'a> {
     scan: &'a Scan,
+    filter: ScanFilter,
     page: Page,
     wall_ms: u64,
     bytes: usize,
@@ -63,6 +63,7 @@ impl Pager {
         };
         let mut draft = Draft {
             scan,
+            filter: ScanFilter::decode(scan.database, scan.kind),
             page,
             wall_ms: now.wall_ms,
             bytes: 0,
@@ -71,7 +72,7 @@ impl Pager {
         let slots = (first.number()..SLOTS).map(Slot::new);
         let slots = slots.take_while(|slot| Rank::first(*slot) < scan.until);
         for slot in slots.filter(|slot| serves(*slot)) {
-            let tally = store.tally_in(scan.database % ALL_DATABASES, slot);
+            let tally = store.tally_in(draft.filter.database, slot);
             let to_list = if scan.count == 0 || tally.values == 0 {
                 0
             } else if store.flushes.is_purging() {
@@ -208,12 +209,7 @@ impl SortedSlot {
 
 impl Draft<'_> {
     fn add(&mut self, slot: Slot, record: &Record<'_>) {
-        let database = self.scan.database % ALL_DATABASES;
-        let is_of = |kind| {
-            kind == record.kind
-                && Type::of(kind, record.value.unwrap_or_default()).scan_bits()
-                    == self.scan.database - database
-        };
+        let database = self.filter.database;
         let name = record
             .name
             .or_else(|| record.key.name())
@@ -222,7 +218,7 @@ impl Draft<'_> {
         self.work += 1 + length * pattern.len() / COMPARISONS_PER_WORK;
         if record.shown(self.wall_ms).is_none()
             || record.key.database() != database
-            || !self.scan.kind.is_none_or(is_of)
+            || !record.payload().is_some_and(|it| self.filter.admits(it))
             || name.is_some_and(|name| !glob::matches(pattern, name))
         {
             return;

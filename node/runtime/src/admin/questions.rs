@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use engine::scan::ScanRequest;
+use proto::message::scan::ScanFilter;
 use redis_commands::packed::Type;
 use redis_commands::reply;
 
@@ -87,12 +88,13 @@ async fn write_answer(
             pattern,
             count,
         } => {
+            let (database, kind) = ScanFilter::new(scope.database, of.map(Type::payload)).encode();
             let request = ScanRequest {
                 cursor: *cursor,
                 pattern: pattern.clone(),
                 count: u32::try_from(*count).unwrap_or(u32::MAX),
-                kind: of.map(Type::kind),
-                database: scope.database | of.map_or(0, Type::scan_bits),
+                kind,
+                database,
                 ..scope
             };
             let found = keys::some(node, request).await?;

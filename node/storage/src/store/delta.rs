@@ -1,6 +1,6 @@
 //! A delta: a record that changes some bytes of a value, or only its expiry.
 //!
-//! In logs and streams it is a record of [`Kind::Hash`] with the value below. A store never keeps
+//! In logs and streams it is a [`Payload::Delta`] with the value below. A store never keeps
 //! one: it applies it to the *base*, the version that the delta names. Integers are little-endian.
 //!
 //! ```text
@@ -14,6 +14,7 @@
 
 use proto::label::Kind;
 use proto::limits::LONG_VALUE_BYTES_MAX;
+use proto::payload::Payload;
 use proto::version::Version;
 
 use super::record::Record;
@@ -33,15 +34,19 @@ impl<'a> Delta<'a> {
     /// The delta in a record, if it has a valid one.
     #[inline(always)]
     pub fn of(record: &Record<'a>) -> Option<Self> {
-        match (record.kind, record.value) {
-            (Kind::Hash, Some(value)) => Self::decode(value),
-            _ => None,
-        }
+        // The kind alone rules out a string, which keeps the path of SET short.
+        Self::decode(
+            record
+                .value
+                .filter(|_| record.kind == Payload::Delta.kind())?,
+        )
     }
 
     #[inline(never)]
     fn decode(bytes: &'a [u8]) -> Option<Self> {
-        let (stamp, rest) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
+        let (stamp, rest) = bytes
+            .strip_prefix(Payload::Delta.prefix())?
+            .split_first_chunk()?;
         let (source, rest) = rest.split_first_chunk()?;
         let (len, rest) = rest.split_first_chunk()?;
         let (kind, patches) = rest.split_first()?;
@@ -68,7 +73,7 @@ impl<'a> Delta<'a> {
         patches: impl IntoIterator<Item = (usize, &'p [u8])>,
     ) -> Vec<u8> {
         let mut out = Vec::with_capacity(128);
-        out.extend(MAGIC);
+        out.extend(Payload::Delta.prefix());
         out.extend(base.stamp.to_le_bytes());
         out.extend(base.source.to_le_bytes());
         out.extend((len as u32).to_le_bytes());
@@ -134,8 +139,6 @@ fn take_patch<'a>(rest: &mut &'a [u8]) -> Option<(usize, &'a [u8])> {
     let (at, len) = (number()?, number()?);
     Some((at, rest.split_off(..len)?))
 }
-
-const MAGIC: &[u8] = b"^dl1";
 
 /// Strings are compared in blocks of this length.
 const BLOCK_BYTES: usize = 64;

@@ -4,6 +4,7 @@
 use proto::key::{KEY_BYTES, Key};
 use proto::label;
 use proto::label::Kind;
+use proto::payload::Payload;
 use proto::planted::{self, Bug};
 use proto::rank::FORGET_END_MS;
 use proto::version::Version;
@@ -129,12 +130,19 @@ impl<'a> Record<'a> {
         Delta::of(self).is_some()
     }
 
+    /// The type of its value; `None` for a tombstone.
+    #[inline]
+    #[doc(hidden)]
+    pub fn payload(&self) -> Option<Payload> {
+        self.value.map(|value| Payload::of(self.kind, value))
+    }
+
     /// Whether it needs format 5.
     #[must_use]
     pub fn is_of_format_5(&self) -> bool {
         self.key.database() >= proto::key::DATABASES
             || self.key.flushed_database().is_some()
-            || self.kind == Kind::Hash && self.value.is_some_and(|it| !it.starts_with(b"$"))
+            || self.payload().is_some_and(Payload::needs_format_5)
     }
 
     /// Bytes of the value and the label.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use proto::message::{Answer, FailureCode};
-use redis_commands::bulks::Bulks;
+use redis_commands::program::Outcome;
 
 use crate::count::bump;
 
@@ -26,14 +26,11 @@ impl Refusals {
             Answer::Failed(failed) if failed.code == FailureCode::Invalid => {
                 self.note(&failed.reason);
             }
-            Answer::Changed(changed) => match Bulks(changed.value.unwrap_or_default()).array() {
-                [b"failed", text, _] => self.note(&String::from_utf8_lossy(text)),
-                [b"done", _, replies] => {
-                    let errors = Bulks(replies).filter(|it| it.starts_with(b"-"));
-                    errors.for_each(|it| self.note(&String::from_utf8_lossy(it)));
-                }
-                _ => {}
-            },
+            Answer::Changed(changed) => {
+                Outcome::visit_errors(changed.value.unwrap_or_default(), |text| {
+                    self.note(&String::from_utf8_lossy(text));
+                });
+            }
             _ => {}
         }
     }
