@@ -8,6 +8,8 @@
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
+#[doc(hidden)]
+pub mod cause;
 pub mod chord;
 pub mod codec;
 pub mod copy_rules;

@@ -159,7 +159,9 @@ impl Client {
             mode: LookupMode::Cached,
         });
         let gateway = self.routes().gateway();
-        let Ok(Answer::Owner(found)) = self.attempt(&gateway, &lookup, PATIENCE, deadline).await
+        let Ok(Answer::Owner(found)) = self
+            .attempt(&gateway, &lookup, ATTEMPT_TIMEOUT, deadline)
+            .await
         else {
             return None;
         };
@@ -174,10 +176,13 @@ impl Client {
         mut owner: Option<NodeName>,
         deadline: Instant,
     ) -> Result<Answer<Vec<u8>>, Error> {
-        let (mut patience, mut pause) = (PATIENCE, Duration::ZERO);
+        let (mut attempt_timeout, mut pause) = (ATTEMPT_TIMEOUT, Duration::ZERO);
         loop {
             let node = owner.take().unwrap_or_else(|| self.routes().gateway());
-            match self.attempt(&node, message, patience, deadline).await {
+            match self
+                .attempt(&node, message, attempt_timeout, deadline)
+                .await
+            {
                 Err(error)
                     if error.is_transient()
                         && Instant::now() + pause < deadline
@@ -188,7 +193,7 @@ impl Client {
                 ended => return ended,
             }
             // A long value may need more time on a slow network.
-            patience += PATIENCE;
+            attempt_timeout += ATTEMPT_TIMEOUT;
             pause = (pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
         }
     }
@@ -198,11 +203,11 @@ impl Client {
         &self,
         node: &NodeName,
         message: &Message<'_>,
-        patience: Duration,
+        attempt_timeout: Duration,
         deadline: Instant,
     ) -> Result<Answer<Vec<u8>>, Error> {
         let is_write = matches!(message, Message::Request(it) if it.is_write());
-        let soon = deadline.min(Instant::now() + patience);
+        let soon = deadline.min(Instant::now() + attempt_timeout);
         let answered = async {
             let idle = self.routes().take_idle(node);
             let mut connection = match idle {
@@ -282,7 +287,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3_600);
 
 /// The time for the first attempt to connect or to read. A ring replaces a silent host in about a second.
-const PATIENCE: Duration = Duration::from_millis(1_500);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The bounds of the pause between two attempts.
 const PAUSE_MIN: Duration = Duration::from_millis(10);

@@ -4,10 +4,11 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::sync::Arc;
 
+use proto::cause::{self, Cause};
 use proto::codec;
 use proto::link::{Link, LinkConfig, LinkError};
 use proto::message::level::FEATURE_FORMAT_3;
-use proto::message::{Answer, Failed, FailureCode, Hello, Message, RequestId, RequestIds};
+use proto::message::{Answer, Hello, Message, RequestId, RequestIds};
 use proto::peer::NodeName;
 use socket2::SockRef;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -47,8 +48,10 @@ impl ConnectionError {
     /// Whether one side does not accept the other's certificate.
     pub(crate) fn is_rejection(&self) -> bool {
         match self {
-            // A refusal has only a text. The node may also have too many connections for the moment.
-            Self::Link(LinkError::Refused { reason }) => reason.contains("certificate"),
+            // Other refusals may pass, as when the node has too many connections.
+            Self::Link(LinkError::Refused { reason }) => {
+                Cause::of_refusal(reason) == Some(Cause::Certificate)
+            }
             Self::Link(error) => matches!(
                 error,
                 LinkError::Certificate { .. }
@@ -111,13 +114,8 @@ impl Connection {
         if let Message::Request(request) = &message
             && request.value_bytes() > params.value_max as usize
         {
-            let (most, bytes) = (params.value_max, request.value_bytes());
-            let reason =
-                format!("a value has at most {most} bytes (value_max), this one has {bytes}");
-            return Ok(Answer::Failed(Failed {
-                code: FailureCode::Invalid,
-                reason,
-            }));
+            let failed = cause::value_too_long(params.value_max as usize, request.value_bytes());
+            return Ok(Answer::Failed(failed));
         }
         if self.hello().features & FEATURE_FORMAT_3 == 0 {
             message.remove_names();

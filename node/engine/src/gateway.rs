@@ -145,12 +145,7 @@ impl Gateway {
         let (bytes, value_max) = (request.value_bytes(), self.config.params.value_max);
         if bytes > value_max as usize && !request.is_call() {
             self.counters.failed_requests += 1;
-            return Err(Failed {
-                code: FailureCode::Invalid,
-                reason: format!(
-                    "a value has at most {value_max} bytes (value_max), this one has {bytes}"
-                ),
-            });
+            return Err(proto::cause::value_too_long(value_max as usize, bytes));
         }
         if request.write_id() == Some(WriteId(0)) {
             self.writes = self.writes.wrapping_add(WRITE_STEP);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::cause::Cause;
 use proto::message::{Answer, Failed, FailureCode, ReplyTo};
 use proto::planted::{self, Bug};
 use storage::store::Probe;
@@ -127,24 +128,5 @@ impl Terms {
 /// A failure with the standard reason for its code.
 #[cold]
 pub(super) fn failure(code: FailureCode) -> Failed {
-    let reason = match code {
-        FailureCode::Unknown => "the owner did not answer in time: the write may have been applied",
-        FailureCode::NoRoute => "no owner of the key answered in time: nothing was changed",
-        FailureCode::Overloaded => "too many requests are under way on this node: try again",
-        FailureCode::NotMember => "this node is not a member of a ring now: try again",
-        FailureCode::Invalid => "the request is not valid",
-        FailureCode::Forbidden => "the certificate does not allow this request",
-        FailureCode::MemoryFull => "the memory cap is reached: nothing was changed",
-        FailureCode::StorageFull => {
-            "the owner's disk is full: nothing was changed, try again later"
-        }
-        FailureCode::StorageFailed => "the owner's disk failed: nothing was changed",
-        FailureCode::TooFewHosts => {
-            "too few hosts are in reach to store copies: nothing was changed, try again later"
-        }
-    };
-    Failed {
-        code,
-        reason: reason.to_owned(),
-    }
+    Cause::General(code).failed()
 }

@@ -1,7 +1,8 @@
 //! Writes the replies of RESP, in version 2 or 3.
 
+use proto::cause::{self, Cause};
 use proto::label::Kind;
-use proto::message::{Answer, Changed, Failed, FailureCode};
+use proto::message::{Answer, Changed, Failed};
 
 use super::packed::Type;
 use super::program::Outcome;
@@ -169,18 +170,10 @@ pub fn counted(answer: &Answer<&[u8]>) -> Result<u64, Vec<u8>> {
 
 /// The text of an error. Its first word tells programs the kind of failure, as with Redis.
 pub fn reason(failed: &Failed) -> String {
-    let kind = match failed.code {
-        FailureCode::Invalid if failed.reason == WRONG_TYPE => return WRONG_TYPE.into(),
-        FailureCode::Invalid => "ERR",
-        FailureCode::Forbidden => "NOPERM",
-        FailureCode::MemoryFull | FailureCode::StorageFull => "OOM",
-        FailureCode::Overloaded => "TRYAGAIN",
-        FailureCode::NoRoute | FailureCode::NotMember => "CLUSTERDOWN",
-        FailureCode::Unknown => "TIMEOUT",
-        FailureCode::StorageFailed => "MISCONF",
-        FailureCode::TooFewHosts => "NOREPLICAS",
-    };
-    format!("{kind} {}", failed.reason)
+    match Cause::of(failed).word() {
+        Some(word) => format!("{word} {}", failed.reason),
+        None => failed.reason.clone(),
+    }
 }
 
 /// `OK`.
@@ -327,7 +320,7 @@ fn signed(number: u64) -> i64 {
 }
 
 /// The error for a value of another type.
-pub const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
+pub const WRONG_TYPE: &str = cause::WRONG_TYPE;
 
 const END: &[u8] = b"\r\n";
 
@@ -339,7 +332,7 @@ const HEAD_BYTES_MAX: usize = 1 + DIGITS_MAX + 4;
 
 #[cfg(test)]
 mod tests {
-    use proto::message::Route;
+    use proto::message::{FailureCode, Route};
 
     use super::*;
 

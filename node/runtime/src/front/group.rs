@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use proto::cause::is_outcome_unknown;
 use redis_commands::reply;
 use redis_commands::reply::Shape;
 
@@ -120,7 +121,10 @@ impl Groups {
         match counted {
             Ok(count) => group.sum += count,
             // An unknown outcome counts more than a refusal, which says that nothing was changed.
-            Err(error) if group.failure.is_none() || error.starts_with(b"TIMEOUT") => {
+            Err(error)
+                if group.failure.is_none()
+                    || str::from_utf8(&error).is_ok_and(is_outcome_unknown) =>
+            {
                 group.failure = Some(error);
             }
             Err(_) => {}

@@ -31,10 +31,11 @@ use engine::cluster::levels::Levels;
 use engine::core::Core;
 use engine::owner::{LocalRead, Located, Prepared, whole_number};
 use engine::request::{AtOnce, Taker, Ticket};
+use proto::cause::{self, Cause};
 use proto::key::Key;
 use proto::limits::program_bytes_max;
 use proto::message::level::Level;
-use proto::message::{Answer, Request};
+use proto::message::{Answer, FailureCode, Request};
 use proto::resp::{self, Parse, Words};
 use proto::slot::Slot;
 use proto::time::Now;
@@ -427,7 +428,9 @@ impl<'a> Turn<'a> {
         let command = match self.command() {
             Ok(command) => command,
             Err(mut text) => {
-                if self.is(0, "EXEC") && text.starts_with("ERR ") {
+                if self.is(0, "EXEC")
+                    && Cause::of_reply(&text).map(Cause::code) == Some(FailureCode::Invalid)
+                {
                     if let Some((transaction, _)) = transaction::end(self) {
                         self.select(transaction.database);
                     }
@@ -839,9 +842,9 @@ impl<'a> Turn<'a> {
     fn check_length(&self, bytes: usize) -> Done {
         let value_max = self.connections.value_max;
         if bytes > value_max {
-            return Err(Stop::Error(format!(
-                "ERR a value has at most {value_max} bytes (value_max), this one has {bytes}"
-            )));
+            return Err(Stop::Error(reply::reason(&cause::value_too_long(
+                value_max, bytes,
+            ))));
         }
         Ok(())
     }

@@ -1,9 +1,10 @@
 //! Commands on keys.
 
 use engine::owner::LocalRead;
+use proto::cause::Cause;
 use proto::key::{DATABASES, Key};
 use proto::limits::VALUE_BYTES_MAX;
-use proto::message::{Action, Change, Expiry, Request};
+use proto::message::{Action, Change, Expiry, FailureCode, Request};
 use redis_commands::program::{CROSS_SLOT, Outcome, Program};
 use redis_commands::reply;
 use redis_commands::reply::Shape;
@@ -141,18 +142,25 @@ fn try_together(turn: &mut Turn<'_>, key: Key, step: usize, is_write: bool) -> R
     let is_strict = turn.core.has_ranks();
     turn.alone(async move |task, out| {
         let outcome = Outcome::of(&task.ask(request).await.borrowed());
-        // Only single writes are repeated after a failover, and a full disk takes only single deletes.
-        let may_pass = |text: &str| {
-            let kinds = &["ERR", "NOREPLICAS", "TIMEOUT"][..if is_strict { 1 } else { 3 }];
-            kinds.iter().any(|it| text.starts_with(it)) || step == 1 && text.starts_with("OOM")
-        };
-        let is_declined = matches!(&outcome, Outcome::Failed(text) if may_pass(text));
+        let is_declined = matches!(&outcome, Outcome::Failed(text) if may_split(Cause::of_reply(text), is_strict, step));
         task.connection.session().attempt = Some(!is_declined);
         if !is_declined {
             outcome.write(out);
         }
     })?;
     Err(Stop::Wait(Served::Paused))
+}
+
+/// Whether a command may succeed key by key after it has failed as one step.
+fn may_split(cause: Option<Cause>, is_strict: bool, step: usize) -> bool {
+    match cause.map(Cause::code) {
+        Some(FailureCode::Invalid) => true,
+        // A gateway repeats only single writes after a failover.
+        Some(FailureCode::TooFewHosts | FailureCode::Unknown) => !is_strict,
+        // A full disk takes only single deletes.
+        Some(FailureCode::MemoryFull | FailureCode::StorageFull) => step == 1,
+        _ => false,
+    }
 }
 
 pub(super) fn get(turn: &mut Turn<'_>) -> Done {

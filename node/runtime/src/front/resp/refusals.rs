@@ -1,10 +1,11 @@
-//! Counts the commands that are refused for what they are, and logs each cause once with its remedy.
-//! Many libraries hide such an error, and then serve old data.
+//! Counts the commands that are refused because of their name, size or keys, and logs each cause
+//! once with its remedy. Many libraries hide such an error, and then serve old data.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
+use proto::cause::Cause;
 use proto::message::{Answer, FailureCode};
 use redis_commands::program::Outcome;
 
@@ -39,15 +40,14 @@ impl Refusals {
     #[cold]
     pub(crate) fn note(&self, error: &str) {
         static TOLD: Mutex<BTreeSet<(&str, String)>> = Mutex::new(BTreeSet::new());
-        let Some((sign, count, remedy)) = CAUSES.iter().find(|(sign, ..)| error.contains(sign))
-        else {
+        let Some((count, remedy)) = Cause::of_reply(error).and_then(advice) else {
             return;
         };
-        bump(&self.0[*count], 1);
+        bump(&self.0[count], 1);
         let is_name = |it: &&str| {
             it.len() <= 24 && it.bytes().all(|it| it.is_ascii_alphabetic() || it == b'.')
         };
-        let quoted = error.split('\'').nth(1).filter(|_| sign.contains("nknown"));
+        let quoted = error.split('\'').nth(1).filter(|_| remedy == UNKNOWN);
         let command = quoted.filter(is_name).unwrap_or_default().to_uppercase();
         let Ok(mut told) = TOLD.lock() else { return };
         if (command.is_empty() || told.len() < TOLD_MAX) && told.insert((remedy, command.clone())) {
@@ -60,60 +60,27 @@ impl Refusals {
     }
 }
 
+/// The counter and the remedy of a cause, if it is a refusal.
+#[rustfmt::skip]
+const fn advice(cause: Cause) -> Option<(usize, &'static str)> {
+    Some(match cause {
+        Cause::UnknownCommand | Cause::UnknownScriptCommand => (COMMAND, UNKNOWN),
+        Cause::CrossSlot => (SLOTS, "its keys lie in several slots. Let it use one of the databases 16 to 31"),
+        Cause::FlushDisabled => (COMMAND, "it has sent FLUSHDB or FLUSHALL. Set `flush = allow`"),
+        Cause::FlushForbidden => (COMMAND, "it has sent FLUSHDB or FLUSHALL. Give it the role admin"),
+        Cause::OldFormat => (COMMAND, "the ring has an older format. Run `chordite upgrade`"),
+        Cause::CommandTooLong => (SIZE, "a command is too long. Split it, or raise value_max and buffers_max"),
+        Cause::ValueTooLong => (SIZE, "a value is too long. Raise value_max on all hosts, up to 16MiB"),
+        Cause::StepTooLarge => (SIZE, "a script or transaction is too large. Split it, or raise value_max"),
+        Cause::RequestTooLarge => (SIZE, "a command or transaction is too large. Split it, or raise buffers_max"),
+        Cause::TimeLimit => (SIZE, "a script or transaction takes too long. Split it"),
+        Cause::WrongType | Cause::Certificate | Cause::General(_) => return None,
+    })
+}
+
 const COMMAND: usize = 0;
 const SIZE: usize = 1;
 const SLOTS: usize = 2;
-
-/// A part of the error's text, the count, and the remedy.
-const CAUSES: [(&str, usize, &str); 11] = [
-    ("unknown command", COMMAND, UNKNOWN),
-    ("Unknown Redis command", COMMAND, UNKNOWN),
-    (
-        "CROSSSLOT",
-        SLOTS,
-        "its keys lie in several slots. Let it use one of the databases 16 to 31",
-    ),
-    (
-        "`flush = allow`",
-        COMMAND,
-        "it has sent FLUSHDB or FLUSHALL. Set `flush = allow`",
-    ),
-    (
-        "run the 'flush",
-        COMMAND,
-        "it has sent FLUSHDB or FLUSHALL. Give it the role admin",
-    ),
-    (
-        "`chordite upgrade`",
-        COMMAND,
-        "the ring has an older format. Run `chordite upgrade`",
-    ),
-    (
-        "the command is too long",
-        SIZE,
-        "a command is too long. Split it, or raise value_max and buffers_max",
-    ),
-    (
-        "value_max",
-        SIZE,
-        "a value is too long. Raise value_max on all hosts, up to 16MiB",
-    ),
-    (
-        "one step",
-        SIZE,
-        "a script or transaction is too large. Split it, or raise value_max",
-    ),
-    (
-        "split it",
-        SIZE,
-        "a command or transaction is too large. Split it, or raise buffers_max",
-    ),
-    (
-        "time limit",
-        SIZE,
-        "a script or transaction takes too long. Split it",
-    ),
-];
 
 const UNKNOWN: &str = "Chordite lacks this command. docs/CLIENTS.md lists those that it has";
 

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Once;
 
 use futures_util::{StreamExt as _, stream};
+use proto::cause::is_outcome_unknown;
 use proto::key::Key;
 use proto::limits::PROGRAM_BYTES_MAX;
 use proto::message::Request;
@@ -564,7 +565,7 @@ fn merge<'a>(parts: &[Result<&[u8], &'a str>], out: &mut Vec<u8>) -> Result<(), 
     parts
         .iter()
         .filter_map(|it| it.err())
-        .max_by_key(|why| why.starts_with("TIMEOUT"))
+        .max_by_key(|why| is_outcome_unknown(why))
         .map_or(Ok(()), Err)?;
     match parts.iter().flatten().next().copied().unwrap_or_default() {
         [b':', ..] => reply::integer(

@@ -54,7 +54,7 @@ pub(super) fn wait(turn: &mut Turn<'_>) -> Done {
         return Err(turn.lacks_format_5().into());
     }
     // As in Redis, it does not wait in a transaction.
-    let patience = match timeout_ms {
+    let timeout = match timeout_ms {
         _ if turn.session.transaction.is_some() => Duration::ZERO,
         0 => WAIT_MAX,
         _ => Duration::from_millis(timeout_ms).min(WAIT_MAX),
@@ -62,7 +62,7 @@ pub(super) fn wait(turn: &mut Turn<'_>) -> Done {
     let all = turn.core.replica().replication() as u64 - 1;
     turn.alone(async move |task, out| {
         let shell = &task.connections.shell;
-        let end = shell.read_clock() + patience;
+        let end = shell.read_clock() + timeout;
         let mut slots = Vec::from_iter(
             task.connection
                 .written
