@@ -29,6 +29,9 @@ use redis_commands::packed;
 use storage::store::record::Record;
 use thiserror::Error;
 
+use crate::export::{Export, ExportError};
+use crate::rewrite::watch::Watch;
+
 /// A block with so many bytes takes no further entry.
 pub const BLOCK_BYTES: usize = 1 << 20;
 pub const BLOCK_BYTES_MAX: usize = BLOCK_BYTES + VALUE_BYTES_MAX + NAME_BYTES_MAX + 46;
@@ -107,6 +110,27 @@ impl<'a> Entry<'a> {
         }
         Some(entries)
     }
+}
+
+/// Passes the values of stopped nodes to `take` in blocks of entries, until it returns false.
+#[doc(hidden)]
+pub fn each_block(
+    export: &Export,
+    wall_ms: u64,
+    watch: &mut Watch<'_>,
+    take: &mut dyn FnMut(&[u8]) -> bool,
+) -> Result<(), ExportError> {
+    let mut block = Vec::new();
+    // The error is `None` if `take` has stopped the export.
+    let read = export.each_value::<Option<ExportError>>(wall_ms, watch, |record| {
+        Entry::of(record).write(&mut block);
+        let goes_on = block.len() < BLOCK_BYTES || take(&std::mem::take(&mut block));
+        goes_on.then_some(()).ok_or(None)
+    });
+    if read.is_ok() {
+        take(&block);
+    }
+    read.err().flatten().map_or(Ok(()), Err)
 }
 
 pub struct Writer<W> {
@@ -256,7 +280,8 @@ impl<R: Read> Reader<R> {
         if length > LONG_BLOCK_BYTES_MAX {
             return Err(ReadError::Damaged(at));
         }
-        self.bytes.resize(length, 0);
+        // This code is generic, and `resize` would fill byte by byte in an unoptimised caller.
+        self.bytes = vec![0; length];
         fill(&mut self.bytes)?;
         fill(&mut checksum)?;
         self.checksum = *Id::digest(&[&self.checksum, &self.bytes]).as_bytes();

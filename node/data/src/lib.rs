@@ -11,8 +11,12 @@
 
 pub mod backup;
 pub mod distrust;
+#[doc(hidden)]
+pub mod encrypted;
 pub mod export;
 pub mod folder;
+#[doc(hidden)]
+pub mod inspection;
 #[doc(hidden)]
 pub mod keys;
 pub mod manifest;

@@ -69,6 +69,11 @@ impl Bytes {
 }
 
 impl Line {
+    #[doc(hidden)]
+    pub fn parse(line: &[u8]) -> serde_json::Result<Self> {
+        serde_json::from_slice(line)
+    }
+
     /// `None` for a tombstone.
     fn of(record: Copied) -> Option<Self> {
         let key = record.entry.key;

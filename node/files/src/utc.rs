@@ -1,9 +1,11 @@
-//! Shows times in UTC.
+//! Shows times in UTC. These functions run for each record or HTTP request, so they are inline and
+//! get the optimisation of their callers.
 
 use time::UtcDateTime;
 
 /// `2026-11-22 06:02:20 UTC` for a number of seconds since 1970. A time after the year 9999 shows
 /// as the end of that year.
+#[inline]
 #[must_use]
 pub fn show(seconds: u64) -> String {
     let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
@@ -13,6 +15,7 @@ pub fn show(seconds: u64) -> String {
 }
 
 /// The expiry of a value, given in milliseconds since 1970; 0 means that it never expires.
+#[inline]
 #[must_use]
 pub fn show_expiry(expiry_ms: u64) -> String {
     match expiry_ms {

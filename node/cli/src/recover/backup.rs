@@ -13,6 +13,7 @@ use std::time::UNIX_EPOCH;
 
 use clap::Args;
 use data::backup::{Entry, Writer};
+use data::encrypted;
 use files::exit::Exit;
 use files::whole_file;
 use serde_json::json;
@@ -100,17 +101,14 @@ impl Backup {
         )
     }
 
-    fn save(&self, out: impl Write) -> Result<Contents, Failure> {
+    fn save(&self, mut out: impl Write) -> Result<Contents, Failure> {
         let Some(encryptor) = self.encrypt.encryptor()? else {
             return self.copy(out);
         };
-        let mut out = encryptor
-            .wrap_output(out)
-            .map_err(|error| self.unwritable(&error))?;
+        let mut out =
+            encrypted::Writer::new(encryptor, &mut out).map_err(|error| self.unwritable(&error))?;
         let saved = self.copy(&mut out)?;
-        out.finish()
-            .and_then(|mut out| out.flush())
-            .map_err(|error| self.unwritable(&error))?;
+        out.finish().map_err(|error| self.unwritable(&error))?;
         Ok(saved)
     }
 

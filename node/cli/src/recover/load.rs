@@ -59,7 +59,7 @@ impl Load {
         // A key that was set aside more than once has its newest value in the last line.
         let mut last_lines = HashMap::new();
         for (number, line) in lines(&mut file, key) {
-            let Ok(line) = serde_json::from_slice::<Line>(&line.map_err(unreadable)?) else {
+            let Ok(line) = Line::parse(&line.map_err(unreadable)?) else {
                 break;
             };
             last_lines.insert(
@@ -144,8 +144,8 @@ fn decrypted(number: u64, line: Vec<u8>, key: Option<MasterKey>) -> io::Result<V
 
 /// The path and the body that store the value of a line; `None` if it has expired.
 fn request(line: &[u8]) -> Result<Option<(String, Vec<u8>)>, String> {
-    let line: Line = serde_json::from_slice(line)
-        .map_err(|error| format!("not a value that was set aside ({error})"))?;
+    let line =
+        Line::parse(line).map_err(|error| format!("not a value that was set aside ({error})"))?;
     let decode = |bytes: Bytes| bytes.decode().map_err(|error| format!("hex: {error}"));
     let (name, is_hex) = match line.name.map(decode).transpose()? {
         Some(name) if !name.is_empty() => (name, false),

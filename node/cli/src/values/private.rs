@@ -5,18 +5,15 @@
     reason = "age before 1.3, as in Debian, has only X25519 keys"
 )]
 
-mod bounds;
-
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
 
-use age::armor::ArmoredReader;
 use age::secrecy::ExposeSecret as _;
-use age::{DecryptError, Decryptor, Encryptor, Identity, IdentityFile, Recipient, pq, x25519};
+use age::{DecryptError, Encryptor, Identity, IdentityFile, Recipient, pq, x25519};
 use clap::Args;
+use data::encrypted::{self, RECIPIENTS_MAX};
 use files::exit::Exit;
 
-use self::bounds::{RECIPIENTS_MAX, ShortLines, WholeHeader};
 use crate::certificates::keygen;
 use crate::failure::Failure;
 
@@ -82,11 +79,13 @@ fn recipients(text: &str) -> Option<Vec<Box<dyn Recipient>>> {
 }
 
 pub(crate) fn encrypt(encryptor: Encryptor, value: &[u8]) -> Vec<u8> {
-    let written = encryptor.wrap_output(Vec::new()).and_then(|mut out| {
+    let mut bytes = Vec::new();
+    let written = encrypted::Writer::new(encryptor, &mut bytes).and_then(|mut out| {
         out.write_all(value)?;
         out.finish()
     });
-    written.expect("writing to memory cannot fail")
+    written.expect("writing to memory cannot fail");
+    bytes
 }
 
 impl DecryptArgs {
@@ -113,32 +112,28 @@ impl DecryptArgs {
 
 impl Identities {
     /// Reads the header of `what`, which may be armored. `damaged` is the exit code for a wrong one.
-    pub(crate) fn open<R: Read>(
+    pub(crate) fn open<'a>(
         &self,
-        input: R,
+        input: &'a mut dyn Read,
         what: &str,
         damaged: Exit,
-    ) -> Result<impl Read + use<R>, Failure> {
-        let decryptor =
-            Decryptor::new_buffered(WholeHeader(ArmoredReader::new(ShortLines::new(input))));
-        decryptor
-            .and_then(|it| it.decrypt(self.0.iter().map(|key| key.as_ref() as _)))
-            .map_err(|error| match error {
-                DecryptError::NoMatchingKeys => Failure::new(
-                    Exit::Certificates,
-                    format!("wrong key: {what} is encrypted for others"),
-                ),
-                _ => Failure::new(
-                    damaged,
-                    format!("{what} is not encrypted with age, or is damaged"),
-                ),
-            })
+    ) -> Result<Box<dyn Read + 'a>, Failure> {
+        encrypted::decrypt(input, &self.0).map_err(|error| match error {
+            DecryptError::NoMatchingKeys => Failure::new(
+                Exit::Certificates,
+                format!("wrong key: {what} is encrypted for others"),
+            ),
+            _ => Failure::new(
+                damaged,
+                format!("{what} is not encrypted with age, or is damaged"),
+            ),
+        })
     }
 
-    pub(crate) fn decrypt(&self, value: &[u8]) -> Result<Vec<u8>, Failure> {
+    pub(crate) fn decrypt(&self, mut value: &[u8]) -> Result<Vec<u8>, Failure> {
         let mut plain = Vec::new();
         let copied = io::copy(
-            &mut self.open(value, "the value", Exit::Forged)?,
+            &mut self.open(&mut value, "the value", Exit::Forged)?,
             &mut plain,
         );
         copied.map_err(|_| {

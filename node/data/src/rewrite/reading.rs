@@ -36,13 +36,24 @@ pub fn read_shard(
     read_with_key(path, config, None, watch, sink)
 }
 
-/// The same for a log that may be encrypted.
+/// Reads a log that may be encrypted, like [`read_shard`].
 pub fn read_with_key(
     path: &Path,
     config: RecoveryConfig,
     key: Option<MasterKey>,
     watch: &mut Watch<'_>,
     mut sink: impl FnMut(&Entry<'_>) -> Result<(), String>,
+) -> Result<ShardRead, RewriteError> {
+    read(path, config, key, watch, &mut sink)
+}
+
+/// This function is not generic, so that it is optimised even if its caller is not.
+fn read(
+    path: &Path,
+    config: RecoveryConfig,
+    key: Option<MasterKey>,
+    watch: &mut Watch<'_>,
+    mut sink: &mut dyn FnMut(&Entry<'_>) -> Result<(), String>,
 ) -> Result<ShardRead, RewriteError> {
     let files = list(path)?.files;
     let mut disk = DiskFolder::new(path.to_path_buf(), Access::Read);

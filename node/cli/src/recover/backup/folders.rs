@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use data::backup::{BLOCK_BYTES, Entry};
+use data::backup::each_block;
 use data::export::{Export, ExportError, Gaps};
 use data::keys;
 use data::keys::Keys;
@@ -79,17 +79,14 @@ impl FolderArgs {
 }
 
 pub(super) fn copy(export: &Export, sink: &mut Sink<'_>) -> Result<(), Failure> {
-    let mut block = Vec::new();
+    let mut taken = Ok(());
     meter::watch(|watch| {
-        export.each_value(wall_ms(), watch, |record| {
-            Entry::of(record).write(&mut block);
-            if block.len() < BLOCK_BYTES {
-                return Ok(());
-            }
-            sink(&std::mem::take(&mut block))
+        each_block(export, wall_ms(), watch, &mut |block| {
+            taken = sink(block);
+            taken.is_ok()
         })
     })?;
-    sink(&block)
+    taken
 }
 
 /// The gaps in words, and their remedy.

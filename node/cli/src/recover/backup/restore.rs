@@ -160,7 +160,7 @@ impl Restore {
     ) -> Result<Option<String>, Failure> {
         let failed = |error| self.unreadable(&error);
         let input: Box<dyn Read> = match keys {
-            Some(keys) => Box::new(keys.open(input, &self.name(), Exit::Storage)?),
+            Some(keys) => keys.open(input, &self.name(), Exit::Storage)?,
             None => Box::new(input),
         };
         let mut reader = Reader::new(input).map_err(failed)?;

@@ -3,7 +3,6 @@
 
 mod records;
 mod segment;
-mod standing;
 
 use std::path::Path;
 

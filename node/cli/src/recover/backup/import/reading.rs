@@ -227,7 +227,10 @@ impl Reader<'_> {
     }
 
     fn send(&mut self, commands: impl IntoIterator<Item = Cmd>) -> Result<(), Failure> {
-        let bytes = Vec::from_iter(commands.into_iter().flat_map(|it| it.get_packed_command()));
+        let mut bytes = Vec::new();
+        for command in commands {
+            command.write_packed_command(&mut bytes);
+        }
         self.connection
             .send_packed_command(&bytes)
             .map_err(|error| self.server.failed(&error))

@@ -1,14 +1,14 @@
 //! Reads one segment by its own header and checksums alone. It marks a record as unused only if a
 //! later segment proves that.
 
+use data::inspection::{Place, pieces};
 use serde::Serialize;
 use storage::wal::buffer::BLOCK_BYTES;
 use storage::wal::entry::{Entry, Placed};
 use storage::wal::header::SegmentHeader;
 use storage::wal::names::FileName;
-use storage::wal::reader::{Piece, Reader};
+use storage::wal::reader::Piece;
 
-use super::records::Place;
 use crate::failure::Failure;
 
 /// The contents of a segment.
@@ -90,7 +90,7 @@ impl SegmentReport {
         };
         report.is_recycled = header.is_recycled;
         report.used_bytes = BLOCK_BYTES as u64;
-        for piece in Reader::new(bytes, header.salt) {
+        for piece in pieces(bytes, header.salt) {
             match piece {
                 Piece::Entry { offset, placed } => {
                     report.count(&placed);

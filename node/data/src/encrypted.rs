@@ -1,21 +1,57 @@
-//! Readers that bound the memory and the time which the age library spends on a damaged file.
+//! Streams in the age format, with bounds on the memory and the time that a damaged file costs.
+//!
+//! The streams of the age library are generic and wipe their buffers byte by byte. These wrappers
+//! are not generic, so that this work is compiled here, with optimisation.
 
-use std::io::{self, BufRead, ErrorKind, Read};
+use std::io::{self, BufRead, ErrorKind, Read, Write};
+
+use age::armor::ArmoredReader;
+use age::stream::StreamWriter;
+use age::{DecryptError, Decryptor, Encryptor, Identity};
+
+/// Encrypts the bytes that are written to it. They are complete only after [`Writer::finish`].
+pub struct Writer<'a>(StreamWriter<&'a mut dyn Write>);
+
+impl<'a> Writer<'a> {
+    pub fn new(encryptor: Encryptor, out: &'a mut dyn Write) -> io::Result<Self> {
+        encryptor.wrap_output(out).map(Self)
+    }
+
+    pub fn finish(self) -> io::Result<()> {
+        self.0.finish()?.flush()
+    }
+}
+
+impl Write for Writer<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+/// Reads the header of `input`, which may be armored. Returns a reader of the plain bytes.
+pub fn decrypt<'a>(
+    input: &'a mut dyn Read,
+    keys: &[Box<dyn Identity + Send + Sync>],
+) -> Result<Box<dyn Read + 'a>, DecryptError> {
+    let lines = ShortLines {
+        input,
+        line_bytes: 0,
+    };
+    let decryptor = Decryptor::new_buffered(WholeHeader(ArmoredReader::new(lines)))?;
+    Ok(Box::new(
+        decryptor.decrypt(keys.iter().map(|key| key.as_ref() as _))?,
+    ))
+}
 
 /// Fails at an overlong line, because age keeps a whole line of armor in memory. In binary
 /// ciphertext, one byte of 256 is a line feed.
-pub(super) struct ShortLines<R> {
+struct ShortLines<R> {
     input: R,
     line_bytes: usize,
-}
-
-impl<R> ShortLines<R> {
-    pub(super) const fn new(input: R) -> Self {
-        Self {
-            input,
-            line_bytes: 0,
-        }
-    }
 }
 
 impl<R: Read> Read for ShortLines<R> {
@@ -31,7 +67,7 @@ impl<R: Read> Read for ShortLines<R> {
 }
 
 /// Gives the whole header as one line. Age parses it again after each line, in quadratic time.
-pub(super) struct WholeHeader<R>(pub(super) R);
+struct WholeHeader<R>(R);
 
 impl<R: Read> Read for WholeHeader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
@@ -63,7 +99,7 @@ impl<R: BufRead> BufRead for WholeHeader<R> {
     }
 }
 
-pub(super) const RECIPIENTS_MAX: usize = 10_000;
+pub const RECIPIENTS_MAX: usize = 10_000;
 /// A post-quantum recipient takes about 1,560 bytes.
 const HEADER_BYTES_MAX: usize = 1_600 * RECIPIENTS_MAX;
 const LINE_BYTES_MAX: usize = 1 << 20;
