@@ -1,6 +1,36 @@
-//! The commands of Redis on keys. A gateway turns a simple command into one request. It sends all
-//! others, and transactions, to the owner as a [`program::Program`]. That runs against a view of
-//! one slot, and its writes are applied together afterwards.
+//! The commands of Redis on keys, and Lua. [`table`] lists them.
+//!
+//! A gateway turns a [`simple`] command, such as GET or INCR, into one request. It sends all other
+//! commands, scripts and transactions to the owner as a [`program::Program`]. There a
+//! [`runner::Runner`] executes the program against a [`view::View`] of one slot. The view collects the
+//! writes and changes no record, so the owner can commit all of them or none.
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use proto::{key::Key, message::Action, time::Now};
+//! use redis_commands::program::{Mode, Program};
+//! use redis_commands::{budget::Budget, runner::Runner, view::{Indexes, View}};
+//! use storage::shard::{Shard, ShardConfig};
+//!
+//! // The gateway encodes the command.
+//! let (key, mut program) = (Key::from_name("tags"), Program::default());
+//! program.push(Mode { may_write: true, ..Mode::default() }, &[b"SADD", b"tags", b"red"]);
+//! let Action::Change(call) = program.request(key)?.action else { panic!() };
+//!
+//! // The owner runs it.
+//! let shard = Shard::new(ShardConfig { memory_max: 1 << 20, tombstone_age_ms: 60_000, seed: 1 });
+//! let (mut indexes, budget) = (Indexes::default(), Budget::new(None, Duration::from_secs(1)));
+//! let mut view = View::new((&shard, &mut indexes), key.slot(), 1024, budget, Now::default());
+//! view.has_format_5 = true;
+//! let outcome = Runner::default().run(&call.operand, true, &mut view, |_| panic!("no WATCH"));
+//! assert!(outcome.unwrap().windows(4).any(|reply| reply == b":1\r\n"));
+//!
+//! // The owner has to commit one write.
+//! let used = view.finish(|_| false);
+//! assert!(used[0].key == key && used[0].write.is_some());
+//! # Ok::<(), String>(())
+//! ```
 
 #![doc(hidden)]
 #![warn(missing_docs)]

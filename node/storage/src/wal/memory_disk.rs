@@ -1,5 +1,5 @@
-//! A folder in memory for tests inside the engine. It carries out every job at once and completely,
-//! or fails as the test demands. Crashes are modelled by the simulated disk of the crate `tests`.
+//! A folder in memory for tests and examples. It carries out every job at once and completely,
+//! or fails as the test demands. Crashes are modelled by the simulated disk of the simulator.
 
 use std::collections::BTreeMap;
 
@@ -61,7 +61,7 @@ impl MemoryDisk {
                 file,
                 offset,
                 bytes,
-            } => self.put(*file, *offset, &vec![0; usize::try_from(*bytes).unwrap()]),
+            } => self.put(*file, *offset, &vec![0; *bytes as usize]),
             DiskOp::Write {
                 file,
                 offset,
@@ -86,7 +86,7 @@ impl MemoryDisk {
                 offset,
                 buffer,
             } => {
-                let from = usize::try_from(*offset).unwrap();
+                let from = *offset as usize;
                 let bytes = self.files[file].get(from..).unwrap_or(&[]);
                 let count = bytes.len().min(buffer.len());
                 buffer.as_mut_bytes()[..count].copy_from_slice(&bytes[..count]);
@@ -97,7 +97,7 @@ impl MemoryDisk {
 
     fn put(&mut self, file: FileName, offset: u64, bytes: &[u8]) -> u64 {
         let contents = self.files.get_mut(&file).expect("the file is there");
-        let from = usize::try_from(offset).unwrap();
+        let from = offset as usize;
         if contents.len() < from + bytes.len() {
             contents.resize(from + bytes.len(), 0);
         }
