@@ -84,7 +84,7 @@ pub(crate) fn node_json(answer: Value, list: &str) -> Result<(), Failure> {
     text(&format!("{object:#}\n"))
 }
 
-/// A number with its noun: `1 rpc`, `2 rpcs`.
+/// A number with its noun: `1 hop`, `2 hops`.
 pub(crate) fn count(number: impl Into<u64>, thing: &str) -> String {
     match number.into() {
         1 => format!("1 {thing}"),

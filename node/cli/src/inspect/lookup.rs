@@ -22,7 +22,7 @@ pub(crate) struct Lookup {
     key: KeyArgs,
     #[command(flatten)]
     admin: AdminArgs,
-    /// Show every member on the way; the lookup then does not use the arc cache
+    /// Show every virtual node on the way; the lookup then does not use the arc cache
     #[arg(long)]
     trace: bool,
     /// With routing = kademlia: also show the k nodes closest to the key by XOR
@@ -111,8 +111,8 @@ fn render(key: &Key, answer: &Answer) -> String {
     };
     let _ = writeln!(
         text,
-        "hops         {}, {}, {}{cached}",
-        count(answer.rpcs, "rpc"),
+        "hops         {} ({}, {}){cached}",
+        answer.rpcs,
         count(forwards, "forward"),
         count(answer.timeouts, "timeout"),
     );
@@ -172,7 +172,7 @@ mod tests {
             "path":[{"id":"cd","node":"b:1","vnode":1},{"id":"ab","node":"a:1","vnode":0}]}"#;
         let text = render(&Key::from_name("k"), &admin::parse(json).unwrap());
         assert!(
-            text.contains("hops         2 rpcs, 1 forward, 0 timeouts\n"),
+            text.contains("hops         2 (1 forward, 0 timeouts)\n"),
             "{text}"
         );
         assert!(

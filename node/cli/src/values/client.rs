@@ -277,8 +277,8 @@ fn shown_route(route: &Route) -> String {
     } else {
         ""
     };
-    let (rpcs, timeouts) = (count(route.rpcs, "rpc"), count(route.timeouts, "timeout"));
-    format!("{rpcs}, {timeouts}{cached}")
+    let (hops, timeouts) = (count(route.rpcs, "hop"), count(route.timeouts, "timeout"));
+    format!("{hops}, {timeouts}{cached}")
 }
 
 /// The failure for a request that the node refused.
